@@ -85,11 +85,11 @@ impl Builder {
 
     /// Runs what is not in the cache. Returns when all steps are done.
     pub async fn solve(&self, job: Job) -> Result<Solved> {
-        let plan = tokio::select! {
-            plan = self.plan(&job) => plan?,
+        let prepared = tokio::select! {
+            prepared = self.prepare(&job) => prepared?,
             () = job.cancel.cancelled() => return Err(Error::canceled()),
         };
-        self.run(&job, plan).await
+        self.run(&job, prepared).await
     }
 }
 

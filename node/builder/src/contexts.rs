@@ -18,7 +18,7 @@ use crate::client::{Client, Wanted};
 use crate::error::{Error, Result};
 use crate::files::{self, Files, Folder, join};
 use crate::job::{Context, Job};
-use crate::plan::read_file;
+use crate::prepare::read_file;
 use crate::vertices::Vertices;
 
 const IGNORE_FILE: &str = ".dockerignore";

@@ -29,7 +29,7 @@ pub enum Kind {
 pub struct Error {
     pub kind: Kind,
     pub message: String,
-    pub place: Option<Place>,
+    pub location: Option<Location>,
     /// The vertex that failed.
     pub vertex: Option<String>,
     /// Exit code of a RUN.
@@ -38,7 +38,7 @@ pub struct Error {
 
 /// Lines of a Dockerfile, counted from 1, first and last.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct Location {
     pub file: String,
     pub text: Arc<[u8]>,
     pub lines: Vec<(u32, u32)>,
@@ -49,7 +49,7 @@ impl Error {
         Error {
             kind,
             message: message.into(),
-            place: None,
+            location: None,
             vertex: None,
             exit_code: None,
         }
@@ -89,8 +89,8 @@ impl Error {
         Error::new(Kind::System, message)
     }
 
-    pub fn at(mut self, place: Place) -> Error {
-        self.place.get_or_insert(place);
+    pub fn at(mut self, location: Location) -> Error {
+        self.location.get_or_insert(location);
         self
     }
 

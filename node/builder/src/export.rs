@@ -164,7 +164,7 @@ impl Builder {
         let (root, layers) = (self.files(built).await?, built._layers.clone());
         let (sender, pieces) = mpsc::channel(PIECES_MAX);
         tokio::task::spawn_blocking(move || {
-            let out = Pieces {
+            let out = ChannelWriter {
                 sender: sender.clone(),
                 buffer: Vec::with_capacity(PIECE_BYTES),
             };
@@ -249,12 +249,12 @@ fn stream(pieces: mpsc::Receiver<Result<Bytes>>) -> BoxStream<Result<Bytes>> {
     }))
 }
 
-struct Pieces {
+struct ChannelWriter {
     sender: mpsc::Sender<Result<Bytes>>,
     buffer: Vec<u8>,
 }
 
-impl Write for Pieces {
+impl Write for ChannelWriter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.buffer.extend_from_slice(bytes);
         if self.buffer.len() >= PIECE_BYTES {

@@ -9,7 +9,7 @@
 //! Both doors run the same solver:
 //!
 //! ```text
-//! plan      Dockerfile, .dockerignore and base images → steps (core/build decides)
+//! prepare   Dockerfile, .dockerignore and base images → steps (core/build decides)
 //! solve     steps side by side: key → cache, or run → layer
 //! steps/    one step: RUN, COPY, WORKDIR        files/    what steps read      flights   one step of several builds
 //! cache     keys and layers that were made      space     what may go of it    export    image, files, archives
@@ -36,7 +36,7 @@ mod glob;
 mod job;
 #[cfg(test)]
 mod mutated;
-mod plan;
+mod prepare;
 mod progress;
 mod runner;
 mod snapshot;
@@ -49,7 +49,7 @@ mod vertices;
 pub use builder::{Builder, Built, Config, Solved};
 pub use classic::Builds;
 pub use client::{Client, Connection, Secret, Tree, Wanted};
-pub use error::{Error, Kind, Place, Result};
+pub use error::{Error, Kind, Location, Result};
 pub use export::{ExportResult, Image, Output};
 pub use job::{CacheImport, Context, Job, NoCache};
 pub use progress::{Event, Log, Progress, Status, Stream, Vertex, Warning};

@@ -14,12 +14,12 @@ use shoal_node_drivers_images::{ConfigFile, Digest, Image, Platform, Sealed};
 
 use crate::bases::Search;
 use crate::builder::{Builder, Built, Inner, Solved};
-use crate::error::{Error, Kind, Place, Result};
+use crate::error::{Error, Kind, Location, Result};
 use crate::files::{Files, checksum};
 use crate::flights::Made;
 use crate::glob;
 use crate::job::{CacheImport, Job};
-use crate::plan::Plan;
+use crate::prepare::PreparedBuild;
 use crate::progress::{Event, Log, Vertex};
 use crate::steps::{self, Setting};
 
@@ -41,15 +41,15 @@ type Running = Shared<BoxFuture<'static, Result<Done>>>;
 struct Solving {
     inner: Arc<Inner>,
     setting: Arc<Setting>,
-    plan: Plan,
+    prepared: PreparedBuild,
     /// Images that count as cache, and for some steps what their history has to be.
     imported: Vec<Image>,
     histories: HashMap<StepId, Vec<String>>,
 }
 
 impl Builder {
-    pub(crate) async fn run(&self, job: &Job, plan: Plan) -> Result<Solved> {
-        let vertices = plan.vertices.clone();
+    pub(crate) async fn run(&self, job: &Job, prepared: PreparedBuild) -> Result<Solved> {
+        let vertices = prepared.vertices.clone();
         let work = async {
             let solving = Solving {
                 inner: self.inner.clone(),
@@ -57,9 +57,9 @@ impl Builder {
                     client: job.client.clone(),
                     limits: job.limits.clone(),
                 }),
-                imported: self.imported(job, &plan).await,
-                histories: histories(&plan.graph.results),
-                plan,
+                imported: self.imported(job, &prepared).await,
+                histories: histories(&prepared.graph.results),
+                prepared,
             };
             Arc::new(solving).all().await
         };
@@ -75,7 +75,7 @@ impl Builder {
     }
 
     /// The images of `--cache-from`. One that cannot be had is no reason to fail.
-    async fn imported(&self, job: &Job, plan: &Plan) -> Vec<Image> {
+    async fn imported(&self, job: &Job, prepared: &PreparedBuild) -> Vec<Image> {
         let mut found = Vec::new();
         for CacheImport::Image(name) in &job.cache_from {
             let host = Platform::host();
@@ -91,8 +91,8 @@ impl Builder {
                 exact: false,
             };
             let importing = format!("importing cache manifest from {}", name.name);
-            let vertex = plan.vertices.id(&importing);
-            if let Ok(image) = plan
+            let vertex = prepared.vertices.id(&importing);
+            if let Ok(image) = prepared
                 .vertices
                 .within(&importing, search.find(&name, &vertex))
                 .await
@@ -130,10 +130,10 @@ fn histories(results: &[ResultImage]) -> HashMap<StepId, Vec<String>> {
 
 impl Solving {
     async fn all(self: Arc<Self>) -> Result<Solved> {
-        let graph = &self.plan.graph;
+        let graph = &self.prepared.graph;
         let mut running: Vec<Running> = Vec::with_capacity(graph.steps.len());
         for step in &graph.steps {
-            self.plan.vertices.announce(self.vertex(step)).await;
+            self.prepared.vertices.announce(self.vertex(step)).await;
             let parent = step.parent.and_then(|id| running.get(id)).cloned();
             let inputs = step.inputs.iter().map(|input| match input.from {
                 Source::Step(id) => running.get(id).cloned(),
@@ -173,7 +173,7 @@ impl Solving {
         let bad = |e: String| Error::system(format!("describe the image: {e}"));
         let file = serde_json::to_vec(&result.finish(&layers)).map_err(|e| bad(e.to_string()))?;
         let below = result.finish(&[]).rootfs.diff_ids;
-        let mut bases = self.plan.bases.values();
+        let mut bases = self.prepared.bases.values();
         let base = bases.find(|base| !below.is_empty() && base.file.rootfs.diff_ids == below);
         let base = base.and_then(|base| serde_json::to_vec(&base.file).ok());
         Ok(Built {
@@ -204,7 +204,7 @@ impl Solving {
     }
 
     fn vertex_id(&self, id: StepId) -> String {
-        self.plan.vertex(id)
+        self.prepared.vertex(id)
     }
 
     async fn step(
@@ -213,7 +213,7 @@ impl Solving {
         parent: Option<Running>,
         inputs: Vec<Option<Running>>,
     ) -> Result<Done> {
-        let step = self.plan.graph.steps.get(id).cloned();
+        let step = self.prepared.graph.steps.get(id).cloned();
         let mut step = step.ok_or_else(|| Error::system("there is no such step"))?;
         for input in &mut step.inputs {
             // What is downloaded is a file, and lies alone in its directory.
@@ -223,9 +223,9 @@ impl Solving {
         }
         let vertex = self.vertex(&step);
         if let Op::Image { name, .. } = &step.op {
-            let top = self.plan.bases.get(name).and_then(|base| base.top.clone());
+            let top = self.prepared.bases.get(name).and_then(|base| base.top.clone());
             let layer = top.as_ref().and_then(|top| self.inner.images.sealed(top));
-            self.plan.vertices.complete(vertex, true, None).await;
+            self.prepared.vertices.complete(vertex, true, None).await;
             return Ok(Done {
                 top,
                 made: None,
@@ -245,14 +245,14 @@ impl Solving {
             .map(|(input, running)| self.files(input, running));
         let (parent, files) = try_join(parent, try_join_all(files)).await?;
         let made = self.made(&step, &vertex, parent, files).await.map_err(|error| {
-            let place = Place {
+            let location = Location {
                 lines: vec![(step.lines.first, step.lines.last)],
-                ..self.plan.dockerfile.clone()
+                ..self.prepared.dockerfile.clone()
             };
-            error.at(place).in_vertex(&vertex.id)
+            error.at(location).in_vertex(&vertex.id)
         });
         if let Err(error) = &made {
-            self.plan.vertices.complete(vertex, false, Some(error)).await;
+            self.prepared.vertices.complete(vertex, false, Some(error)).await;
         }
         let made = made?;
         Ok(Done {
@@ -270,7 +270,7 @@ impl Solving {
                     .await
                     .map(Arc::new)
             }
-            None => self.plan.contexts.files(&input.from).await,
+            None => self.prepared.contexts.files(&input.from).await,
         }
     }
 
@@ -291,15 +291,15 @@ impl Solving {
                 Some(found)
             });
             if let Some(made) = found {
-                self.plan.vertices.complete(vertex.clone(), true, None).await;
+                self.prepared.vertices.complete(vertex.clone(), true, None).await;
                 return Ok(made);
             }
         }
         for reason in cache.explain(step, &key) {
             let text = format!("not in the cache: {reason}\n");
-            self.plan.vertices.log(&vertex.id, text).await;
+            self.prepared.vertices.log(&vertex.id, text).await;
         }
-        self.plan.vertices.start(vertex.clone()).await;
+        self.prepared.vertices.start(vertex.clone()).await;
         // One that is to be run anew is not shared with others.
         let name = match step.no_cache {
             true => format!("{} {:x}", key.digest, rand::random::<u64>()),
@@ -325,7 +325,7 @@ impl Solving {
                     stream,
                     data,
                 };
-                self.plan.vertices.progress.tell(Event::Log(log)).await;
+                self.prepared.vertices.progress.tell(Event::Log(log)).await;
             }
             match flight.outcome().await {
                 // The build that had started it is gone, and its client with it.
@@ -333,7 +333,7 @@ impl Solving {
                 made => break made?,
             }
         };
-        self.plan.vertices.complete(vertex.clone(), false, None).await;
+        self.prepared.vertices.complete(vertex.clone(), false, None).await;
         Ok(made)
     }
 

@@ -19,7 +19,7 @@ use shoal_api_buildkit::frontend::{
     ReadFileRequest, ReadFileResponse, Ref, RefMap, Result as Returned, ReturnRequest, ReturnResponse,
     SolveRequest, SolveResponse, StatFileRequest, StatFileResponse,
 };
-use shoal_node_builder::{CacheImport, Error, Job as Order, Solved};
+use shoal_node_builder::{CacheImport, Error, Job as BuilderJob, Solved};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -153,7 +153,12 @@ pub(crate) async fn solve(
     run(shared, lease, job, order).await
 }
 
-async fn run(shared: &Arc<Shared>, lease: &Lease, job: &Arc<Job>, order: Order) -> Result<Returned, Status> {
+async fn run(
+    shared: &Arc<Shared>,
+    lease: &Lease,
+    job: &Arc<Job>,
+    order: BuilderJob,
+) -> Result<Returned, Status> {
     let dropped = order.cancel.clone().drop_guard();
     let (solver, own) = (shared.solver.clone(), order.clone());
     let solved = job.tasks.spawn(async move { solver.solve(own).await }).await;
@@ -163,7 +168,7 @@ async fn run(shared: &Arc<Shared>, lease: &Lease, job: &Arc<Job>, order: Order) 
     result(lease, &order, &Arc::new(solved))
 }
 
-fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Order, Error> {
+fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<BuilderJob, Error> {
     let client = SessionClient {
         sessions: shared.sessions.clone(),
         contexts: shared.contexts.clone(),
@@ -172,7 +177,7 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Or
         elsewhere: options::elsewhere(wanted.options),
         uploaded: Default::default(),
     };
-    let mut order = Order::new(Arc::new(client), job.record.clone());
+    let mut order = BuilderJob::new(Arc::new(client), job.record.clone());
     order.cancel = job.cancel.child_token();
     let input = |key: &str| {
         let meant = shared.references.meant(wanted.inputs.get(key)?)?;
@@ -195,7 +200,7 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Or
 }
 
 /// A result as clients carry it. With several platforms, each has a reference of its own to the whole.
-fn result(lease: &Lease, order: &Order, solved: &Arc<Solved>) -> Result<Returned, Status> {
+fn result(lease: &Lease, order: &BuilderJob, solved: &Arc<Solved>) -> Result<Returned, Status> {
     let id = lease.add(Reference {
         solved: solved.clone(),
         job: order.clone(),

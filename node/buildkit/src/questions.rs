@@ -3,7 +3,7 @@
 use crate::files::tree::read_file;
 use crate::status;
 use bytes::Bytes;
-use shoal_node_builder::{Context, Error, Job, Place, Wanted};
+use shoal_node_builder::{Context, Error, Job, Location, Wanted};
 use shoal_node_core_build::{self as language, Answer, Dockerfile, Options, Platform};
 use shoal_node_drivers_images::Platform as Own;
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ pub(crate) async fn answer(question: &str, job: &Job) -> Result<BTreeMap<String,
     let text = dockerfile(job).await.map_err(|error| status::of(&error))?;
     let options = options(job);
     let failed = |error: language::Error| {
-        let place = Place {
+        let location = Location {
             file: job.dockerfile.clone(),
             text: text.clone().into(),
             lines: error
@@ -31,7 +31,7 @@ pub(crate) async fn answer(question: &str, job: &Job) -> Result<BTreeMap<String,
                 .map(|lines| (lines.first, lines.last))
                 .collect(),
         };
-        status::of(&Error::invalid(error.to_string()).at(place))
+        status::of(&Error::invalid(error.to_string()).at(location))
     };
     let parsed = || Dockerfile::parse(&job.dockerfile, &text).map_err(&failed);
     Ok(members(match question {

@@ -6,7 +6,7 @@ use prost::Message;
 use prost_types::Any;
 use serde_json::{Value, json};
 use shoal_api_buildkit::rpc;
-use shoal_node_builder::{Error, Kind, Place};
+use shoal_node_builder::{Error, Kind, Location};
 use tonic::{Code, Status};
 
 /// Details travel in a header, and clients take a megabyte of headers.
@@ -22,10 +22,10 @@ pub(crate) fn of(error: &Error) -> Status {
         Kind::Invalid | Kind::NotFound | Kind::Failed | Kind::System => Code::Unknown,
     };
     let mut details = Vec::new();
-    if let Some(place) = &error.place {
+    if let Some(location) = &error.location {
         details.push(detail(
             "github.com/moby/buildkit/errdefs.Source+json",
-            &source(place),
+            &source(location),
         ));
     }
     if let Some(vertex) = &error.vertex {
@@ -117,15 +117,15 @@ fn detail(kind: &str, value: &Value) -> Any {
     }
 }
 
-fn source(place: &Place) -> Value {
-    let ranges = place
+fn source(location: &Location) -> Value {
+    let ranges = location
         .lines
         .iter()
         .map(|(first, last)| json!({ "start": { "line": first }, "end": { "line": last } }));
     json!({
         "info": {
-            "filename": place.file,
-            "data": STANDARD.encode(excerpt(&place.text, &place.lines)),
+            "filename": location.file,
+            "data": STANDARD.encode(excerpt(&location.text, &location.lines)),
             "language": "Dockerfile",
         },
         "ranges": ranges.collect::<Vec<_>>(),
@@ -157,12 +157,12 @@ mod tests {
 
     #[test]
     fn an_error_carries_its_lines() {
-        let place = Place {
+        let location = Location {
             file: "Dockerfile".into(),
             text: b"FROM x\nRUNN\n".as_slice().into(),
             lines: vec![(2, 2)],
         };
-        let status = of(&Error::invalid("unknown instruction: RUNN").at(place));
+        let status = of(&Error::invalid("unknown instruction: RUNN").at(location));
         assert_eq!(status.code(), Code::Unknown);
         let whole = rpc::Status::decode(status.details()).expect("details");
         let source: Value = serde_json::from_slice(&whole.details[0].value).expect("JSON");

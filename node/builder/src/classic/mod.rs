@@ -77,16 +77,21 @@ impl Builds {
         cancel: CancellationToken,
     ) -> crate::Result<String> {
         let (job, tags) = request::job(&self.builder, request, told.progress(), cancel).await?;
-        let plan = tokio::select! {
-            plan = self.builder.plan(&job) => plan?,
+        let prepared = tokio::select! {
+            prepared = self.builder.prepare(&job) => prepared?,
             () = job.cancel.cancelled() => return Err(Error::canceled()),
         };
         if let Told::Text(text) = told {
-            let vertices = plan.graph.steps.iter().map(|step| plan.vertex(step.id)).collect();
-            text.begin(&plan.graph.classic, vertices).await;
+            let vertices = prepared
+                .graph
+                .steps
+                .iter()
+                .map(|step| prepared.vertex(step.id))
+                .collect();
+            text.begin(&prepared.graph.classic, vertices).await;
         }
-        let unused = plan.graph.unused_args.clone();
-        let solved = self.builder.run(&job, plan).await?;
+        let unused = prepared.graph.unused_args.clone();
+        let solved = self.builder.run(&job, prepared).await?;
         let output = Output::Image {
             names: tags,
             push: false,

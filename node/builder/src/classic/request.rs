@@ -16,7 +16,7 @@ use crate::client::{Client, Tree, Wanted};
 use crate::error::{Error, Result};
 use crate::files::{Files, Folder, receive};
 use crate::job::{CacheImport, Context, Job, NoCache};
-use crate::plan::read_file;
+use crate::prepare::read_file;
 use crate::progress::Progress;
 use crate::runner::{Limits, Network};
 

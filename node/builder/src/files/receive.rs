@@ -72,7 +72,7 @@ pub(crate) async fn receive(
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let path = folder.path().to_owned();
     let work = crate::blocking(move || {
-        let source = Pieces {
+        let source = BodyReader {
             pieces,
             rest: Bytes::new(),
             directory: path.clone(),
@@ -116,14 +116,14 @@ pub(crate) fn unpacked(source: impl Read + Send, path: &Path) -> Result<()> {
         .map_err(|e| Error::invalid(format!("could not read the build context: {e}")))
 }
 
-struct Pieces {
+struct BodyReader {
     pieces: mpsc::Receiver<io::Result<Bytes>>,
     rest: Bytes,
     directory: PathBuf,
     until_look: u64,
 }
 
-impl Read for Pieces {
+impl Read for BodyReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() {
             match self.pieces.blocking_recv() {

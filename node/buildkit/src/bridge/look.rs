@@ -12,7 +12,7 @@ use rustix::fs::{OFlags, fstat};
 use shoal_api_buildkit::definition::Definition;
 use shoal_api_buildkit::files::Stat;
 use shoal_api_buildkit::frontend::{ReadFileRequest, Result as Returned, StatFileRequest};
-use shoal_node_builder::{ExportResult, Job as Order, Output};
+use shoal_node_builder::{ExportResult, Job as BuilderJob, Output};
 use shoal_node_os::root;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -40,7 +40,7 @@ pub(super) async fn fetch(
         contexts: shared.contexts.clone(),
         dockerfile,
     };
-    let mut order = Order::new(Arc::new(client), job.record.clone());
+    let mut order = BuilderJob::new(Arc::new(client), job.record.clone());
     order.cancel = job.cancel.child_token();
     run(shared, lease, job, order).await
 }

@@ -9,7 +9,7 @@
 //! directory is exactly the same reads it too; another one gets a copy of its own. A copy without an index, or from before the
 //! host last started, is removed: nothing is synced to disk here.
 
-use super::plan::{Plan, is_same, plan};
+use super::difference::{Difference, difference, is_same};
 use super::tree::Tree;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -86,7 +86,7 @@ pub(crate) struct Change {
     key: String,
     tree: Tree,
     new: Vec<Stat>,
-    pub plan: Plan,
+    pub difference: Difference,
     whole: bool,
 }
 
@@ -128,26 +128,26 @@ impl Contexts {
         };
         let dir = self.path(number);
         let started = || {
-            let plan = plan(&old, &new);
+            let difference = difference(&old, &new);
             let shared = matches!(self.state(number), Some(State::Whole(_)));
-            if !shared && (!plan.is_empty() || old.is_empty()) {
+            if !shared && (!difference.is_empty() || old.is_empty()) {
                 let _ = fs::remove_file(dir.join("index"));
             }
             for name in ["files", "incoming"] {
                 fs::create_dir_all(dir.join(name))?;
             }
             let mut tree = Tree::open(&dir.join("files"), &dir.join("incoming"))?;
-            tree.prepare(&old, &new, &plan)?;
-            Ok((tree, plan))
+            tree.prepare(&old, &new, &difference)?;
+            Ok((tree, difference))
         };
         match started() {
-            Ok((tree, plan)) => Ok(Change {
+            Ok((tree, difference)) => Ok(Change {
                 contexts: self.clone(),
                 number,
                 key: key.to_owned(),
                 tree,
                 new,
-                plan,
+                difference,
                 whole: false,
             }),
             Err(error) => {
@@ -305,9 +305,9 @@ impl Contexts {
 impl Change {
     /// Writes the files that are asked for, as their pieces come; see [`Tree::write`]. Blocks.
     pub fn complete(mut self, next: impl FnMut() -> Option<(usize, Bytes)>) -> io::Result<Lease> {
-        if !self.plan.is_empty() || self.is_new() {
-            self.tree.write(&self.new, &self.plan, next)?;
-            self.tree.finish(&self.new, &self.plan)?;
+        if !self.difference.is_empty() || self.is_new() {
+            self.tree.write(&self.new, &self.difference, next)?;
+            self.tree.finish(&self.new, &self.difference)?;
             let index = Index {
                 boot: self.contexts.boot.clone(),
                 key: self.key.clone(),
@@ -413,7 +413,7 @@ mod tests {
     /// Each file holds its time as text.
     fn synced(contexts: &Arc<Contexts>, key: &str, new: &[Stat]) -> (Lease, usize) {
         let change = contexts.change(key, new.to_vec()).expect("change");
-        let fetched = change.plan.fetch.clone();
+        let fetched = change.difference.fetch.clone();
         let pieces = fetched.iter().flat_map(|at| {
             let text = new[*at].modified.to_string();
             [(*at, Bytes::from(text)), (*at, Bytes::new())]

@@ -3,7 +3,7 @@
 //! ```text
 //! receive   the conversation that brings a directory here: only files that changed are asked for
 //! listing   what the client says is there, checked entry by entry        pure
-//! plan      what an older copy lacks                                     pure
+//! difference  what an older copy lacks                                   pure
 //! tree      the copy on disk, changed by descriptor
 //! contexts  copies that are kept between builds
 //! send      a result's files to the client
@@ -11,9 +11,9 @@
 //! ```
 
 pub(crate) mod contexts;
+pub(crate) mod difference;
 pub(crate) mod listing;
 pub(crate) mod mode;
-pub(crate) mod plan;
 pub(crate) mod receive;
 pub(crate) mod send;
 pub(crate) mod tree;

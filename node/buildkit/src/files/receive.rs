@@ -69,7 +69,7 @@ pub(crate) async fn receive(
     }
     let contexts = contexts.clone();
     let change = blocking(move || contexts.change(&key, listing.into_entries())).await?;
-    let wanted: Vec<u32> = change.plan.fetch.iter().map(|at| *at as u32).collect();
+    let wanted: Vec<u32> = change.difference.fetch.iter().map(|at| *at as u32).collect();
     let mut left = wanted.len();
     let (to_disk, mut from_client) = mpsc::channel::<(usize, Bytes)>(PACKETS);
     let written = tokio::task::spawn_blocking(move || change.complete(|| from_client.blocking_recv()));

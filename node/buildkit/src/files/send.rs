@@ -25,7 +25,7 @@ pub(crate) struct Part {
 }
 
 /// Where the bytes of a listed entry are: part and path; none for what has no bytes.
-type Places = Vec<Option<(usize, Vec<u8>)>>;
+type FileSources = Vec<Option<(usize, Vec<u8>)>>;
 
 /// `call` answers the client's packets; ours go to `out`. The client answers nothing before it has heard of a file, so the
 /// listing goes out beside the call.
@@ -38,8 +38,8 @@ pub(crate) async fn send(
     let (listed, lister) = (parts.clone(), out.clone());
     let listing = tokio::task::spawn_blocking(move || list(&listed, &lister));
     let mut packets = call.await.map_err(|status| from_client(&status))?.into_inner();
-    let places = listing.await.map_err(|error| Error::system(error.to_string()))?;
-    let places: Arc<Places> = Arc::new(places.map_err(failed)?);
+    let sources = listing.await.map_err(|error| Error::system(error.to_string()))?;
+    let sources: Arc<FileSources> = Arc::new(sources.map_err(failed)?);
     loop {
         let packet = packets.message().await.map_err(|status| from_client(&status))?;
         let Some(packet) = packet else {
@@ -47,8 +47,8 @@ pub(crate) async fn send(
         };
         match packet.r#type() {
             Type::Req => {
-                let (parts, places, out) = (parts.clone(), places.clone(), out.clone());
-                let sending = tokio::task::spawn_blocking(move || file(&parts, &places, packet.id, &out));
+                let (parts, sources, out) = (parts.clone(), sources.clone(), out.clone());
+                let sending = tokio::task::spawn_blocking(move || file(&parts, &sources, packet.id, &out));
                 sending
                     .await
                     .map_err(|error| Error::system(error.to_string()))?
@@ -73,10 +73,10 @@ fn failed(error: io::Error) -> Error {
 }
 
 /// Lists everything, in the order that the other side insists on.
-fn list(parts: &[Part], out: &mpsc::Sender<Packet>) -> io::Result<Places> {
-    let mut places = Places::new();
-    let mut tell = |stat: Stat, place| {
-        places.push(place);
+fn list(parts: &[Part], out: &mpsc::Sender<Packet>) -> io::Result<FileSources> {
+    let mut sources = FileSources::new();
+    let mut tell = |stat: Stat, source| {
+        sources.push(source);
         say(out, Type::Stat, 0, Some(stat), Bytes::new())
     };
     for (number, part) in parts.iter().enumerate() {
@@ -91,7 +91,7 @@ fn list(parts: &[Part], out: &mpsc::Sender<Packet>) -> io::Result<Places> {
         let root = openat(&part.root, ".", DIRECTORY, Mode::empty())?;
         walk(root.as_fd(), &[], &mut |path, stat| {
             let bytes = stat.mode & (1 << 31 | 1 << 27 | 1 << 26 | 1 << 25 | 1 << 24) == 0;
-            let place = bytes.then(|| (number, path.to_vec()));
+            let source = bytes.then(|| (number, path.to_vec()));
             let shown = match part.prefix.is_empty() {
                 true => path.to_vec(),
                 false => [part.prefix.as_bytes(), b"/", path].concat(),
@@ -101,12 +101,12 @@ fn list(parts: &[Part], out: &mpsc::Sender<Packet>) -> io::Result<Places> {
                     path: shown.into(),
                     ..stat
                 },
-                place,
+                source,
             )
         })?;
     }
     say(out, Type::Stat, 0, None, Bytes::new())?;
-    Ok(places)
+    Ok(sources)
 }
 
 /// What the kernel says of a file, but for its name and where it leads.
@@ -163,8 +163,8 @@ fn walk(
 }
 
 /// Sends one file whole.
-fn file(parts: &[Part], places: &Places, id: u32, out: &mpsc::Sender<Packet>) -> io::Result<()> {
-    let Some(Some((part, path))) = places.get(id as usize) else {
+fn file(parts: &[Part], sources: &FileSources, id: u32, out: &mpsc::Sender<Packet>) -> io::Result<()> {
+    let Some(Some((part, path))) = sources.get(id as usize) else {
         return Err(io::Error::other(
             "the client asked for a file that was not offered",
         ));

@@ -1,8 +1,8 @@
 //! A copy of a client's directory on disk. Paths come from a checked listing, and each is still resolved by descriptor below
 //! the copy's root, without following links.
 
+use super::difference::Difference;
 use super::mode::{self, Kind};
-use super::plan::Plan;
 use bytes::Bytes;
 use rustix::fs::{
     AtFlags, FileType, Mode, OFlags, ResolveFlags, Timespec, Timestamps, UTIME_OMIT, XattrFlags, fchmod,
@@ -44,8 +44,8 @@ impl Tree {
     }
 
     /// Removes what is gone and makes directories, links and special files. Links between files have to wait.
-    pub fn prepare(&mut self, old: &[Stat], new: &[Stat], plan: &Plan) -> io::Result<()> {
-        for at in plan.remove.iter().rev() {
+    pub fn prepare(&mut self, old: &[Stat], new: &[Stat], difference: &Difference) -> io::Result<()> {
+        for at in difference.remove.iter().rev() {
             let entry = &old[*at];
             let directory = mode::kind(entry.mode) == Some(Kind::Directory);
             let flags = if directory {
@@ -62,7 +62,7 @@ impl Tree {
                 self.parent = None;
             }
         }
-        for at in &plan.make {
+        for at in &difference.make {
             self.make(&new[*at]).map_err(|error| on(&new[*at], error))?;
         }
         Ok(())
@@ -106,16 +106,17 @@ impl Tree {
         Ok(())
     }
 
-    /// Writes the files of `plan.fetch` as their pieces come: place in the listing and bytes, no bytes for the end. Returns when
+    /// Writes the files of `difference.fetch` as their pieces come: place in the listing and bytes, no bytes for the end. Returns when
     /// all are whole.
     pub fn write(
         &mut self,
         new: &[Stat],
-        plan: &Plan,
+        difference: &Difference,
         mut next: impl FnMut() -> Option<(usize, Bytes)>,
     ) -> io::Result<()> {
-        let mut left = plan.fetch.len();
-        let mut waiting: HashMap<usize, Option<Incoming>> = plan.fetch.iter().map(|at| (*at, None)).collect();
+        let mut left = difference.fetch.len();
+        let mut waiting: HashMap<usize, Option<Incoming>> =
+            difference.fetch.iter().map(|at| (*at, None)).collect();
         while left > 0 {
             let Some((at, data)) = next() else {
                 return Err(io::Error::new(
@@ -166,8 +167,8 @@ impl Tree {
     }
 
     /// Makes further names of files, and gives directories their modes and times.
-    pub fn finish(&mut self, new: &[Stat], plan: &Plan) -> io::Result<()> {
-        for entry in plan.make.iter().map(|at| &new[*at]) {
+    pub fn finish(&mut self, new: &[Stat], difference: &Difference) -> io::Result<()> {
+        for entry in difference.make.iter().map(|at| &new[*at]) {
             if mode::kind(entry.mode) == Some(Kind::File) {
                 self.link(entry).map_err(|error| on(entry, error))?;
             }

@@ -50,7 +50,7 @@ fn unpacked(contexts: &Arc<Contexts>, pieces: mpsc::Receiver<Bytes>) -> Result<L
         .complete(|| None)
         .map_err(failed)?;
     let root = File::open(lease.root()).map_err(failed)?;
-    let source = Pieces {
+    let source = UploadReader {
         pieces,
         rest: Bytes::new(),
     };
@@ -63,12 +63,12 @@ fn unpacked(contexts: &Arc<Contexts>, pieces: mpsc::Receiver<Bytes>) -> Result<L
     Ok(lease)
 }
 
-struct Pieces {
+struct UploadReader {
     pieces: mpsc::Receiver<Bytes>,
     rest: Bytes,
 }
 
-impl Read for Pieces {
+impl Read for UploadReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.rest.is_empty() {
             match self.pieces.blocking_recv() {

@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_node_builder::{
-    Context, Error, Event, ExportResult, Image, Job, Kind, Log, Output, Place, Result, Solved, Stream,
+    Context, Error, Event, ExportResult, Image, Job, Kind, Location, Log, Output, Result, Solved, Stream,
     Vertex, Wanted,
 };
 use shoal_node_buildkit::Solver;
@@ -64,12 +64,12 @@ impl Solver for Player {
             let id = step(&job, line, false, None).await;
             if let Err(error) = self.line(&job, line, &id).await {
                 step(&job, line, true, Some(&error.message)).await;
-                let place = Place {
+                let location = Location {
                     file: job.dockerfile.clone(),
                     text: text.clone().into_bytes().into(),
                     lines: vec![(at as u32 + 1, at as u32 + 1)],
                 };
-                return Err(error.at(place).in_vertex(&id));
+                return Err(error.at(location).in_vertex(&id));
             }
             step(&job, line, true, None).await;
         }

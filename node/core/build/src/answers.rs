@@ -2,7 +2,7 @@
 
 use crate::dockerfile::{Dockerfile, Kind};
 use crate::error::{Error, Lines};
-use crate::graph::{Graph, Planned, Stages, graph, stages};
+use crate::graph::{Graph, GraphOutcome, Stages, graph, stages};
 use crate::image::{BaseImage, ImageFile, ImageName};
 use crate::lint::Warning;
 use crate::options::Options;
@@ -82,8 +82,8 @@ fn whole(stages: Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result<Grap
     let mut images = images.clone();
     loop {
         match graph(&stages, &images)? {
-            Planned::Graph(graph) => return Ok(graph),
-            Planned::Needs(more) => images.extend(more.into_keys().map(|name| {
+            GraphOutcome::Graph(graph) => return Ok(graph),
+            GraphOutcome::Needs(more) => images.extend(more.into_keys().map(|name| {
                 let image = BaseImage {
                     shown: name.name.clone(),
                     file: ImageFile {

@@ -9,8 +9,8 @@
 //! let stages = stages(&Dockerfile::parse("Dockerfile", bytes)?, &options)?;
 //! let graph = loop {
 //!     match graph(&stages, &images)? {
-//!         Planned::Graph(graph) => break graph,
-//!         Planned::Needs(more) => images.extend(look_up(more)),
+//!         GraphOutcome::Graph(graph) => break graph,
+//!         GraphOutcome::Needs(more) => images.extend(look_up(more)),
 //!     }
 //! };
 //! ```
@@ -36,9 +36,9 @@ mod mount;
 mod mutated;
 mod options;
 mod outline;
-mod plan;
 mod platform;
 mod remote;
+mod stage_table;
 mod step;
 #[cfg(test)]
 mod stories;
@@ -48,7 +48,7 @@ pub use answers::{Answer, check, describe, outline, targets};
 pub use change::change;
 pub use dockerfile::Dockerfile;
 pub use error::{Error, Lines};
-pub use graph::{ClassicStep, Graph, Planned, Reads, Stages, graph, stages};
+pub use graph::{ClassicStep, Graph, GraphOutcome, Reads, Stages, graph, stages};
 pub use ignore::Patterns;
 pub use image::{BaseImage, History, ImageFile, ImageName, Layer, ResultImage, RootFs};
 pub use key::{Ingredient, Key, explain, key};

@@ -78,8 +78,8 @@ pub fn build(dockerfile: &[u8], options: &Options, known: &BTreeMap<String, Valu
     let mut images = BTreeMap::new();
     loop {
         match graph(&stages, &images)? {
-            Planned::Graph(graph) => return Ok(graph),
-            Planned::Needs(more) => {
+            GraphOutcome::Graph(graph) => return Ok(graph),
+            GraphOutcome::Needs(more) => {
                 for (name, lines) in more {
                     let Some(file) = known.get(&name.name) else {
                         return Err(

@@ -1,24 +1,24 @@
 //! COPY and ADD: where files come from and where they go.
 
-use super::stage::{Builder, Place, State};
+use super::stage::{Builder, StageCursor, State};
 use crate::config::below;
 use crate::dockerfile::{Files, Instruction};
 use crate::error::Error;
 use crate::expand::{Style, expand};
 use crate::ignore::Patterns;
-use crate::plan::Planned;
 use crate::remote::{Git, Remote, Url};
+use crate::stage_table::ResolvedInstruction;
 use crate::step::{Copy, Input, Mode, Op, Source, Step, Text};
 use shoal_node_core_host::binds::clean;
 
 pub fn copy(
     builder: &mut Builder,
     state: &mut State,
-    planned: &Planned,
+    resolved: &ResolvedInstruction,
     files: &Files,
-    place: &mut Place,
+    cursor: &mut StageCursor,
 ) -> Result<(), Error> {
-    let instruction = &*planned.instruction;
+    let instruction = &*resolved.instruction;
     let name = if files.add { "ADD" } else { "COPY" };
     let (escape, scope, lint) = (
         builder.dockerfile.directives.escape,
@@ -64,8 +64,8 @@ pub fn copy(
     // Told here, not when files are copied.
     Patterns::new(&exclude)?;
 
-    let from = match planned.from.first() {
-        Some(Some(base)) => builder.source(base, place, instruction.lines)?,
+    let from = match resolved.from.first() {
+        Some(Some(base)) => builder.source(base, cursor, instruction.lines)?,
         _ => Source::Context,
     };
     let mut inputs = Vec::new();
@@ -107,7 +107,7 @@ pub fn copy(
 
     let ends = ["/", "/.", "/.."].iter().any(|end| destination.ends_with(end));
     let step = Step {
-        name: builder.expanded_name(state, place, &instruction.text),
+        name: builder.expanded_name(state, cursor, &instruction.text),
         inputs,
         op: Op::Copy(Copy {
             texts,
@@ -118,7 +118,7 @@ pub fn copy(
             exclude,
             link: files.link,
         }),
-        ..builder.step(state, place, instruction.lines)
+        ..builder.step(state, cursor, instruction.lines)
     };
     builder.add(state, step, history)
 }

@@ -10,8 +10,8 @@ use crate::image::{BaseImage, ImageName, ResultImage};
 use crate::lint::{Lint, Warning};
 use crate::options::Options;
 use crate::outline::Outline;
-use crate::plan::Plan;
 use crate::platform::Platform;
+use crate::stage_table::StageTable;
 use crate::step::{Source, Step, StepId};
 use stage::Builder;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ pub struct Stages {
 
 /// What [`graph`] answers.
 #[derive(Clone, Debug)]
-pub enum Planned {
+pub enum GraphOutcome {
     Graph(Graph),
     /// These images have to be known first.
     Needs(BTreeMap<ImageName, Lines>),
@@ -106,14 +106,14 @@ pub fn stages(dockerfile: &Dockerfile, options: &Options) -> Result<Stages, Erro
         all: false,
     };
     for platform in stages.platforms() {
-        let plan = stages.plan(&platform, &BTreeMap::new(), &mut Lint::default())?;
-        stages.images.extend(plan.needed);
+        let table = stages.table(&platform, &BTreeMap::new(), &mut Lint::default())?;
+        stages.images.extend(table.needed);
     }
     Ok(stages)
 }
 
 /// Lays out the steps.
-pub fn graph(stages: &Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result<Planned, Error> {
+pub fn graph(stages: &Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result<GraphOutcome, Error> {
     let (dockerfile, options) = (&stages.dockerfile, &stages.options);
     let directive = dockerfile.directives.check.as_deref().unwrap_or_default();
     let check = options
@@ -123,23 +123,23 @@ pub fn graph(stages: &Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result
     let mut lint = Lint::new(check)?;
     lint.file(dockerfile);
 
-    let mut plans = Vec::new();
+    let mut tables = Vec::new();
     let mut needed = BTreeMap::new();
     for platform in stages.platforms() {
-        let mut plan = stages.plan(&platform, images, &mut lint)?;
-        needed.append(&mut plan.needed);
-        plans.push(plan);
+        let mut table = stages.table(&platform, images, &mut lint)?;
+        needed.append(&mut table.needed);
+        tables.push(table);
     }
     if !needed.is_empty() {
-        return Ok(Planned::Needs(needed));
+        return Ok(GraphOutcome::Needs(needed));
     }
     let mut builder = Builder::new(dockerfile, options, images, lint);
-    for plan in &plans {
-        builder.plan(plan)?;
+    for table in &tables {
+        builder.platform(table)?;
     }
     let mut graph = builder.done()?;
     graph.unused_args = unused(dockerfile, options);
-    Ok(Planned::Graph(graph))
+    Ok(GraphOutcome::Graph(graph))
 }
 
 impl Stages {
@@ -156,13 +156,13 @@ impl Stages {
         }
     }
 
-    fn plan(
+    fn table(
         &self,
         platform: &Platform,
         images: &BTreeMap<ImageName, BaseImage>,
         lint: &mut Lint,
-    ) -> Result<Plan, Error> {
-        Plan::new(&self.dockerfile, &self.options, platform, images, self.all, lint)
+    ) -> Result<StageTable, Error> {
+        StageTable::new(&self.dockerfile, &self.options, platform, images, self.all, lint)
     }
 }
 

@@ -1,13 +1,13 @@
 //! RUN: its command, its environment, its mounts.
 
-use super::stage::{Builder, Place, State};
+use super::stage::{Builder, StageCursor, State};
 use crate::config::below;
 use crate::dockerfile::{Command, Heredoc, Kind};
 use crate::error::{Error, Lines};
 use crate::expand::{Style, expand};
 use crate::mount::{self, Written};
 use crate::options::{Network, Sandbox};
-use crate::plan::{Base, Planned};
+use crate::stage_table::{Base, ResolvedInstruction};
 use crate::step::{Input, Mount, MountKind, Op, Run, Source, Step};
 use shoal_node_core_host::binds::clean;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ pub fn is_proxy(name: &str) -> bool {
 pub fn run(
     builder: &mut Builder,
     state: &mut State,
-    planned: &Planned,
-    place: &mut Place,
+    resolved: &ResolvedInstruction,
+    cursor: &mut StageCursor,
 ) -> Result<(), Error> {
-    let instruction = &*planned.instruction;
+    let instruction = &*resolved.instruction;
     let Kind::Run {
         command,
         heredocs,
@@ -44,7 +44,7 @@ pub fn run(
 
     let mut inputs = Vec::new();
     let mut made: Vec<Mount> = script.into_iter().collect();
-    for (text, from) in mounts.iter().zip(&planned.from) {
+    for (text, from) in mounts.iter().zip(&resolved.from) {
         let escape = builder.dockerfile.directives.escape;
         let (lint, scope) = (&mut builder.lint, &state.scope);
         let mut word = |text: &str| match expand(text, scope, escape, Style::Word) {
@@ -57,7 +57,7 @@ pub fn run(
         let written = mount::parse(text, &mut word)?;
         builder.graph.outline.mount(&written, instruction);
         let source = match from {
-            Some(base) => Some(builder.source(base, place, instruction.lines)?),
+            Some(base) => Some(builder.source(base, cursor, instruction.lines)?),
             None => None,
         };
         let cwd = &state.file.config.working_dir;
@@ -109,7 +109,7 @@ pub fn run(
     builder.spend(args.iter().map(String::len).sum::<usize>() + state.declared.len() * 20)?;
     let history = history(&args, state);
     let step = Step {
-        name: builder.expanded_name(state, place, &instruction.text) + &summary,
+        name: builder.expanded_name(state, cursor, &instruction.text) + &summary,
         inputs,
         op: Op::Run(Run {
             args,
@@ -123,7 +123,7 @@ pub fn run(
             insecure,
             sandbox,
         }),
-        ..builder.step(state, place, instruction.lines)
+        ..builder.step(state, cursor, instruction.lines)
     };
     builder.add(state, step, history)
 }
@@ -300,11 +300,11 @@ fn mounted(
 
 impl Builder<'_> {
     /// Where the files of a stage or image are.
-    pub fn source(&mut self, base: &Base, place: &Place, lines: Lines) -> Result<Source, Error> {
+    pub fn source(&mut self, base: &Base, cursor: &StageCursor, lines: Lines) -> Result<Source, Error> {
         let step = match base {
             Base::Scratch => None,
             Base::Files(name) => return Ok(Source::Named(name.clone())),
-            Base::Stage(number) => place.states[*number].as_ref().and_then(|state| state.top),
+            Base::Stage(number) => cursor.states[*number].as_ref().and_then(|state| state.top),
             Base::Image(name) => {
                 let shown = format!("FROM {}", self.image(name)?.shown);
                 self.image_step(name, shown, lines)?

@@ -13,8 +13,8 @@ use crate::image::{BaseImage, History, ImageFile, ImageName, ResultImage};
 use crate::lint::Lint;
 use crate::options::{NoCache, Options};
 use crate::outline::Outline;
-use crate::plan::{Base, Plan, Planned, Stage};
 use crate::platform::Platform;
+use crate::stage_table::{Base, ResolvedInstruction, Stage, StageTable};
 use crate::step::{Copy, Input, Op, Source, Step, StepId, Workdir};
 use shoal_api_types::Timestamp;
 use std::collections::BTreeMap;
@@ -56,10 +56,10 @@ pub struct State {
 }
 
 /// Where in its stage a step is.
-pub struct Place<'a> {
+pub struct StageCursor<'a> {
     pub stage: &'a Stage,
     pub number: usize,
-    pub plan: &'a Plan,
+    pub table: &'a StageTable,
     /// The stages before.
     pub states: &'a [Option<State>],
     done: usize,
@@ -92,9 +92,9 @@ impl<'a> Builder<'a> {
     }
 
     /// Adds the steps for one platform.
-    pub fn plan(&mut self, plan: &Plan) -> Result<(), Error> {
+    pub fn platform(&mut self, table: &StageTable) -> Result<(), Error> {
         let epoch = self.options.args.get("SOURCE_DATE_EPOCH").map(|epoch| &**epoch);
-        self.epoch = match epoch.or(plan.args.get("SOURCE_DATE_EPOCH")) {
+        self.epoch = match epoch.or(table.args.get("SOURCE_DATE_EPOCH")) {
             None | Some("") => None,
             Some(seconds) => match seconds.parse::<i64>() {
                 Ok(seconds) => Some(Timestamp::from_unix(seconds, 0).to_string()),
@@ -102,24 +102,24 @@ impl<'a> Builder<'a> {
             },
         };
         self.graph.outline = Outline::default();
-        let mut states: Vec<Option<State>> = vec![None; plan.stages.len()];
-        for (number, stage) in plan.stages.iter().enumerate().filter(|(_, stage)| stage.needed) {
-            let state = self.stage(plan, number, stage, &states)?;
+        let mut states: Vec<Option<State>> = vec![None; table.stages.len()];
+        for (number, stage) in table.stages.iter().enumerate().filter(|(_, stage)| stage.needed) {
+            let state = self.stage(table, number, stage, &states)?;
             states[number] = Some(state);
         }
-        if let Some(state) = states[plan.target].take() {
-            let result = self.result(plan, state);
+        if let Some(state) = states[table.target].take() {
+            let result = self.result(table, state);
             self.graph.results.push(result);
         }
         Ok(())
     }
 
-    fn result(&mut self, plan: &Plan, state: State) -> ResultImage {
+    fn result(&mut self, table: &StageTable, state: State) -> ResultImage {
         let mut file = state.file;
         if !self.options.platforms.is_empty() || file.os.is_empty() {
-            file.os.clone_from(&plan.platform.os);
-            file.architecture.clone_from(&plan.platform.architecture);
-            file.variant.clone_from(&plan.platform.variant);
+            file.os.clone_from(&table.platform.os);
+            file.architecture.clone_from(&table.platform.architecture);
+            file.variant.clone_from(&table.platform.variant);
         }
         if !self.options.labels.is_empty() {
             let mut text = "LABEL".to_owned();
@@ -127,7 +127,7 @@ impl<'a> Builder<'a> {
                 file.config.labels.insert(key.clone(), value.clone());
                 text = text + " " + key + "=" + value;
             }
-            self.classic(text, None, plan.target);
+            self.classic(text, None, table.target);
         }
         ResultImage {
             platform: file.platform(),
@@ -141,23 +141,23 @@ impl<'a> Builder<'a> {
 
     fn stage(
         &mut self,
-        plan: &Plan,
+        table: &StageTable,
         number: usize,
         stage: &Stage,
         states: &[Option<State>],
     ) -> Result<State, Error> {
         let lines = stage.from.lines;
-        let layer = |planned: &&Planned| {
+        let layer = |resolved: &&ResolvedInstruction| {
             matches!(
-                planned.instruction.kind,
+                resolved.instruction.kind,
                 Kind::Run { .. } | Kind::Copy(_) | Kind::Workdir(_)
             )
         };
         let own = matches!(stage.base, Base::Image(_) | Base::Files(_));
-        let mut place = Place {
+        let mut cursor = StageCursor {
             stage,
             number,
-            plan,
+            table,
             states,
             done: 0,
             total: stage.instructions.iter().filter(layer).count() + usize::from(own),
@@ -175,19 +175,19 @@ impl<'a> Builder<'a> {
                 self.spend(state.size()).map_err(|e| e.at(lines))?;
                 state
             }
-            base => self.base(base, &mut place).map_err(|e| e.at(lines))?,
+            base => self.base(base, &mut cursor).map_err(|e| e.at(lines))?,
         };
         if state.env.get("PATH").is_none() {
             state.env.set("PATH", PATH);
             state.scope.set("PATH", PATH);
         }
-        self.outline_of(plan, stage);
+        self.outline_of(table, stage);
         self.classic(stage.from.text.clone(), state.top.filter(|_| own), number);
 
         let mut own_command = false;
         let mut seen: BTreeMap<&str, &Instruction> = BTreeMap::new();
-        for planned in &stage.instructions {
-            let instruction = &*planned.instruction;
+        for resolved in &stage.instructions {
+            let instruction = &*resolved.instruction;
             self.lint.instruction(instruction);
             let once = match instruction.kind {
                 Kind::Cmd(_) => Some("CMD"),
@@ -207,9 +207,9 @@ impl<'a> Builder<'a> {
                 );
             }
             let top = state.top;
-            self.instruction(&mut state, planned, &mut place, &mut own_command)
+            self.instruction(&mut state, resolved, &mut cursor, &mut own_command)
                 .map_err(|error| error.at(instruction.lines))?;
-            let trigger = if planned.trigger { "ONBUILD " } else { "" };
+            let trigger = if resolved.trigger { "ONBUILD " } else { "" };
             let step = state.top.filter(|_| state.top != top);
             self.classic(format!("{trigger}{}", instruction.text), step, number);
         }
@@ -218,13 +218,13 @@ impl<'a> Builder<'a> {
     }
 
     /// What a stage starts from, if that is no other stage.
-    fn base(&mut self, base: &Base, place: &mut Place) -> Result<State, Error> {
-        let wanted = place
+    fn base(&mut self, base: &Base, cursor: &mut StageCursor) -> Result<State, Error> {
+        let wanted = cursor
             .stage
             .platform
             .clone()
-            .unwrap_or_else(|| place.plan.platform.clone());
-        let lines = place.stage.from.lines;
+            .unwrap_or_else(|| cursor.table.platform.clone());
+        let lines = cursor.stage.from.lines;
         let mut state = State {
             top: None,
             layers: Vec::new(),
@@ -254,7 +254,7 @@ impl<'a> Builder<'a> {
                     && (&actual.os, &actual.architecture) != (&wanted.os, &wanted.architecture)
                 {
                     let message = format!("{} is for {actual}, and the build is for {wanted}", name.name);
-                    let comments = &place.stage.from.comments;
+                    let comments = &cursor.stage.from.comments;
                     self.lint
                         .warn("InvalidBaseImagePlatform", message, lines, comments);
                     state.platform = actual;
@@ -263,13 +263,13 @@ impl<'a> Builder<'a> {
                 state.inherited = state.file.history.len();
                 state.env = Environment::new(&image.file.config.env);
                 state.scope = state.env.clone();
-                let shown = self.name(place, &format!("FROM {}", image.shown));
+                let shown = self.name(cursor, &format!("FROM {}", image.shown));
                 state.top = self.image_step(name, shown, lines)?;
             }
             Base::Files(name) => {
                 let history = format!("FROM {name}");
                 let step = Step {
-                    name: self.name(place, &history),
+                    name: self.name(cursor, &history),
                     inputs: vec![Input {
                         from: Source::Named(name.clone()),
                         path: "/".into(),
@@ -281,7 +281,7 @@ impl<'a> Builder<'a> {
                         into: true,
                         ..Copy::default()
                     }),
-                    ..self.step(&state, place, lines)
+                    ..self.step(&state, cursor, lines)
                 };
                 self.add(&mut state, step, history)?;
             }
@@ -331,16 +331,16 @@ impl<'a> Builder<'a> {
     fn instruction(
         &mut self,
         state: &mut State,
-        planned: &Planned,
-        place: &mut Place,
+        resolved: &ResolvedInstruction,
+        cursor: &mut StageCursor,
         own_command: &mut bool,
     ) -> Result<(), Error> {
-        let instruction = &*planned.instruction;
+        let instruction = &*resolved.instruction;
         let mut unwise = None;
         match &instruction.kind {
-            Kind::Run { .. } => return run::run(self, state, planned, place),
-            Kind::Copy(files) => return super::copy::copy(self, state, planned, files, place),
-            Kind::Arg(args) => return self.args(state, args, instruction, place),
+            Kind::Run { .. } => return run::run(self, state, resolved, cursor),
+            Kind::Copy(files) => return super::copy::copy(self, state, resolved, files, cursor),
+            Kind::Arg(args) => return self.args(state, args, instruction, cursor),
             Kind::Maintainer(author) => {
                 state.file.author.clone_from(author);
                 return self.remember(state, format!("MAINTAINER {author}"), true);
@@ -384,7 +384,7 @@ impl<'a> Builder<'a> {
         bounded(&state.scope)?;
         match instruction.kind {
             Kind::Onbuild(_) => Ok(()),
-            Kind::Workdir(_) => self.workdir(state, instruction, change.history, place),
+            Kind::Workdir(_) => self.workdir(state, instruction, change.history, cursor),
             _ => self.remember(state, change.history, true),
         }
     }
@@ -394,10 +394,10 @@ impl<'a> Builder<'a> {
         state: &mut State,
         instruction: &Instruction,
         history: String,
-        place: &mut Place,
+        cursor: &mut StageCursor,
     ) -> Result<(), Error> {
         let path = state.file.config.working_dir.clone();
-        let name = self.expanded_name(state, place, &instruction.text);
+        let name = self.expanded_name(state, cursor, &instruction.text);
         if path == "/" {
             return self.remember(state, history, true);
         }
@@ -407,7 +407,7 @@ impl<'a> Builder<'a> {
                 path,
                 user: state.file.config.user.clone(),
             }),
-            ..self.step(state, place, instruction.lines)
+            ..self.step(state, cursor, instruction.lines)
         };
         self.add(state, step, history)
     }

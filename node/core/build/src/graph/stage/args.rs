@@ -1,11 +1,11 @@
 //! ARG: values of the build, of the Dockerfile and of the stage.
 
-use super::{Builder, Place, State, bounded};
+use super::{Builder, StageCursor, State, bounded};
 use crate::dockerfile::{Instruction, Kind};
 use crate::error::Error;
 use crate::expand::{Style, expand};
 use crate::outline::Arg;
-use crate::plan::{Plan, Stage};
+use crate::stage_table::{Stage, StageTable};
 
 impl Builder<'_> {
     pub(super) fn args(
@@ -13,11 +13,11 @@ impl Builder<'_> {
         state: &mut State,
         args: &[(String, Option<String>)],
         instruction: &Instruction,
-        place: &Place,
+        cursor: &StageCursor,
     ) -> Result<(), Error> {
         let mut history = "ARG".to_owned();
         for (name, default) in args {
-            let global = place.plan.args.get(name);
+            let global = cursor.table.args.get(name);
             let value = match (self.options.args.get(name), default) {
                 (Some(value), _) => Some(value.clone()),
                 (None, Some(default)) => {
@@ -54,13 +54,13 @@ impl Builder<'_> {
     }
 
     /// ARGs before the first FROM are taken where a FROM names them.
-    pub(super) fn outline_of(&mut self, plan: &Plan, stage: &Stage) {
+    pub(super) fn outline_of(&mut self, table: &StageTable, stage: &Stage) {
         for instruction in &self.dockerfile.args {
             if let Kind::Arg(args) = &instruction.kind {
                 for (name, _) in args.iter().filter(|(name, _)| stage.args.contains(name)) {
                     self.graph
                         .outline
-                        .arg(Arg::new(name, plan.args.get(name), instruction));
+                        .arg(Arg::new(name, table.args.get(name), instruction));
                 }
             }
         }

@@ -1,11 +1,11 @@
 //! Adding steps to the graph and entries to the history, with the names that users see.
 
-use super::{Builder, Place, State};
+use super::{Builder, StageCursor, State};
 use crate::error::{Error, Lines};
 use crate::expand::{Style, expand};
 use crate::graph::ClassicStep;
 use crate::image::History;
-use crate::plan::shown;
+use crate::stage_table::shown;
 use crate::step::{Op, Step, StepId, Workdir};
 
 const COMMENT: &str = "buildkit.dockerfile.v0";
@@ -14,10 +14,10 @@ const TEXT_MAX: usize = 128 << 20;
 
 impl Builder<'_> {
     /// A step on top of what there is, its work still missing.
-    pub fn step(&self, state: &State, place: &Place, lines: Lines) -> Step {
+    pub fn step(&self, state: &State, cursor: &StageCursor, lines: Lines) -> Step {
         let platform = match self.options.platforms.len() {
             0 | 1 => String::new(),
-            _ => format!("{} ", place.plan.platform),
+            _ => format!("{} ", cursor.table.platform),
         };
         Step {
             id: self.graph.steps.len(),
@@ -27,11 +27,11 @@ impl Builder<'_> {
             parent: state.top,
             inputs: Vec::new(),
             op: Op::Workdir(Workdir::default()),
-            no_cache: place.no_cache,
+            no_cache: cursor.no_cache,
             place: format!(
                 "{platform}{}/{}",
-                shown(&place.stage.name, place.number),
-                place.done
+                shown(&cursor.stage.name, cursor.number),
+                cursor.done
             ),
         }
     }
@@ -73,36 +73,39 @@ impl Builder<'_> {
     }
 
     /// An instruction as it is shown, known variables replaced.
-    pub fn expanded_name(&self, state: &State, place: &mut Place, text: &str) -> String {
+    pub fn expanded_name(&self, state: &State, cursor: &mut StageCursor, text: &str) -> String {
         let shown = expand(
             text,
             &state.scope,
             self.dockerfile.directives.escape,
             Style::Shown,
         );
-        self.name(place, &shown.map_or_else(|_| text.to_owned(), |shown| shown.text))
+        self.name(
+            cursor,
+            &shown.map_or_else(|_| text.to_owned(), |shown| shown.text),
+        )
     }
 
     /// `[linux/arm64 build 2/3] RUN make`.
-    pub(super) fn name(&self, place: &mut Place, text: &str) -> String {
+    pub(super) fn name(&self, cursor: &mut StageCursor, text: &str) -> String {
         let (word, rest) = text.split_once(char::is_whitespace).unwrap_or((text, ""));
-        place.done += 1;
+        cursor.done += 1;
         let platform = match self.options.platforms.len() {
             0 | 1 => String::new(),
             _ => format!(
                 "{} ",
-                place.stage.platform.as_ref().unwrap_or(&place.plan.platform)
+                cursor.stage.platform.as_ref().unwrap_or(&cursor.table.platform)
             ),
         };
-        let stage = match place.plan.stages.len() {
+        let stage = match cursor.table.stages.len() {
             1 => String::new(),
-            _ => shown(&place.stage.name, place.number) + " ",
+            _ => shown(&cursor.stage.name, cursor.number) + " ",
         };
-        let width = place.total.to_string().len();
+        let width = cursor.total.to_string().len();
         format!(
             "[{platform}{stage}{:>width$}/{}] {} {}",
-            place.done,
-            place.total,
+            cursor.done,
+            cursor.total,
             word.to_ascii_uppercase(),
             rest.trim_start()
         )

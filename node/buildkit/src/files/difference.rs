@@ -6,9 +6,9 @@ use shoal_api_buildkit::files::Stat;
 use std::cmp::Ordering;
 use std::collections::HashSet;
 
-/// Places in the new listing, but for `remove`, which has places in the old one. All are rising.
+/// Positions in the new listing, but for `remove`, which has positions in the old one. All are rising.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Plan {
+pub(crate) struct Difference {
     /// Gone, or of another type.
     pub remove: Vec<usize>,
     /// Files whose bytes are needed.
@@ -17,14 +17,14 @@ pub(crate) struct Plan {
     pub make: Vec<usize>,
 }
 
-impl Plan {
+impl Difference {
     pub fn is_empty(&self) -> bool {
         self.remove.is_empty() && self.fetch.is_empty() && self.make.is_empty()
     }
 }
 
-pub(crate) fn plan(old: &[Stat], new: &[Stat]) -> Plan {
-    let mut plan = Plan::default();
+pub(crate) fn difference(old: &[Stat], new: &[Stat]) -> Difference {
+    let mut difference = Difference::default();
     let mut fetched: HashSet<&[u8]> = HashSet::new();
     let (mut o, mut n) = (0, 0);
     while o < old.len() || n < new.len() {
@@ -34,7 +34,7 @@ pub(crate) fn plan(old: &[Stat], new: &[Stat]) -> Plan {
             _ => Ordering::Greater,
         };
         if relation == Ordering::Less {
-            plan.remove.push(o);
+            difference.remove.push(o);
             o += 1;
             continue;
         }
@@ -44,23 +44,23 @@ pub(crate) fn plan(old: &[Stat], new: &[Stat]) -> Plan {
         if let Some(before) = before
             && mode::kind(before.mode) != kind
         {
-            plan.remove.push(o);
+            difference.remove.push(o);
         }
         let linked = kind == Some(Kind::File) && !entry.link.is_empty();
         // A file that is replaced loses its other names.
         let stale = linked && fetched.contains(&entry.link[..]);
         if stale || !before.is_some_and(|before| is_same(before, entry)) {
             if kind == Some(Kind::File) && !linked {
-                plan.fetch.push(n);
+                difference.fetch.push(n);
                 fetched.insert(&entry.path);
             } else {
-                plan.make.push(n);
+                difference.make.push(n);
             }
         }
         o += usize::from(before.is_some());
         n += 1;
     }
-    plan
+    difference
 }
 
 /// By all that a client tells of a file without its bytes. A directory's size and time change with its files.
@@ -103,21 +103,21 @@ mod tests {
             file("a/y", 2),
             file("c", 1),
         ];
-        let plan = plan(&old, &new);
+        let difference = difference(&old, &new);
         assert_eq!(
-            (plan.remove, plan.fetch, plan.make),
+            (difference.remove, difference.fetch, difference.make),
             (vec![3], vec![2, 3], vec![])
         );
-        assert!(super::plan(&new, &new).is_empty());
+        assert!(super::difference(&new, &new).is_empty());
     }
 
     #[test]
     fn another_type_takes_the_place() {
         let old = [stat("a", DIRECTORY, ""), file("a/x", 1), stat("l", SYMLINK, "a")];
         let new = [file("a", 1), stat("l", DIRECTORY, ""), file("l/x", 1)];
-        let plan = plan(&old, &new);
+        let difference = difference(&old, &new);
         assert_eq!(
-            (plan.remove, plan.fetch, plan.make),
+            (difference.remove, difference.fetch, difference.make),
             (vec![0, 1, 2], vec![0, 2], vec![1])
         );
     }
@@ -125,7 +125,7 @@ mod tests {
     #[test]
     fn links_to_a_changed_file_are_made_again() {
         let link = stat("b", 0o644, "a");
-        let plan = plan(&[file("a", 1), link.clone()], &[file("a", 2), link]);
-        assert_eq!((plan.fetch, plan.make), (vec![0], vec![1]));
+        let difference = difference(&[file("a", 1), link.clone()], &[file("a", 2), link]);
+        assert_eq!((difference.fetch, difference.make), (vec![0], vec![1]));
     }
 }

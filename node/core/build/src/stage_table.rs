@@ -16,7 +16,7 @@ use std::sync::Arc;
 const TRIGGERS_MAX: usize = 10_000;
 
 #[derive(Debug)]
-pub struct Plan {
+pub struct StageTable {
     pub platform: Platform,
     /// ARGs before the first FROM, and those that are there without it.
     pub args: Environment,
@@ -37,7 +37,7 @@ pub struct Stage {
     pub replaced: bool,
     /// `--platform`.
     pub platform: Option<Platform>,
-    pub instructions: Vec<Planned>,
+    pub instructions: Vec<ResolvedInstruction>,
     /// Whether the target needs it.
     pub needed: bool,
     /// Global ARGs that its FROM uses.
@@ -46,7 +46,7 @@ pub struct Stage {
 
 /// An instruction, and where `--from` leads: one place for COPY, one for each mount of RUN.
 #[derive(Clone, Debug)]
-pub struct Planned {
+pub struct ResolvedInstruction {
     pub instruction: Arc<Instruction>,
     pub from: Vec<Option<Base>>,
     /// It comes from ONBUILD of the base image.
@@ -63,7 +63,7 @@ pub enum Base {
     Files(String),
 }
 
-impl Plan {
+impl StageTable {
     /// `all`: every stage is needed, as for a check without a target.
     pub fn new(
         dockerfile: &Dockerfile,
@@ -72,9 +72,9 @@ impl Plan {
         images: &BTreeMap<ImageName, BaseImage>,
         all: bool,
         lint: &mut Lint,
-    ) -> Result<Plan, Error> {
+    ) -> Result<StageTable, Error> {
         let escape = dockerfile.directives.escape;
-        let mut plan = Plan {
+        let mut table = StageTable {
             platform: platform.clone(),
             args: global_args(dockerfile, options, platform, true)?,
             stages: Vec::new(),
@@ -95,7 +95,7 @@ impl Plan {
         let mut names = BTreeMap::new();
         for text in &dockerfile.stages {
             let lines = text.from.lines;
-            let stage = plan
+            let stage = table
                 .stage(text, options, escape, &names, &declared, lint)
                 .map_err(|e| e.at(lines))?;
             if let (Kind::From { image, .. }, Ok(defaults)) = (&text.from.kind, &defaults)
@@ -106,13 +106,13 @@ impl Plan {
                 lint.warn("InvalidDefaultArgInFrom", message, lines, &text.from.comments);
             }
             if !stage.name.is_empty() {
-                names.insert(stage.name.clone(), plan.stages.len());
+                names.insert(stage.name.clone(), table.stages.len());
             }
-            plan.stages.push(stage);
+            table.stages.push(stage);
         }
-        plan.target = plan.find_target(&options.target, &names)?;
-        plan.reach(options, images, &names, all)?;
-        Ok(plan)
+        table.target = table.find_target(&options.target, &names)?;
+        table.reach(options, images, &names, all)?;
+        Ok(table)
     }
 
     fn stage(
@@ -185,7 +185,7 @@ impl Plan {
             None => text
                 .instructions
                 .iter()
-                .map(|instruction| planned(instruction, false))
+                .map(|instruction| without_sources(instruction, false))
                 .collect(),
         };
         let base = match (replaced, names.get(&base.text.to_lowercase())) {
@@ -249,9 +249,9 @@ impl Plan {
                 .clone()
                 .unwrap_or_else(|| self.platform.clone());
             let mut bases = vec![(self.stages[at].base.clone(), lines)];
-            for planned in &mut instructions {
-                let lines = planned.instruction.lines;
-                for from in sources(&planned.instruction).map_err(|e| e.at(lines))? {
+            for resolved in &mut instructions {
+                let lines = resolved.instruction.lines;
+                for from in sources(&resolved.instruction).map_err(|e| e.at(lines))? {
                     let base = match from {
                         None => None,
                         Some(from) => Some(
@@ -260,7 +260,7 @@ impl Plan {
                         ),
                     };
                     bases.extend(base.clone().map(|base| (base, lines)));
-                    planned.from.push(base);
+                    resolved.from.push(base);
                 }
             }
             self.stages[at].instructions = instructions;
@@ -282,17 +282,17 @@ impl Plan {
         &mut self,
         at: usize,
         images: &BTreeMap<ImageName, BaseImage>,
-    ) -> Result<Vec<Planned>, Error> {
+    ) -> Result<Vec<ResolvedInstruction>, Error> {
         let stage = &self.stages[at];
         let texts: Vec<String> = match &stage.base {
             Base::Stage(below) => {
                 let below = self.stages[*below].instructions.iter();
-                let texts = below.filter(|planned| !planned.trigger).filter_map(|planned| {
-                    match &planned.instruction.kind {
+                let texts = below
+                    .filter(|resolved| !resolved.trigger)
+                    .filter_map(|resolved| match &resolved.instruction.kind {
                         Kind::Onbuild(text) => Some(text.clone()),
                         _ => None,
-                    }
-                });
+                    });
                 texts.collect()
             }
             Base::Image(name) if !stage.replaced => images
@@ -322,7 +322,7 @@ impl Plan {
                     "{} isn't allowed as an ONBUILD trigger",
                     instruction.name
                 ))),
-                _ => Ok(planned(&Arc::new(instruction), true)),
+                _ => Ok(without_sources(&Arc::new(instruction), true)),
             }
         };
         texts.iter().map(read).collect()
@@ -368,8 +368,8 @@ pub fn shown(name: &str, number: usize) -> String {
     }
 }
 
-fn planned(instruction: &Arc<Instruction>, trigger: bool) -> Planned {
-    Planned {
+fn without_sources(instruction: &Arc<Instruction>, trigger: bool) -> ResolvedInstruction {
+    ResolvedInstruction {
         instruction: instruction.clone(),
         from: Vec::new(),
         trigger,

@@ -5,8 +5,8 @@ use std::ffi::OsStr;
 
 use futures_util::future::try_join_all;
 use shoal_node_core_build::{
-    self as language, Dockerfile, Graph, ImageFile, ImageName, Op, Options, Patterns, Planned, Sandbox, Step,
-    StepId,
+    self as language, Dockerfile, Graph, GraphOutcome, ImageFile, ImageName, Op, Options, Patterns, Sandbox,
+    Step, StepId,
 };
 use shoal_node_drivers_images::{Digest, Image, Platform};
 use shoal_node_os::root;
@@ -15,7 +15,7 @@ use crate::bases::{self, Search};
 use crate::builder::{Builder, Solved};
 use crate::client::Wanted;
 use crate::contexts::Contexts;
-use crate::error::{Error, Place, Result};
+use crate::error::{Error, Location, Result};
 use crate::files::Files;
 use crate::job::{Context, Job, NoCache};
 use crate::progress::{Event, Warning};
@@ -28,15 +28,15 @@ const IGNORE_BYTES_MAX: u64 = 1 << 20;
 const RESULT: &str = "build-result://";
 
 /// What a build consists of.
-pub(crate) struct Plan {
+pub(crate) struct PreparedBuild {
     pub graph: Graph,
     pub bases: BTreeMap<ImageName, Base>,
     pub contexts: Contexts,
     pub vertices: Vertices,
-    pub dockerfile: Place,
+    pub dockerfile: Location,
 }
 
-impl Plan {
+impl PreparedBuild {
     /// The vertex of a step.
     pub fn vertex(&self, step: StepId) -> String {
         self.vertices.id(&format!("step {step}"))
@@ -51,13 +51,13 @@ pub(crate) struct Base {
 }
 
 impl Builder {
-    pub(crate) async fn plan(&self, job: &Job) -> Result<Plan> {
+    pub(crate) async fn prepare(&self, job: &Job) -> Result<PreparedBuild> {
         let vertices = Vertices::new(job.progress.clone());
         let contexts = Contexts::new(self.inner.clone(), job, vertices.clone());
         let shown = job.dockerfile.rsplit('/').next().unwrap_or_default();
         let loading = format!("[internal] load build definition from {shown}");
         let (name, text, own) = vertices.within(&loading, read(&contexts, job)).await?;
-        let dockerfile = Place {
+        let dockerfile = Location {
             file: name.rsplit('/').next().unwrap_or_default().to_owned(),
             text: text.clone().into(),
             lines: Vec::new(),
@@ -68,7 +68,7 @@ impl Builder {
                 .iter()
                 .map(|lines| (lines.first, lines.last))
                 .collect();
-            Error::invalid(error.to_string()).at(Place {
+            Error::invalid(error.to_string()).at(Location {
                 lines,
                 ..dockerfile.clone()
             })
@@ -91,12 +91,12 @@ impl Builder {
         let graph = loop {
             let search = needed.iter().filter(|(name, _)| !known.contains_key(*name));
             let found = search.map(|(name, lines)| {
-                let place = Place {
+                let location = Location {
                     lines: vec![(lines.first, lines.last)],
                     ..dockerfile.clone()
                 };
                 let found = self.base(job, &vertices, name);
-                async move { found.await.map_err(|error| error.at(place)) }
+                async move { found.await.map_err(|error| error.at(location)) }
             });
             let found = try_join_all(found).await?;
             for (name, image, base) in found {
@@ -104,13 +104,13 @@ impl Builder {
                 bases.insert(name, base);
             }
             match language::graph(&stages, &known).map_err(&fault)? {
-                Planned::Graph(graph) => break graph,
-                Planned::Needs(more) => needed = more,
+                GraphOutcome::Graph(graph) => break graph,
+                GraphOutcome::Needs(more) => needed = more,
             }
         };
         for step in &graph.steps {
             allowed(job, step).map_err(|error| {
-                error.at(Place {
+                error.at(Location {
                     lines: vec![(step.lines.first, step.lines.last)],
                     ..dockerfile.clone()
                 })
@@ -128,7 +128,7 @@ impl Builder {
             vertices.progress.tell(Event::Warning(warning)).await;
         }
         contexts.narrow(&graph, ignore);
-        Ok(Plan {
+        Ok(PreparedBuild {
             graph,
             bases,
             contexts,
