@@ -16,7 +16,7 @@ use shoal_api_wire::dispatcher::{
 };
 use shoal_api_wire::removed;
 use shoal_node_drivers_certs::{Credentials, Root};
-use shoal_raft_objects::{NodeDescription, codec};
+use shoal_raft_objects::{FeatureLevel, NodeDescription, codec};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
@@ -304,6 +304,7 @@ impl Session {
             description.issuer_public_key = info.public_key;
         }
         description.trust_root = root;
+        description.set_feature_level(FeatureLevel::CURRENT);
         description.data_path_addr = self.data_path_addr.clone();
         description.images_addr = self.images_addr.borrow().clone().unwrap_or_default();
         description

@@ -39,6 +39,7 @@ pub(crate) async fn admit(
         .ok_or_else(|| Error::unavailable("the swarm is not ready yet"))?;
     let role = role_of(cluster, token)
         .ok_or_else(|| error::rpc(Class::InvalidParameter, "InvalidArgument", error::BAD_TOKEN))?;
+    crate::feature_level::admits(cluster, &description, role)?;
     let node = NodeId::draw(&mut Ids);
     let (certificate_pem, serial) = sign(cluster, csr_pem, &node, role)?;
     let object = Node {

@@ -76,6 +76,14 @@ pub(crate) fn no_leader() -> Error {
     Error::unavailable(format!("rpc error: code = Unknown desc = {NO_LEADER}"))
 }
 
+pub(crate) fn not_ready() -> Error {
+    Error::unavailable("the swarm is not ready yet")
+}
+
+pub(crate) fn precondition(why: impl std::fmt::Display) -> Error {
+    rpc(Class::InvalidParameter, "FailedPrecondition", why)
+}
+
 pub(crate) fn refusal(refusal: &Refusal) -> Error {
     match refusal {
         Refusal::NotFound { .. } => rpc(Class::NotFound, "NotFound", refusal),

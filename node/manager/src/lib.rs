@@ -18,6 +18,7 @@ mod clock;
 mod control;
 mod dispatch;
 mod error;
+mod feature_level;
 mod forward;
 pub mod host;
 mod ids;

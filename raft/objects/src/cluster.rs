@@ -1,5 +1,6 @@
 //! The cluster object: one per swarm, named `default`, holding its settings, its CA and its join tokens.
 
+use crate::feature_level::RequiredLevels;
 use crate::id::ClusterId;
 use crate::meta::{Annotations, Meta, Time};
 use serde::{Deserialize, Serialize};
@@ -110,4 +111,5 @@ pub struct Cluster {
     /// they expire, with that time.
     pub revoked: Vec<(String, Time)>,
     pub unlock_key: Option<String>,
+    pub required_levels: RequiredLevels,
 }

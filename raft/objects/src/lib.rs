@@ -12,6 +12,7 @@
 
 pub mod cluster;
 pub mod codec;
+pub mod feature_level;
 pub mod id;
 pub mod image;
 pub mod meta;
@@ -25,6 +26,7 @@ pub mod service;
 pub mod task;
 
 pub use cluster::{CaState, Cluster, ClusterSpec, JoinTokens, RootCa};
+pub use feature_level::{FeatureLevel, RequiredLevels};
 pub use id::{
     ClusterId, ConfigId, IdSource, NetworkId, NodeId, RaftId, SecretId, ServiceId, TaskId, VolumeId,
 };

@@ -3,8 +3,8 @@
 use crate::state::State;
 use crate::table::Table;
 use shoal_raft_objects::{
-    Cluster, Config, ConfigId, Network, NetworkId, Node, NodeId, RaftId, Secret, SecretId, Service,
-    ServiceId, Task, TaskId, Time,
+    Cluster, Config, ConfigId, FeatureLevel, Network, NetworkId, Node, NodeId, RaftId, Secret, SecretId,
+    Service, ServiceId, Task, TaskId, Time,
 };
 use std::sync::Arc;
 
@@ -52,6 +52,12 @@ impl State {
     /// The manager with that id inside Raft.
     pub fn node_of_raft(&self, id: RaftId) -> Option<&Arc<Node>> {
         self.nodes.get(self.raft_ids.get(&id)?)
+    }
+
+    /// Whether the build of every member of Raft has this level.
+    pub fn managers_support(&self, level: FeatureLevel) -> bool {
+        let mut managers = self.raft_ids.values().filter_map(|id| self.nodes.get(id));
+        managers.all(|node| node.description.feature_level() >= level)
     }
 
     /// Tasks of a service, in the order of their ids; also after the service itself is gone.

@@ -4,8 +4,9 @@ use super::convert::node::{self as convert, Standing};
 use super::{Control, known_filters, label, only};
 use crate::authority;
 use crate::error;
+use crate::feature_level;
 use crate::manager::Members;
-use shoal_api_backend::{Class, Error, Result};
+use shoal_api_backend::{Error, Result};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::roles;
@@ -40,8 +41,11 @@ impl Control {
         let spec = convert::spec_from(&spec)?;
         if spec.role == Role::Worker && node.spec.role == Role::Manager {
             let members = Members(self.manager.ledger.consensus().members());
-            roles::may_demote(&state, &members, &node)
-                .map_err(|e| error::rpc(Class::InvalidParameter, "FailedPrecondition", e))?;
+            roles::may_demote(&state, &members, &node).map_err(error::precondition)?;
+        }
+        if spec.role == Role::Manager && node.spec.role == Role::Worker {
+            let cluster = state.cluster().ok_or_else(error::not_ready)?;
+            feature_level::admits(cluster, &node.description, Role::Manager)?;
         }
         let mut changed = Node::clone(&node);
         changed.spec = spec;
@@ -57,8 +61,7 @@ impl Control {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;
         let members = Members(self.manager.ledger.consensus().members());
-        roles::may_remove(&members, &node, force)
-            .map_err(|e| error::rpc(Class::InvalidParameter, "FailedPrecondition", e))?;
+        roles::may_remove(&members, &node, force).map_err(error::precondition)?;
         let cluster = state
             .cluster()
             .ok_or_else(|| Error::not_found("no cluster found"))?;

@@ -107,7 +107,7 @@ impl Swarm {
         let (certificates, consensus, description) = tokio::join!(
             certificates,
             raft::open(&membership, parts, FIRST),
-            parts.agents.describe()
+            parts.description()
         );
         let (consensus, ()) = match (consensus, certificates) {
             (Ok(consensus), Ok(done)) => (consensus, done),

@@ -91,7 +91,7 @@ impl Swarm {
     ) -> Result<(IssueResponse, Issued)> {
         let request = Request::new().map_err(|e| Error::system(e.to_string()))?;
         let description =
-            codec::encode(&self.inner.agents.describe().await).map_err(|e| Error::system(e.to_string()))?;
+            codec::encode(&self.inner.description().await).map_err(|e| Error::system(e.to_string()))?;
         let mut last = None;
         for remote in remotes {
             let root_pem = match root(remote).await {

@@ -22,6 +22,7 @@ use membership::Membership;
 use parking_lot::{Mutex, RwLock};
 use shoal_api_backend::{Error, Forwarding, Route};
 use shoal_raft_consensus::Timing;
+use shoal_raft_objects::{FeatureLevel, NodeDescription};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
@@ -50,6 +51,15 @@ pub(crate) struct Inner {
     changing: tokio::sync::Mutex<()>,
     /// Why this node's membership could not be resumed at the start, or has ended.
     failure: Mutex<Option<SwarmError>>,
+}
+
+impl Inner {
+    /// What the cluster knows of this node until its agent has a session.
+    async fn description(&self) -> NodeDescription {
+        let mut description = self.agents.describe().await;
+        description.set_feature_level(FeatureLevel::CURRENT);
+        description
+    }
 }
 
 /// A cheap handle: the cluster's half of the API, and where its calls are answered.

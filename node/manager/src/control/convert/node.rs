@@ -5,7 +5,7 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Dict, Slice};
 use shoal_raft_objects::node::{GenericResource, ManagerStatus};
-use shoal_raft_objects::{Availability, Node, NodeDescription, NodeSpec, NodeState, Role};
+use shoal_raft_objects::{Availability, Node, NodeDescription, NodeSpec, NodeState, Role, feature_level};
 
 /// What of a manager only its peers can tell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -104,6 +104,7 @@ fn description(description: &NodeDescription) -> api::NodeDescription {
     let plugins = description
         .plugins
         .iter()
+        .filter(|(kind, _)| kind != feature_level::PLUGIN_TYPE)
         .map(|(kind, name)| api::PluginDescription {
             kind: kind.clone(),
             name: name.clone(),
