@@ -1,6 +1,7 @@
 //! What the caller gives.
 
 use async_trait::async_trait;
+use shoal_raft_log::key::DataKey;
 use shoal_raft_objects::{NodeId, RaftId};
 use std::io;
 use std::path::PathBuf;
@@ -59,6 +60,8 @@ pub struct Config {
     pub addr: String,
     /// Where log, snapshots and their key are kept; made if missing.
     pub dir: PathBuf,
+    /// The log's key, if the caller keeps it. No key file is read or written then.
+    pub key: Option<DataKey>,
     pub timing: Timing,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
@@ -74,6 +77,7 @@ impl Config {
             node,
             addr: addr.into(),
             dir: dir.into(),
+            key: None,
             timing: Timing::default(),
             snapshot_every: 10_000,
             keep: 500,

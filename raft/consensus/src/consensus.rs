@@ -59,6 +59,7 @@ impl Consensus {
         let options = rocks::Options {
             dir: config.dir.clone(),
             owner: config.id,
+            key: config.key.clone(),
             faults: rocks::Faults::default(),
         };
         let me = config.peer();

@@ -30,6 +30,7 @@ pub use leadership::Leadership;
 pub use members::Member;
 pub use node::Applied;
 pub use publish::{Change, Watcher};
+pub use shoal_raft_log::key::{DataKey, Error as KeyError};
 pub use shoal_raft_log::rocks::Failure;
 pub use shoal_raft_store::State;
 

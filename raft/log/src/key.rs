@@ -1,6 +1,6 @@
 //! The data key of a manager's disk: 32 random bytes in a file that only root may read.
 //!
-//! The file says which format it has, so that a key sealed by an unlock key can take its place later.
+//! A locked manager has no such file: it keeps the key sealed elsewhere, and hands it in when it opens the log.
 
 use chacha20poly1305::aead::{KeyInit, OsRng};
 use chacha20poly1305::{Key, XChaCha20Poly1305};
@@ -31,6 +31,19 @@ pub struct DataKey(Zeroizing<[u8; 32]>);
 impl DataKey {
     pub fn generate() -> DataKey {
         DataKey(Zeroizing::new(XChaCha20Poly1305::generate_key(&mut OsRng).into()))
+    }
+
+    pub fn from_bytes(bytes: &[u8; 32]) -> DataKey {
+        DataKey(Zeroizing::new(*bytes))
+    }
+
+    pub fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+
+    /// The key file of the log in `dir`.
+    pub fn path(dir: &Path) -> PathBuf {
+        dir.join("key")
     }
 
     pub(crate) fn cipher(&self) -> XChaCha20Poly1305 {

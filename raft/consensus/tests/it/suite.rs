@@ -20,6 +20,7 @@ impl StoreBuilder<C, RocksLog<TokioRuntime>, SM, TempDir> for OnRocks {
     async fn build(&self) -> Result<(TempDir, RocksLog<TokioRuntime>, SM), StorageError<C>> {
         let dir = tempfile::tempdir().unwrap();
         let options = Options {
+            key: None,
             dir: dir.path().join("raft"),
             owner: RaftId(1),
             faults: Faults::default(),

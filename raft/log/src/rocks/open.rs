@@ -67,6 +67,8 @@ pub struct Options {
     pub dir: PathBuf,
     /// Whose log this is. A log that belongs to another manager is refused.
     pub owner: RaftId,
+    /// The log's key, if the caller keeps it. No key file is read or written then.
+    pub key: Option<DataKey>,
     pub faults: Faults,
 }
 
@@ -114,8 +116,12 @@ pub fn open<RT: AsyncRuntime>(options: Options) -> Result<Opened<RT>, Error> {
             source,
         })?;
     let path = dir.join("db");
-    let key_path = dir.join("key");
-    let key = match DataKey::load(&key_path)? {
+    let key_path = DataKey::path(dir);
+    let known = match options.key {
+        Some(key) => Some(key),
+        None => DataKey::load(&key_path)?,
+    };
+    let key = match known {
         Some(key) => key,
         None if path.join("CURRENT").exists() => return Err(Error::KeyMissing { path }),
         None => {

@@ -21,6 +21,7 @@ pub struct Log {
 
 pub fn options(dir: &Path, faults: &Faults) -> Options {
     Options {
+        key: None,
         dir: dir.join("raft"),
         owner: RaftId(1),
         faults: faults.clone(),
