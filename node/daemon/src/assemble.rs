@@ -1,15 +1,13 @@
 //! Puts the rooms together, in the order in which they need each other, and takes them down in the other one.
 
-use crate::attachments::Attachments;
 use crate::authz::Authorization;
 use crate::builds;
 use crate::config::{Config, Loaded};
-use crate::executor::{TaskRunner, VolumeDrivers, generic};
 use crate::host::{LocalAgents, NodeSystem, SwarmEvents, TunnelledApi, Warnings};
 use crate::listen::{self, Sockets};
 use crate::membership::Membership;
 use crate::networks::AllNetworks;
-use crate::peers::OfferedImages;
+use crate::offered_images::OfferedImages;
 use crate::signals::{Action, Signals};
 use crate::{metrics, systemd_notify};
 use anyhow::{Context, Result, anyhow};
@@ -22,6 +20,7 @@ use shoal_node_engine::{
     Runtime, SeccompDefault,
 };
 use shoal_node_manager::Config as SwarmConfig;
+use shoal_node_tasks::{Attachments, TaskRunner, VolumeDrivers, generic};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,8 +1,6 @@
 //! What the control plane asks of the daemon around it: an agent, a bus for events, an API for the calls that other nodes
 //! pass on. And the engine's system with the state of this node in the cluster.
 
-use crate::attachments::Attachments;
-use crate::executor::TaskRunner;
 use crate::membership::Membership;
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -13,6 +11,7 @@ use shoal_api_types::event::EventMessage;
 use shoal_api_types::system::{DiskUsage, Info, Version};
 use shoal_node_agent::{Agent, Executor, ManagerPeer};
 use shoal_node_manager::host as asked;
+use shoal_node_tasks::{Attachments, TaskRunner};
 use shoal_raft_objects::{Cluster, NodeDescription, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;

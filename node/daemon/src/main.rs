@@ -5,19 +5,17 @@
 
 mod args;
 mod assemble;
-mod attachments;
 mod authz;
 mod builds;
 mod config;
-mod executor;
 mod host;
 mod listen;
 mod logging;
 mod membership;
 mod metrics;
 mod networks;
+mod offered_images;
 mod options;
-mod peers;
 mod pidfile;
 mod reload;
 mod report;

@@ -11,6 +11,19 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-daemon", &["*"]),
     ("cli", &["api-client", "api-types", "node-os"]),
     (
+        "node-tasks",
+        &[
+            "api-types",
+            "api-backend",
+            "api-wire",
+            "raft-objects",
+            "node-agent",
+            "node-core-host",
+            "node-drivers-images",
+            "node-engine",
+        ],
+    ),
+    (
         "node-manager",
         &[
             "node-os",

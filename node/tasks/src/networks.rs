@@ -1,6 +1,6 @@
 //! Cluster networks as the agent's tasks need them.
 
-use super::{TaskRunner, fatal};
+use crate::runner::{TaskRunner, fatal};
 use shoal_api_backend::{Class, Containers, ListContainers, Networks};
 use shoal_api_types::Filters;
 use shoal_api_types::network::{ConfigReference, NetworkCreateRequest};

@@ -1,7 +1,5 @@
-//! Answers to other nodes.
+//! This node's images, as its cluster's other nodes ask for them.
 
-use super::wire;
-use crate::executor::TaskRunner;
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use shoal_api_wire::images::{
@@ -9,6 +7,8 @@ use shoal_api_wire::images::{
 };
 use shoal_node_drivers_images::{Error, Piece as Part};
 use shoal_node_manager::host as asked;
+use shoal_node_tasks::TaskRunner;
+use shoal_node_tasks::peers::wire;
 use shoal_raft_objects::NodeId;
 use std::sync::Arc;
 use tonic::Status;

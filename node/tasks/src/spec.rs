@@ -144,7 +144,7 @@ fn labels(task: &Task, own: Option<Value>) -> Value {
     };
     for (key, value) in [
         ("com.docker.swarm.task", String::new()),
-        (super::TASK_ID, task.id.to_string()),
+        (crate::runner::TASK_ID, task.id.to_string()),
         ("com.docker.swarm.task.name", task.name()),
         ("com.docker.swarm.service.id", task.service_id.to_string()),
         ("com.docker.swarm.service.name", task.service.name.clone()),
@@ -154,7 +154,7 @@ fn labels(task: &Task, own: Option<Value>) -> Value {
     }
     if !task.node_networks.is_empty() {
         let names: Vec<&str> = task.node_networks.iter().map(|n| n.name.as_str()).collect();
-        labels.insert(super::OWN_NETWORKS.into(), json!(names.join(",")));
+        labels.insert(crate::runner::OWN_NETWORKS.into(), json!(names.join(",")));
     }
     Value::Object(labels)
 }

@@ -1,12 +1,15 @@
 //! Health of a task's container: learned from the engine's events, looked at once more when they are silent.
 
-use super::SECOND_LOOK;
 use futures_util::StreamExt;
 use shoal_api_backend::{BoxStream, Containers, Events, Result, System};
 use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::event::EventMessage;
 use shoal_node_agent::TaskError;
+use std::time::Duration;
+
+/// How long a stream of events may be silent before the state is looked at again.
+const SECOND_LOOK: Duration = Duration::from_secs(5);
 
 type Stream = BoxStream<Result<EventMessage>>;
 

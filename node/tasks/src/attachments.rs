@@ -1,7 +1,7 @@
 //! Users' own containers on the cluster's networks. Managers give them their addresses, by way of the agent. What managers know is
 //! compared with the engine's containers, so that no address outlives its container, and no container keeps a lost address.
 
-use crate::executor::networks;
+use crate::networks;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_api_backend::{Class, Containers, Error, Networks, Result};

@@ -3,20 +3,8 @@
 //! A task is a container with Docker's name and labels; by its label it is found again, so nothing about tasks is kept
 //! here and every act may be asked for twice.
 
-pub mod generic;
-mod health;
-mod image;
-mod listening;
-mod logs;
-pub mod networks;
-mod secrets_and_configs;
-mod spec;
-mod template;
-mod volume_drivers;
-
-pub use volume_drivers::VolumeDrivers;
-
 use crate::attachments::Attachments;
+use crate::{VolumeDrivers, health, image, listening, logs, networks, secrets_and_configs, spec, template};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use parking_lot::RwLock;
@@ -39,7 +27,7 @@ use tokio::sync::mpsc;
 
 pub const TASK_ID: &str = "com.docker.swarm.task.id";
 /// Networks that this host has made for the container's task and others: they go with the last of them.
-const OWN_NETWORKS: &str = "shoal.node-networks";
+pub(crate) const OWN_NETWORKS: &str = "shoal.node-networks";
 
 /// The engine as tasks need it.
 #[derive(Clone)]
@@ -59,7 +47,7 @@ pub struct TaskRunner {
     pub others: Arc<RwLock<Option<Peers>>>,
 }
 
-fn fatal(e: impl std::fmt::Display) -> TaskError {
+pub(crate) fn fatal(e: impl std::fmt::Display) -> TaskError {
     TaskError::Fatal(e.to_string())
 }
 
@@ -326,6 +314,3 @@ fn ports(container: &ContainerInspect) -> Vec<PortConfig> {
     found.dedup();
     found
 }
-
-/// How long a stream of events may be silent before the state is looked at again.
-pub(crate) const SECOND_LOOK: Duration = Duration::from_secs(5);

@@ -1,6 +1,6 @@
 //! A task's image on this node.
 
-use super::TaskRunner;
+use crate::TaskRunner;
 use crate::peers::PeerNodes;
 use shoal_api_types::auth::AuthConfig;
 use shoal_node_agent::TaskError;
