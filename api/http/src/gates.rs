@@ -465,7 +465,7 @@ pub(crate) fn service(spec: &mut ServiceSpec, version: ApiVersion) {
         }
         if !version.at_least(46) {
             container.oom_score_adj = 0;
-            for mount in mounts(&mut container.mounts.0) {
+            for mount in &mut container.mounts {
                 if let Some(tmpfs) = &mut mount.tmpfs_options {
                     tmpfs.options = Default::default();
                 }

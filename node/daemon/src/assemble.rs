@@ -14,13 +14,14 @@ use anyhow::{Context, Result, anyhow};
 use shoal_api_http::{Backends, Serving, router, serve};
 use shoal_node_builder::Builds;
 use shoal_node_core_host::image_gc::Policy;
+use shoal_node_core_host::task::generic;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_engine::{
     Bridge, Config as EngineConfig, DEFAULT_BRIDGE, Defaults, Engine, ImageKeep, Live, OWN_RUNTIMES, Proxies,
     Runtime, SeccompDefault,
 };
 use shoal_node_manager::Config as SwarmConfig;
-use shoal_node_tasks::{Attachments, TaskRunner, VolumeDrivers, generic};
+use shoal_node_tasks::{Attachments, TaskRunner, VolumeDrivers};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

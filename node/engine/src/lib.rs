@@ -46,7 +46,7 @@ mod volumes;
 pub use config::{
     Bridge, Config, DEFAULT_BRIDGE, Defaults, ImageKeep, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault,
 };
-pub use containers::{Containers, Handle, Supplied, TaskFile, TaskFiles, View};
+pub use containers::{Containers, Handle, Supplied, TaskFiles, View};
 pub use engine::Engine;
 pub use events::Events;
 pub use execs::Execs;

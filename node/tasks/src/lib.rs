@@ -3,10 +3,10 @@
 //! [`TaskRunner`] is the agent's executor: it gets a task's image and networks, then creates, starts, watches and removes
 //! its container. [`Attachments`] puts users' own containers on the cluster's networks.
 //!
-//! The crate stores nothing and knows neither Raft nor HTTP. `node/daemon` builds it and hands it to the agent.
+//! `core/host::task` decides what that container is. This crate stores nothing and knows neither Raft nor HTTP.
+//! `node/daemon` builds it and hands it to the agent.
 
 mod attachments;
-pub mod generic;
 mod health;
 mod image;
 mod listening;
@@ -14,9 +14,6 @@ mod logs;
 mod networks;
 pub mod peers;
 mod runner;
-mod secrets_and_configs;
-mod spec;
-mod template;
 mod volume_drivers;
 
 pub use attachments::Attachments;

@@ -6,9 +6,9 @@ use shoal_api_types::Filters;
 use shoal_api_types::network::{ConfigReference, NetworkCreateRequest};
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::overlay::NetworkUpdate;
+use shoal_node_core_host::task::TaskNetworks;
 use shoal_node_engine::{GATEWAY_BRIDGE, Laid, OverlayNetworks};
-use shoal_raft_objects::{Attachment, NodeNetwork, Task};
-use std::net::Ipv6Addr;
+use shoal_raft_objects::{NodeNetwork, Task};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -19,17 +19,6 @@ const LOOK_EVERY: Duration = Duration::from_millis(20);
 const DOUBT: Duration = Duration::from_secs(2);
 /// Nothing new is sent to a task that is to be stopped; what was begun has so long to end.
 const EXCHANGE: Duration = Duration::from_millis(300);
-
-/// The networks that a task's container is attached to.
-#[derive(Default)]
-pub struct TaskNetworks {
-    /// The cluster's, by name, with the IPv6 address where the network has IPv6.
-    pub cluster: Vec<(String, Attachment, Option<Ipv6Addr>)>,
-    /// Networks that this host has made for itself, with the task's other names there.
-    pub own: Vec<(String, Vec<String>)>,
-    /// The bridge with the default route, where the task has one.
-    pub gateway: Option<&'static str>,
-}
 
 /// Applies the update to this host.
 pub async fn apply(overlays: &OverlayNetworks, update: NetworkUpdate) -> Result<(), TaskError> {

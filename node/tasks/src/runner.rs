@@ -4,7 +4,7 @@
 //! here and every act may be asked for twice.
 
 use crate::attachments::Attachments;
-use crate::{VolumeDrivers, health, image, listening, logs, networks, secrets_and_configs, spec, template};
+use crate::{VolumeDrivers, health, image, listening, logs, networks};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use parking_lot::RwLock;
@@ -16,18 +16,14 @@ use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_node_agent::{Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, Started, TaskError};
 use shoal_node_core_host::overlay::NetworkUpdate;
-use shoal_node_engine::{ImagesService, OverlayNetworks, TaskFile, TaskFiles};
+use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile};
+use shoal_node_engine::{ImagesService, OverlayNetworks, TaskFiles};
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{NodeDescription, Task, TaskId};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::mpsc;
-
-pub const TASK_ID: &str = "com.docker.swarm.task.id";
-/// Networks that this host has made for the container's task and others: they go with the last of them.
-pub(crate) const OWN_NETWORKS: &str = "shoal.node-networks";
 
 /// The engine as tasks need it.
 #[derive(Clone)]
@@ -81,8 +77,12 @@ impl TaskRunner {
 
 /// The task's secrets and configs as its container gets them.
 fn files(task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<Vec<TaskFile>, TaskError> {
-    let context = template::Context::of(task, &spec::hostname()).map_err(fatal)?;
-    secrets_and_configs::files(task, secrets_and_configs, &context).map_err(fatal)
+    let SecretsAndConfigs { secrets, configs } = secrets_and_configs;
+    task::files(task, secrets, configs, &hostname()).map_err(fatal)
+}
+
+fn hostname() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
@@ -90,7 +90,7 @@ fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
         .spec
         .container_spec
         .iter()
-        .any(|spec| spec.hostname.is_some());
+        .any(|spec| !spec.hostname.is_empty());
     ContainerStatus {
         // With what templates in it have become.
         hostname: match named {
@@ -163,7 +163,7 @@ impl Executor for TaskRunner {
             return Ok(());
         }
         let networks = networks::of_task(self, task).await?;
-        let request = spec::request(task, &networks).map_err(fatal)?;
+        let request = task::request(task, &networks, &hostname()).map_err(fatal)?;
         image::ensure(self, task).await?;
         let create = CreateContainer {
             name: task.name(),
@@ -246,7 +246,7 @@ impl Executor for TaskRunner {
         networks::finish_exchanges(self.containers.as_ref(), task).await;
         let options = StopContainer {
             signal: None,
-            timeout: Some(spec::grace_seconds(task)),
+            timeout: Some(task::grace_seconds(task)),
         };
         match self.containers.stop(&task.name(), options).await {
             Ok(()) => Ok(()),

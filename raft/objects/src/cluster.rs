@@ -24,7 +24,7 @@ pub struct ClusterSpec {
     pub heartbeat_grace: i64,
     pub node_cert_expiry: i64,
     pub autolock: bool,
-    pub task_log_driver: Option<crate::service::LogDriver>,
+    pub task_log_driver: Option<crate::service::Driver>,
     /// Whether workers may forward API calls of their clients to the managers.
     pub worker_forwarding: bool,
     /// Bumped by `docker swarm ca --rotate`.

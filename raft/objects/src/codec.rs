@@ -44,14 +44,14 @@ mod tests {
     #[test]
     fn a_service_survives_with_members_unknown_to_us() {
         let spec = serde_json::json!({
-            "Name": "web", "Labels": {"a": "b"},
+            "Name": "web", "DependsOn": ["db"], "Labels": {"a": "b"},
             "TaskTemplate": {
                 "ContainerSpec": {"Image": "busybox", "Args": ["sleep", "1"], "FromTheFuture": {"x": [1, null]}},
                 "RestartPolicy": {"Condition": "on-failure", "Delay": 5},
-                "ForceUpdate": 0
+                "ForceUpdate": 0, "Sidecars": [{"Image": "proxy"}]
             },
             "Mode": {"Replicated": {"Replicas": 3}},
-            "UpdateConfig": {"Parallelism": 1, "MaxFailureRatio": 0.5}
+            "UpdateConfig": {"Parallelism": 1, "MaxFailureRatio": 0.5, "Order": "stop-first"}
         });
         let service = Service {
             id: "abc".into(),

@@ -4,11 +4,8 @@
 //! that a [`Proposal`] carries into the Raft log, and the one encoding ([`codec`]) that log, snapshots and wire share.
 //!
 //! Nothing here knows a clock, a disk, a socket or a random source: times and ids are arguments. The crate imports
-//! nothing of ours; `raft/store` applies these values, `node/core/cluster` decides over them, `node/manager` turns
-//! Docker's JSON into them and back, `node/agent` carries tasks out.
-//!
-//! Specs use Docker's own field names when serialised (`PascalCase`), so a spec read from the REST API and one kept
-//! in the log have one shape and compare structurally.
+//! only `api/types`, whose [`ServiceSpec`] is stored as it is. `raft/store` applies these values, `node/core/cluster`
+//! decides over them, `node/manager` serves them, `node/agent` carries tasks out.
 
 pub mod cluster;
 pub mod codec;
@@ -21,6 +18,8 @@ pub mod network_entry;
 pub mod node;
 pub mod object;
 pub mod proposal;
+#[cfg(test)]
+mod released;
 pub mod secret;
 pub mod service;
 pub mod task;

@@ -103,6 +103,19 @@ pub enum GenericResource {
     Named { kind: String, value: String },
 }
 
+impl GenericResource {
+    /// What a service reserves; `None` unless it has a kind, and a name or a count above 0.
+    pub fn reserved(given: &shoal_api_types::swarm::GenericResource) -> Option<Self> {
+        if let Some(discrete) = &given.discrete_resource_spec {
+            let (kind, value) = (discrete.kind.clone(), discrete.value);
+            return (!kind.is_empty() && value > 0).then_some(Self::Discrete { kind, value });
+        }
+        let named = given.named_resource_spec.clone()?;
+        let (kind, value) = (named.kind, named.value);
+        (!kind.is_empty() && !value.is_empty()).then_some(Self::Named { kind, value })
+    }
+}
+
 /// A manager as a member of Raft.
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]

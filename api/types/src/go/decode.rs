@@ -316,10 +316,10 @@ mod tests {
                 "taskTemplate":{"containerSpec":{"image":"nginx","env":["a=b"]},"restartpolicy":null}}"#,
         );
         assert_eq!(
-            (spec.annotations.name.as_str(), spec.mode.global),
+            (spec.name.as_str(), spec.mode.global),
             ("web", Some(crate::Empty))
         );
-        assert!(spec.annotations.labels.contains_key("Tier"));
+        assert!(spec.labels.contains_key("Tier"));
         assert_eq!(spec.rollback_config.unwrap().order, "start-first");
         assert_eq!(spec.task_template.container_spec.unwrap().image, "nginx");
         let spec: ServiceSpec = read(r#"{"Mode":{"replicated":{"Replicas":3}}}"#);

@@ -2,10 +2,13 @@
 
 mod cluster;
 mod common;
+mod container_spec;
 mod node;
 mod secret;
 mod service;
+pub mod stored;
 mod task;
+mod task_spec;
 
 pub use cluster::{
     CaConfig, Cluster, ClusterInfo, DispatcherConfig, EncryptionConfig, ExternalCa, Info, InitRequest,
@@ -13,19 +16,24 @@ pub use cluster::{
     UnlockRequest,
 };
 pub use common::{Annotations, DiscreteResource, GenericResource, Meta, NamedResource, TlsInfo, Version};
+pub use container_spec::{
+    AppArmorOpts, ConfigFile, ConfigReference, ContainerSpec, CredentialSpec, DnsConfig, Privileges,
+    SeLinuxContext, SeccompOpts, SecretFile, SecretReference,
+};
 pub use node::{
     EngineDescription, ManagerStatus, Node, NodeDescription, NodeResources, NodeSpec, NodeStatus, Platform,
     PluginDescription,
 };
 pub use secret::{Config, ConfigSpec, Secret, SecretSpec};
 pub use service::{
-    Endpoint, EndpointSpec, JobStatus, PortConfig, ReplicatedJob, ReplicatedMode, Service,
+    Endpoint, EndpointSpec, JobStatus, ModeKind, PortConfig, ReplicatedJob, ReplicatedMode, Service,
     ServiceCreateResponse, ServiceMode, ServiceSpec, ServiceStatus, ServiceUpdateResponse, UpdateConfig,
     UpdateStatus, VirtualIp,
 };
 pub use task::{
-    AppArmorOpts, ConfigFile, ConfigReference, ContainerSpec, ContainerStatus, CredentialSpec, DnsConfig,
-    Limit, NetworkAttachment, NetworkAttachmentConfig, NetworkAttachmentSpec, Placement, PlacementPreference,
-    PortStatus, Privileges, ResourceRequirements, Resources, RestartPolicy, SeLinuxContext, SeccompOpts,
-    SecretFile, SecretReference, SpreadOver, SwarmNetwork, Task, TaskSpec, TaskStatus, VolumeAttachment,
+    ContainerStatus, NetworkAttachment, PortStatus, SwarmNetwork, Task, TaskStatus, VolumeAttachment,
+};
+pub use task_spec::{
+    Limit, NetworkAttachmentConfig, NetworkAttachmentSpec, Placement, PlacementPreference,
+    ResourceRequirements, Resources, RestartCondition, RestartPolicy, SpreadOver, TaskSpec,
 };

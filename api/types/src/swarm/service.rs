@@ -1,10 +1,12 @@
 //! `/services`.
 
-use super::common::{Annotations, Meta, Version};
-use super::task::{NetworkAttachmentConfig, TaskSpec};
-use crate::go::{Empty, Slice, embeds, empty};
+use super::common::{Meta, Version};
+use super::stored::{Unknown, keeps_unknown};
+use super::task_spec::{NetworkAttachmentConfig, TaskSpec};
+use crate::go::{Empty, Slice, empty};
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -26,11 +28,13 @@ pub struct Service {
     pub job_status: Option<JobStatus>,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+/// The same value travels from the request through Raft to the node: see [`stored`](super::stored).
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default, remote = "Self")]
 pub struct ServiceSpec {
-    #[serde(flatten, skip_deserializing)]
-    pub annotations: Annotations,
+    #[serde(skip_serializing_if = "empty")]
+    pub name: String,
+    pub labels: BTreeMap<String, String>,
     pub task_template: TaskSpec,
     pub mode: ServiceMode,
     #[serde(skip_serializing_if = "empty")]
@@ -39,11 +43,13 @@ pub struct ServiceSpec {
     pub rollback_config: Option<UpdateConfig>,
     /// Deprecated: belongs into the task template.
     #[serde(skip_serializing_if = "empty")]
-    pub networks: Slice<NetworkAttachmentConfig>,
+    pub networks: Vec<NetworkAttachmentConfig>,
     #[serde(skip_serializing_if = "empty")]
     pub endpoint_spec: Option<EndpointSpec>,
+    #[serde(flatten, skip_deserializing)]
+    pub unknown: Unknown,
 }
-embeds!(ServiceSpec: annotations);
+keeps_unknown!(ServiceSpec);
 
 /// Exactly one member is given; none is one replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +63,34 @@ pub struct ServiceMode {
     pub replicated_job: Option<ReplicatedJob>,
     #[serde(skip_serializing_if = "empty")]
     pub global_job: Option<Empty>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ModeKind {
+    Replicated { replicas: u64 },
+    Global,
+    ReplicatedJob { max_concurrent: u64, total: u64 },
+    GlobalJob,
+}
+
+impl ServiceMode {
+    /// The mode with Docker's defaults filled in; a spec without a mode is replicated once.
+    pub fn kind(&self) -> ModeKind {
+        if self.global.is_some() {
+            ModeKind::Global
+        } else if let Some(job) = &self.replicated_job {
+            let max_concurrent = job.max_concurrent.unwrap_or(1);
+            ModeKind::ReplicatedJob {
+                max_concurrent,
+                total: job.total_completions.unwrap_or(max_concurrent),
+            }
+        } else if self.global_job.is_some() {
+            ModeKind::GlobalJob
+        } else {
+            let replicas = self.replicated.as_ref().and_then(|r| r.replicas).unwrap_or(1);
+            ModeKind::Replicated { replicas }
+        }
+    }
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +130,9 @@ pub struct UpdateConfig {
     pub order: String,
 }
 
+// The ratio comes from JSON, which has no NaN.
+impl Eq for UpdateConfig {}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct EndpointSpec {
@@ -103,10 +140,19 @@ pub struct EndpointSpec {
     #[serde(skip_serializing_if = "empty")]
     pub mode: String,
     #[serde(skip_serializing_if = "empty")]
-    pub ports: Slice<PortConfig>,
+    pub ports: Vec<PortConfig>,
 }
 
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+impl EndpointSpec {
+    /// Something of it is published on every node.
+    pub fn has_ingress(&self) -> bool {
+        self.ports
+            .iter()
+            .any(|port| matches!(port.publish_mode.as_str(), "" | "ingress"))
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct PortConfig {
     #[serde(skip_serializing_if = "empty")]
@@ -116,10 +162,10 @@ pub struct PortConfig {
     pub protocol: String,
     /// In the container.
     #[serde(skip_serializing_if = "empty")]
-    pub target_port: u32,
+    pub target_port: u16,
     /// On the hosts; 0 takes a free one.
     #[serde(skip_serializing_if = "empty")]
-    pub published_port: u32,
+    pub published_port: u16,
     /// `ingress` or `host`.
     #[serde(skip_serializing_if = "empty")]
     pub publish_mode: String,
@@ -131,7 +177,7 @@ pub struct Endpoint {
     #[serde(rename = "Spec")]
     pub spec: EndpointSpec,
     #[serde(rename = "Ports", skip_serializing_if = "empty")]
-    pub ports: Slice<PortConfig>,
+    pub ports: Vec<PortConfig>,
     #[serde(rename = "VirtualIPs", skip_serializing_if = "empty")]
     pub virtual_ips: Slice<VirtualIp>,
 }

@@ -130,7 +130,7 @@ fn requests_keep_what_they_say() {
     );
     assert!(host.links.is_nil());
     let service: swarm::ServiceSpec = decode(read("service_create_request").as_bytes()).unwrap();
-    assert_eq!(service.annotations.name, "contract-gold");
+    assert_eq!(service.name, "contract-gold");
     assert_eq!(service.mode.replicated.unwrap().replicas, Some(1));
     let task = service.task_template;
     assert_eq!(

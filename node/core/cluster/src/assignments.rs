@@ -7,7 +7,6 @@
 use crate::concern::Touched;
 use crate::task::{is_assigned, is_over, is_wanted};
 use crate::{allocator, network_entries};
-use serde_json::Value;
 use shoal_raft_objects::{
     Config, ConfigId, Meta, NetworkEntry, NetworkId, NodeId, Secret, SecretId, Task, TaskId, TaskState,
 };
@@ -90,10 +89,10 @@ fn tasks_of_node(view: &State, node: &NodeId) -> Set {
             continue;
         }
         if is_wanted(task) && !is_over(task) {
-            for id in references(task, "Secrets", "SecretID").map(SecretId::from) {
+            for id in task.spec.secret_ids().map(SecretId::from) {
                 set.secrets.extend(view.secret(&id).map(|s| (id, s.clone())));
             }
-            for id in references(task, "Configs", "ConfigID").map(ConfigId::from) {
+            for id in task.spec.config_ids().map(ConfigId::from) {
                 set.configs.extend(view.config(&id).map(|c| (id, c.clone())));
             }
         }
@@ -166,17 +165,4 @@ fn gone<'a, K: Ord + Clone, V>(
     now: &'a BTreeMap<K, V>,
 ) -> impl Iterator<Item = K> + 'a {
     before.keys().filter(|id| !now.contains_key(id)).cloned()
-}
-
-/// The ids in a member of the container's spec, such as `"Secrets": [{"SecretID": "…"}]`.
-fn references<'a>(task: &'a Task, member: &str, id: &'static str) -> impl Iterator<Item = &'a str> {
-    task.spec
-        .container_spec
-        .as_ref()
-        .and_then(|spec| spec.rest.get(member))
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .filter_map(move |reference| reference.get(id)?.as_str())
-        .filter(|id| !id.is_empty())
 }

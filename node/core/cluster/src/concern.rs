@@ -204,7 +204,7 @@ mod tests {
         old.spec
             .task_template
             .networks
-            .push(shoal_raft_objects::service::NetworkAttachment {
+            .push(shoal_raft_objects::service::NetworkAttachmentConfig {
                 target: "mesh".into(),
                 ..Default::default()
             });

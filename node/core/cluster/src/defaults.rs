@@ -2,7 +2,7 @@
 //! a mode with its counts, and on words where there is a choice. Specs that were stored without are completed when they are
 //! read.
 
-use shoal_raft_objects::service::{Replicated, ReplicatedJob, RestartCondition};
+use shoal_raft_objects::service::{ReplicatedJob, ReplicatedMode};
 use shoal_raft_objects::{PortConfig, ServiceMode, ServiceSpec, TaskSpec, UpdateConfig};
 
 pub fn complete(spec: &mut ServiceSpec) {
@@ -19,15 +19,43 @@ pub fn complete(spec: &mut ServiceSpec) {
 /// The part that tasks are made from.
 pub fn complete_task(spec: &mut TaskSpec) {
     if let Some(policy) = &mut spec.restart_policy {
-        policy.condition.get_or_insert(RestartCondition::Any);
+        fill(&mut policy.condition, "any");
         policy.max_attempts.get_or_insert(0);
     }
+}
+
+/// Also spells out the defaults that are never stored, for `service inspect`.
+pub fn insert(spec: &mut ServiceSpec) {
+    const SECOND: i64 = 1_000_000_000;
+    for config in [&mut spec.update_config, &mut spec.rollback_config] {
+        let config = config.get_or_insert_with(|| UpdateConfig {
+            parallelism: 1,
+            ..UpdateConfig::default()
+        });
+        if config.monitor == 0 {
+            config.monitor = 5 * SECOND;
+        }
+    }
+    spec.endpoint_spec.get_or_insert_default();
+    let task = &mut spec.task_template;
+    let resources = task.resources.get_or_insert_default();
+    resources.limits.get_or_insert_default();
+    resources.reservations.get_or_insert_default();
+    task.restart_policy
+        .get_or_insert_default()
+        .delay
+        .get_or_insert(5 * SECOND);
+    if let Some(container) = &mut task.container_spec {
+        container.stop_grace_period.get_or_insert(10 * SECOND);
+        container.dns_config.get_or_insert_default();
+    }
+    complete(spec);
 }
 
 fn mode(mode: &mut ServiceMode) {
     let others = mode.global.is_some() || mode.replicated_job.is_some() || mode.global_job.is_some();
     if !others {
-        let Replicated { replicas } = mode.replicated.get_or_insert_default();
+        let ReplicatedMode { replicas } = mode.replicated.get_or_insert_default();
         replicas.get_or_insert(1);
     }
     if let Some(ReplicatedJob {

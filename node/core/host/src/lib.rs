@@ -1,7 +1,7 @@
 //! What one host decides: how a container lives (`lifecycle`, `health`), what its first process gets (`ocispec`,
 //! `caps`, `seccomp`, `users`, `subids`, `env`), how Docker's little languages read (`binds`, `ports`, `devices`, `cpuset`, `cdi`, `sizes`, `durations`, `signals`), how it is
 //! named and described (`names`, `status`, `ps`), how it is reached (`ipam`, `netplan`, `bridgeopts`, `dns`, `resolvconf`, `links`), what a cluster's task
-//! needs next (`taskstep`), where its image is taken from (`imagesource`), which images may go (`image_gc`), what an archive
+//! needs next (`taskstep`) and which container it becomes (`task`), where its image is taken from (`imagesource`), which images may go (`image_gc`), what an archive
 //! holds (`tarball`), what of a setting may be shown (`masked`).
 //!
 //! Every function here is pure: time, chance and the contents of files are arguments. Nothing here sees a clock, a
@@ -41,5 +41,6 @@ pub mod sizes;
 pub mod status;
 pub mod subids;
 pub mod tarball;
+pub mod task;
 pub mod taskstep;
 pub mod users;

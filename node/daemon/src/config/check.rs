@@ -40,7 +40,7 @@ pub fn check(config: &Config) -> Result<(), String> {
         shoal_node_engine::check_log_options(&config.log_driver, &config.log_opts)
             .map_err(|error| format!("failed to set log opts: {}", error.message))?;
     }
-    shoal_node_tasks::generic::parse(&config.node_generic_resources)?;
+    shoal_node_core_host::task::generic::parse(&config.node_generic_resources)?;
     for mirror in &config.registry_mirrors {
         check_mirror(mirror)?;
     }

@@ -57,7 +57,8 @@ pub use mounts::{in_use as volume_in_use_error, volume_in_use};
 pub(crate) use prune::until;
 pub use record::{EXIT, MountRecord, Record, Run};
 pub use registry::Registry;
-pub use task_files::{Supplied, TaskFile, TaskFiles};
+pub(crate) use task_files::file_mount;
+pub use task_files::{Supplied, TaskFiles};
 pub use validate::Checks;
 
 use crate::events::Events;

@@ -6,19 +6,10 @@ use crate::error::{Result, invalid};
 use parking_lot::Mutex;
 use shoal_node_core_host::ocispec::Mount;
 use shoal_node_core_host::subids::{Extent, IdMap};
+use shoal_node_core_host::task::TaskFile;
 use shoal_node_drivers_runtime::content;
 use std::collections::HashMap;
 use std::sync::Arc;
-
-/// One file, by its absolute path in the container. The ids are those inside of it.
-#[derive(Clone, PartialEq, Eq)]
-pub struct TaskFile {
-    pub path: String,
-    pub uid: u32,
-    pub gid: u32,
-    pub mode: u32,
-    pub data: Vec<u8>,
-}
 
 /// By container name.
 #[derive(Clone, Default)]
@@ -41,7 +32,7 @@ impl TaskFiles {
 
     pub(crate) fn mounts(&self, record: &Record, ids: Option<&IdMap>) -> Result<Vec<Mount>> {
         let files = self.0.lock().get(&record.name).cloned().unwrap_or_default();
-        files.iter().map(|file| file.mount(ids)).collect()
+        files.iter().map(|file| file_mount(file, ids)).collect()
     }
 }
 
@@ -51,29 +42,27 @@ impl Drop for Supplied {
     }
 }
 
-impl TaskFile {
-    /// As a specification has it.
-    pub(crate) fn mount(&self, ids: Option<&IdMap>) -> Result<Mount> {
-        let outside = |id: u32, extents: fn(&IdMap) -> &[Extent]| match ids {
-            None => Ok(id),
-            Some(ids) => outside(extents(ids), id).ok_or_else(|| {
-                invalid(format!(
-                    "{} cannot belong to {id}: the container's user namespace has no such id",
-                    self.path
-                ))
-            }),
-        };
-        let (uid, gid) = (
-            outside(self.uid, |ids| &ids.uids)?,
-            outside(self.gid, |ids| &ids.gids)?,
-        );
-        Ok(Mount::Given {
-            source: content::KIND.into(),
-            kind: content::KIND.into(),
-            destination: self.path.clone(),
-            options: content::options(&self.data, uid, gid, self.mode),
-        })
-    }
+/// The file as an OCI specification has it.
+pub(crate) fn file_mount(file: &TaskFile, ids: Option<&IdMap>) -> Result<Mount> {
+    let outside = |id: u32, extents: fn(&IdMap) -> &[Extent]| match ids {
+        None => Ok(id),
+        Some(ids) => outside(extents(ids), id).ok_or_else(|| {
+            invalid(format!(
+                "{} cannot belong to {id}: the container's user namespace has no such id",
+                file.path
+            ))
+        }),
+    };
+    let (uid, gid) = (
+        outside(file.uid, |ids| &ids.uids)?,
+        outside(file.gid, |ids| &ids.gids)?,
+    );
+    Ok(Mount::Given {
+        source: content::KIND.into(),
+        kind: content::KIND.into(),
+        destination: file.path.clone(),
+        options: content::options(&file.data, uid, gid, file.mode),
+    })
 }
 
 fn outside(extents: &[Extent], id: u32) -> Option<u32> {
@@ -121,12 +110,12 @@ mod tests {
             uids: vec![extent(100_000, 10)],
             gids: vec![extent(200_000, 10)],
         };
-        let Mount::Given { options, .. } = file().mount(Some(&ids)).unwrap() else {
+        let Mount::Given { options, .. } = file_mount(&file(), Some(&ids)).unwrap() else {
             panic!("another kind of mount");
         };
         assert!(options.contains(&"uid=100005".to_owned()), "{options:?}");
         assert!(options.contains(&"gid=200000".to_owned()), "{options:?}");
         let foreign = TaskFile { uid: 10, ..file() };
-        assert!(foreign.mount(Some(&ids)).is_err());
+        assert!(file_mount(&foreign, Some(&ids)).is_err());
     }
 }

@@ -3,7 +3,7 @@
 use super::mount_points::{self, Point};
 use super::step::{Mount, Network, Root, Step};
 use crate::config::{Defaults, Settings};
-use crate::containers::{EXIT, Record, Registry, TaskFile};
+use crate::containers::{EXIT, Record, Registry, file_mount};
 use crate::control_groups::ControlGroups;
 use crate::error::{Result, invalid, io, system};
 use crate::launch::{self, Confinement, Described, Source, Start, Stdin};
@@ -13,6 +13,7 @@ use crate::{files, ids};
 use shoal_api_types::container::{Config, HostConfig, Resources, Ulimit};
 use shoal_node_core_host::ocispec::{self, Input, Process, ReadOnly, Rights, Shm, resources};
 use shoal_node_core_host::subids::IdMap;
+use shoal_node_core_host::task::TaskFile;
 use shoal_node_core_host::{binds, env};
 use shoal_node_drivers_shim::{LogTarget, Rootfs};
 use shoal_node_os::layers::Layers;
@@ -331,7 +332,7 @@ fn specified(mount: &Mount, ids: Option<&IdMap>) -> Result<ocispec::Mount> {
                 mode,
                 data,
             };
-            file.mount(ids)?
+            file_mount(&file, ids)?
         }
     })
 }

@@ -93,10 +93,7 @@ impl Control {
 }
 
 fn is_tty(container: Option<&shoal_raft_objects::ContainerSpec>) -> bool {
-    container
-        .and_then(|c| c.rest.get("TTY"))
-        .and_then(serde_json::Value::as_bool)
-        .unwrap_or(false)
+    container.is_some_and(|container| container.tty)
 }
 
 struct Render {

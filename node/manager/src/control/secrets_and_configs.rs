@@ -9,14 +9,14 @@ use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::validate;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Annotations, Config, ConfigId, Kind, Secret, SecretId, Service, Write};
+use shoal_raft_objects::{Annotations, Config, ConfigId, Kind, Secret, SecretId, Write};
 use std::sync::Arc;
 
 const FILTERS: &[&str] = &["name", "names", "id", "label"];
 
 macro_rules! secrets_and_configs {
     ($list:ident, $one:ident, $create:ident, $update:ident, $remove:ident, $find:ident,
-     $Object:ident, $Id:ident, $Spec:ident, $convert:ident, $from:ident, $table:ident, $member:literal, $key:literal, $what:literal) => {
+     $Object:ident, $Id:ident, $Spec:ident, $convert:ident, $from:ident, $table:ident, $ids:ident, $what:literal) => {
         impl Control {
             pub async fn $list(&self, filters: Filters) -> Result<Vec<api::$Object>> {
                 known_filters(&filters, FILTERS)?;
@@ -76,7 +76,12 @@ macro_rules! secrets_and_configs {
                 let users: Vec<&str> = state
                     .services()
                     .iter()
-                    .filter(|s| uses(s, $member, $key, known.id.as_str()))
+                    .filter(|s| {
+                        s.spec
+                            .task_template
+                            .$ids()
+                            .any(|id| id == known.id.as_str())
+                    })
                     .map(|s| s.spec.name.as_str())
                     .collect();
                 if !users.is_empty() {
@@ -133,8 +138,7 @@ secrets_and_configs!(
     secret,
     secret_from,
     secrets,
-    "Secrets",
-    "SecretID",
+    secret_ids,
     "secret"
 );
 secrets_and_configs!(
@@ -150,8 +154,7 @@ secrets_and_configs!(
     config,
     config_from,
     configs,
-    "Configs",
-    "ConfigID",
+    config_ids,
     "config"
 );
 
@@ -160,18 +163,4 @@ fn wanted(id: &str, annotations: &Annotations, filters: &Filters) -> bool {
         && filters.matches_prefix("name", &annotations.name)
         && filters.matches("names", &annotations.name)
         && filters.matches_labels("label", label(&annotations.labels))
-}
-
-fn uses(service: &Service, member: &str, key: &str, id: &str) -> bool {
-    service
-        .spec
-        .task_template
-        .container_spec
-        .as_ref()
-        .and_then(|c| c.rest.get(member))
-        .and_then(serde_json::Value::as_array)
-        .is_some_and(|list| {
-            list.iter()
-                .any(|r| r.get(key).and_then(serde_json::Value::as_str) == Some(id))
-        })
 }

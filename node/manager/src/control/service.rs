@@ -21,14 +21,15 @@ impl Control {
             .services()
             .iter()
             .filter(|service| wanted(service, &filters));
-        listed
+        Ok(listed
             .map(|service| convert::service(service, status.then(|| counts(&state, service)), false))
-            .collect()
+            .collect())
     }
 
     pub async fn service(&self, id: &str, insert_defaults: bool) -> Result<api::Service> {
         let state = self.manager.ledger.current().await?;
-        convert::service(find_service(&state, id)?.as_ref(), None, insert_defaults)
+        let service = find_service(&state, id)?;
+        Ok(convert::service(&service, None, insert_defaults))
     }
 
     pub async fn create_service(
@@ -96,6 +97,7 @@ impl Control {
                 endpoint(&state, &service.id, &spec, &service.endpoint)?;
                 validate::change(&service, &spec)
                     .map_err(|e| error::rpc(shoal_api_backend::Class::NotImplemented, "Unimplemented", e))?;
+                convert::keep_unknown(&service.spec, &mut spec);
                 runs_anew(&service.spec, &mut spec);
                 changed.spec = spec;
             }
@@ -197,15 +199,7 @@ fn wanted(service: &Service, filters: &Filters) -> bool {
     filters.matches_prefix("id", service.id.as_str())
         && filters.matches_prefix("name", &service.spec.name)
         && filters.matches("mode", mode)
-        && filters.matches(
-            "runtime",
-            service
-                .spec
-                .task_template
-                .runtime
-                .as_deref()
-                .unwrap_or("container"),
-        )
+        && filters.matches("runtime", "container")
         && filters.matches_labels("label", label(&service.spec.labels))
 }
 

@@ -252,7 +252,7 @@ async fn a_rollback_exchanges_the_specs() {
         let mut spec = read.spec.clone();
         let rollback = if label.is_none() { "previous" } else { "" };
         if let Some(label) = label {
-            spec.annotations.labels.insert("v", label.to_owned());
+            spec.labels.insert("v".into(), label.to_owned());
         }
         let options = UpdateService {
             version: read.meta.version.index,
@@ -263,10 +263,8 @@ async fn a_rollback_exchanges_the_specs() {
     };
     let shown = async || {
         let read = service(&manager, "web").await;
-        let previous = read
-            .previous_spec
-            .map(|spec| spec.annotations.labels.get("v").cloned());
-        (read.spec.annotations.labels.get("v").cloned(), previous)
+        let previous = read.previous_spec.map(|spec| spec.labels.get("v").cloned());
+        (read.spec.labels.get("v").cloned(), previous)
     };
     let refused = change(None).await.unwrap_err();
     assert_eq!(

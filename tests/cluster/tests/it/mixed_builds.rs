@@ -30,6 +30,27 @@ fn an_earlier_build_takes_over_from_new_managers() {
     survives_its_leaders(&[None, earlier(), earlier()]);
 }
 
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn an_upgrade_and_a_downgrade_replace_no_task() {
+    let mut c = Cluster::form_of_builds(&[earlier()]);
+    let options = "--stop-signal KILL --ulimit nofile=64:128 -e A={{.Task.Slot}} --mount type=tmpfs,dst=/t --limit-memory 32m";
+    c.sleepers(0, "web", 1, &options.split(' ').collect::<Vec<_>>());
+    for (replicas, build) in [(2, None), (3, earlier())] {
+        let before = c.pids(0);
+        c.hosts[0].kill();
+        c.hosts[0].programs = build;
+        c.hosts[0].start();
+        c.await_ready(1);
+        // The client sends the whole specification back, and this build stores it in its own way.
+        c.hosts[0].docker_ok(&["service", "scale", "--detach", &format!("web={replicas}")]);
+        c.await_running(0, "web", replicas, LIMIT);
+        assert_eq!(c.tasks(0, "web").len(), replicas);
+        let after = c.pids(0);
+        assert!(before.iter().all(|(id, pid)| after.get(id) == Some(pid)));
+    }
+}
+
 /// Kills the leader's host until managers of both builds have taken over.
 fn survives_its_leaders(builds: &[Option<PathBuf>]) {
     let mut c = Cluster::form_of_builds(builds);

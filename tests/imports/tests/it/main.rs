@@ -146,8 +146,8 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     // Files and descriptors: a leaf that every room with hands may call.
     ("node-os", &[]),
     ("api-tls", &["api-types"]),
+    ("raft-objects", &["api-types"]),
     ("api-types", &[]),
-    ("raft-objects", &[]),
     // raft/histogram: openraft's counters, patched in under the name of the crate that it stands in for.
     ("base2histogram", &[]),
     // Tests stand outside the house and may look at what they test.

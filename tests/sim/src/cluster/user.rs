@@ -3,7 +3,9 @@
 use crate::cluster::runtime;
 use crate::cluster::world::{Ids, World, time};
 use rand::RngExt;
-use shoal_raft_objects::service::{Empty, Replicated, Reservations, Resources, RestartPolicy, UpdateConfig};
+use shoal_raft_objects::service::{
+    Empty, ReplicatedMode, ResourceRequirements, Resources, RestartPolicy, UpdateConfig,
+};
 use shoal_raft_objects::{
     Availability, ContainerSpec, Kind, Node, Object, Proposal, Service, ServiceId, ServiceMode, ServiceSpec,
     TaskSpec, Write, codec,
@@ -100,12 +102,12 @@ fn create(ids: &mut Ids) -> Write {
     let global = ids.0.random_bool(0.2);
     let mode = if global {
         ServiceMode {
-            global: Some(Empty {}),
+            global: Some(Empty),
             ..Default::default()
         }
     } else {
         ServiceMode {
-            replicated: Some(Replicated {
+            replicated: Some(ReplicatedMode {
                 replicas: Some(ids.0.random_range(1..8)),
             }),
             ..Default::default()
@@ -138,8 +140,8 @@ fn create(ids: &mut Ids) -> Write {
                     delay: Some(second / 5),
                     ..Default::default()
                 }),
-                resources: ids.0.random_bool(0.5).then(|| Resources {
-                    reservations: Some(Reservations {
+                resources: ids.0.random_bool(0.5).then(|| ResourceRequirements {
+                    reservations: Some(Resources {
                         nano_cpus: ids.0.random_range(1..=4) * second / 4,
                         ..Default::default()
                     }),

@@ -57,7 +57,7 @@ impl Swarm for Fake {
     ) -> Result<swarm::ServiceCreateResponse> {
         // Says what arrived.
         Ok(swarm::ServiceCreateResponse {
-            id: spec.annotations.name,
+            id: spec.name,
             warnings: vec![registry_auth, format!("{:?}", spec.mode.replicated_job.is_some())].into(),
         })
     }

@@ -5,7 +5,7 @@ use super::ports;
 use crate::draft::Draft;
 use shoal_raft_objects::network::PREDEFINED;
 use shoal_raft_objects::node::Membership;
-use shoal_raft_objects::service::NetworkAttachment;
+use shoal_raft_objects::service::NetworkAttachmentConfig;
 use shoal_raft_objects::{
     Attachment, Endpoint, Network, NetworkId, Node, NodeNetwork, Service, ServiceId, VirtualIp,
 };
@@ -52,7 +52,7 @@ pub(super) fn of_nodes(state: &State, service: &Service) -> Vec<NodeNetwork> {
 }
 
 /// Networks of the cluster that the service names; those that each node has of its own are left out.
-pub(super) fn named(service: &Service) -> impl Iterator<Item = &NetworkAttachment> {
+pub(super) fn named(service: &Service) -> impl Iterator<Item = &NetworkAttachmentConfig> {
     let networks = service.spec.task_template.networks.iter();
     networks.filter(|n| !PREDEFINED.contains(&n.target.as_str()))
 }

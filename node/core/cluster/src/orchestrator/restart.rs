@@ -19,7 +19,7 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 /// has ended never changes.
 pub(crate) fn allowed(task: &Task) -> bool {
     let policy = task.spec.restart_policy.clone().unwrap_or_default();
-    match policy.condition.unwrap_or_default() {
+    match policy.condition() {
         RestartCondition::None => return false,
         RestartCondition::OnFailure if task.status.state == TaskState::Complete => return false,
         RestartCondition::OnFailure | RestartCondition::Any => {}

@@ -1,8 +1,7 @@
 //! The container inside a service.
 
 use super::{Invalid, invalid};
-use serde_json::Value;
-use shoal_raft_objects::ContainerSpec;
+use shoal_raft_objects::service::{ContainerSpec, SecretFile};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub fn check(spec: &ContainerSpec) -> Result<(), Invalid> {
@@ -19,14 +18,22 @@ pub fn check(spec: &ContainerSpec) -> Result<(), Invalid> {
         return invalid("ContainerSpec: stop-grace-period cannot be negative");
     }
     mounts(spec)?;
-    targets(spec, "Secrets", "SecretID", "SecretName", "secret")?;
-    targets(spec, "Configs", "ConfigID", "ConfigName", "config")
+    let secrets = spec
+        .secrets
+        .iter()
+        .map(|s| (&s.secret_id, &s.secret_name, &s.file));
+    let configs = spec
+        .configs
+        .iter()
+        .map(|c| (&c.config_id, &c.config_name, &c.file));
+    targets("secret", secrets)?;
+    targets("config", configs)
 }
 
 fn mounts(spec: &ContainerSpec) -> Result<(), Invalid> {
     let mut targets = BTreeSet::new();
-    for mount in members(spec, "Mounts") {
-        let target = text(mount, "Target");
+    for mount in &spec.mounts {
+        let target = &mount.target;
         if target.is_empty() {
             return invalid("ContainerSpec: mount target must not be empty");
         }
@@ -38,17 +45,19 @@ fn mounts(spec: &ContainerSpec) -> Result<(), Invalid> {
 }
 
 /// References must be whole, and no two may put a file in the same place.
-fn targets(spec: &ContainerSpec, member: &str, id: &str, name: &str, kind: &str) -> Result<(), Invalid> {
-    let mut targets: BTreeMap<&str, &str> = BTreeMap::new();
-    for reference in members(spec, member) {
-        let (id, name) = (text(reference, id), text(reference, name));
+fn targets<'a>(
+    kind: &str,
+    references: impl Iterator<Item = (&'a String, &'a String, &'a Option<SecretFile>)>,
+) -> Result<(), Invalid> {
+    let mut targets = BTreeMap::new();
+    for (id, name, file) in references {
         if id.is_empty() || name.is_empty() {
             return invalid(format!("malformed {kind} reference"));
         }
-        let Some(file) = reference.get("File").filter(|f| !f.is_null()) else {
+        let Some(file) = file else {
             continue;
         };
-        let target = text(file, "Name");
+        let target = &file.name;
         if target.is_empty() {
             return invalid(format!(
                 "malformed file {kind} reference, invalid target file name provided"
@@ -61,18 +70,6 @@ fn targets(spec: &ContainerSpec, member: &str, id: &str, name: &str, kind: &str)
         }
     }
     Ok(())
-}
-
-fn members<'a>(spec: &'a ContainerSpec, member: &str) -> impl Iterator<Item = &'a Value> {
-    spec.rest
-        .get(member)
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-}
-
-fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value.get(member).and_then(Value::as_str).unwrap_or("")
 }
 
 /// `[host[:port]/]path[:tag][@digest]`, by form alone.

@@ -3,9 +3,8 @@
 use super::{Invalid, container, invalid, service_name};
 use crate::constraint;
 use crate::port_options;
-use crate::scheduler::filter::resources;
-use serde_json::Value;
-use shoal_raft_objects::service::{ModeKind, Resources};
+use shoal_raft_objects::node::GenericResource;
+use shoal_raft_objects::service::{ModeKind, ResourceRequirements};
 use shoal_raft_objects::{EndpointSpec, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig};
 use std::collections::BTreeSet;
 
@@ -57,7 +56,7 @@ fn task(spec: &TaskSpec) -> Result<(), Invalid> {
     if let Some(placement) = &spec.placement {
         constraint::parse_all(&placement.constraints).map_err(|error| Invalid(error.to_string()))?;
     }
-    if !matches!(spec.runtime.as_deref(), None | Some("" | "container")) {
+    if !matches!(spec.runtime.as_str(), "" | "container") {
         return invalid("RuntimeSpec: unimplemented runtime in service spec");
     }
     match &spec.container_spec {
@@ -66,7 +65,7 @@ fn task(spec: &TaskSpec) -> Result<(), Invalid> {
     }
 }
 
-fn quantities(resources: &Resources) -> Result<(), Invalid> {
+fn quantities(resources: &ResourceRequirements) -> Result<(), Invalid> {
     let limits = resources.limits.as_ref().map(|l| (l.nano_cpus, l.memory_bytes));
     let reserved = resources
         .reservations
@@ -87,13 +86,16 @@ fn quantities(resources: &Resources) -> Result<(), Invalid> {
         }
     }
     let mut generic = resources.reservations.iter().flat_map(|r| &r.generic_resources);
-    match generic.find(|value: &&Value| resources::generic(value).is_none()) {
-        Some(value) => invalid(format!("invalid generic resource: {value}")),
-        None => Ok(()),
+    if generic.any(|given| GenericResource::reserved(given).is_none()) {
+        return invalid("invalid generic resource: it needs a kind, and a name or a count above 0");
     }
+    Ok(())
 }
 
 fn restart(policy: &RestartPolicy) -> Result<(), Invalid> {
+    if !matches!(policy.condition.as_str(), "" | "none" | "on-failure" | "any") {
+        return invalid(format!("invalid RestartCondition: {:?}", policy.condition));
+    }
     if policy.delay.is_some_and(|n| n < 0) {
         return invalid("TaskSpec: restart-delay cannot be negative");
     }

@@ -6,7 +6,6 @@ use base64::engine::general_purpose::STANDARD;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
 use shoal_node_drivers_certs::{LEAF_VALIDITY_MIN, Root};
-use shoal_raft_objects::service::LogDriver;
 use shoal_raft_objects::{Cluster, ClusterSpec};
 
 pub fn info(cluster: &Cluster) -> api::ClusterInfo {
@@ -58,13 +57,7 @@ pub fn spec(spec: &ClusterSpec) -> api::Spec {
             ..Default::default()
         },
         task_defaults: api::TaskDefaults {
-            log_driver: spec
-                .task_log_driver
-                .as_ref()
-                .map(|d| shoal_api_types::mount::Driver {
-                    name: d.name.clone(),
-                    options: shoal_api_types::Dict(Some(d.options.clone())),
-                }),
+            log_driver: spec.task_log_driver.clone(),
         },
         encryption_config: api::EncryptionConfig {
             auto_lock_managers: spec.autolock,
@@ -133,10 +126,7 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
         return Err(Error::not_implemented("rotating the cluster's root certificate"));
     }
     if let Some(driver) = &given.task_defaults.log_driver {
-        spec.task_log_driver = Some(LogDriver {
-            name: driver.name.clone(),
-            options: driver.options.clone().into_map(),
-        });
+        spec.task_log_driver = Some(super::as_stored(driver)?);
     }
     if given.encryption_config.auto_lock_managers {
         return Err(Error::not_implemented("locking managers"));

@@ -12,13 +12,12 @@ use serde::de::DeserializeOwned;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::Timestamp;
 use shoal_api_types::swarm as api;
-use shoal_raft_objects::{Annotations, Meta, Time};
+use shoal_raft_objects::{Annotations, Meta, Time, codec};
 
-/// One shape, two types: the specs of the cluster's objects mirror Docker's member for member.
-pub(crate) fn reshape<T: DeserializeOwned>(what: &str, value: &impl Serialize) -> Result<T> {
-    serde_json::to_value(value)
-        .and_then(shoal_api_types::go::decode_value)
-        .map_err(|error| Error::invalid(format!("invalid {what}: {error}")))
+/// The value as other managers read it from the log. An empty list comes back as nil, and the two are not equal.
+fn as_stored<T: Serialize + DeserializeOwned>(value: &T) -> Result<T> {
+    let read = codec::encode(value).and_then(|bytes| codec::decode(&bytes));
+    read.map_err(|error| Error::invalid(error.to_string()))
 }
 
 pub(crate) fn timestamp(time: Time) -> Timestamp {

@@ -1,15 +1,14 @@
 //! `/services`.
 
-use super::{meta, reshape, timestamp};
-use serde_json::{Value, json};
+use super::{as_stored, meta, timestamp};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::defaults;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
-use shoal_raft_objects::{ContainerSpec, PortConfig, Service, ServiceSpec, UpdateStatus};
+use shoal_raft_objects::{ContainerSpec, Service, ServiceSpec, TaskSpec, UpdateStatus};
 
-/// A client's spec as an object, with what Docker fills in when a service is written.
-pub fn spec_from(mut given: api::ServiceSpec, pull_auth: Option<String>) -> Result<ServiceSpec> {
+/// A client's spec with what Docker fills in when a service is written.
+pub fn spec_from(mut given: ServiceSpec, pull_auth: Option<String>) -> Result<ServiceSpec> {
     // The deprecated place for networks; both at once is refused, as Docker does.
     if !given.networks.is_empty() {
         if !given.task_template.networks.is_empty() {
@@ -27,7 +26,8 @@ pub fn spec_from(mut given: api::ServiceSpec, pull_auth: Option<String>) -> Resu
         other => return Err(Error::invalid(format!("unknown runtime {other:?}"))),
     }
     if let Some(container) = &given.task_template.container_spec {
-        if given.task_template.network_attachment_spec.is_some() {
+        if given.task_template.network_attachment_spec.is_some() || given.task_template.plugin_spec.is_some()
+        {
             return Err(Error::invalid(
                 "only one of ContainerSpec, PluginSpec and NetworkAttachmentSpec may be set",
             ));
@@ -41,7 +41,7 @@ pub fn spec_from(mut given: api::ServiceSpec, pull_auth: Option<String>) -> Resu
     } else {
         return Err(invalid_argument("TaskSpec: missing runtime"));
     }
-    let mut spec: ServiceSpec = reshape("service spec", &given)?;
+    let mut spec = as_stored(&given)?;
     defaults::complete(&mut spec);
     if let Some(container) = &mut spec.task_template.container_spec {
         container.pull_auth = pull_auth;
@@ -54,24 +54,16 @@ pub fn invalid_argument(why: &str) -> Error {
     Error::invalid(format!("rpc error: code = InvalidArgument desc = {why}"))
 }
 
-pub fn service(
-    service: &Service,
-    status: Option<api::ServiceStatus>,
-    insert_defaults: bool,
-) -> Result<api::Service> {
+pub fn service(service: &Service, status: Option<api::ServiceStatus>, insert_defaults: bool) -> api::Service {
     let is_job = matches!(
         service.spec.mode.kind(),
         ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob
     );
-    Ok(api::Service {
+    api::Service {
         id: service.id.to_string(),
         meta: meta(&service.meta),
-        spec: spec(&service.spec, insert_defaults)?,
-        previous_spec: service
-            .previous_spec
-            .as_ref()
-            .map(|s| spec(s, insert_defaults))
-            .transpose()?,
+        spec: spec(&service.spec, insert_defaults),
+        previous_spec: service.previous_spec.as_ref().map(|s| spec(s, insert_defaults)),
         endpoint: endpoint(service),
         update_status: service.update_status.as_ref().map(update_status),
         service_status: status,
@@ -81,7 +73,7 @@ pub fn service(
             },
             last_execution: timestamp(service.last_execution.unwrap_or_default()),
         }),
-    })
+    }
 }
 
 fn endpoint(service: &Service) -> api::Endpoint {
@@ -89,96 +81,43 @@ fn endpoint(service: &Service) -> api::Endpoint {
         network_id: vip.network.to_string(),
         addr: format!("{}/{}", vip.address, vip.prefix_len),
     });
-    let vips: Vec<_> = vips.collect();
-    let spec = service.spec.endpoint_spec.clone().unwrap_or_default();
     api::Endpoint {
-        spec: api::EndpointSpec {
-            mode: spec.mode.clone(),
-            ports: ports(&spec.ports),
-        },
-        ports: ports(&service.endpoint.ports),
-        virtual_ips: if vips.is_empty() {
-            Default::default()
-        } else {
-            shoal_api_types::Slice(Some(vips))
-        },
+        spec: service.spec.endpoint_spec.clone().unwrap_or_default(),
+        ports: service.endpoint.ports.clone(),
+        virtual_ips: vips.collect(),
     }
 }
 
-pub fn ports(ports: &[PortConfig]) -> shoal_api_types::Slice<api::PortConfig> {
-    if ports.is_empty() {
-        return Default::default();
-    }
-    let ports = ports.iter().map(|p| api::PortConfig {
-        name: p.name.clone(),
-        protocol: p.protocol.clone(),
-        target_port: p.target_port.into(),
-        published_port: p.published_port.into(),
-        publish_mode: p.publish_mode.clone(),
-    });
-    shoal_api_types::Slice(Some(ports.collect()))
-}
-
-/// The spec as a client sees it: without the credentials that pull its image, and complete though it was stored by a version
-/// that filled nothing in.
-pub fn spec(spec: &ServiceSpec, insert_defaults: bool) -> Result<api::ServiceSpec> {
+/// The spec as a client sees it. It is complete even if it was stored by a build that filled nothing in.
+pub fn spec(spec: &ServiceSpec, insert_defaults: bool) -> ServiceSpec {
     let mut spec = spec.clone();
-    defaults::complete(&mut spec);
-    let mut value = serde_json::to_value(spec).map_err(unreadable)?;
-    clean(&mut value["TaskTemplate"]);
-    if insert_defaults {
-        insert(&mut value);
+    match insert_defaults {
+        true => defaults::insert(&mut spec),
+        false => defaults::complete(&mut spec),
     }
-    shoal_api_types::go::decode_value(value).map_err(unreadable)
+    spec.task_template = task_spec(spec.task_template);
+    spec
 }
 
-pub fn task_spec(spec: &shoal_raft_objects::TaskSpec) -> Result<api::TaskSpec> {
-    let mut spec = spec.clone();
+/// The template as a client sees it: without registry credentials.
+pub fn task_spec(mut spec: TaskSpec) -> TaskSpec {
     defaults::complete_task(&mut spec);
-    let mut value = serde_json::to_value(spec).map_err(unreadable)?;
-    clean(&mut value);
-    shoal_api_types::go::decode_value(value).map_err(unreadable)
+    if let Some(container) = &mut spec.container_spec {
+        container.pull_auth = None;
+    }
+    if spec.runtime.is_empty() {
+        spec.runtime = "container".into();
+    }
+    spec
 }
 
-fn clean(template: &mut Value) {
-    if let Some(Value::Object(container)) = template.get_mut("ContainerSpec") {
-        container.remove("ShoalPullAuth");
-    }
-    if let Value::Object(template) = template {
-        // Docker shows both, whatever was sent.
-        template.entry("Runtime").or_insert_with(|| json!("container"));
-    }
-}
-
-/// What a service that says nothing gets, as `service inspect --pretty` shows it.
-fn insert(spec: &mut Value) {
-    let update = json!({
-        "Parallelism": 1, "FailureAction": "pause", "Monitor": 5_000_000_000i64, "MaxFailureRatio": 0.0,
-        "Order": "stop-first"
-    });
-    fill(spec, "UpdateConfig", &update);
-    fill(spec, "RollbackConfig", &update);
-    fill(spec, "EndpointSpec", &json!({"Mode": "vip"}));
-    let template = &mut spec["TaskTemplate"];
-    fill(template, "Resources", &json!({"Limits": {}, "Reservations": {}}));
-    let restart = json!({"Condition": "any", "Delay": 5_000_000_000i64, "MaxAttempts": 0});
-    fill(template, "RestartPolicy", &restart);
-    fill(
-        template,
-        "ContainerSpec",
-        &json!({"StopGracePeriod": 10_000_000_000i64, "DNSConfig": {}}),
-    );
-}
-
-/// Members of `with` that `value[key]` lacks.
-fn fill(value: &mut Value, key: &str, with: &Value) {
-    if !value[key].is_object() {
-        value[key] = json!({});
-    }
-    if let (Value::Object(into), Value::Object(with)) = (&mut value[key], with) {
-        for (key, default) in with {
-            into.entry(key).or_insert_with(|| default.clone());
-        }
+/// An update keeps the members that a newer build stored, since no request to this build can carry them.
+pub fn keep_unknown(old: &ServiceSpec, new: &mut ServiceSpec) {
+    new.unknown.clone_from(&old.unknown);
+    let (old, new) = (&old.task_template, &mut new.task_template);
+    new.unknown.clone_from(&old.unknown);
+    if let (Some(old), Some(new)) = (&old.container_spec, &mut new.container_spec) {
+        new.unknown.clone_from(&old.unknown);
     }
 }
 
@@ -228,15 +167,12 @@ pub fn pull_auth(given: String, from: &str, service: &Service) -> Result<Option<
     }
 }
 
-fn unreadable(error: serde_json::Error) -> Error {
-    Error::system(format!("cannot render a service: {error}"))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
 
-    fn given(json: Value) -> api::ServiceSpec {
+    fn given(json: Value) -> ServiceSpec {
         serde_json::from_value(json).unwrap()
     }
 
@@ -267,7 +203,7 @@ mod tests {
                 .as_deref(),
             Some("secret")
         );
-        let back = serde_json::to_value(super::spec(&spec, false).unwrap()).unwrap();
+        let back = serde_json::to_value(super::spec(&spec, false)).unwrap();
         assert_eq!(back, sent);
     }
 
@@ -280,12 +216,7 @@ mod tests {
         );
         let stored = ServiceSpec::default();
         assert_eq!(
-            super::spec(&stored, false)
-                .unwrap()
-                .mode
-                .replicated
-                .unwrap()
-                .replicas,
+            super::spec(&stored, false).mode.replicated.unwrap().replicas,
             Some(1)
         );
     }
@@ -297,14 +228,26 @@ mod tests {
             None,
         )
         .unwrap();
-        assert!(super::spec(&spec, false).unwrap().update_config.is_none());
-        let full = super::spec(&spec, true).unwrap();
+        assert!(super::spec(&spec, false).update_config.is_none());
+        let full = super::spec(&spec, true);
         assert_eq!(full.update_config.unwrap().failure_action, "pause");
         let restart = full.task_template.restart_policy.unwrap();
         assert_eq!(
             (restart.condition.as_str(), restart.delay),
             ("any", Some(5_000_000_000))
         );
+    }
+
+    #[test]
+    fn a_spec_sent_back_equals_the_stored_one() {
+        let container = json!({"Image": "b", "Newer": 1, "Healthcheck": {"Test": []}});
+        let sent = json!({"Name": "a", "Newer": 2, "TaskTemplate": {"ContainerSpec": container, "Newer": 3}});
+        let stored = spec_from(given(sent), None).unwrap();
+        let shown = serde_json::to_vec(&spec(&stored, false)).unwrap();
+        let mut back = spec_from(shoal_api_types::decode(&shown).unwrap(), None).unwrap();
+        assert!(back.unknown.is_empty(), "a request brings no unknown member");
+        keep_unknown(&stored, &mut back);
+        assert_eq!(back, stored);
     }
 
     #[test]

@@ -1,21 +1,20 @@
 //! `/tasks`.
 
 use super::node::generic;
-use super::service::{ports, task_spec};
+use super::service::task_spec;
 use super::{annotations, meta, timestamp};
-use shoal_api_backend::Result;
 use shoal_api_types::swarm as api;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{NodeId, Task, TaskState};
 
-pub fn task(state: &State, task: &Task) -> Result<api::Task> {
+pub fn task(state: &State, task: &Task) -> api::Task {
     // A task that nobody has taken up yet is shown with the word for what it waits for.
     let status = &task.status;
-    Ok(api::Task {
+    api::Task {
         id: task.id.to_string(),
         meta: meta(&task.meta),
         annotations: annotations(&task.annotations),
-        spec: task_spec(&task.spec)?,
+        spec: task_spec(task.spec.clone()),
         service_id: task.service_id.to_string(),
         slot: slot(task),
         node_id: task.node_id.to_string(),
@@ -34,7 +33,7 @@ pub fn task(state: &State, task: &Task) -> Result<api::Task> {
                 })
                 .or_else(|| (status.state >= TaskState::Starting).then(api::ContainerStatus::default)),
             port_status: api::PortStatus {
-                ports: ports(&status.ports),
+                ports: status.ports.clone(),
             },
         },
         desired_state: task.desired.name().to_owned(),
@@ -45,7 +44,7 @@ pub fn task(state: &State, task: &Task) -> Result<api::Task> {
         },
         job_iteration: task.job_iteration.map(|index| api::Version { index }),
         volumes: Default::default(),
-    })
+    }
 }
 
 /// Docker counts the slots of jobs from 0, and clients that wait for a job look for that one. Here all are counted from 1.

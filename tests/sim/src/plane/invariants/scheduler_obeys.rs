@@ -77,6 +77,6 @@ fn memory(task: &Task) -> i64 {
     reservation(task).map_or(0, |r| r.memory_bytes)
 }
 
-fn reservation(task: &Task) -> Option<&shoal_raft_objects::service::Reservations> {
+fn reservation(task: &Task) -> Option<&shoal_raft_objects::service::Resources> {
     task.spec.resources.as_ref()?.reservations.as_ref()
 }

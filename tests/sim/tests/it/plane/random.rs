@@ -43,9 +43,7 @@ pub(super) fn disturb(world: &mut World) {
             world.change(name, |s| {
                 if let Some(container) = &mut s.spec.task_template.container_spec {
                     container.image = image.into();
-                    container
-                        .rest
-                        .insert("Env".into(), serde_json::json!([format!("N={env}")]));
+                    container.env = vec![format!("N={env}")];
                 }
                 if let Some(config) = &mut s.spec.update_config {
                     config.order = order.into();
@@ -243,7 +241,7 @@ fn a_stop_first_update_keeps_all_but_its_lanes_running() {
         world.run(Duration::from_secs(2));
         world.change("a", |s| {
             let container = s.spec.task_template.container_spec.as_mut().unwrap();
-            container.rest.insert("Env".into(), serde_json::json!(["NEW=1"]));
+            container.env = vec!["NEW=1".into()];
         });
         let floor = (replicas - lanes) as usize;
         let done = world.run_until(Duration::from_secs(60), |world| {

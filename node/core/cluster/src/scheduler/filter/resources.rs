@@ -1,7 +1,6 @@
 //! Reservations: processor time, memory, and resources that users define.
 
 use super::{Filter, Load, on_nodes};
-use serde_json::Value;
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::{Node, Task, TaskSpec};
 use std::collections::{BTreeMap, BTreeSet};
@@ -27,10 +26,14 @@ impl Claim {
             memory_bytes: reserved.memory_bytes.max(0),
             ..Self::default()
         };
-        for generic in reserved.generic_resources.iter().filter_map(generic) {
+        for generic in reserved
+            .generic_resources
+            .iter()
+            .filter_map(GenericResource::reserved)
+        {
             match generic {
                 GenericResource::Discrete { kind, value } => {
-                    *claim.counts.entry(kind).or_default() += value.max(0);
+                    *claim.counts.entry(kind).or_default() += value;
                 }
                 GenericResource::Named { kind, value } => {
                     *claim.counts.entry(kind.clone()).or_default() += 1;
@@ -156,21 +159,6 @@ fn owned(node: &Node, wanted: &str) -> i64 {
             _ => 0,
         })
         .sum()
-}
-
-/// Docker's `{"DiscreteResourceSpec":{"Kind","Value"}}` or `{"NamedResourceSpec":{"Kind","Value"}}`.
-pub(crate) fn generic(value: &Value) -> Option<GenericResource> {
-    if let Some(discrete) = value.get("DiscreteResourceSpec").filter(|v| !v.is_null()) {
-        return Some(GenericResource::Discrete {
-            kind: discrete.get("Kind")?.as_str()?.to_owned(),
-            value: discrete.get("Value")?.as_i64()?,
-        });
-    }
-    let named = value.get("NamedResourceSpec").filter(|v| !v.is_null())?;
-    Some(GenericResource::Named {
-        kind: named.get("Kind")?.as_str()?.to_owned(),
-        value: named.get("Value")?.as_str()?.to_owned(),
-    })
 }
 
 #[cfg(test)]

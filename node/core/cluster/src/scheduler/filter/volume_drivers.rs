@@ -11,10 +11,12 @@ const LOCAL: &str = "local";
 struct VolumeDrivers(BTreeSet<String>);
 
 pub fn filter(task: &Task) -> Option<Box<dyn Filter>> {
-    let container = task.spec.container_spec.as_ref()?;
-    let mounts = container.rest.get("Mounts")?.as_array()?.iter();
-    let drivers = mounts.filter_map(|mount| mount["VolumeOptions"]["DriverConfig"]["Name"].as_str());
-    let drivers: BTreeSet<String> = drivers
+    let volumes = task
+        .spec
+        .mounts()
+        .filter_map(|mount| mount.volume_options.as_ref());
+    let drivers: BTreeSet<String> = volumes
+        .filter_map(|volume| Some(volume.driver_config.as_ref()?.name.as_str()))
         .filter(|name| !matches!(*name, "" | LOCAL))
         .map(str::to_owned)
         .collect();

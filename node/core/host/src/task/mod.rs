@@ -1,0 +1,19 @@
+//! A cluster's task as a container: the request that creates it, and its secrets and configs as files.
+//!
+//! `node/tasks` carries the result out. Managers call [`check`], so that a service is refused if no node could run it.
+
+mod container;
+mod files;
+pub mod generic;
+mod host_config;
+mod template;
+
+pub use container::{OWN_NETWORKS, TASK_ID, TaskNetworks, check, grace_seconds, image_name, request};
+pub use files::{TaskFile, files};
+
+use shoal_raft_objects::{ContainerSpec, Task};
+
+fn container_spec(task: &Task) -> Result<&ContainerSpec, String> {
+    let spec = task.spec.container_spec.as_ref();
+    spec.ok_or_else(|| "the task has no container specification".into())
+}
