@@ -12,6 +12,7 @@ use crate::signals::{Action, Signals};
 use crate::{metrics, systemd_notify};
 use anyhow::{Context, Result, anyhow};
 use shoal_api_http::{Backends, Serving, router, serve};
+use shoal_api_types::swarm::AllowList;
 use shoal_node_builder::Builds;
 use shoal_node_core_host::image_gc::Policy;
 use shoal_node_core_host::task::generic;
@@ -85,6 +86,7 @@ async fn serve_with(
         attachments,
         volume_drivers: VolumeDrivers::new(engine.volumes.clone()),
         generic: generic::parse(&config.node_generic_resources).map_err(anyhow::Error::msg)?,
+        allowed: AllowList::parse(&config.service_allow).map_err(anyhow::Error::msg)?,
         others: Arc::default(),
     });
     let authorization = Authorization::new(Plugins::default(), config.authorization_plugins.clone());

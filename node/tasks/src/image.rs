@@ -24,7 +24,7 @@ pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
         .await;
     brought.map_err(|error| {
         tracing::warn!(image = %spec.image, %error, "a task's image cannot be had");
-        TaskError::Fatal(format!("No such image: {}", spec.image))
+        TaskError::Fatal(format!("No such image: {}: {error}", spec.image))
     })
 }
 
@@ -38,11 +38,11 @@ pub fn held(images: &ImagesService) -> Vec<u64> {
     held
 }
 
-/// `X-Registry-Auth`: base64url of JSON, padded or not.
+/// `X-Registry-Auth`: JSON in either alphabet of base64, padded or not.
 fn decode(header: &str) -> Option<AuthConfig> {
     use base64::Engine;
     let bytes = base64::engine::general_purpose::URL_SAFE_NO_PAD
-        .decode(header.trim_end_matches('='))
+        .decode(header.trim_end_matches('=').replace('+', "-").replace('/', "_"))
         .ok()?;
     serde_json::from_slice(&bytes).ok()
 }

@@ -14,9 +14,10 @@ use shoal_api_backend::{
 };
 use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
+use shoal_api_types::swarm::AllowList;
 use shoal_node_agent::{Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, Started, TaskError};
 use shoal_node_core_host::overlay::NetworkUpdate;
-use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile};
+use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options};
 use shoal_node_engine::{ImagesService, OverlayNetworks, TaskFiles};
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::PortConfig;
@@ -39,6 +40,8 @@ pub struct TaskRunner {
     pub volume_drivers: VolumeDrivers,
     /// What a user says that this host has.
     pub generic: Vec<GenericResource>,
+    /// The options of `docker run` that services may use here.
+    pub allowed: AllowList,
     /// The other nodes, while this one is in a cluster.
     pub others: Arc<RwLock<Option<Peers>>>,
 }
@@ -123,6 +126,7 @@ impl Executor for TaskRunner {
         let volumes = self.volume_drivers.names().await;
         let volumes = std::iter::once("local".to_owned()).chain(volumes);
         let volumes = volumes.map(|name| ("Volume".to_owned(), name));
+        let gpus = run_options::offered_gpus(info.discovered_devices.iter().map(|device| device.id.as_str()));
         NodeDescription {
             hostname: info.name,
             os: info.os_type,
@@ -131,10 +135,14 @@ impl Executor for TaskRunner {
             memory_bytes: info.mem_total,
             engine_version: info.server_version,
             engine_labels: labels.iter().filter_map(pair).collect(),
-            plugins: logs.chain(plugins).chain(volumes).collect(),
+            plugins: logs
+                .chain(plugins)
+                .chain(volumes)
+                .chain(self.allowed.as_plugins())
+                .collect(),
             lists_volume_drivers: true,
             images: image::held(&self.images),
-            generic: self.generic.clone(),
+            generic: self.generic.iter().cloned().chain(gpus).collect(),
             data_path_key: self.overlays.key(),
             ..NodeDescription::default()
         }
@@ -158,6 +166,7 @@ impl Executor for TaskRunner {
 
     async fn prepare(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError> {
         // What cannot be had is told before anything is fetched or made.
+        run_options::admit(task, &self.allowed).map_err(fatal)?;
         files(task, secrets_and_configs)?;
         if self.containers.inspect(&task.name(), false).await.is_ok() {
             return Ok(());
@@ -184,6 +193,8 @@ impl Executor for TaskRunner {
         task: &Task,
         secrets_and_configs: &SecretsAndConfigs,
     ) -> Result<Started, TaskError> {
+        // The daemon may have restarted with a shorter list since the container was created.
+        run_options::admit(task, &self.allowed).map_err(fatal)?;
         let supplied = self.files.supply(&task.name(), files(task, secrets_and_configs)?);
         match self.containers.start(&task.name()).await {
             Ok(()) => {}

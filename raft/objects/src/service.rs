@@ -10,9 +10,10 @@ use std::net::Ipv4Addr;
 pub use shoal_api_types::Empty;
 pub use shoal_api_types::mount::{Driver, Mount};
 pub use shoal_api_types::swarm::{
-    ConfigReference, ContainerSpec, EndpointSpec, Limit, ModeKind, NetworkAttachmentConfig, Placement,
-    Platform, PortConfig, ReplicatedJob, ReplicatedMode, ResourceRequirements, Resources, RestartCondition,
-    RestartPolicy, SecretFile, SecretReference, ServiceMode, ServiceSpec, TaskSpec, UpdateConfig,
+    AllowList, ConfigReference, ContainerSpec, EndpointSpec, Limit, ModeKind, NetworkAttachmentConfig,
+    Placement, Platform, PortConfig, ReplicatedJob, ReplicatedMode, ResourceRequirements, Resources,
+    RestartCondition, RestartPolicy, SecretFile, SecretReference, ServiceMode, ServiceSpec, TaskSpec,
+    UpdateConfig, run_options,
 };
 
 /// The endpoint as allocated: the spec it was made from and the ports that were given.

@@ -1,15 +1,18 @@
 //! Swarm mode: the cluster, its nodes, services, tasks, secrets and configs.
 
+mod allow_list;
 mod cluster;
 mod common;
 mod container_spec;
 mod node;
+pub mod run_options;
 mod secret;
 mod service;
 pub mod stored;
 mod task;
 mod task_spec;
 
+pub use allow_list::AllowList;
 pub use cluster::{
     CaConfig, Cluster, ClusterInfo, DispatcherConfig, EncryptionConfig, ExternalCa, Info, InitRequest,
     JoinRequest, JoinTokens, OrchestrationConfig, Peer, RaftConfig, Spec, TaskDefaults, UnlockKeyResponse,

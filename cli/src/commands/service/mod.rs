@@ -3,6 +3,8 @@
 mod converge;
 mod ls;
 mod options;
+mod references;
+mod run_options;
 pub mod tasks;
 mod write;
 

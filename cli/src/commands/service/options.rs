@@ -1,5 +1,6 @@
 //! The options of `service create` and `service update`, written into a service's spec.
 
+use super::run_options;
 use crate::commands::options::{self, Opt, Takes::*, args, opt};
 use crate::commands::parse::*;
 use anyhow::{Result, anyhow, bail};
@@ -9,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 /// Options that both commands have.
 pub fn common(command: Command) -> Command {
-    args(command, OPTIONS)
+    run_options::args(args(command, OPTIONS))
 }
 
 #[rustfmt::skip]
@@ -25,6 +26,9 @@ const OPTIONS: &[Opt] = &[
     opt("limit-cpu", Cpus, "TaskTemplate/Resources/Limits/NanoCPUs", "Limit CPUs"),
     opt("limit-memory", Bytes, "TaskTemplate/Resources/Limits/MemoryBytes", "Limit Memory"),
     opt("limit-pids", Int, "TaskTemplate/Resources/Limits/Pids", "Limit maximum number of processes"),
+    opt("memory-swap", Bytes, "TaskTemplate/Resources/SwapBytes", "Swap on top of --limit-memory (-1 for unlimited)"),
+    opt("memory-swappiness", Int, "TaskTemplate/Resources/MemorySwappiness", "Tune memory swappiness (0 to 100)"),
+    opt("generic-resource", List, "", "Reserve resources that nodes offer with --node-generic-resource (KIND=COUNT)"),
     opt("reserve-cpu", Cpus, "TaskTemplate/Resources/Reservations/NanoCPUs", "Reserve CPUs"),
     opt("reserve-memory", Bytes, "TaskTemplate/Resources/Reservations/MemoryBytes", "Reserve Memory"),
     opt("restart-condition", Text, "TaskTemplate/RestartPolicy/Condition", "Restart when condition is met (none, on-failure, any)"),
@@ -51,7 +55,7 @@ const OPTIONS: &[Opt] = &[
     opt("endpoint-mode", Text, "EndpointSpec/Mode", "Endpoint mode (vip or dnsrr)"),
     opt("detach d", Switch, "", "Exit immediately instead of waiting for the service to converge"),
     opt("quiet q", Switch, "", "Suppress progress output"),
-    opt("no-resolve-image", Switch, "", "Do not query the registry to resolve image digest and supported platforms"),
+    opt("no-resolve-image", Switch, "", "Do not query the registry for the image's digest"),
     opt("with-registry-auth", Switch, "", "Send registry authentication details to swarm agents"),
 ];
 
@@ -84,6 +88,12 @@ pub fn apply(m: &ArgMatches, spec: &mut Json) -> Result<()> {
     }
     options::apply(m, OPTIONS, spec)?;
     let template = &mut spec["TaskTemplate"];
+    run_options::apply(m, &mut template["ContainerSpec"]["Labels"]);
+    let generic = list(m, "generic-resource");
+    if !generic.is_empty() {
+        let all = generic.iter().map(|given| generic_resource(given));
+        template["Resources"]["Reservations"]["GenericResources"] = all.collect::<Result<_>>()?;
+    }
     if let Some(entrypoint) = text(m, "entrypoint") {
         template["ContainerSpec"]["Command"] = json!(entrypoint.split_whitespace().collect::<Vec<_>>());
     }
@@ -96,12 +106,24 @@ pub fn apply(m: &ArgMatches, spec: &mut Json) -> Result<()> {
     Ok(())
 }
 
+fn generic_resource(given: &str) -> Result<Json> {
+    match given
+        .split_once('=')
+        .map(|(kind, count)| (kind, count.parse::<u32>()))
+    {
+        Some((kind, Ok(count))) => Ok(json!({"DiscreteResourceSpec": {"Kind": kind, "Value": count}})),
+        _ => bail!("invalid generic resource {given:?}: it should be KIND=COUNT"),
+    }
+}
+
 /// `8080:80/tcp` (ingress) or `published=8080,target=80,protocol=tcp,mode=host`.
 pub fn publish(spec: &str) -> Result<Json> {
     if !spec.contains('=') {
         let (container, ip, host) = port(spec)?;
         if !ip.is_empty() {
-            bail!("hostip is not supported in service port mapping: {spec}");
+            bail!(
+                "hostip is not supported in service port mapping: {spec} (use mode=host and --publish-address)"
+            );
         }
         let (target, protocol) = container.split_once('/').unwrap_or((&container, "tcp"));
         let mut out =

@@ -2,8 +2,8 @@
 
 use super::converge::converge;
 use super::options::{apply, common, publish};
+use super::references;
 use crate::app::{Leaf, Session};
-use crate::commands::image;
 use crate::commands::parse::*;
 use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
@@ -39,6 +39,8 @@ pub fn leaves() -> Vec<Leaf> {
                         ))
                         .arg(many("publish", "Publish a port as a node port").short('p'))
                         .arg(many("mount", "Attach a filesystem mount to the service"))
+                        .arg(many("secret", "Add a secret (NAME[,target=,uid=,gid=,mode=])"))
+                        .arg(many("config", "Add a config, written as a secret is").id("configs"))
                         .arg(many("network", "Network attachments"))
                         .arg(many("cap-add", "Add Linux capabilities"))
                         .arg(many("cap-drop", "Drop Linux capabilities"))
@@ -65,6 +67,13 @@ pub fn leaves() -> Vec<Leaf> {
                     .arg(switch("force", "Force update even if no changes require it"))
                     .arg(switch("rollback", "Rollback to previous specification"))
                     .arg(many("env-add", "Add or update an environment variable"))
+                    .arg(many(
+                        "secret-add",
+                        "Add a secret (NAME[,target=,uid=,gid=,mode=])",
+                    ))
+                    .arg(many("secret-rm", "Remove a secret"))
+                    .arg(many("config-add", "Add a config, written as a secret is"))
+                    .arg(many("config-rm", "Remove a config"))
                     .arg(many("env-rm", "Remove an environment variable"))
                     .arg(many("label-add", "Add or update a service label"))
                     .arg(many("label-rm", "Remove a label by its key"))
@@ -111,7 +120,7 @@ pub fn leaves() -> Vec<Leaf> {
                         .client
                         .get(&format!("/services/{}", required(m, "name")?))
                         .await?;
-                    send(s, &service, &service["Spec"], "previous").await?;
+                    send(s, &service, &service["Spec"], "previous", HeaderMap::new()).await?;
                     println!("{}", required(m, "name")?);
                     await_convergence(s, m, service["ID"].as_str().unwrap_or_default(), true).await
                 })
@@ -121,7 +130,7 @@ pub fn leaves() -> Vec<Leaf> {
 }
 
 async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let image_name = required(m, "image")?;
+    let image_name = references::pinned(s, m, required(m, "image")?).await;
     let mode = match text(m, "mode").unwrap_or("replicated") {
         "replicated" => json!({"Replicated": {"Replicas": 1}}),
         "global" => json!({"Global": {}}),
@@ -157,6 +166,8 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
                 .collect::<Vec<_>>()
         ),
     );
+    references::edit(s, &mut container, "Secret", &list(m, "secret"), &[]).await?;
+    references::edit(s, &mut container, "Config", &list(m, "configs"), &[]).await?;
     let preferences: Vec<Json> = list(m, "placement-pref")
         .iter()
         .map(|p| match p.split_once('=') {
@@ -187,11 +198,7 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     apply(m, &mut spec)?;
     prune_nulls(&mut spec);
-    let headers = if on(m, "with-registry-auth") {
-        image::auth(image_name)
-    } else {
-        HeaderMap::new()
-    };
+    let headers = references::registry_auth(m, &spec);
     let made: Json = s
         .client
         .json_with(Method::POST, "/services/create", Body::json(&spec)?, headers)
@@ -216,7 +223,7 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     let name = required(m, "name")?;
     let service: Json = s.client.get(&format!("/services/{name}")).await?;
     if on(m, "rollback") {
-        send(s, &service, &service["Spec"], "previous").await?;
+        send(s, &service, &service["Spec"], "previous", HeaderMap::new()).await?;
         println!("{name}");
         return await_convergence(s, m, service["ID"].as_str().unwrap_or_default(), true).await;
     }
@@ -224,7 +231,14 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     apply(m, &mut spec)?;
     let template = &mut spec["TaskTemplate"];
     if let Some(image) = text(m, "image") {
-        template["ContainerSpec"]["Image"] = json!(image);
+        template["ContainerSpec"]["Image"] = json!(references::pinned(s, m, image).await);
+    }
+    for (kind, add, remove) in [
+        ("Secret", "secret-add", "secret-rm"),
+        ("Config", "config-add", "config-rm"),
+    ] {
+        let container = &mut template["ContainerSpec"];
+        references::edit(s, container, kind, &list(m, add), &list(m, remove)).await?;
     }
     if let Some(args) = text(m, "args") {
         template["ContainerSpec"]["Args"] = json!(args.split_whitespace().collect::<Vec<_>>());
@@ -285,7 +299,7 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
         spec["EndpointSpec"]["Ports"] = Json::Array(all);
     }
     prune_nulls(&mut spec);
-    send(s, &service, &spec, "").await?;
+    send(s, &service, &spec, "", references::registry_auth(m, &spec)).await?;
     println!("{name}");
     await_convergence(s, m, service["ID"].as_str().unwrap_or_default(), false).await
 }
@@ -325,7 +339,7 @@ async fn scale(s: &Session, m: &ArgMatches) -> Result<u8> {
         } else {
             bail!("{name}: scale can only be used with replicated or replicated-job mode");
         }
-        send(s, &service, &spec, "").await?;
+        send(s, &service, &spec, "", HeaderMap::new()).await?;
         println!("{name} scaled to {count}");
         ids.push(service["ID"].as_str().unwrap_or_default().to_owned());
     }
@@ -337,11 +351,14 @@ async fn scale(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(0)
 }
 
-async fn send(s: &Session, service: &Json, spec: &Json, rollback: &str) -> Result<()> {
+async fn send(s: &Session, service: &Json, spec: &Json, rollback: &str, headers: HeaderMap) -> Result<()> {
     let path = format!("/services/{}/update", service["ID"].as_str().unwrap_or_default());
     let version = service["Version"]["Index"].to_string();
     let path = query(&path, &[("version", &version), ("rollback", rollback)]);
-    let answer: Json = s.client.json(Method::POST, &path, Body::json(spec)?).await?;
+    let answer: Json = s
+        .client
+        .json_with(Method::POST, &path, Body::json(spec)?, headers)
+        .await?;
     for warning in answer["Warnings"].as_array().into_iter().flatten() {
         eprintln!("{}", warning.as_str().unwrap_or_default());
     }

@@ -41,6 +41,7 @@ pub fn check(config: &Config) -> Result<(), String> {
             .map_err(|error| format!("failed to set log opts: {}", error.message))?;
     }
     shoal_node_core_host::task::generic::parse(&config.node_generic_resources)?;
+    shoal_api_types::swarm::AllowList::parse(&config.service_allow)?;
     for mirror in &config.registry_mirrors {
         check_mirror(mirror)?;
     }

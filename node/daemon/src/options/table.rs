@@ -427,6 +427,12 @@ pub const KNOWN: &[Known] = &[
         "Resources that services may reserve on this node (gpu=2, gpu=UUID)",
     ),
     works(
+        "service-allow",
+        "service-allow",
+        List,
+        "Options of docker run that services may use on this node (privileged, gpus, device=/dev/dri*, pid, all)",
+    ),
+    works(
         "oom-score-adjust",
         "oom-score-adjust",
         Number,

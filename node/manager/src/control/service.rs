@@ -44,7 +44,7 @@ impl Control {
         }
         let state = self.manager.ledger.current().await?;
         super::networks::resolve(&state, &mut spec)?;
-        check(&spec)?;
+        check(&spec, None)?;
         let id = ServiceId::draw(&mut Ids);
         let endpoint = endpoint(&state, &id, &spec, &Default::default())?;
         let service = Service {
@@ -93,7 +93,7 @@ impl Control {
                 let auth = convert::pull_auth(options.registry_auth, &options.registry_auth_from, &service)?;
                 let mut spec = convert::spec_from(spec, auth)?;
                 super::networks::resolve(&state, &mut spec)?;
-                check(&spec)?;
+                check(&spec, Some(&service.spec))?;
                 endpoint(&state, &service.id, &spec, &service.endpoint)?;
                 validate::change(&service, &spec)
                     .map_err(|e| error::rpc(shoal_api_backend::Class::NotImplemented, "Unimplemented", e))?;
@@ -164,8 +164,17 @@ fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
 }
 
-fn check(spec: &ServiceSpec) -> Result<()> {
-    validate::service(spec).map_err(|e| invalid_argument(&e.to_string()))
+fn check(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
+    validate::service(spec).map_err(|e| invalid_argument(&e.to_string()))?;
+    // A service that an earlier build accepted can still be scaled.
+    let same_tasks = old.is_some_and(|old| {
+        old.task_template == spec.task_template && old.endpoint_spec == spec.endpoint_spec
+    });
+    if !same_tasks {
+        validate::task(&spec.task_template).map_err(|e| invalid_argument(&e.to_string()))?;
+        shoal_node_core_host::task::check(spec).map_err(|why| invalid_argument(&why))?;
+    }
+    Ok(())
 }
 
 /// Somebody else's port is refused when it is asked for, not when a task would need it.

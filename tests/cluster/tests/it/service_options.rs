@@ -6,14 +6,14 @@ use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(20);
 
-fn create(host: &Host, options: &str, command: &[&str]) {
+pub fn create(host: &Host, options: &str, command: &[&str]) {
     let fixed = "service create --detach --no-resolve-image --stop-signal KILL --restart-delay 10ms";
     let words: Vec<&str> = fixed.split(' ').chain(options.split(' ')).collect();
     host.docker_ok(&[&words, &[IMAGE][..], command].concat());
 }
 
 /// The containers of a service that run, by the names of their tasks.
-fn running(host: &Host, service: &str) -> Vec<String> {
+pub fn running(host: &Host, service: &str) -> Vec<String> {
     let label = format!("label=com.docker.swarm.service.name={service}");
     let listed = host.docker_ok(&["ps", "--filter", &label, "--format", "{{.Names}}"]);
     let mut names: Vec<String> = listed.lines().map(str::to_owned).collect();

@@ -17,6 +17,12 @@ pub fn check(spec: &ContainerSpec) -> Result<(), Invalid> {
     if spec.stop_grace_period.is_some_and(|n| n < 0) {
         return invalid("ContainerSpec: stop-grace-period cannot be negative");
     }
+    let credential_spec = spec.privileges.as_ref().and_then(|p| p.credential_spec.as_ref());
+    if credential_spec.is_some() {
+        return invalid(
+            "ContainerSpec: credential specs are for Windows containers, and all nodes run Linux",
+        );
+    }
     mounts(spec)?;
     let secrets = spec
         .secrets
@@ -61,6 +67,14 @@ fn targets<'a>(
         if target.is_empty() {
             return invalid(format!(
                 "malformed file {kind} reference, invalid target file name provided"
+            ));
+        }
+        if let Some(owner) = [&file.uid, &file.gid]
+            .iter()
+            .find(|id| !id.is_empty() && id.parse::<u32>().is_err())
+        {
+            return invalid(format!(
+                "{kind} {name}: uid and gid should be numbers, not {owner:?}"
             ));
         }
         if let Some(other) = targets.insert(target, name) {

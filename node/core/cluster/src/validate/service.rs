@@ -4,18 +4,26 @@ use super::{Invalid, container, invalid, service_name};
 use crate::constraint;
 use crate::port_options;
 use shoal_raft_objects::node::GenericResource;
-use shoal_raft_objects::service::{ModeKind, ResourceRequirements};
+use shoal_raft_objects::service::{ModeKind, ResourceRequirements, run_options};
 use shoal_raft_objects::{EndpointSpec, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig};
 use std::collections::BTreeSet;
 
 const CPUS_MIN: i64 = 1_000_000;
 const MEMORY_MIN: i64 = 4 << 20;
 
-/// Everything that can be said of a spec alone.
+/// Everything but the task template, which [`task`] checks.
 pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     service_name(&spec.name)?;
     port_options::check(&spec.labels)?;
-    task(&spec.task_template)?;
+    if let Some(label) = spec
+        .labels
+        .keys()
+        .find(|label| label.starts_with(run_options::LABEL_PREFIX))
+    {
+        return invalid(format!(
+            "{label} is a container label: use --container-label, or `labels` outside of `deploy` in a stack file"
+        ));
+    }
     mode(spec)?;
     for config in [&spec.update_config, &spec.rollback_config].into_iter().flatten() {
         update(config)?;
@@ -46,9 +54,10 @@ pub fn change(old: &Service, new: &ServiceSpec) -> Result<(), Fixed> {
     Ok(())
 }
 
-fn task(spec: &TaskSpec) -> Result<(), Invalid> {
+pub fn task(spec: &TaskSpec) -> Result<(), Invalid> {
     if let Some(resources) = &spec.resources {
         quantities(resources)?;
+        swap(resources)?;
     }
     if let Some(policy) = &spec.restart_policy {
         restart(policy)?;
@@ -90,6 +99,19 @@ fn quantities(resources: &ResourceRequirements) -> Result<(), Invalid> {
         return invalid("invalid generic resource: it needs a kind, and a name or a count above 0");
     }
     Ok(())
+}
+
+fn swap(resources: &ResourceRequirements) -> Result<(), Invalid> {
+    let limited = resources
+        .limits
+        .as_ref()
+        .is_some_and(|limits| limits.memory_bytes > 0);
+    match (resources.swap_bytes, resources.memory_swappiness) {
+        (Some(..-1), _) => invalid("invalid memory swap: it should be a number of bytes, or -1 for no limit"),
+        (Some(_), _) if !limited => invalid("memory swap provided, but no memory limit was set"),
+        (_, Some(..-1 | 101..)) => invalid("invalid memory swappiness: it should be from 0 to 100"),
+        _ => Ok(()),
+    }
 }
 
 fn restart(policy: &RestartPolicy) -> Result<(), Invalid> {

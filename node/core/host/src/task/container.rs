@@ -1,7 +1,7 @@
 //! A task as the request that creates its container.
 
 use super::template::Context;
-use super::{container_spec, generic, host_config::host_config};
+use super::{container_spec, generic, host_config::host_config, run_options};
 use shoal_api_types::container::{Config, CreateRequest, PortBinding};
 use shoal_api_types::network::{EndpointIpamConfig, EndpointSettings};
 use shoal_api_types::{Dict, Empty, Slice};
@@ -112,6 +112,7 @@ fn without_networks(task: &Task, context: &Context) -> Result<CreateRequest, Str
         ..CreateRequest::default()
     };
     publish(task, &mut request);
+    run_options::apply(task, &mut request)?;
     Ok(request)
 }
 

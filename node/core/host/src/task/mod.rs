@@ -6,6 +6,7 @@ mod container;
 mod files;
 pub mod generic;
 mod host_config;
+pub mod run_options;
 mod template;
 
 pub use container::{OWN_NETWORKS, TASK_ID, TaskNetworks, check, grace_seconds, image_name, request};

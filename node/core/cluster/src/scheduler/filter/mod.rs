@@ -1,5 +1,6 @@
 //! What a node must have to take a task. One filter, one file; each can say what it refused.
 
+pub mod allow_list;
 pub mod constraints;
 pub mod host_ports;
 pub mod max_replicas;
@@ -27,6 +28,7 @@ impl Pipeline {
     pub fn new(task: &Task) -> Self {
         let filters = [
             Some(Box::new(ready::Ready) as Box<dyn Filter>),
+            allow_list::filter(task),
             resources::filter(task),
             constraints::filter(task),
             platform::filter(task),

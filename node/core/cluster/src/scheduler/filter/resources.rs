@@ -2,6 +2,7 @@
 
 use super::{Filter, Load, on_nodes};
 use shoal_raft_objects::node::GenericResource;
+use shoal_raft_objects::service::run_options::{GPU_RESOURCE, gpu_count};
 use shoal_raft_objects::{Node, Task, TaskSpec};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,14 +19,15 @@ pub struct Claim {
 
 impl Claim {
     pub fn of(spec: &TaskSpec) -> Self {
+        let mut claim = Self::default();
+        if let Some(count) = gpu_count(spec) {
+            claim.counts.insert(GPU_RESOURCE.into(), count.into());
+        }
         let Some(reserved) = spec.resources.as_ref().and_then(|r| r.reservations.as_ref()) else {
-            return Self::default();
+            return claim;
         };
-        let mut claim = Self {
-            nano_cpus: reserved.nano_cpus.max(0),
-            memory_bytes: reserved.memory_bytes.max(0),
-            ..Self::default()
-        };
+        claim.nano_cpus = reserved.nano_cpus.max(0);
+        claim.memory_bytes = reserved.memory_bytes.max(0);
         for generic in reserved
             .generic_resources
             .iter()
@@ -33,10 +35,10 @@ impl Claim {
         {
             match generic {
                 GenericResource::Discrete { kind, value } => {
-                    *claim.counts.entry(kind).or_default() += value;
+                    claim.count(kind, value);
                 }
                 GenericResource::Named { kind, value } => {
-                    *claim.counts.entry(kind.clone()).or_default() += 1;
+                    claim.count(kind.clone(), 1);
                     claim.named.insert((kind, value));
                 }
             }
@@ -93,9 +95,14 @@ impl Claim {
         self.nano_cpus = self.nano_cpus.saturating_add(other.nano_cpus);
         self.memory_bytes = self.memory_bytes.saturating_add(other.memory_bytes);
         for (kind, count) in &other.counts {
-            *self.counts.entry(kind.clone()).or_default() += count;
+            self.count(kind.clone(), *count);
         }
         self.named.extend(other.named.iter().cloned());
+    }
+
+    fn count(&mut self, kind: String, more: i64) {
+        let count = self.counts.entry(kind).or_default();
+        *count = count.saturating_add(more);
     }
 
     fn fits(&self, node: &Node, taken: &Claim) -> bool {

@@ -1,0 +1,84 @@
+//! What a service refers to: an image by its digest, registry credentials, secrets, and volumes by templates.
+
+use crate::run_options::{await_containers, await_error, shoal};
+use crate::service_options::create;
+use shoal_tests_cluster::{Cluster, IMAGE};
+use shoal_tests_harness::{Guests, Registry};
+
+#[test]
+fn images_are_pinned_and_new_credentials_replace_no_task() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let Some(registry) = Registry::start(Guests::User, |program| host.command(program)) else {
+        return;
+    };
+    let docker = |words: &str| host.docker_ok(&words.split(' ').collect::<Vec<_>>());
+    let image = registry.name("app:1");
+    docker(&format!("login -u user -p secret {}", registry.host));
+    docker(&format!("tag {IMAGE} {image}"));
+    docker(&format!("push {image}"));
+    docker(&format!("rmi {image} {IMAGE}"));
+    let rest = format!("-d --stop-signal KILL --restart-delay 200ms {image} sleep 1000");
+    shoal(host, &format!("service create --name ours {rest}"));
+    await_error(host, "ours", "No such image");
+    shoal(host, "service update -d --with-registry-auth ours");
+    await_containers(host, "ours", 1);
+
+    docker(&format!(
+        "service create --with-registry-auth --name stock {rest}"
+    ));
+    let pinned = |name: &str| {
+        host.docker_ok(&[
+            "service",
+            "inspect",
+            "-f",
+            "{{.Spec.TaskTemplate.ContainerSpec.Image}}",
+            name,
+        ])
+    };
+    assert!(pinned("stock").starts_with(&format!("{image}@sha256:")));
+    assert_eq!(pinned("ours"), pinned("stock"));
+
+    let soon = std::time::Duration::from_secs(60);
+    c.await_running(0, "stock", 1, soon);
+    docker(&format!("logout {}", registry.host));
+    docker("service update -d --with-registry-auth --replicas 2 stock");
+    c.await_running(0, "stock", 2, soon);
+    assert_eq!(c.tasks(0, "stock").len(), 2);
+}
+
+#[test]
+fn tasks_get_templated_mounts_secrets_and_swap() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let file = host.dir().join("secret").display().to_string();
+    std::fs::write(&file, r#"{{env "SLOT"}} of {{.Service.Name}}"#).expect("a file");
+    host.docker_ok(&["secret", "create", "--template-driver=golang", "who", &file]);
+    let mount = "src=v{{.Task.Slot}},dst=/{{.Service.Name}},volume-label=slot={{.Task.Slot}}";
+    create(
+        host,
+        &["--name db --replicas 0 -e SLOT={{.Task.Slot}} --mount", mount].join(" "),
+        &["sleep", "1000"],
+    );
+    let more = "--secret-add who,target=/who,uid=7,mode=0400 --limit-memory 32m --memory-swap 16m";
+    shoal(host, &format!("service update -d --replicas 1 {more} db"));
+    let task = await_containers(host, "db", 1).remove(0);
+    let seen = host.docker_ok(&["exec", "-u7", &task, "sh", "-c", "test -d /db && cat /who"]);
+    assert_eq!(seen, "1 of db");
+    assert_eq!(
+        host.docker_ok(&["volume", "inspect", "-f", "{{.Labels.slot}}", "v1"]),
+        "1"
+    );
+    if host.docker_ok(&["info", "-f", "{{.SwapLimit}}"]) == "true" {
+        let total = host.docker_ok(&["inspect", "-f", "{{.HostConfig.MemorySwap}}", &task]);
+        assert_eq!(total, (48 << 20).to_string());
+    }
+    for (flag, reason) in [
+        ("--credential-spec=file://a.json", "for Windows containers"),
+        ("--secret-add=source=who,uid=app", "should be numbers"),
+        ("--hostname={{.Task.Slots}}", "expanding hostname"),
+    ] {
+        let refusal = host.docker_err(&["service", "update", "-d", flag, "db"]);
+        assert!(refusal.contains(reason), "{refusal}");
+    }
+}
