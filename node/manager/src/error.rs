@@ -2,7 +2,7 @@
 
 use shoal_api_backend::{Class, Error};
 use shoal_raft_consensus::{MembershipError, ProposeError, ReadError, StartError};
-use shoal_raft_objects::Refusal;
+use shoal_raft_objects::{Kind, Refusal};
 
 pub(crate) const NOT_A_MANAGER: &str = "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to \
                                         connect this node to swarm and try again.";
@@ -87,8 +87,15 @@ pub(crate) fn precondition(why: impl std::fmt::Display) -> Error {
 pub(crate) fn refusal(refusal: &Refusal) -> Error {
     match refusal {
         Refusal::NotFound { .. } => rpc(Class::NotFound, "NotFound", refusal),
-        Refusal::Exists { .. } | Refusal::NameConflict { .. } => {
-            rpc(Class::Conflict, "AlreadyExists", refusal)
+        Refusal::Exists { .. } => rpc(Class::Conflict, "AlreadyExists", refusal),
+        Refusal::NameConflict { kind, name } => {
+            let why = match kind {
+                Kind::Secret => format!("secret {name} already exists"),
+                Kind::Config => format!("config {name} already exists"),
+                Kind::Service => format!("{refusal}: service {name} already exists"),
+                _ => refusal.to_string(),
+            };
+            rpc(Class::Conflict, "AlreadyExists", why)
         }
         // Docker answers 500 here; a conflict says what it is, and the text stays.
         Refusal::OutOfSequence { .. } => rpc(Class::Conflict, "Unknown", refusal),

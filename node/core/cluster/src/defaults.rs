@@ -18,6 +18,13 @@ pub fn complete(spec: &mut ServiceSpec) {
 
 /// The part that tasks are made from.
 pub fn complete_task(spec: &mut TaskSpec) {
+    for mount in spec
+        .container_spec
+        .iter_mut()
+        .flat_map(|container| &mut container.mounts)
+    {
+        fill(&mut mount.kind, "bind");
+    }
     if let Some(policy) = &mut spec.restart_policy {
         fill(&mut policy.condition, "any");
         policy.max_attempts.get_or_insert(0);
@@ -36,11 +43,9 @@ pub fn insert(spec: &mut ServiceSpec) {
             config.monitor = 5 * SECOND;
         }
     }
-    spec.endpoint_spec.get_or_insert_default();
     let task = &mut spec.task_template;
-    let resources = task.resources.get_or_insert_default();
-    resources.limits.get_or_insert_default();
-    resources.reservations.get_or_insert_default();
+    task.resources.get_or_insert_default();
+    task.placement.get_or_insert_default();
     task.restart_policy
         .get_or_insert_default()
         .delay

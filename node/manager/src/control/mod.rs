@@ -30,6 +30,13 @@ fn known_filters(filters: &Filters, known: &[&str]) -> Result<()> {
     }
 }
 
+fn known_values(filters: &Filters, key: &str, known: &[&str]) -> Result<()> {
+    match filters.get(key).find(|value| !known.contains(value)) {
+        Some(value) => Err(Error::invalid(format!("Invalid {key} filter: '{value}'"))),
+        None => Ok(()),
+    }
+}
+
 /// The one that `asked` means, among those found by a prefix of the id.
 fn only<T>(what: &str, asked: &str, mut found: Vec<T>) -> Result<T> {
     match found.len() {

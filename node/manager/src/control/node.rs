@@ -1,7 +1,7 @@
 //! `/nodes`.
 
 use super::convert::node::{self as convert, Standing};
-use super::{Control, known_filters, label, only};
+use super::{Control, known_filters, known_values, label, only};
 use crate::authority;
 use crate::error;
 use crate::feature_level;
@@ -20,6 +20,8 @@ impl Control {
             &filters,
             &["name", "id", "label", "node.label", "role", "membership"],
         )?;
+        known_values(&filters, "role", &["manager", "worker"])?;
+        known_values(&filters, "membership", &["accepted", "pending"])?;
         let state = self.manager.ledger.current().await?;
         let members = self.manager.ledger.consensus().members();
         let listed = state.nodes().iter().filter(|node| wanted(node, &filters));

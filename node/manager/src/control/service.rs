@@ -97,7 +97,7 @@ impl Control {
                 endpoint(&state, &service.id, &spec, &service.endpoint)?;
                 validate::change(&service, &spec)
                     .map_err(|e| error::rpc(shoal_api_backend::Class::NotImplemented, "Unimplemented", e))?;
-                convert::keep_unknown(&service.spec, &mut spec);
+                convert::carry_over(&service.spec, &mut spec);
                 runs_anew(&service.spec, &mut spec);
                 changed.spec = spec;
             }

@@ -2,8 +2,8 @@
 
 use super::convert::task::task as convert;
 use super::service::find_service;
-use super::{Control, known_filters, label, only};
-use shoal_api_backend::{Error, Result};
+use super::{Control, known_filters, known_values, label, only};
+use shoal_api_backend::Result;
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::orchestrator::is_dirty;
@@ -28,26 +28,11 @@ impl Control {
             ],
         )?;
         let state = self.manager.ledger.current().await?;
-        for wanted in filters.get("desired-state") {
-            if !matches!(
-                wanted,
-                "running" | "shutdown" | "accepted" | "ready" | "complete" | "remove"
-            ) {
-                return Err(Error::invalid(format!("invalid filter 'desired-state={wanted}'")));
-            }
-        }
-        // Services and nodes may be given by name; one that is not there matches nothing.
-        let services: BTreeSet<String> = filters
-            .get("service")
-            .map(|asked| find_service(&state, asked).map_or_else(|_| asked.to_owned(), |s| s.id.to_string()))
-            .collect();
-        let nodes: BTreeSet<String> = filters
-            .get("node")
-            .map(|asked| {
-                self.find_node(&state, asked)
-                    .map_or_else(|_| asked.to_owned(), |n| n.id.to_string())
-            })
-            .collect();
+        known_values(&filters, "desired-state", &STATES)?;
+        let service_id = |asked| Ok(find_service(&state, asked)?.id.to_string());
+        let services: BTreeSet<String> = filters.get("service").map(service_id).collect::<Result<_>>()?;
+        let node_id = |asked| Ok(self.find_node(&state, asked)?.id.to_string());
+        let nodes: BTreeSet<String> = filters.get("node").map(node_id).collect::<Result<_>>()?;
         let listed = state.tasks().iter().filter(|task| {
             // Docker does not list users' own containers that are attached to networks.
             task.attached.is_none()
@@ -63,6 +48,23 @@ impl Control {
         Ok(convert(&state, find_task(&state, id)?.as_ref()))
     }
 }
+
+const STATES: [&str; 14] = [
+    "new",
+    "pending",
+    "assigned",
+    "accepted",
+    "preparing",
+    "ready",
+    "starting",
+    "running",
+    "complete",
+    "shutdown",
+    "failed",
+    "rejected",
+    "remove",
+    "orphaned",
+];
 
 pub(super) fn find_task(state: &State, asked: &str) -> Result<Arc<Task>> {
     if let Some(task) = state.task(&TaskId::from(asked)) {

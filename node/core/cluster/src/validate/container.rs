@@ -23,6 +23,10 @@ pub fn check(spec: &ContainerSpec) -> Result<(), Invalid> {
             "ContainerSpec: credential specs are for Windows containers, and all nodes run Linux",
         );
     }
+    if spec.secrets.iter().any(|secret| secret.file.is_none()) {
+        return invalid("malformed secret reference, no target provided");
+    }
+    health(spec)?;
     mounts(spec)?;
     let secrets = spec
         .secrets
@@ -34,6 +38,28 @@ pub fn check(spec: &ContainerSpec) -> Result<(), Invalid> {
         .map(|c| (&c.config_id, &c.config_name, &c.file));
     targets("secret", secrets)?;
     targets("config", configs)
+}
+
+fn health(spec: &ContainerSpec) -> Result<(), Invalid> {
+    let Some(check) = &spec.healthcheck else {
+        return Ok(());
+    };
+    for (member, nanos) in [
+        ("Interval", check.interval),
+        ("Timeout", check.timeout),
+        ("StartPeriod", check.start_period),
+        ("StartInterval", check.start_interval),
+    ] {
+        if nanos != 0 && nanos < 1_000_000 {
+            return invalid(format!(
+                "ContainerSpec: {member} in HealthConfig cannot be less than 1ms"
+            ));
+        }
+    }
+    if check.retries < 0 {
+        return invalid("ContainerSpec: Retries in HealthConfig cannot be negative");
+    }
+    Ok(())
 }
 
 fn mounts(spec: &ContainerSpec) -> Result<(), Invalid> {

@@ -1,10 +1,12 @@
 //! What a user may ask for. Pure checks of specs, with Docker's texts; control calls them before it proposes.
 
+mod choices;
 mod container;
 mod names;
 mod network;
 mod service;
 
+pub use choices::choices;
 pub use names::{object_name, service_name};
 pub use network::network;
 pub use service::{Fixed, change, service, task};

@@ -65,9 +65,6 @@ pub fn task(spec: &TaskSpec) -> Result<(), Invalid> {
     if let Some(placement) = &spec.placement {
         constraint::parse_all(&placement.constraints).map_err(|error| Invalid(error.to_string()))?;
     }
-    if !matches!(spec.runtime.as_str(), "" | "container") {
-        return invalid("RuntimeSpec: unimplemented runtime in service spec");
-    }
     match &spec.container_spec {
         None => invalid("ContainerSpec: missing in service spec"),
         Some(container) => container::check(container),
@@ -115,9 +112,6 @@ fn swap(resources: &ResourceRequirements) -> Result<(), Invalid> {
 }
 
 fn restart(policy: &RestartPolicy) -> Result<(), Invalid> {
-    if !matches!(policy.condition.as_str(), "" | "none" | "on-failure" | "any") {
-        return invalid(format!("invalid RestartCondition: {:?}", policy.condition));
-    }
     if policy.delay.is_some_and(|n| n < 0) {
         return invalid("TaskSpec: restart-delay cannot be negative");
     }
@@ -128,21 +122,12 @@ fn restart(policy: &RestartPolicy) -> Result<(), Invalid> {
 }
 
 fn mode(spec: &ServiceSpec) -> Result<(), Invalid> {
-    let modes = [
-        spec.mode.replicated.is_some(),
-        spec.mode.global.is_some(),
-        spec.mode.replicated_job.is_some(),
-        spec.mode.global_job.is_some(),
-    ];
-    if modes.iter().filter(|set| **set).count() > 1 {
-        return invalid("must specify only one service mode");
-    }
     let job = matches!(
         spec.mode.kind(),
         ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob
     );
     if job && (spec.update_config.is_some() || spec.rollback_config.is_some()) {
-        return invalid("update config is not supported for services with a job mode");
+        return invalid("Jobs may not have an update config");
     }
     if let ModeKind::ReplicatedJob {
         max_concurrent: 0, ..
@@ -163,25 +148,10 @@ fn update(config: &UpdateConfig) -> Result<(), Invalid> {
     if !(0.0..=1.0).contains(&config.max_failure_ratio) {
         return invalid("TaskSpec: update-maxfailureratio cannot be less than 0 or bigger than 1");
     }
-    if !matches!(
-        config.failure_action.as_str(),
-        "" | "pause" | "continue" | "rollback"
-    ) {
-        return invalid(format!(
-            "unrecognized update failure action {}",
-            config.failure_action
-        ));
-    }
-    if !matches!(config.order.as_str(), "" | "stop-first" | "start-first") {
-        return invalid(format!("unrecognized update order {}", config.order));
-    }
     Ok(())
 }
 
 fn ports(endpoint: &EndpointSpec) -> Result<(), Invalid> {
-    if !matches!(endpoint.mode.as_str(), "" | "vip" | "dnsrr") {
-        return invalid(format!("invalid resolution mode: {}", endpoint.mode));
-    }
     let mut seen = BTreeSet::new();
     for port in &endpoint.ports {
         if !matches!(port.protocol.as_str(), "" | "tcp" | "udp" | "sctp") {

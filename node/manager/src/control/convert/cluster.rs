@@ -115,7 +115,9 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
     if given.ca_config.node_cert_expiry != 0 {
         let min = i64::try_from(LEAF_VALIDITY_MIN.as_nanos()).unwrap_or(i64::MAX);
         if given.ca_config.node_cert_expiry < min {
-            return Err(Error::invalid("minimum certificate expiry time is: 1h0m0s"));
+            return Err(super::service::invalid_argument(
+                "minimum certificate expiry time is: 1h0m0s",
+            ));
         }
         spec.node_cert_expiry = given.ca_config.node_cert_expiry;
     }

@@ -3,7 +3,7 @@
 use super::{as_stored, meta, timestamp};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
-use shoal_node_core_cluster::defaults;
+use shoal_node_core_cluster::{defaults, validate};
 use shoal_raft_objects::service::{ModeKind, UpdateState};
 use shoal_raft_objects::{ContainerSpec, Service, ServiceSpec, TaskSpec, UpdateStatus};
 
@@ -23,7 +23,7 @@ pub fn spec_from(mut given: ServiceSpec, pull_auth: Option<String>) -> Result<Se
         // the same must compare as the same, or every scaling would restart the tasks.
         "" | "container" => given.task_template.runtime.clear(),
         "plugin" => return Err(Error::not_implemented("a service of plugins")),
-        other => return Err(Error::invalid(format!("unknown runtime {other:?}"))),
+        _ => return Err(Error::invalid("unsupported runtime")),
     }
     if let Some(container) = &given.task_template.container_spec {
         if given.task_template.network_attachment_spec.is_some() || given.task_template.plugin_spec.is_some()
@@ -39,8 +39,9 @@ pub fn spec_from(mut given: ServiceSpec, pull_auth: Option<String>) -> Result<Se
             ));
         }
     } else {
-        return Err(invalid_argument("TaskSpec: missing runtime"));
+        return Err(Error::invalid("mismatched Runtime and *Spec fields"));
     }
+    validate::choices(&given).map_err(|e| Error::invalid(e.to_string()))?;
     let mut spec = as_stored(&given)?;
     defaults::complete(&mut spec);
     if let Some(container) = &mut spec.task_template.container_spec {
@@ -96,6 +97,7 @@ pub fn spec(spec: &ServiceSpec, insert_defaults: bool) -> ServiceSpec {
         false => defaults::complete(&mut spec),
     }
     spec.task_template = task_spec(spec.task_template);
+    spec.task_template.runtime = "container".into();
     spec
 }
 
@@ -104,20 +106,27 @@ pub fn task_spec(mut spec: TaskSpec) -> TaskSpec {
     defaults::complete_task(&mut spec);
     if let Some(container) = &mut spec.container_spec {
         container.pull_auth = None;
-    }
-    if spec.runtime.is_empty() {
-        spec.runtime = "container".into();
+        if container.isolation.is_empty() {
+            container.isolation = "default".into();
+        }
     }
     spec
 }
 
 /// An update keeps the members that a newer build stored, since no request to this build can carry them.
-pub fn keep_unknown(old: &ServiceSpec, new: &mut ServiceSpec) {
+pub fn carry_over(old: &ServiceSpec, new: &mut ServiceSpec) {
     new.unknown.clone_from(&old.unknown);
     let (old, new) = (&old.task_template, &mut new.task_template);
     new.unknown.clone_from(&old.unknown);
     if let (Some(old), Some(new)) = (&old.container_spec, &mut new.container_spec) {
         new.unknown.clone_from(&old.unknown);
+        // Clients send back the word that they were shown. Another spelling of the default would replace the tasks.
+        if [old, &*new]
+            .iter()
+            .all(|spec| matches!(spec.isolation.as_str(), "" | "default"))
+        {
+            new.isolation.clone_from(&old.isolation);
+        }
     }
 }
 
@@ -183,7 +192,7 @@ mod tests {
             "Labels": {"a": "b"},
             "TaskTemplate": {
                 "ContainerSpec": {
-                    "Image": "busybox@sha256:00", "Args": ["sleep", "1"], "Env": ["A=1"],
+                    "Image": "busybox@sha256:00", "Args": ["sleep", "1"], "Env": ["A=1"], "Isolation": "default",
                     "Mounts": [{"Type": "volume", "Source": "v", "Target": "/v"}]
                 },
                 "Placement": {"Constraints": ["node.role==manager"]},
@@ -246,7 +255,7 @@ mod tests {
         let shown = serde_json::to_vec(&spec(&stored, false)).unwrap();
         let mut back = spec_from(shoal_api_types::decode(&shown).unwrap(), None).unwrap();
         assert!(back.unknown.is_empty(), "a request brings no unknown member");
-        keep_unknown(&stored, &mut back);
+        carry_over(&stored, &mut back);
         assert_eq!(back, stored);
     }
 
