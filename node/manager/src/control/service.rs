@@ -3,14 +3,18 @@
 use super::convert::service::{self as convert, invalid_argument};
 use super::{Control, known_filters, label, only};
 use crate::error;
+use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
+use crate::ledger::Ledger;
 use shoal_api_backend::{Error, Result, UpdateService};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_core_cluster::{allocator, defaults, validate};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
-use shoal_raft_objects::{Endpoint, Kind, Service, ServiceId, ServiceSpec, TaskState, UpdateStatus, Write};
+use shoal_raft_objects::{
+    Endpoint, FeatureLevel, Kind, Service, ServiceId, ServiceSpec, TaskState, UpdateStatus, Write,
+};
 use std::sync::Arc;
 
 impl Control {
@@ -44,7 +48,7 @@ impl Control {
         }
         let state = self.manager.ledger.current().await?;
         super::networks::resolve(&state, &mut spec)?;
-        check(&spec, None)?;
+        check(&self.manager.ledger, &spec, None).await?;
         let id = ServiceId::draw(&mut Ids);
         let endpoint = endpoint(&state, &id, &spec, &Default::default())?;
         let service = Service {
@@ -93,7 +97,7 @@ impl Control {
                 let auth = convert::pull_auth(options.registry_auth, &options.registry_auth_from, &service)?;
                 let mut spec = convert::spec_from(spec, auth)?;
                 super::networks::resolve(&state, &mut spec)?;
-                check(&spec, Some(&service.spec))?;
+                check(&self.manager.ledger, &spec, Some(&service.spec)).await?;
                 endpoint(&state, &service.id, &spec, &service.endpoint)?;
                 validate::change(&service, &spec)
                     .map_err(|e| error::rpc(shoal_api_backend::Class::NotImplemented, "Unimplemented", e))?;
@@ -164,7 +168,7 @@ fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
 }
 
-fn check(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
+async fn check(ledger: &Ledger, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
     validate::service(spec).map_err(|e| invalid_argument(&e.to_string()))?;
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
@@ -173,6 +177,9 @@ fn check(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
     if !same_tasks {
         validate::task(&spec.task_template).map_err(|e| invalid_argument(&e.to_string()))?;
         shoal_node_core_host::task::check(spec).map_err(|why| invalid_argument(&why))?;
+        if api::run_options::settings(&spec.task_template).is_ok_and(|all| !all.is_empty()) {
+            feature_level::require(ledger, Scope::Managers, FeatureLevel::V1, "a shoal.run label").await?;
+        }
     }
     Ok(())
 }

@@ -3,7 +3,7 @@
 use super::{Filter, Load, on_nodes};
 use shoal_raft_objects::service::AllowList;
 use shoal_raft_objects::service::run_options::{self, Setting};
-use shoal_raft_objects::{Node, Task};
+use shoal_raft_objects::{FeatureLevel, Node, Task};
 
 /// The allow-list entries that the task needs. `None`: it has an option that this build does not know.
 struct Permissions(Option<Vec<String>>);
@@ -19,6 +19,10 @@ pub fn filter(task: &Task) -> Option<Box<dyn Filter>> {
 
 impl Filter for Permissions {
     fn admits(&self, node: &Node, _: &Load) -> bool {
+        // An earlier build would run the task without its options.
+        if node.description.feature_level() < FeatureLevel::V1 {
+            return false;
+        }
         let allowed = AllowList::from_plugins(&node.description.plugins);
         self.0
             .as_ref()
@@ -33,5 +37,32 @@ impl Filter for Permissions {
                 nodes,
             ),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_node_must_know_and_allow_the_option() {
+        let admits = |node: &Node, label: &str| {
+            let task = json!({"spec": {"ContainerSpec": {"Labels": {label: "1"}}}});
+            filter(&serde_json::from_value(task).unwrap())
+                .is_none_or(|filter| filter.admits(node, &Load::default()))
+        };
+        let all = |node: &Node| {
+            ["other", "shoal.run.shm-size", "shoal.run.gpus", "shoal.run.newer"]
+                .map(|label| admits(node, label))
+        };
+        let mut node = Node::default();
+        assert_eq!(all(&node), [true, false, false, false]);
+        node.description.set_feature_level(FeatureLevel::V1);
+        assert_eq!(all(&node), [true, true, false, false]);
+        node.description
+            .plugins
+            .extend(AllowList::parse(&["all".into()]).unwrap().as_plugins());
+        assert_eq!(all(&node), [true, true, true, false]);
     }
 }
