@@ -1,6 +1,6 @@
 //! Building images.
 
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::stream::{BoxStream, Duplex};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -78,22 +78,11 @@ pub struct PruneBuildCache {
 pub trait Builds: Send + Sync + 'static {
     /// Fails before the first message for what the request says, and for a Dockerfile that cannot be built; the rest is in the
     /// stream. Dropping the stream cancels the build.
-    async fn build(&self, request: BuildImage) -> Result<BoxStream<Result<JsonMessage>>> {
-        drop(request);
-        Err(Error::not_implemented("building images"))
-    }
+    async fn build(&self, request: BuildImage) -> Result<BoxStream<Result<JsonMessage>>>;
     /// Ends the build of this id, if there is one.
-    async fn cancel(&self, id: &str) -> Result<()> {
-        let _ = id;
-        Err(Error::not_implemented("building images"))
-    }
-    async fn prune(&self, options: PruneBuildCache) -> Result<BuildCachePruneReport> {
-        let _ = options;
-        Ok(BuildCachePruneReport::default())
-    }
-    async fn usage(&self) -> Result<Vec<BuildCache>> {
-        Ok(Vec::new())
-    }
+    async fn cancel(&self, id: &str) -> Result<()>;
+    async fn prune(&self, options: PruneBuildCache) -> Result<BuildCachePruneReport>;
+    async fn usage(&self) -> Result<Vec<BuildCache>>;
 }
 
 /// What a client offers with `POST /session`, from its headers.
@@ -110,13 +99,7 @@ pub struct ClientSession {
 #[async_trait]
 pub trait BuildKit: Send + Sync + 'static {
     /// `POST /grpc`: the client calls us.
-    async fn control(&self, connection: Box<dyn Duplex>) -> Result<()> {
-        drop(connection);
-        Err(Error::not_implemented("building images with BuildKit"))
-    }
+    async fn control(&self, connection: Box<dyn Duplex>) -> Result<()>;
     /// `POST /session`: we call the client.
-    async fn session(&self, offer: ClientSession, connection: Box<dyn Duplex>) -> Result<()> {
-        drop((offer, connection));
-        Err(Error::not_implemented("building images with BuildKit"))
-    }
+    async fn session(&self, offer: ClientSession, connection: Box<dyn Duplex>) -> Result<()>;
 }

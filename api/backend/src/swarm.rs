@@ -6,6 +6,7 @@ use async_trait::async_trait;
 use shoal_api_types::Filters;
 use shoal_api_types::network::{Examined, Network, NetworkCreateRequest, NetworkCreateResponse};
 use shoal_api_types::swarm::*;
+use std::sync::Arc;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UpdateSwarm {
@@ -29,8 +30,7 @@ pub struct UpdateService {
     pub query_registry: bool,
 }
 
-/// The cluster's half. `init`, `join`, `leave`, `unlock` and `info` concern this daemon itself and are never forwarded;
-/// everything else may be. `id` is an id, an unambiguous prefix of one, or a name.
+/// This node's membership in a cluster. These calls concern the daemon itself and are never forwarded.
 #[async_trait]
 pub trait Swarm: Send + Sync + 'static {
     /// What this daemon knows of its cluster; asks no other node and never fails.
@@ -39,16 +39,34 @@ pub trait Swarm: Send + Sync + 'static {
     async fn init(&self, request: InitRequest) -> Result<String>;
     async fn join(&self, request: JoinRequest) -> Result<()>;
     async fn leave(&self, force: bool) -> Result<()>;
+    async fn unlock(&self, request: UnlockRequest) -> Result<()>;
+    /// The manager that runs on this node. Other nodes refuse; they forward a call before it gets here.
+    fn control(&self) -> Result<Arc<dyn ControlPlane>>;
+}
+
+/// What a manager answers, one trait per resource. `id` is an id, an unambiguous prefix of one, or a name.
+pub trait ControlPlane:
+    ClusterSettings + Nodes + Services + Tasks + TaskLogs + ClusterNetworks + NetworkDoctor + Secrets + Configs
+{
+}
+
+#[async_trait]
+pub trait ClusterSettings: Send + Sync {
     async fn inspect(&self) -> Result<Cluster>;
     async fn update(&self, options: UpdateSwarm, spec: Spec) -> Result<()>;
     async fn unlock_key(&self) -> Result<UnlockKeyResponse>;
-    async fn unlock(&self, request: UnlockRequest) -> Result<()>;
+}
 
+#[async_trait]
+pub trait Nodes: Send + Sync {
     async fn nodes(&self, filters: Filters) -> Result<Vec<Node>>;
     async fn node(&self, id: &str) -> Result<Node>;
     async fn update_node(&self, id: &str, version: u64, spec: NodeSpec) -> Result<()>;
     async fn remove_node(&self, id: &str, force: bool) -> Result<()>;
+}
 
+#[async_trait]
+pub trait Services: Send + Sync {
     /// `status` adds the counts of tasks.
     async fn services(&self, filters: Filters, status: bool) -> Result<Vec<Service>>;
     async fn service(&self, id: &str, insert_defaults: bool) -> Result<Service>;
@@ -66,27 +84,47 @@ pub trait Swarm: Send + Sync + 'static {
         spec: ServiceSpec,
     ) -> Result<ServiceUpdateResponse>;
     async fn remove_service(&self, id: &str) -> Result<()>;
-    async fn service_logs(&self, id: &str, options: Logs) -> Result<LogStream>;
+}
 
+#[async_trait]
+pub trait Tasks: Send + Sync {
     async fn tasks(&self, filters: Filters) -> Result<Vec<Task>>;
     async fn task(&self, id: &str) -> Result<Task>;
-    async fn task_logs(&self, id: &str, options: Logs) -> Result<LogStream>;
+}
 
-    /// The cluster's networks; those of a daemon itself are `Networks`'.
+#[async_trait]
+pub trait TaskLogs: Send + Sync {
+    async fn service_logs(&self, id: &str, options: Logs) -> Result<LogStream>;
+    async fn task_logs(&self, id: &str, options: Logs) -> Result<LogStream>;
+}
+
+/// The cluster's networks; those of a daemon itself are `Networks`'.
+#[async_trait]
+pub trait ClusterNetworks: Send + Sync {
     async fn networks(&self, filters: Filters) -> Result<Vec<Network>>;
     async fn network(&self, id: &str, verbose: bool) -> Result<Network>;
     async fn create_network(&self, request: NetworkCreateRequest) -> Result<NetworkCreateResponse>;
-    /// What every node says of its part of them.
-    async fn examine_networks(&self) -> Result<Vec<Examined>>;
     async fn remove_network(&self, id: &str) -> Result<()>;
+}
 
+#[async_trait]
+pub trait NetworkDoctor: Send + Sync {
+    /// What every node says of its part of the cluster's networks.
+    async fn examine_networks(&self) -> Result<Vec<Examined>>;
+}
+
+#[async_trait]
+pub trait Secrets: Send + Sync {
     async fn secrets(&self, filters: Filters) -> Result<Vec<Secret>>;
     async fn secret(&self, id: &str) -> Result<Secret>;
     /// Answers the id.
     async fn create_secret(&self, spec: SecretSpec) -> Result<String>;
     async fn update_secret(&self, id: &str, version: u64, spec: SecretSpec) -> Result<()>;
     async fn remove_secret(&self, id: &str) -> Result<()>;
+}
 
+#[async_trait]
+pub trait Configs: Send + Sync {
     async fn configs(&self, filters: Filters) -> Result<Vec<Config>>;
     async fn config(&self, id: &str) -> Result<Config>;
     /// Answers the id.

@@ -5,7 +5,6 @@ use crate::builds;
 use crate::config::{Config, Loaded};
 use crate::host::{LocalAgents, NodeSystem, SwarmEvents, TunnelledApi, Warnings};
 use crate::listen::{self, Sockets};
-use crate::membership::Membership;
 use crate::networks::AllNetworks;
 use crate::offered_images::OfferedImages;
 use crate::signals::{Action, Signals};
@@ -21,7 +20,7 @@ use shoal_node_engine::{
     Bridge, Config as EngineConfig, DEFAULT_BRIDGE, Defaults, Engine, ImageKeep, Live, OWN_RUNTIMES, Proxies,
     Runtime, SeccompDefault,
 };
-use shoal_node_manager::Config as SwarmConfig;
+use shoal_node_manager::{Config as SwarmConfig, Swarm};
 use shoal_node_tasks::{Attachments, TaskRunner, VolumeDrivers};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -91,14 +90,12 @@ async fn serve_with(
     });
     let authorization = Authorization::new(Plugins::default(), config.authorization_plugins.clone());
     authorization.check().await?;
-    let (dir, events) = (config.data_root.join("swarm"), engine.events.clone());
-    let default_addr = config.swarm_default_advertise_addr.clone().unwrap_or_default();
-    let swarm = Membership::open(move || SwarmConfig {
-        dir: dir.clone(),
+    let swarm = Swarm::open(SwarmConfig {
+        dir: config.data_root.join("swarm"),
         agents: Arc::new(LocalAgents::new(runner.clone())),
-        events: Arc::new(SwarmEvents::new(events.clone())),
+        events: Arc::new(SwarmEvents::new(engine.events.clone())),
         images: Some(Arc::new(OfferedImages::new(runner.clone()))),
-        default_advertise_addr: default_addr.clone(),
+        default_advertise_addr: config.swarm_default_advertise_addr.clone().unwrap_or_default(),
         timing: Default::default(),
     })
     .await;
@@ -129,8 +126,8 @@ async fn serve_with(
             swarm.clone(),
             warnings.clone(),
         )),
-        swarm: swarm.clone(),
-        forwarding: swarm.clone(),
+        swarm: Arc::new(swarm.clone()),
+        forwarding: Arc::new(swarm.clone()),
     })
     .serving_from(oldest)
     .authorized_by(Arc::new(authorization.clone()));
@@ -166,8 +163,7 @@ async fn serve_with(
     serving.close();
     tracing::info!(id = engine.id(), "API listening on {:?}", sockets.list);
 
-    let membership = swarm.clone();
-    tokio::spawn(async move { membership.retry().await });
+    tokio::spawn(swarm.clone().keep_resuming());
     systemd_notify::notify(systemd_notify::READY);
     let signals = attend(signals, loaded, &engine, &authorization).await;
     systemd_notify::notify(systemd_notify::STOPPING);

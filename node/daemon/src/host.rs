@@ -1,7 +1,6 @@
 //! What the control plane asks of the daemon around it: an agent, a bus for events, an API for the calls that other nodes
 //! pass on. And the engine's system with the state of this node in the cluster.
 
-use crate::membership::Membership;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_api_backend::{BoxStream, Builds, Duplex, Events, MeasureUsage, Ping, Result, System};
@@ -10,7 +9,7 @@ use shoal_api_types::auth::{AuthConfig, AuthResponse};
 use shoal_api_types::event::EventMessage;
 use shoal_api_types::system::{DiskUsage, Info, Version};
 use shoal_node_agent::{Agent, Executor, ManagerPeer};
-use shoal_node_manager::host as asked;
+use shoal_node_manager::{Swarm, host as asked};
 use shoal_node_tasks::{Attachments, TaskRunner};
 use shoal_raft_objects::{Cluster, NodeDescription, Time};
 use std::collections::BTreeMap;
@@ -145,7 +144,7 @@ impl asked::Events for SwarmEvents {
 pub struct NodeSystem {
     engine: shoal_node_engine::System,
     builds: Arc<dyn Builds>,
-    swarm: Arc<Membership>,
+    swarm: Swarm,
     warnings: Warnings,
 }
 
@@ -156,7 +155,7 @@ impl NodeSystem {
     pub fn new(
         engine: shoal_node_engine::System,
         builds: Arc<dyn Builds>,
-        swarm: Arc<Membership>,
+        swarm: Swarm,
         warnings: Warnings,
     ) -> Self {
         Self {

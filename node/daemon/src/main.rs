@@ -11,7 +11,6 @@ mod config;
 mod host;
 mod listen;
 mod logging;
-mod membership;
 mod metrics;
 mod networks;
 mod offered_images;

@@ -1,14 +1,14 @@
 //! `docker network …` over both kinds: those of this host, which the engine has, and those of the cluster, which a
 //! manager knows.
 
-use crate::membership::Membership;
 use async_trait::async_trait;
 use http::Method;
 use serde::de::DeserializeOwned;
-use shoal_api_backend::{Class, Error, Forwarding, Networks, Result, Route, Swarm};
+use shoal_api_backend::{Class, Error, Forwarding, Networks, Result, Route, Swarm as _};
 use shoal_api_types::network::*;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_engine::OverlayNetworks;
+use shoal_node_manager::Swarm;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const OVERLAY: &str = "overlay";
 pub struct AllNetworks {
     engine: Arc<dyn Networks>,
     overlays: OverlayNetworks,
-    membership: Arc<Membership>,
+    membership: Swarm,
     /// Options of overlay networks made here, where these do not say otherwise.
     overlay_options: BTreeMap<String, String>,
 }
@@ -30,7 +30,7 @@ impl AllNetworks {
     pub fn new(
         engine: Arc<dyn Networks>,
         overlays: OverlayNetworks,
-        membership: Arc<Membership>,
+        membership: Swarm,
         overlay_options: BTreeMap<String, String>,
     ) -> Self {
         Self {
@@ -43,7 +43,7 @@ impl AllNetworks {
 
     async fn of_cluster(&self, filters: &Filters) -> Result<Vec<Network>> {
         match self.membership.route(false).await {
-            Route::Local => self.membership.networks(filters.clone()).await,
+            Route::Local => self.membership.control()?.networks(filters.clone()).await,
             Route::Remote(duplex) => {
                 let filters = serde_json::to_string(&filters.0).map_err(|e| Error::system(e.to_string()))?;
                 let path = format!("/swarm/networks?filters={}", quoted(&filters));
@@ -55,7 +55,7 @@ impl AllNetworks {
 
     async fn one_of_cluster(&self, id: &str, verbose: bool) -> Result<Network> {
         match self.membership.route(false).await {
-            Route::Local => self.membership.network(id, verbose).await,
+            Route::Local => self.membership.control()?.network(id, verbose).await,
             Route::Remote(duplex) => {
                 let path = format!("/swarm/networks/{}?verbose={verbose}", quoted(id));
                 read(&shoal_api_http::ask(duplex, Method::GET, &path, NOTHING).await?)
@@ -66,7 +66,7 @@ impl AllNetworks {
 
     async fn remove_of_cluster(&self, id: &str) -> Result<()> {
         match self.membership.route(true).await {
-            Route::Local => self.membership.remove_network(id).await,
+            Route::Local => self.membership.control()?.remove_network(id).await,
             Route::Remote(duplex) => {
                 let path = format!("/swarm/networks/{}", quoted(id));
                 shoal_api_http::ask(duplex, Method::DELETE, &path, NOTHING)
@@ -202,7 +202,7 @@ impl Networks for AllNetworks {
             }
         }
         match self.membership.route(true).await {
-            Route::Local => self.membership.create_network(request).await,
+            Route::Local => self.membership.control()?.create_network(request).await,
             Route::Remote(duplex) => read(
                 &shoal_api_http::ask(duplex, Method::POST, "/swarm/networks/create", Some(&request)).await?,
             ),
@@ -246,7 +246,7 @@ impl Networks for AllNetworks {
 
     async fn examine_all(&self) -> Result<Vec<Examined>> {
         match self.membership.route(false).await {
-            Route::Local => self.membership.examine_networks().await,
+            Route::Local => self.membership.control()?.examine_networks().await,
             Route::Remote(duplex) => {
                 read(&shoal_api_http::ask(duplex, Method::GET, "/swarm/doctor", NOTHING).await?)
             }

@@ -22,26 +22,26 @@ pub(super) fn routes() -> Routes {
 
 async fn list(State(api): Api, params: Params) -> Answer {
     let filters = filters::read(&params, filters::NETWORKS)?;
-    Ok(reply::json(&api.swarm.networks(filters).await?))
+    Ok(reply::json(&api.swarm.control()?.networks(filters).await?))
 }
 
 async fn examine(State(api): Api) -> Answer {
-    Ok(reply::json(&api.swarm.examine_networks().await?))
+    Ok(reply::json(&api.swarm.control()?.examine_networks().await?))
 }
 
 async fn inspect(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
     Ok(reply::json(
-        &api.swarm.network(&id, params.flag("verbose")).await?,
+        &api.swarm.control()?.network(&id, params.flag("verbose")).await?,
     ))
 }
 
 async fn create(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     let request: NetworkCreateRequest = body::json(&headers, body).await?;
-    let created = api.swarm.create_network(request).await?;
+    let created = api.swarm.control()?.create_network(request).await?;
     Ok(reply::json_with(StatusCode::CREATED, &created))
 }
 
 async fn remove(State(api): Api, Path(id): Path<String>) -> Answer {
-    api.swarm.remove_network(&id).await?;
+    api.swarm.control()?.remove_network(&id).await?;
     Ok(reply::no_content())
 }

@@ -20,11 +20,11 @@ pub(super) fn routes() -> Routes {
 
 async fn list(State(api): Api, params: Params) -> Answer {
     let filters = filters::read(&params, filters::NODES)?;
-    Ok(reply::json(&api.swarm.nodes(filters).await?))
+    Ok(reply::json(&api.swarm.control()?.nodes(filters).await?))
 }
 
 async fn inspect(State(api): Api, Path(id): Path<String>) -> Answer {
-    Ok(reply::json(&api.swarm.node(&id).await?))
+    Ok(reply::json(&api.swarm.control()?.node(&id).await?))
 }
 
 async fn update(
@@ -35,11 +35,17 @@ async fn update(
     body: Body,
 ) -> Answer {
     let spec: NodeSpec = body::json(&headers, body).await?;
-    api.swarm.update_node(&id, params.version("node")?, spec).await?;
+    api.swarm
+        .control()?
+        .update_node(&id, params.version("node")?, spec)
+        .await?;
     Ok(reply::ok())
 }
 
 async fn remove(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
-    api.swarm.remove_node(&id, params.flag("force")).await?;
+    api.swarm
+        .control()?
+        .remove_node(&id, params.flag("force"))
+        .await?;
     Ok(reply::ok())
 }

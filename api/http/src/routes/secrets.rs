@@ -26,16 +26,16 @@ pub(super) fn routes() -> Routes {
 
 async fn secrets(State(api): Api, params: Params) -> Answer {
     let filters = filters::read(&params, filters::SECRETS)?;
-    Ok(reply::json(&api.swarm.secrets(filters).await?))
+    Ok(reply::json(&api.swarm.control()?.secrets(filters).await?))
 }
 
 async fn secret(State(api): Api, Path(id): Path<String>) -> Answer {
-    Ok(reply::json(&api.swarm.secret(&id).await?))
+    Ok(reply::json(&api.swarm.control()?.secret(&id).await?))
 }
 
 async fn create_secret(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     let spec: SecretSpec = body::json(&headers, body).await?;
-    let id = api.swarm.create_secret(spec).await?;
+    let id = api.swarm.control()?.create_secret(spec).await?;
     Ok(reply::json_with(StatusCode::CREATED, &json!({ "ID": id })))
 }
 
@@ -48,28 +48,29 @@ async fn update_secret(
 ) -> Answer {
     let spec: SecretSpec = body::json(&headers, body).await?;
     api.swarm
+        .control()?
         .update_secret(&id, params.version("secret")?, spec)
         .await?;
     Ok(reply::ok())
 }
 
 async fn remove_secret(State(api): Api, Path(id): Path<String>) -> Answer {
-    api.swarm.remove_secret(&id).await?;
+    api.swarm.control()?.remove_secret(&id).await?;
     Ok(reply::no_content())
 }
 
 async fn configs(State(api): Api, params: Params) -> Answer {
     let filters = filters::read(&params, filters::CONFIGS)?;
-    Ok(reply::json(&api.swarm.configs(filters).await?))
+    Ok(reply::json(&api.swarm.control()?.configs(filters).await?))
 }
 
 async fn config(State(api): Api, Path(id): Path<String>) -> Answer {
-    Ok(reply::json(&api.swarm.config(&id).await?))
+    Ok(reply::json(&api.swarm.control()?.config(&id).await?))
 }
 
 async fn create_config(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     let spec: ConfigSpec = body::json(&headers, body).await?;
-    let id = api.swarm.create_config(spec).await?;
+    let id = api.swarm.control()?.create_config(spec).await?;
     Ok(reply::json_with(StatusCode::CREATED, &json!({ "ID": id })))
 }
 
@@ -82,12 +83,13 @@ async fn update_config(
 ) -> Answer {
     let spec: ConfigSpec = body::json(&headers, body).await?;
     api.swarm
+        .control()?
         .update_config(&id, params.version("config")?, spec)
         .await?;
     Ok(reply::ok())
 }
 
 async fn remove_config(State(api): Api, Path(id): Path<String>) -> Answer {
-    api.swarm.remove_config(&id).await?;
+    api.swarm.control()?.remove_config(&id).await?;
     Ok(reply::no_content())
 }

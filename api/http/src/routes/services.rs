@@ -30,12 +30,17 @@ pub(super) fn routes() -> Routes {
 async fn list(State(api): Api, Version(version): Version, params: Params) -> Answer {
     let filters = filters::read(&params, filters::SERVICES)?;
     let status = version.at_least(41) && params.flag("status");
-    Ok(reply::json(&api.swarm.services(filters, status).await?))
+    Ok(reply::json(
+        &api.swarm.control()?.services(filters, status).await?,
+    ))
 }
 
 async fn inspect(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
     Ok(reply::json(
-        &api.swarm.service(&id, params.flag("insertDefaults")).await?,
+        &api.swarm
+            .control()?
+            .service(&id, params.flag("insertDefaults"))
+            .await?,
     ))
 }
 
@@ -45,6 +50,7 @@ async fn create(State(api): Api, Version(version): Version, headers: HeaderMap, 
     let auth = body::registry_auth_raw(&headers);
     let created = api
         .swarm
+        .control()?
         .create_service(spec, auth, !version.at_least(30))
         .await?;
     Ok(reply::json_with(StatusCode::CREATED, &created))
@@ -67,26 +73,32 @@ async fn update(
         rollback: params.get("rollback").to_owned(),
         query_registry: !version.at_least(30),
     };
-    Ok(reply::json(&api.swarm.update_service(&id, options, spec).await?))
+    Ok(reply::json(
+        &api.swarm.control()?.update_service(&id, options, spec).await?,
+    ))
 }
 
 async fn remove(State(api): Api, Path(id): Path<String>) -> Answer {
-    api.swarm.remove_service(&id).await?;
+    api.swarm.control()?.remove_service(&id).await?;
     Ok(reply::ok())
 }
 
 async fn logs(State(api): Api, Version(version): Version, Path(id): Path<String>, params: Params) -> Answer {
-    let log = api.swarm.service_logs(&id, log_options(&params)?).await?;
+    let log = api
+        .swarm
+        .control()?
+        .service_logs(&id, log_options(&params)?)
+        .await?;
     Ok(log_reply(log, version))
 }
 
 async fn tasks(State(api): Api, params: Params) -> Answer {
     let filters = filters::read(&params, filters::TASKS)?;
-    Ok(reply::json(&api.swarm.tasks(filters).await?))
+    Ok(reply::json(&api.swarm.control()?.tasks(filters).await?))
 }
 
 async fn task(State(api): Api, Path(id): Path<String>) -> Answer {
-    Ok(reply::json(&api.swarm.task(&id).await?))
+    Ok(reply::json(&api.swarm.control()?.task(&id).await?))
 }
 
 async fn task_logs(
@@ -95,6 +107,6 @@ async fn task_logs(
     Path(id): Path<String>,
     params: Params,
 ) -> Answer {
-    let log = api.swarm.task_logs(&id, log_options(&params)?).await?;
+    let log = api.swarm.control()?.task_logs(&id, log_options(&params)?).await?;
     Ok(log_reply(log, version))
 }

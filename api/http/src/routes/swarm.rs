@@ -25,7 +25,7 @@ pub(super) fn routes() -> Routes {
 }
 
 async fn inspect(State(api): Api) -> Answer {
-    Ok(reply::json(&api.swarm.inspect().await?))
+    Ok(reply::json(&api.swarm.control()?.inspect().await?))
 }
 
 async fn init(State(api): Api, Version(version): Version, headers: HeaderMap, body: Body) -> Answer {
@@ -54,12 +54,12 @@ async fn update(State(api): Api, params: Params, headers: HeaderMap, body: Body)
         rotate_manager_token: params.flag("rotateManagerToken"),
         rotate_manager_unlock_key: params.flag("rotateManagerUnlockKey"),
     };
-    api.swarm.update(options, spec).await?;
+    api.swarm.control()?.update(options, spec).await?;
     Ok(reply::ok())
 }
 
 async fn unlock_key(State(api): Api) -> Answer {
-    Ok(reply::json(&api.swarm.unlock_key().await?))
+    Ok(reply::json(&api.swarm.control()?.unlock_key().await?))
 }
 
 async fn unlock(State(api): Api, headers: HeaderMap, body: Body) -> Answer {

@@ -9,6 +9,8 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use serde_json::json;
 use shoal_api_backend::{self as api, BuildKit as _, ClientSession};
+use shoal_api_types::build::{BuildCache, BuildCachePruneReport};
+use shoal_api_types::message::JsonMessage;
 use shoal_node_buildkit::{BuildKit, Settings};
 use std::convert::Infallible;
 use std::path::{Path, PathBuf};
@@ -24,7 +26,21 @@ pub struct Engine {
 
 struct NoCache;
 
-impl api::Builds for NoCache {}
+#[async_trait::async_trait]
+impl api::Builds for NoCache {
+    async fn build(&self, _: api::BuildImage) -> api::Result<api::BoxStream<api::Result<JsonMessage>>> {
+        Err(api::Error::not_implemented("building images"))
+    }
+    async fn cancel(&self, _: &str) -> api::Result<()> {
+        Err(api::Error::not_implemented("building images"))
+    }
+    async fn prune(&self, _: api::PruneBuildCache) -> api::Result<BuildCachePruneReport> {
+        Ok(BuildCachePruneReport::default())
+    }
+    async fn usage(&self) -> api::Result<Vec<BuildCache>> {
+        Ok(Vec::new())
+    }
+}
 
 pub struct Done {
     pub code: Option<i32>,

@@ -3,13 +3,15 @@
 use super::Control;
 use super::convert::cluster::{info, spec_from};
 use crate::error;
-use shoal_api_backend::{Class, Error, Result, UpdateSwarm};
+use async_trait::async_trait;
+use shoal_api_backend::{Class, ClusterSettings, Error, Result, UpdateSwarm};
 use shoal_api_types::swarm as api;
 use shoal_node_drivers_certs::{Root, Token};
 use shoal_raft_objects::{Cluster, Refusal, Write};
 
-impl Control {
-    pub async fn inspect(&self) -> Result<api::Cluster> {
+#[async_trait]
+impl ClusterSettings for Control {
+    async fn inspect(&self) -> Result<api::Cluster> {
         let state = self.manager.ledger.current().await?;
         let cluster = state.cluster().ok_or_else(missing)?;
         Ok(api::Cluster {
@@ -21,7 +23,7 @@ impl Control {
         })
     }
 
-    pub async fn update(&self, options: UpdateSwarm, spec: api::Spec) -> Result<()> {
+    async fn update(&self, options: UpdateSwarm, spec: api::Spec) -> Result<()> {
         if options.rotate_manager_unlock_key {
             return Err(Error::not_implemented("locking managers"));
         }
@@ -50,6 +52,10 @@ impl Control {
         };
         self.manager.ledger.write(vec![write]).await?;
         Ok(())
+    }
+
+    async fn unlock_key(&self) -> Result<api::UnlockKeyResponse> {
+        Err(Error::not_implemented("locking managers"))
     }
 }
 

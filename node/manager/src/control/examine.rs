@@ -1,7 +1,8 @@
 //! `network doctor` of all nodes: each manager asks those whose sessions it holds.
 
 use super::Control;
-use shoal_api_backend::Result;
+use async_trait::async_trait;
+use shoal_api_backend::{NetworkDoctor, Result};
 use shoal_api_types::network::Examined as Shown;
 use shoal_api_wire::membership::membership_client::MembershipClient;
 use shoal_api_wire::membership::{ExamineRequest, Examined};
@@ -12,8 +13,9 @@ use std::time::Duration;
 /// Longer than a manager waits for its nodes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Control {
-    pub async fn examine(&self) -> Result<Vec<Shown>> {
+#[async_trait]
+impl NetworkDoctor for Control {
+    async fn examine_networks(&self) -> Result<Vec<Shown>> {
         let state = self.manager.ledger.current().await?;
         let me = self.manager.ledger.consensus().me().node.to_string();
         let managers = crate::dispatch::session::managers(&state);
@@ -49,7 +51,9 @@ impl Control {
         });
         Ok(shown.collect())
     }
+}
 
+impl Control {
     /// A manager that cannot be asked has no nodes, as far as anybody can know.
     async fn examined_by(&self, addr: String) -> Vec<Examined> {
         let Ok(channel) = self.manager.ledger.peers.channel(&addr) else {

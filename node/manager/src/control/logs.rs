@@ -4,7 +4,8 @@ use super::Control;
 use super::service::find_service;
 use super::task::find_task;
 use crate::logbroker::Lines;
-use shoal_api_backend::{BoxStream, Bytes, Error, LogStream, Logs, Result};
+use async_trait::async_trait;
+use shoal_api_backend::{BoxStream, Bytes, Error, LogStream, Logs, Result, TaskLogs};
 use shoal_api_types::Timestamp;
 use shoal_api_wire::dispatcher::LogOptions;
 use shoal_api_wire::logs::{Batch, Line};
@@ -15,8 +16,9 @@ use std::sync::Arc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
-impl Control {
-    pub async fn service_logs(&self, id: &str, options: Logs) -> Result<LogStream> {
+#[async_trait]
+impl TaskLogs for Control {
+    async fn service_logs(&self, id: &str, options: Logs) -> Result<LogStream> {
         let state = self.manager.ledger.current().await?;
         let service = find_service(&state, id)?;
         let tty = is_tty(service.spec.task_template.container_spec.as_ref());
@@ -24,13 +26,15 @@ impl Control {
         self.logs(tasks, options, tty)
     }
 
-    pub async fn task_logs(&self, id: &str, options: Logs) -> Result<LogStream> {
+    async fn task_logs(&self, id: &str, options: Logs) -> Result<LogStream> {
         let state = self.manager.ledger.current().await?;
         let task = find_task(&state, id)?;
         let tty = is_tty(task.spec.container_spec.as_ref());
         self.logs(vec![task], options, tty)
     }
+}
 
+impl Control {
     fn logs(&self, tasks: Vec<Arc<Task>>, options: Logs, tty: bool) -> Result<LogStream> {
         if !options.stdout && !options.stderr {
             return Err(Error::invalid(

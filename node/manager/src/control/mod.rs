@@ -13,7 +13,7 @@ mod service;
 mod task;
 
 use crate::manager::Manager;
-use shoal_api_backend::{Error, Result};
+use shoal_api_backend::{ControlPlane, Error, Result};
 use shoal_api_types::Filters;
 use std::sync::Arc;
 
@@ -21,6 +21,8 @@ use std::sync::Arc;
 pub(crate) struct Control {
     pub manager: Arc<Manager>,
 }
+
+impl ControlPlane for Control {}
 
 /// Docker refuses a filter that it does not know rather than ignoring it.
 fn known_filters(filters: &Filters, known: &[&str]) -> Result<()> {

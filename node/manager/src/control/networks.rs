@@ -6,7 +6,8 @@ use super::{Control, label, only};
 use crate::error;
 use crate::ids::Ids;
 use crate::ledger::WriteError;
-use shoal_api_backend::{Class, Error, Result};
+use async_trait::async_trait;
+use shoal_api_backend::{Class, ClusterNetworks, Error, Result};
 use shoal_api_types::network::{
     Network as Shown, NetworkCreateRequest, NetworkCreateResponse, NetworkTask, PeerInfo, ServiceInfo,
 };
@@ -26,8 +27,9 @@ const ATTEMPTS: usize = 16;
 /// How long a new network waits for the subnet of a deleted one whose tasks are stopping.
 const STOPPING_PATIENCE: Duration = Duration::from_secs(30);
 
-impl Control {
-    pub async fn networks(&self, filters: Filters) -> Result<Vec<Shown>> {
+#[async_trait]
+impl ClusterNetworks for Control {
+    async fn networks(&self, filters: Filters) -> Result<Vec<Shown>> {
         let dangling = filters
             .get_bool("dangling")
             .map_err(|v| Error::invalid(format!("invalid value for 'dangling': {v:?}")))?;
@@ -41,7 +43,7 @@ impl Control {
     }
 
     /// `verbose` adds the services and tasks on it.
-    pub async fn network(&self, id: &str, verbose: bool) -> Result<Shown> {
+    async fn network(&self, id: &str, verbose: bool) -> Result<Shown> {
         let state = self.manager.ledger.current().await?;
         if PREDEFINED.contains(&id) {
             // Every node has one of its own; a service names it.
@@ -62,7 +64,7 @@ impl Control {
         Ok(shown)
     }
 
-    pub async fn create_network(&self, request: NetworkCreateRequest) -> Result<NetworkCreateResponse> {
+    async fn create_network(&self, request: NetworkCreateRequest) -> Result<NetworkCreateResponse> {
         let (spec, subnets) = convert::spec_from(&request)?;
         let name = spec.annotations.name.clone();
         if PREDEFINED.contains(&name.as_str()) {
@@ -132,7 +134,7 @@ impl Control {
         )))
     }
 
-    pub async fn remove_network(&self, id: &str) -> Result<()> {
+    async fn remove_network(&self, id: &str) -> Result<()> {
         loop {
             let state = self.manager.ledger.current().await?;
             let network = find_network(&state, id)?;

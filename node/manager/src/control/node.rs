@@ -6,7 +6,8 @@ use crate::authority;
 use crate::error;
 use crate::feature_level;
 use crate::manager::Members;
-use shoal_api_backend::{Error, Result};
+use async_trait::async_trait;
+use shoal_api_backend::{Error, Nodes, Result};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::roles;
@@ -14,8 +15,9 @@ use shoal_raft_consensus::{Member, State};
 use shoal_raft_objects::{Kind, Membership, Node, NodeId, Role, Write};
 use std::sync::Arc;
 
-impl Control {
-    pub async fn nodes(&self, filters: Filters) -> Result<Vec<api::Node>> {
+#[async_trait]
+impl Nodes for Control {
+    async fn nodes(&self, filters: Filters) -> Result<Vec<api::Node>> {
         known_filters(
             &filters,
             &["name", "id", "label", "node.label", "role", "membership"],
@@ -30,14 +32,14 @@ impl Control {
             .collect())
     }
 
-    pub async fn node(&self, id: &str) -> Result<api::Node> {
+    async fn node(&self, id: &str) -> Result<api::Node> {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;
         let members = self.manager.ledger.consensus().members();
         Ok(convert::node(&node, standing(&node, &members)))
     }
 
-    pub async fn update_node(&self, id: &str, version: u64, spec: api::NodeSpec) -> Result<()> {
+    async fn update_node(&self, id: &str, version: u64, spec: api::NodeSpec) -> Result<()> {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;
         let spec = convert::spec_from(&spec)?;
@@ -59,7 +61,7 @@ impl Control {
         Ok(())
     }
 
-    pub async fn remove_node(&self, id: &str, force: bool) -> Result<()> {
+    async fn remove_node(&self, id: &str, force: bool) -> Result<()> {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;
         let members = Members(self.manager.ledger.consensus().members());
@@ -82,7 +84,9 @@ impl Control {
         self.manager.ledger.write(writes).await?;
         Ok(())
     }
+}
 
+impl Control {
     /// By id, by name (a node's own or its host's), by a prefix of the id, or `self`.
     pub(super) fn find_node(&self, state: &State, asked: &str) -> Result<Arc<Node>> {
         let asked = if asked == "self" {

@@ -4,7 +4,8 @@ use super::convert::{annotations_from, secrets_and_configs as convert};
 use super::{Control, known_filters, label, only};
 use crate::error;
 use crate::ids::Ids;
-use shoal_api_backend::{Class, Result};
+use async_trait::async_trait;
+use shoal_api_backend::{Class, Configs, Result, Secrets};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::validate;
@@ -15,10 +16,11 @@ use std::sync::Arc;
 const FILTERS: &[&str] = &["name", "names", "id", "label"];
 
 macro_rules! secrets_and_configs {
-    ($list:ident, $one:ident, $create:ident, $update:ident, $remove:ident, $find:ident,
+    ($Trait:ident, $list:ident, $one:ident, $create:ident, $update:ident, $remove:ident, $find:ident,
      $Object:ident, $Id:ident, $Spec:ident, $convert:ident, $from:ident, $table:ident, $ids:ident, $what:literal) => {
-        impl Control {
-            pub async fn $list(&self, filters: Filters) -> Result<Vec<api::$Object>> {
+        #[async_trait]
+        impl $Trait for Control {
+            async fn $list(&self, filters: Filters) -> Result<Vec<api::$Object>> {
                 known_filters(&filters, FILTERS)?;
                 let state = self.manager.ledger.current().await?;
                 let listed = state
@@ -28,12 +30,12 @@ macro_rules! secrets_and_configs {
                 Ok(listed.map(|o| convert::$convert(o)).collect())
             }
 
-            pub async fn $one(&self, id: &str) -> Result<api::$Object> {
+            async fn $one(&self, id: &str) -> Result<api::$Object> {
                 let state = self.manager.ledger.current().await?;
                 Ok(convert::$convert(&*$find(&state, id)?))
             }
 
-            pub async fn $create(&self, spec: api::$Spec) -> Result<String> {
+            async fn $create(&self, spec: api::$Spec) -> Result<String> {
                 let spec = convert::$from(&spec)?;
                 validate::object_name(&spec.annotations.name)
                     .map_err(|e| super::convert::service::invalid_argument(&e.to_string()))?;
@@ -50,7 +52,7 @@ macro_rules! secrets_and_configs {
                 Ok(id.to_string())
             }
 
-            pub async fn $update(&self, id: &str, version: u64, spec: api::$Spec) -> Result<()> {
+            async fn $update(&self, id: &str, version: u64, spec: api::$Spec) -> Result<()> {
                 let state = self.manager.ledger.current().await?;
                 let known = $find(&state, id)?;
                 let given = annotations_from(&spec.annotations);
@@ -70,7 +72,7 @@ macro_rules! secrets_and_configs {
                 Ok(())
             }
 
-            pub async fn $remove(&self, id: &str) -> Result<()> {
+            async fn $remove(&self, id: &str) -> Result<()> {
                 let state = self.manager.ledger.current().await?;
                 let known = $find(&state, id)?;
                 let users: Vec<&str> = state
@@ -126,6 +128,7 @@ macro_rules! secrets_and_configs {
 }
 
 secrets_and_configs!(
+    Secrets,
     secrets,
     secret,
     create_secret,
@@ -142,6 +145,7 @@ secrets_and_configs!(
     "secret"
 );
 secrets_and_configs!(
+    Configs,
     configs,
     config,
     create_config,

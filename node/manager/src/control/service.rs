@@ -6,7 +6,8 @@ use crate::error;
 use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
 use crate::ledger::Ledger;
-use shoal_api_backend::{Error, Result, UpdateService};
+use async_trait::async_trait;
+use shoal_api_backend::{Error, Result, Services, UpdateService};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_core_cluster::{allocator, defaults, validate};
@@ -17,8 +18,9 @@ use shoal_raft_objects::{
 };
 use std::sync::Arc;
 
-impl Control {
-    pub async fn services(&self, filters: Filters, status: bool) -> Result<Vec<api::Service>> {
+#[async_trait]
+impl Services for Control {
+    async fn services(&self, filters: Filters, status: bool) -> Result<Vec<api::Service>> {
         known_filters(&filters, &["name", "id", "label", "mode", "runtime"])?;
         let state = self.manager.ledger.current().await?;
         let listed = state
@@ -30,16 +32,17 @@ impl Control {
             .collect())
     }
 
-    pub async fn service(&self, id: &str, insert_defaults: bool) -> Result<api::Service> {
+    async fn service(&self, id: &str, insert_defaults: bool) -> Result<api::Service> {
         let state = self.manager.ledger.current().await?;
         let service = find_service(&state, id)?;
         Ok(convert::service(&service, None, insert_defaults))
     }
 
-    pub async fn create_service(
+    async fn create_service(
         &self,
         spec: api::ServiceSpec,
         registry_auth: String,
+        _query_registry: bool,
     ) -> Result<api::ServiceCreateResponse> {
         let auth = Some(registry_auth).filter(|auth| !auth.is_empty());
         let mut spec = convert::spec_from(spec, auth)?;
@@ -67,23 +70,7 @@ impl Control {
         })
     }
 
-    /// A name for a service that nobody named, as Docker's daemon gives one.
-    async fn free_name(&self) -> Result<String> {
-        let state = self.manager.ledger.current().await?;
-        let taken = |name: &str| state.services().named(name).next().is_some();
-        let mut retry = 0;
-        loop {
-            let random = shoal_raft_objects::IdSource::next_u128(&mut Ids) as u64;
-            let name = shoal_node_core_host::names::generate(random, retry);
-            // With a number appended a free one is found soon, however many services there are.
-            if !taken(&name) || retry > 100 {
-                return Ok(name);
-            }
-            retry += 1;
-        }
-    }
-
-    pub async fn update_service(
+    async fn update_service(
         &self,
         id: &str,
         options: UpdateService,
@@ -133,7 +120,7 @@ impl Control {
         })
     }
 
-    pub async fn remove_service(&self, id: &str) -> Result<()> {
+    async fn remove_service(&self, id: &str) -> Result<()> {
         let state = self.manager.ledger.current().await?;
         let service = find_service(&state, id)?;
         let write = Write::Delete {
@@ -143,6 +130,24 @@ impl Control {
         };
         self.manager.ledger.write(vec![write]).await?;
         Ok(())
+    }
+}
+
+impl Control {
+    /// A name for a service that nobody named, as Docker's daemon gives one.
+    async fn free_name(&self) -> Result<String> {
+        let state = self.manager.ledger.current().await?;
+        let taken = |name: &str| state.services().named(name).next().is_some();
+        let mut retry = 0;
+        loop {
+            let random = shoal_raft_objects::IdSource::next_u128(&mut Ids) as u64;
+            let name = shoal_node_core_host::names::generate(random, retry);
+            // With a number appended a free one is found soon, however many services there are.
+            if !taken(&name) || retry > 100 {
+                return Ok(name);
+            }
+            retry += 1;
+        }
     }
 }
 

@@ -3,7 +3,8 @@
 use super::convert::task::task as convert;
 use super::service::find_service;
 use super::{Control, known_filters, known_values, label, only};
-use shoal_api_backend::Result;
+use async_trait::async_trait;
+use shoal_api_backend::{Result, Tasks};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::orchestrator::is_dirty;
@@ -12,8 +13,9 @@ use shoal_raft_objects::{Task, TaskId, TaskState};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-impl Control {
-    pub async fn tasks(&self, filters: Filters) -> Result<Vec<api::Task>> {
+#[async_trait]
+impl Tasks for Control {
+    async fn tasks(&self, filters: Filters) -> Result<Vec<api::Task>> {
         known_filters(
             &filters,
             &[
@@ -43,7 +45,7 @@ impl Control {
         Ok(listed.map(|task| convert(&state, task)).collect())
     }
 
-    pub async fn task(&self, id: &str) -> Result<api::Task> {
+    async fn task(&self, id: &str) -> Result<api::Task> {
         let state = self.manager.ledger.current().await?;
         Ok(convert(&state, find_task(&state, id)?.as_ref()))
     }

@@ -1,6 +1,5 @@
 //! This node's membership in a cluster: joining, leaving, and answering for it.
 
-mod api;
 mod follow;
 mod info;
 mod init;
@@ -13,6 +12,7 @@ mod retry;
 mod server;
 
 use crate::SwarmError;
+use crate::control::Control;
 use crate::error;
 use crate::forward;
 use crate::host::{Agents, Events, Http, Images};
@@ -20,11 +20,18 @@ use crate::state_file::Home;
 use async_trait::async_trait;
 use membership::Membership;
 use parking_lot::{Mutex, RwLock};
-use shoal_api_backend::{Error, Forwarding, Route};
+use shoal_api_backend::{ControlPlane, Error, Forwarding, Result, Route};
+use shoal_api_types::swarm::{Info, InitRequest, JoinRequest, UnlockRequest};
 use shoal_raft_consensus::Timing;
 use shoal_raft_objects::{FeatureLevel, NodeDescription};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Between attempts to resume a membership: the first pause, doubled up to the last.
+const RESUME_PAUSE_MIN: Duration = Duration::from_millis(250);
+const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
 
 pub struct Config {
     /// The cluster's directory, `DATA_ROOT/swarm`. Made when this node joins a cluster.
@@ -47,6 +54,7 @@ pub(crate) struct Inner {
     timing: Timing,
     http: Arc<OnceLock<Arc<dyn Http>>>,
     membership: RwLock<Option<Arc<Membership>>>,
+    stopped: CancellationToken,
     /// One join or leave at a time.
     changing: tokio::sync::Mutex<()>,
     /// Why this node's membership could not be resumed at the start, or has ended.
@@ -81,6 +89,7 @@ impl Swarm {
             timing: config.timing,
             http: Arc::default(),
             membership: RwLock::new(None),
+            stopped: CancellationToken::new(),
             changing: tokio::sync::Mutex::new(()),
             failure: Mutex::default(),
         });
@@ -100,6 +109,7 @@ impl Swarm {
 
     /// Stops everything, in order, and keeps the membership for the next start. Containers are left as they are.
     pub async fn shutdown(&self) {
+        self.inner.stopped.cancel();
         let _alone = self.inner.changing.lock().await;
         let membership = self.inner.membership.write().take();
         if let Some(membership) = membership {
@@ -107,13 +117,27 @@ impl Swarm {
         }
     }
 
-    /// Why this node's membership is not in force, where that may pass by itself.
-    pub fn temporary_failure(&self) -> Option<String> {
-        let failure = self.inner.failure.lock();
-        failure
-            .as_ref()
-            .filter(|e| e.is_temporary())
-            .map(ToString::to_string)
+    /// Tries again to resume a membership whose failure may pass by itself: its address or port was not to be had, or the disk
+    /// was full. Returns when the membership is in force, left or shut down. Meanwhile `docker info` says why it is not.
+    pub async fn keep_resuming(self) {
+        let fails_for_now = || {
+            self.inner
+                .failure
+                .lock()
+                .as_ref()
+                .is_some_and(SwarmError::is_temporary)
+        };
+        let mut pause = RESUME_PAUSE_MIN;
+        while fails_for_now() {
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RESUME_PAUSE_MAX);
+            let _alone = self.inner.changing.lock().await;
+            if self.inner.stopped.is_cancelled() || !fails_for_now() {
+                return;
+            }
+            let failure = self.resume().await.err();
+            *self.inner.failure.lock() = failure;
+        }
     }
 
     async fn resume(&self) -> Result<(), SwarmError> {
@@ -138,6 +162,52 @@ impl Swarm {
             true => Ok(()),
             false => Err(Error::unavailable(error::ALREADY)),
         }
+    }
+}
+
+#[async_trait]
+impl shoal_api_backend::Swarm for Swarm {
+    async fn info(&self) -> Info {
+        self.describe()
+    }
+
+    async fn init(&self, request: InitRequest) -> Result<String> {
+        // Goes on when the client hangs up: half a membership would be worse.
+        let swarm = self.clone();
+        finish(tokio::spawn(async move { swarm.start_cluster(request).await })).await
+    }
+
+    async fn join(&self, request: JoinRequest) -> Result<()> {
+        let swarm = self.clone();
+        finish(tokio::spawn(async move { swarm.join_cluster(request).await })).await
+    }
+
+    async fn leave(&self, force: bool) -> Result<()> {
+        let swarm = self.clone();
+        finish(tokio::spawn(async move { swarm.leave_cluster(force).await })).await
+    }
+
+    async fn unlock(&self, _: UnlockRequest) -> Result<()> {
+        Err(Error::not_implemented("unlocking a manager"))
+    }
+
+    fn control(&self) -> Result<Arc<dyn ControlPlane>> {
+        let membership = self
+            .membership()
+            .ok_or_else(|| Error::unavailable(error::NOT_A_MANAGER))?;
+        let manager = membership
+            .manager()
+            .ok_or_else(|| Error::unavailable(error::WORKER))?;
+        Ok(Arc::new(Control { manager }))
+    }
+}
+
+async fn finish<T>(work: tokio::task::JoinHandle<Result<T>>) -> Result<T> {
+    match work.await {
+        Ok(done) => done,
+        Err(error) => Err(Error::system(format!(
+            "a change of this node's membership in a swarm failed: {error}"
+        ))),
     }
 }
 

@@ -16,7 +16,7 @@ async fn a_manager_works_though_it_cannot_reach_the_address_that_it_advertises()
     node.swarm.init(request).await.unwrap();
     let id = create(&node, spec("web", 2)).await;
     eventually("two tasks run", || async { running(&node, &id).await.len() == 2 }).await;
-    let shown = node.swarm.node("one").await.unwrap();
+    let shown = node.control().node("one").await.unwrap();
     assert_eq!(shown.status.addr, "127.0.0.9", "what the others reach it by");
     assert_eq!(shown.manager_status.unwrap().addr, "127.0.0.9:9");
     node.swarm.shutdown().await;

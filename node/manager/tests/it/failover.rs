@@ -1,5 +1,4 @@
 use crate::harness::{Node, create, eventually, leader_id, running, spec};
-use shoal_api_backend::Swarm as _;
 use shoal_api_types::Filters;
 use std::time::Instant;
 
@@ -10,7 +9,7 @@ async fn the_leader_goes_and_the_others_go_on() {
     let third = Node::manager_of("m3", &first).await;
     let worker = Node::worker_of("w1", &first).await;
     eventually("three managers vote", || async {
-        let nodes = first.swarm.nodes(Filters::new()).await.unwrap();
+        let nodes = first.control().nodes(Filters::new()).await.unwrap();
         nodes
             .iter()
             .filter(|n| {
@@ -75,7 +74,7 @@ async fn a_node_that_returns_stops_what_is_no_longer_its_own() {
     let worker_id = worker.id().await;
     worker.swarm.shutdown().await;
     eventually("it is down and replaced", || async {
-        manager.swarm.node(&worker_id).await.unwrap().status.state == "down"
+        manager.control().node(&worker_id).await.unwrap().status.state == "down"
             && running(&manager, &id).await.len() == 4
     })
     .await;
@@ -87,7 +86,7 @@ async fn a_node_that_returns_stops_what_is_no_longer_its_own() {
     worker.reopen().await;
     eventually("it is ready and runs none of the old ones", || async {
         let now = worker.host.running();
-        manager.swarm.node(&worker_id).await.unwrap().status.state == "ready"
+        manager.control().node(&worker_id).await.unwrap().status.state == "ready"
             && old.iter().all(|task| !now.contains(task))
     })
     .await;

@@ -39,7 +39,7 @@ async fn every_node_passes_calls_to_the_leader() {
     }
 
     // The cluster may forbid it to workers; followers go on.
-    let cluster = leader.swarm.inspect().await.unwrap();
+    let cluster = leader.control().inspect().await.unwrap();
     let mut spec = cluster.info.spec.clone();
     spec.annotations
         .labels
@@ -48,7 +48,7 @@ async fn every_node_passes_calls_to_the_leader() {
         version: cluster.info.meta.version.index,
         ..Default::default()
     };
-    leader.swarm.update(options, spec).await.unwrap();
+    leader.control().update(options, spec).await.unwrap();
     eventually("the worker refuses", || async {
         answered_by(&worker)
             .await
@@ -61,7 +61,7 @@ async fn every_node_passes_calls_to_the_leader() {
     })
     .await;
     assert_eq!(answered_by(&follower).await, "m1");
-    assert_eq!(leader.swarm.nodes(Filters::new()).await.unwrap().len(), 3);
+    assert_eq!(leader.control().nodes(Filters::new()).await.unwrap().len(), 3);
     for node in [worker, follower, leader] {
         node.swarm.shutdown().await;
     }
@@ -72,7 +72,7 @@ async fn without_a_majority_calls_are_refused_in_words() {
     let first = Node::init("m1").await;
     let second = Node::manager_of("m2", &first).await;
     eventually("both vote", || async {
-        second.swarm.nodes(Filters::new()).await.is_ok()
+        second.control().nodes(Filters::new()).await.is_ok()
     })
     .await;
     tokio::time::sleep(std::time::Duration::from_millis(500)).await;
@@ -81,7 +81,7 @@ async fn without_a_majority_calls_are_refused_in_words() {
     let answer = answered_by(&second).await;
     if answer == "m2" {
         // It was handed the leadership before it noticed that it is alone; the write itself is refused then.
-        let refused = second.swarm.nodes(Filters::new()).await.unwrap_err();
+        let refused = second.control().nodes(Filters::new()).await.unwrap_err();
         assert!(
             refused.message.contains("The swarm does not have a leader."),
             "{refused}"

@@ -2,7 +2,7 @@
 
 use crate::fake::FakeHost;
 use async_trait::async_trait;
-use shoal_api_backend::{Duplex, Error, Swarm as _};
+use shoal_api_backend::{ControlPlane, Duplex, Error, Swarm as _};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm::{InitRequest, JoinRequest, Service, ServiceSpec, Task};
 use shoal_node_agent::{Agent, Executor};
@@ -151,16 +151,20 @@ impl Node {
 
     pub async fn worker_of(name: &str, manager: &Node) -> Self {
         let node = Self::new(name).await;
-        let token = manager.swarm.inspect().await.unwrap().join_tokens.worker;
+        let token = manager.control().inspect().await.unwrap().join_tokens.worker;
         node.join_as(&manager.addr, token).await.unwrap();
         node
     }
 
     pub async fn manager_of(name: &str, manager: &Node) -> Self {
         let node = Self::new(name).await;
-        let token = manager.swarm.inspect().await.unwrap().join_tokens.manager;
+        let token = manager.control().inspect().await.unwrap().join_tokens.manager;
         node.join_as(&manager.addr, token).await.unwrap();
         node
+    }
+
+    pub fn control(&self) -> Arc<dyn ControlPlane> {
+        self.swarm.control().unwrap()
     }
 
     pub async fn id(&self) -> String {
@@ -205,7 +209,7 @@ pub fn spec(name: &str, replicas: u64) -> ServiceSpec {
 }
 
 pub async fn create(node: &Node, spec: ServiceSpec) -> String {
-    node.swarm
+    node.control()
         .create_service(spec, String::new(), false)
         .await
         .unwrap()
@@ -213,13 +217,13 @@ pub async fn create(node: &Node, spec: ServiceSpec) -> String {
 }
 
 pub async fn service(node: &Node, id: &str) -> Service {
-    node.swarm.service(id, false).await.unwrap()
+    node.control().service(id, false).await.unwrap()
 }
 
 pub async fn tasks(node: &Node, service: &str) -> Vec<Task> {
     let mut filters = Filters::new();
     filters.add("service", service);
-    node.swarm.tasks(filters).await.unwrap()
+    node.control().tasks(filters).await.unwrap()
 }
 
 pub async fn running(node: &Node, service: &str) -> Vec<Task> {
@@ -243,7 +247,7 @@ pub async fn eventually<F: Future<Output = bool>>(what: &str, mut so: impl FnMut
 
 /// The node that leads, as `asked` sees it.
 pub async fn leader_id(asked: &Node) -> Option<String> {
-    let nodes = asked.swarm.nodes(Filters::new()).await.ok()?;
+    let nodes = asked.swarm.control().ok()?.nodes(Filters::new()).await.ok()?;
     nodes
         .into_iter()
         .find(|n| n.manager_status.as_ref().is_some_and(|m| m.leader))

@@ -1,7 +1,6 @@
 //! Nodes offer each other their images: who is told of whom, who may ask whom, and what else a worker's listener does not do.
 
 use crate::harness::{Node, eventually};
-use shoal_api_backend::Swarm as _;
 use shoal_api_wire::channel;
 use shoal_api_wire::dispatcher::FromAgent;
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
@@ -104,13 +103,13 @@ async fn every_node_serves_every_other_one() {
     // A role changes, the offer stays.
     let id = b.id().await;
     let (version, mut spec) = {
-        let known = m.swarm.node(&id).await.unwrap();
+        let known = m.control().node(&id).await.unwrap();
         (known.meta.version.index, known.spec)
     };
     spec.role = "manager".into();
-    m.swarm.update_node(&id, version, spec).await.unwrap();
+    m.control().update_node(&id, version, spec).await.unwrap();
     eventually("b is a manager", async || {
-        let known = m.swarm.node(&id).await.unwrap();
+        let known = m.control().node(&id).await.unwrap();
         known.manager_status.is_some()
     })
     .await;
@@ -130,7 +129,7 @@ async fn a_node_that_was_removed_may_not_ask() {
     }
     let kept = peers(&a);
     let (b_id, m_id) = (b.id().await, m.id().await);
-    m.swarm.remove_node(&a.id().await, true).await.unwrap();
+    m.control().remove_node(&a.id().await, true).await.unwrap();
     await_others(&b, 1).await;
     for other in [b_id, m_id] {
         let asked = kept.images(&other.as_str().into());

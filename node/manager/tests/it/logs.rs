@@ -1,7 +1,7 @@
 //! Readers of logs who pause.
 
 use crate::harness::{Node, create, eventually, running, spec};
-use shoal_api_backend::{Logs, Swarm as _};
+use shoal_api_backend::Logs;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio_stream::StreamExt as _;
@@ -17,13 +17,13 @@ async fn readers_who_pause_hold_up_nobody_else() {
     let id = create(&manager, loud).await;
     eventually("it runs", || async { running(&manager, &id).await.len() == 1 }).await;
 
-    let follow = || {
+    let follow = async || {
         let options = Logs {
             stdout: true,
             follow: true,
             ..Default::default()
         };
-        manager.swarm.service_logs("loud", options)
+        manager.control().service_logs("loud", options).await
     };
     let mut paused = Vec::new();
     for _ in 0..8 {

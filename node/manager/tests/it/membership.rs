@@ -42,7 +42,7 @@ async fn a_cluster_of_one_begins_restarts_and_ends() {
     assert_eq!(node.swarm.info().await.local_node_state, "inactive");
     assert!(node.host.running().is_empty(), "its tasks are gone");
     assert!(!node.dir.path().join("swarm").exists(), "nothing is left behind");
-    let refused = node.swarm.nodes(Filters::new()).await.unwrap_err();
+    let refused = node.swarm.control().err().unwrap();
     assert!(
         refused
             .message
@@ -57,7 +57,7 @@ async fn a_cluster_of_one_begins_restarts_and_ends() {
     };
     node.swarm.init(request).await.unwrap();
     assert!(
-        node.swarm
+        node.control()
             .services(Filters::new(), false)
             .await
             .unwrap()
@@ -78,12 +78,12 @@ async fn nodes_join_change_roles_and_leave() {
     println!("join as worker took {:?}", begun.elapsed());
 
     eventually("four nodes are ready", || async {
-        let nodes = first.swarm.nodes(Filters::new()).await.unwrap();
+        let nodes = first.control().nodes(Filters::new()).await.unwrap();
         nodes.len() == 4 && nodes.iter().all(|n| n.status.state == "ready")
     })
     .await;
     let worker_id = worker.id().await;
-    assert_eq!(first.swarm.node("w1").await.unwrap().id, worker_id);
+    assert_eq!(first.control().node("w1").await.unwrap().id, worker_id);
     eventually("the worker knows its cluster", || async {
         worker.swarm.info().await.nodes == 4
     })
@@ -93,62 +93,62 @@ async fn nodes_join_change_roles_and_leave() {
     assert_eq!(info.remote_managers.len(), 3);
 
     // A follower answers reads itself, and hands writes to the leader.
-    assert_eq!(second.swarm.nodes(Filters::new()).await.unwrap().len(), 4);
+    assert_eq!(second.control().nodes(Filters::new()).await.unwrap().len(), 4);
     create(&third, spec("through-a-follower", 1)).await;
 
     // From worker to manager and back.
     let set_role = async |role: &str| {
-        let node = first.swarm.node(&worker_id).await.unwrap();
+        let node = first.control().node(&worker_id).await.unwrap();
         let mut spec = node.spec.clone();
         spec.role = role.to_owned();
         first
-            .swarm
+            .control()
             .update_node(&worker_id, node.meta.version.index, spec)
             .await
             .unwrap();
     };
     set_role("manager").await;
     let took = eventually("the worker manages", || async {
-        let node = first.swarm.node(&worker_id).await.unwrap();
+        let node = first.control().node(&worker_id).await.unwrap();
         node.manager_status.is_some_and(|m| m.reachability == "reachable")
-            && worker.swarm.nodes(Filters::new()).await.is_ok()
+            && leader_id(&worker).await.is_some()
     })
     .await;
     println!("promotion took {took:?}");
     set_role("worker").await;
     let took = eventually("the manager works", || async {
         first
-            .swarm
+            .control()
             .node(&worker_id)
             .await
             .unwrap()
             .manager_status
             .is_none()
-            && worker.swarm.nodes(Filters::new()).await.is_err()
+            && worker.swarm.control().is_err()
     })
     .await;
     println!("demotion took {took:?}");
     eventually("it is still ready", || async {
-        first.swarm.node(&worker_id).await.unwrap().status.state == "ready"
+        first.control().node(&worker_id).await.unwrap().status.state == "ready"
     })
     .await;
 
     // A worker leaves: it is down at once, and may then be removed.
-    let refused = first.swarm.remove_node(&worker_id, false).await.unwrap_err();
+    let refused = first.control().remove_node(&worker_id, false).await.unwrap_err();
     assert!(
         refused.message.contains("is not down and can't be removed"),
         "{refused}"
     );
     worker.swarm.leave(false).await.unwrap();
     eventually("it is down", || async {
-        first.swarm.node(&worker_id).await.unwrap().status.state == "down"
+        first.control().node(&worker_id).await.unwrap().status.state == "down"
     })
     .await;
-    first.swarm.remove_node(&worker_id, false).await.unwrap();
+    first.control().remove_node(&worker_id, false).await.unwrap();
 
     // A manager is made to leave: the others go on without it.
     let third_id = third.id().await;
-    let refused = first.swarm.remove_node(&third_id, true).await.unwrap_err();
+    let refused = first.control().remove_node(&third_id, true).await.unwrap_err();
     assert!(
         refused
             .message
@@ -157,7 +157,7 @@ async fn nodes_join_change_roles_and_leave() {
     );
     third.swarm.leave(true).await.unwrap();
     eventually("it manages no more", || async {
-        let nodes = second.swarm.nodes(Filters::new()).await.unwrap();
+        let nodes = second.control().nodes(Filters::new()).await.unwrap();
         nodes
             .iter()
             .find(|n| n.id == third_id)

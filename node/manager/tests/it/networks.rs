@@ -1,7 +1,7 @@
 //! Networks of the cluster: made, shown, allocated, refused, removed.
 
 use crate::harness::{Node, create, eventually, spec, tasks};
-use shoal_api_backend::{Class, Swarm as _};
+use shoal_api_backend::Class;
 use shoal_api_types::Filters;
 use shoal_api_types::network::NetworkCreateRequest;
 
@@ -17,7 +17,7 @@ fn wish(name: &str, more: serde_json::Value) -> NetworkCreateRequest {
 async fn networks_have_their_own_subnets_and_services_their_addresses() {
     let node = Node::init("m1").await;
     let none = serde_json::json!({});
-    let listed = node.swarm.networks(Filters::new()).await.unwrap();
+    let listed = node.control().networks(Filters::new()).await.unwrap();
     assert_eq!(listed.len(), 1);
     assert!(listed[0].ingress && listed[0].name == "ingress" && listed[0].scope == "swarm");
     // Every task that publishes a port has an address there, and every such service.
@@ -25,19 +25,19 @@ async fn networks_have_their_own_subnets_and_services_their_addresses() {
     assert!(roomy.ends_with("/16"), "{roomy}");
 
     let front = node
-        .swarm
+        .control()
         .create_network(wish("front", none.clone()))
         .await
         .unwrap()
         .id;
     let back = node
-        .swarm
+        .control()
         .create_network(wish("back", none.clone()))
         .await
         .unwrap()
         .id;
     let subnet = async |id: &str| {
-        let shown = node.swarm.network(id, false).await.unwrap();
+        let shown = node.control().network(id, false).await.unwrap();
         let vni = shown
             .options
             .get("com.docker.network.driver.overlay.vxlanid_list")
@@ -51,10 +51,18 @@ async fn networks_have_their_own_subnets_and_services_their_addresses() {
     assert!(a.0.ends_with("/24") && a.0 != b.0, "{a:?} {b:?}");
     assert_eq!((a.1.as_str(), b.1.as_str()), ("4097", "4098"));
 
-    let again = node.swarm.create_network(wish("front", none)).await.unwrap_err();
+    let again = node
+        .control()
+        .create_network(wish("front", none))
+        .await
+        .unwrap_err();
     assert_eq!(again.class, Class::Conflict);
     let taken = serde_json::json!({"IPAM": {"Config": [{"Subnet": a.0}]}});
-    let overlap = node.swarm.create_network(wish("third", taken)).await.unwrap_err();
+    let overlap = node
+        .control()
+        .create_network(wish("third", taken))
+        .await
+        .unwrap_err();
     assert!(
         overlap.message.contains("Pool overlaps with other one"),
         "{overlap}"
@@ -72,20 +80,20 @@ async fn networks_have_their_own_subnets_and_services_their_addresses() {
         placed.count() == 2
     })
     .await;
-    let service = node.swarm.service(&id, false).await.unwrap();
+    let service = node.control().service(&id, false).await.unwrap();
     assert_eq!(service.endpoint.virtual_ips.len(), 3);
     let port = service.endpoint.ports.iter().next().unwrap().published_port;
     assert_eq!(port, 30_000);
 
-    let used = node.swarm.remove_network("front").await.unwrap_err();
+    let used = node.control().remove_network("front").await.unwrap_err();
     assert!(used.message.contains("is in use by service"), "{used}");
-    node.swarm.remove_service(&id).await.unwrap();
+    node.control().remove_service(&id).await.unwrap();
     eventually("the network can go", || async {
-        node.swarm.remove_network("front").await.is_ok()
+        node.control().remove_network("front").await.is_ok()
     })
     .await;
     assert_eq!(
-        node.swarm.network(&front, false).await.unwrap_err().class,
+        node.control().network(&front, false).await.unwrap_err().class,
         Class::NotFound
     );
     node.swarm.shutdown().await;

@@ -110,7 +110,7 @@ async fn only_who_may_is_answered() {
     let manager = Node::init("m1").await;
     let worker = Node::worker_of("w1", &manager).await;
     let addr = manager.addr.clone();
-    let nodes = async || manager.swarm.nodes(Filters::new()).await.unwrap().len();
+    let nodes = async || manager.control().nodes(Filters::new()).await.unwrap().len();
 
     // Without a certificate: the root, and nothing else but a try with a token.
     let nobody = channel(&addr, None);
@@ -135,7 +135,7 @@ async fn only_who_may_is_answered() {
         .unwrap()
         .into_inner()
         .root_pem;
-    let cluster = manager.swarm.inspect().await.unwrap();
+    let cluster = manager.control().inspect().await.unwrap();
     assert_eq!(root_pem, cluster.info.tls_info.trust_root);
 
     // A wrong token, in every way.
@@ -249,7 +249,7 @@ async fn only_who_may_is_answered() {
     let worker_id = worker.id().await;
     let kept = credentials(&worker);
     worker.swarm.shutdown().await;
-    manager.swarm.remove_node(&worker_id, true).await.unwrap();
+    manager.control().remove_node(&worker_id, true).await.unwrap();
     let gone = channel(&addr, Some(kept));
     assert_eq!(
         session(gone.clone()).await.unwrap_err().code(),
@@ -268,7 +268,7 @@ async fn joins_that_must_fail_leave_nothing_behind() {
     let manager = Node::init("m1").await;
     let other = Node::init("o1").await;
     let node = Node::new("n1").await;
-    let tokens = manager.swarm.inspect().await.unwrap().join_tokens;
+    let tokens = manager.control().inspect().await.unwrap().join_tokens;
 
     let error = node.join_as(&manager.addr, "nonsense".into()).await.unwrap_err();
     assert_eq!(
@@ -294,14 +294,14 @@ async fn joins_that_must_fail_leave_nothing_behind() {
     assert!(begun.elapsed() < Duration::from_secs(6), "{:?}", begun.elapsed());
 
     // A token that was rotated away.
-    let cluster = manager.swarm.inspect().await.unwrap();
+    let cluster = manager.control().inspect().await.unwrap();
     let options = shoal_api_backend::UpdateSwarm {
         version: cluster.info.meta.version.index,
         rotate_worker_token: true,
         ..Default::default()
     };
     manager
-        .swarm
+        .control()
         .update(options, cluster.info.spec.clone())
         .await
         .unwrap();
@@ -313,14 +313,14 @@ async fn joins_that_must_fail_leave_nothing_behind() {
 
     assert_eq!(node.swarm.info().await.local_node_state, "inactive");
     assert!(!node.dir.path().join("swarm").exists());
-    assert_eq!(manager.swarm.nodes(Filters::new()).await.unwrap().len(), 1);
+    assert_eq!(manager.control().nodes(Filters::new()).await.unwrap().len(), 1);
 
     // And one that succeeds after all of them.
-    let token = manager.swarm.inspect().await.unwrap().join_tokens.worker;
+    let token = manager.control().inspect().await.unwrap().join_tokens.worker;
     node.join_as(&manager.addr, token.clone()).await.unwrap();
     eventually("it is ready", || async {
         manager
-            .swarm
+            .control()
             .node("n1")
             .await
             .is_ok_and(|n| n.status.state == "ready")

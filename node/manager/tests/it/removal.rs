@@ -66,10 +66,10 @@ async fn session(from: &Node, to: &Node) -> Result<(), Status> {
 }
 
 async fn set_role(by: &Node, node: &str, role: &str) {
-    let node = by.swarm.node(node).await.unwrap();
+    let node = by.control().node(node).await.unwrap();
     let mut spec = node.spec.clone();
     spec.role = role.to_owned();
-    by.swarm
+    by.control()
         .update_node(&node.id, node.meta.version.index, spec)
         .await
         .unwrap();
@@ -77,7 +77,7 @@ async fn set_role(by: &Node, node: &str, role: &str) {
 
 async fn await_reachable(asked: &Node, managers: usize) {
     eventually("all managers vote", || async {
-        let nodes = asked.swarm.nodes(Filters::new()).await.unwrap();
+        let nodes = asked.control().nodes(Filters::new()).await.unwrap();
         let reachable = nodes.iter().filter_map(|n| n.manager_status.as_ref());
         reachable.filter(|m| m.reachability == "reachable").count() == managers
     })
@@ -116,7 +116,7 @@ async fn a_removed_worker_learns_it_and_stops_its_tasks() {
     .await;
     assert_eq!(worker.host.running().len(), 2);
     let worker_id = worker.id().await;
-    manager.swarm.remove_node(&worker_id, true).await.unwrap();
+    manager.control().remove_node(&worker_id, true).await.unwrap();
     await_lost(&worker).await;
     eventually("its tasks run elsewhere", || async {
         manager.host.running().len() == 4
@@ -127,7 +127,7 @@ async fn a_removed_worker_learns_it_and_stops_its_tasks() {
     worker.swarm.shutdown().await;
     worker.reopen().await;
     assert_eq!(worker.swarm.info().await.local_node_state, "error");
-    let token = manager.swarm.inspect().await.unwrap().join_tokens.worker;
+    let token = manager.control().inspect().await.unwrap().join_tokens.worker;
     let refused = worker.join_as(&manager.addr, token.clone()).await.unwrap_err();
     assert!(
         refused
@@ -167,7 +167,7 @@ async fn nodes_removed_while_they_were_away_learn_it_when_they_return() {
     set_role(&first, &third_id, "worker").await;
     eventually("it manages no more", || async {
         first
-            .swarm
+            .control()
             .node(&third_id)
             .await
             .unwrap()
@@ -176,7 +176,7 @@ async fn nodes_removed_while_they_were_away_learn_it_when_they_return() {
     })
     .await;
     for id in [&third_id, &worker_id] {
-        first.swarm.remove_node(id, true).await.unwrap();
+        first.control().remove_node(id, true).await.unwrap();
     }
     third.reopen().await;
     worker.reopen().await;
@@ -256,7 +256,7 @@ async fn no_certificate_of_a_removed_manager_is_of_use() {
     set_role(&first, &third_id, "worker").await;
     eventually("it manages no more", || async {
         first
-            .swarm
+            .control()
             .node(&third_id)
             .await
             .unwrap()
@@ -264,7 +264,7 @@ async fn no_certificate_of_a_removed_manager_is_of_use() {
             .is_none()
     })
     .await;
-    first.swarm.remove_node(&third_id, true).await.unwrap();
+    first.control().remove_node(&third_id, true).await.unwrap();
     let refused = propose().await.unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
     await_lost(&third).await;

@@ -1,5 +1,5 @@
 use crate::harness::{Node, create, eventually, running, service, spec, tasks};
-use shoal_api_backend::{Class, Logs, Swarm as _, UpdateService};
+use shoal_api_backend::{Class, Logs, UpdateService};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm::ServiceSpec;
 use std::collections::BTreeSet;
@@ -19,7 +19,7 @@ async fn a_service_lives_on_all_nodes() {
     assert_eq!(worker.host.running().len(), 3);
 
     let name = manager
-        .swarm
+        .control()
         .create_service(spec("web", 1), String::new(), false)
         .await
         .unwrap_err();
@@ -47,12 +47,12 @@ async fn a_service_lives_on_all_nodes() {
         ..Default::default()
     };
     manager
-        .swarm
+        .control()
         .update_service("web", options.clone(), spec("web", 2))
         .await
         .unwrap();
     let stale = manager
-        .swarm
+        .control()
         .update_service("web", options, spec("web", 9))
         .await
         .unwrap_err();
@@ -72,7 +72,7 @@ async fn a_service_lives_on_all_nodes() {
         ..Default::default()
     };
     manager
-        .swarm
+        .control()
         .update_service("web", options, changed.clone())
         .await
         .unwrap();
@@ -97,7 +97,7 @@ async fn a_service_lives_on_all_nodes() {
         ..Default::default()
     };
     manager
-        .swarm
+        .control()
         .update_service("web", options, changed)
         .await
         .unwrap();
@@ -109,7 +109,7 @@ async fn a_service_lives_on_all_nodes() {
         details: true,
         ..Default::default()
     };
-    let mut logs = manager.swarm.service_logs("web", options).await.unwrap();
+    let mut logs = manager.control().service_logs("web", options).await.unwrap();
     let mut text = Vec::new();
     while let Some(frame) = logs.frames.next().await {
         text.extend_from_slice(&frame.unwrap());
@@ -119,15 +119,15 @@ async fn a_service_lives_on_all_nodes() {
         assert!(text.contains(&task.id), "{text}");
     }
 
-    let listed = manager.swarm.services(Filters::new(), true).await.unwrap();
+    let listed = manager.control().services(Filters::new(), true).await.unwrap();
     assert_eq!(listed[0].service_status.as_ref().unwrap().running_tasks, 2);
 
     // Drained: everything moves.
-    let node = manager.swarm.node("w1").await.unwrap();
+    let node = manager.control().node("w1").await.unwrap();
     let mut spec = node.spec.clone();
     spec.availability = "drain".into();
     manager
-        .swarm
+        .control()
         .update_node(&node.id, node.meta.version.index, spec)
         .await
         .unwrap();
@@ -136,14 +136,14 @@ async fn a_service_lives_on_all_nodes() {
     })
     .await;
 
-    manager.swarm.remove_service("web").await.unwrap();
+    manager.control().remove_service("web").await.unwrap();
     eventually("nothing is left", || async {
         tasks_of_all(&manager).await == 0
             && manager.host.containers.lock().is_empty()
             && worker.host.containers.lock().is_empty()
     })
     .await;
-    let missing = manager.swarm.service("web", false).await.unwrap_err();
+    let missing = manager.control().service("web", false).await.unwrap_err();
     assert_eq!(
         (missing.class, missing.message.as_str()),
         (Class::NotFound, "service web not found")
@@ -153,7 +153,7 @@ async fn a_service_lives_on_all_nodes() {
 }
 
 async fn tasks_of_all(node: &Node) -> usize {
-    node.swarm.tasks(Filters::new()).await.unwrap().len()
+    node.control().tasks(Filters::new()).await.unwrap().len()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -165,7 +165,7 @@ async fn bad_services_are_refused_in_words() {
             value[key] = with.clone();
         }
         let spec: ServiceSpec = serde_json::from_value(value).unwrap();
-        node.swarm
+        node.control()
             .create_service(spec, String::new(), false)
             .await
             .unwrap_err()
@@ -259,7 +259,7 @@ async fn a_rollback_exchanges_the_specs() {
             rollback: rollback.into(),
             ..Default::default()
         };
-        manager.swarm.update_service("web", options, spec).await
+        manager.control().update_service("web", options, spec).await
     };
     let shown = async || {
         let read = service(&manager, "web").await;

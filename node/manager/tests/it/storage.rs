@@ -39,7 +39,7 @@ impl Drop for Disk {
 async fn config(node: &Node, name: &str, bytes: usize) -> Result<(), shoal_api_backend::Error> {
     let spec = serde_json::json!({"Name": name, "Data": "A".repeat(bytes)});
     let spec: ConfigSpec = serde_json::from_value(spec).unwrap();
-    node.swarm.create_config(spec).await.map(drop)
+    node.swarm.control()?.create_config(spec).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -76,7 +76,7 @@ async fn a_manager_goes_on_when_its_full_disk_has_room_again() {
             config(&node, &format!("after{round}"), 100).await.is_ok()
         })
         .await;
-        let known = node.swarm.configs(Default::default()).await.unwrap();
+        let known = node.control().configs(Default::default()).await.unwrap();
         for name in &kept {
             assert!(
                 known.iter().any(|c| c.spec.annotations.name == *name),
@@ -84,7 +84,7 @@ async fn a_manager_goes_on_when_its_full_disk_has_room_again() {
             );
         }
         for config in known.iter().filter(|c| c.spec.annotations.name != "before") {
-            node.swarm.remove_config(&config.id).await.unwrap();
+            node.control().remove_config(&config.id).await.unwrap();
         }
     }
 

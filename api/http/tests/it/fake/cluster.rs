@@ -25,12 +25,31 @@ impl Swarm for Fake {
     async fn leave(&self, _: bool) -> Result<()> {
         Err(no_swarm())
     }
+    async fn unlock(&self, _: swarm::UnlockRequest) -> Result<()> {
+        Err(no_swarm())
+    }
+    fn control(&self) -> Result<Arc<dyn ControlPlane>> {
+        Ok(Arc::new(self.clone()))
+    }
+}
+
+impl ControlPlane for Fake {}
+
+#[async_trait]
+impl ClusterSettings for Fake {
     async fn inspect(&self) -> Result<swarm::Cluster> {
         Err(no_swarm())
     }
     async fn update(&self, _: UpdateSwarm, _: swarm::Spec) -> Result<()> {
         Ok(())
     }
+    async fn unlock_key(&self) -> Result<swarm::UnlockKeyResponse> {
+        Err(no_swarm())
+    }
+}
+
+#[async_trait]
+impl Nodes for Fake {
     async fn nodes(&self, _: Filters) -> Result<Vec<swarm::Node>> {
         Ok(decode_value(golden("node_list")).unwrap())
     }
@@ -43,6 +62,10 @@ impl Swarm for Fake {
     async fn remove_node(&self, _: &str, _: bool) -> Result<()> {
         Ok(())
     }
+}
+
+#[async_trait]
+impl Services for Fake {
     async fn services(&self, _: Filters, _: bool) -> Result<Vec<swarm::Service>> {
         Ok(Vec::new())
     }
@@ -74,24 +97,30 @@ impl Swarm for Fake {
     async fn remove_service(&self, _: &str) -> Result<()> {
         Ok(())
     }
-    async fn service_logs(&self, _: &str, options: Logs) -> Result<LogStream> {
-        Containers::logs(self, "echo", options).await
-    }
+}
+
+#[async_trait]
+impl Tasks for Fake {
     async fn tasks(&self, _: Filters) -> Result<Vec<swarm::Task>> {
         Ok(Vec::new())
     }
     async fn task(&self, id: &str) -> Result<swarm::Task> {
         Err(Error::not_found(format!("task {id} not found")))
     }
+}
+
+#[async_trait]
+impl TaskLogs for Fake {
+    async fn service_logs(&self, _: &str, options: Logs) -> Result<LogStream> {
+        Containers::logs(self, "echo", options).await
+    }
     async fn task_logs(&self, _: &str, options: Logs) -> Result<LogStream> {
         Containers::logs(self, "echo", options).await
     }
-    async fn unlock_key(&self) -> Result<swarm::UnlockKeyResponse> {
-        Err(no_swarm())
-    }
-    async fn unlock(&self, _: swarm::UnlockRequest) -> Result<()> {
-        Err(no_swarm())
-    }
+}
+
+#[async_trait]
+impl ClusterNetworks for Fake {
     async fn networks(&self, _: Filters) -> Result<Vec<Network>> {
         Err(no_swarm())
     }
@@ -101,12 +130,20 @@ impl Swarm for Fake {
     async fn create_network(&self, _: NetworkCreateRequest) -> Result<NetworkCreateResponse> {
         Err(no_swarm())
     }
-    async fn examine_networks(&self) -> Result<Vec<Examined>> {
-        Err(no_swarm())
-    }
     async fn remove_network(&self, _: &str) -> Result<()> {
         Err(no_swarm())
     }
+}
+
+#[async_trait]
+impl NetworkDoctor for Fake {
+    async fn examine_networks(&self) -> Result<Vec<Examined>> {
+        Err(no_swarm())
+    }
+}
+
+#[async_trait]
+impl Secrets for Fake {
     async fn secrets(&self, _: Filters) -> Result<Vec<swarm::Secret>> {
         Err(no_swarm())
     }
@@ -122,6 +159,10 @@ impl Swarm for Fake {
     async fn remove_secret(&self, _: &str) -> Result<()> {
         Err(no_swarm())
     }
+}
+
+#[async_trait]
+impl Configs for Fake {
     async fn configs(&self, _: Filters) -> Result<Vec<swarm::Config>> {
         Err(no_swarm())
     }

@@ -1,6 +1,7 @@
 //! Backends that answer from memory. Containers: `echo` gives back its stdin when that ends, `cat` at once, `tty` as `echo`
 //! with a terminal, `forever` never ends; anything else is unknown.
 
+mod builds;
 mod cluster;
 mod containers;
 mod images;
@@ -68,9 +69,6 @@ impl Fake {
         }
     }
 }
-
-impl Builds for Fake {}
-impl BuildKit for Fake {}
 
 /// Counts itself as long as it lives.
 struct Open(Arc<Seen>);
