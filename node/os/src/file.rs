@@ -89,6 +89,11 @@ pub fn sync_directory(path: &Path) -> io::Result<()> {
     File::open(path)?.sync_all()
 }
 
+/// Makes everything on the file system of `path` survive a power cut: one call for a whole tree that was just written.
+pub fn sync_file_system(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(File::open(path)?)?)
+}
+
 /// Whether a file has the name of a draft: whoever lists a directory at the start removes it or looks past it.
 pub fn is_draft(name: &OsStr) -> bool {
     name.as_bytes().starts_with(b".") && name.as_bytes().ends_with(b".tmp")
