@@ -1,7 +1,6 @@
 //! The calling side.
 
 use crate::config::{Dial, Peer};
-use crate::machine::CHUNK_BYTES;
 use crate::node::Ask;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -22,13 +21,12 @@ use shoal_api_wire::raft::raft_client::RaftClient;
 use shoal_api_wire::raft::{Message, ReadIndexRequest};
 use shoal_raft_log::types::{CommittedLeaderId, Member, TypeConfig, Vote};
 use shoal_raft_objects::{RaftId, codec};
-use shoal_raft_store::{State, snapshot};
+use shoal_raft_store::State;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tonic::transport::Channel;
 
@@ -261,37 +259,14 @@ impl RaftNetworkV2<C> for Link {
     ) -> Result<SnapshotResponse<C>, StreamingError<C>> {
         let gone = |why: String| StreamingError::Unreachable(Unreachable::from_string(why));
         let mut client = self.client.clone().map_err(gone)?;
-        let to = self.to;
-        let head = message(to, &(vote, &snapshot.meta)).map_err(|e| gone(e.to_string()))?;
-        let (chunks, stream) = tokio::sync::mpsc::channel(2);
-        // Encoding and checksums take time; the channel holds it back to the speed of the network.
-        let cutting = tokio::task::spawn_blocking(move || {
-            if chunks.blocking_send(head).is_err() {
-                return Ok(());
-            }
-            for chunk in snapshot::encode(&snapshot.snapshot, CHUNK_BYTES) {
-                let body = Bytes::from(chunk?);
-                if chunks.blocking_send(Message { to, body }).is_err() {
-                    break;
-                }
-            }
-            Ok::<_, snapshot::Error>(())
-        });
-        let send = async move {
-            let reply = client.snapshot(ReceiverStream::new(stream)).await;
-            match cutting.await {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) => return Err(gone(error.to_string())),
-                Err(error) => return Err(gone(error.to_string())),
-            }
-            let reply = reply.map_err(|e| gone(e.to_string()))?.into_inner();
-            codec::decode(&reply.body).map_err(|e| gone(e.to_string()))
-        };
+        let head = message(self.to, &(vote, &snapshot.meta)).map_err(|e| gone(e.to_string()))?;
+        let call = |chunks| async move { client.snapshot(chunks).await };
         tokio::select! {
             biased;
             closed = cancel => Err(StreamingError::Closed(closed)),
-            sent = tokio::time::timeout(option.hard_ttl(), send) => {
-                sent.unwrap_or_else(|_| Err(gone("snapshot timed out".into())))
+            reply = super::snapshot::send(head, snapshot.snapshot, option.hard_ttl(), call) => {
+                let reply = reply.map_err(|e| gone(e.to_string()))?.into_inner();
+                codec::decode(&reply.body).map_err(|e| gone(e.to_string()))
             }
         }
     }

@@ -2,6 +2,7 @@
 
 mod client;
 mod server;
+mod snapshot;
 
 pub(crate) use client::Peers;
 pub use server::Service;
