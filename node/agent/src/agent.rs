@@ -42,7 +42,7 @@ pub struct Config {
     /// `host:port` where this node serves its images to the others, while it does.
     pub images_addr: watch::Receiver<Option<String>>,
     /// Where other nodes shall send what travels on cluster networks; empty for where this node's session comes from.
-    pub data_path_addr: String,
+    pub data_path_addr: watch::Receiver<String>,
     pub executor: Arc<dyn Executor>,
 }
 
@@ -145,6 +145,11 @@ impl Agent {
     /// The managers that this node knows, the newest word on them.
     pub fn managers(&self) -> Vec<ManagerPeer> {
         self.managers.get().managers
+    }
+
+    /// The manager `node` has answered at `addr`, which may be another address than this node knows.
+    pub fn found_manager(&self, node: &NodeId, addr: &str) {
+        self.managers.found(node, addr);
     }
 
     /// Whether this cluster's workers may pass their clients' calls on to the managers.

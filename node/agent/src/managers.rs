@@ -12,6 +12,8 @@ pub struct ManagerPeer {
     pub node: NodeId,
     /// `host:port`
     pub addr: String,
+    #[serde(default)]
+    pub hostname: String,
 }
 
 /// What a node that is no manager can show of its cluster.
@@ -48,6 +50,8 @@ pub(crate) struct Managers {
     me: NodeId,
     path: PathBuf,
     known: watch::Sender<Known>,
+    /// The address at which a manager was found last while this node had no session.
+    found: watch::Sender<Option<String>>,
     writing: Mutex<()>,
 }
 
@@ -68,6 +72,7 @@ impl Managers {
             me,
             path,
             known: watch::Sender::new(known),
+            found: watch::Sender::new(None),
             writing: Mutex::new(()),
         }
     }
@@ -95,18 +100,32 @@ impl Managers {
         }
     }
 
-    /// Whom to try, in order: this node's own manager, then the others by chance so that nodes spread evenly.
+    /// The manager `node` has answered at `addr`, which is asked first from now on.
+    pub fn found(&self, node: &NodeId, addr: &str) {
+        self.set(|known| {
+            let moved = known.managers.iter_mut().filter(|m| m.node == *node);
+            moved.for_each(|manager| addr.clone_into(&mut manager.addr));
+        });
+        self.found.send_replace(Some(addr.to_owned()));
+    }
+
+    /// Returns when a manager is found while `addr` is not a known manager's address (any more).
+    pub async fn outdated(&self, addr: &str) {
+        let mut found = self.found.subscribe();
+        let is_current = |m: &ManagerPeer| m.addr == addr && !m.node.is_empty();
+        while found.changed().await.is_ok() && self.known.borrow().managers.iter().any(is_current) {}
+    }
+
+    /// Whom to try, in order: this node's own manager, the one found last, then the others by chance so that nodes spread
+    /// evenly. Addresses from the time of joining come last: they may lead to managers that the cluster has left behind.
     pub fn candidates(&self, own: Option<String>) -> Vec<String> {
         use rand::seq::SliceRandom;
-        let mut others: Vec<String> = self
-            .known
-            .borrow()
-            .managers
-            .iter()
-            .filter(|m| m.node != self.me)
-            .map(|m| m.addr.clone())
-            .collect();
+        let mut others = self.known.borrow().managers.clone();
+        others.retain(|m| m.node != self.me);
         others.shuffle(&mut rand::rng());
+        let found = self.found.borrow().clone();
+        others.sort_by_key(|m| (found.as_ref() != Some(&m.addr), m.node.is_empty()));
+        let mut others: Vec<String> = others.into_iter().map(|m| m.addr).collect();
         if let Some(own) = own {
             others.retain(|addr| *addr != own);
             others.insert(0, own);

@@ -79,7 +79,7 @@ pub(crate) struct Session {
     pub shared: Arc<Shared>,
     pub peers: Peers,
     pub images_addr: watch::Receiver<Option<String>>,
-    pub data_path_addr: String,
+    pub data_path_addr: watch::Receiver<String>,
     pub renew: Arc<Notify>,
     /// True while a manager has greeted and not gone.
     pub connected: watch::Sender<bool>,
@@ -97,7 +97,7 @@ impl Session {
         let mut failed = String::new();
         loop {
             let own = self.own.borrow().clone();
-            let mut candidates = self.managers.candidates(own);
+            let mut candidates = self.managers.candidates(own.clone());
             // Whoever just failed us is asked last: a dead host costs a whole timeout.
             candidates.sort_by_key(|addr| *addr == failed);
             for addr in candidates {
@@ -107,6 +107,7 @@ impl Session {
                 let ended = tokio::select! {
                     () = self.stop.cancelled() => return,
                     ended = self.once(&addr) => ended,
+                    () = self.in_vain(&addr), if own.as_ref() != Some(&addr) => break,
                 };
                 let greeted = self.connected.send_replace(false);
                 match ended {
@@ -143,6 +144,16 @@ impl Session {
                 Ok(()) = own.changed() => {}
             }
             pause = (pause * 2).min(backoff_max(self.managers.get().cluster.nodes));
+        }
+    }
+
+    /// Returns when waiting for an answer from `addr` is of no use, because the managers were found elsewhere.
+    async fn in_vain(&self, addr: &str) {
+        loop {
+            self.managers.outdated(addr).await;
+            if !*self.connected.borrow() {
+                return;
+            }
         }
     }
 
@@ -305,7 +316,7 @@ impl Session {
         }
         description.trust_root = root;
         description.set_feature_level(FeatureLevel::CURRENT);
-        description.data_path_addr = self.data_path_addr.clone();
+        description.data_path_addr = self.data_path_addr.borrow().clone();
         description.images_addr = self.images_addr.borrow().clone().unwrap_or_default();
         description
     }

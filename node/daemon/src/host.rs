@@ -11,7 +11,7 @@ use shoal_api_types::system::{DiskUsage, Info, Version};
 use shoal_node_agent::{Agent, Executor, ManagerPeer};
 use shoal_node_manager::{Swarm, host as asked};
 use shoal_node_tasks::{Attachments, TaskRunner};
-use shoal_raft_objects::{Cluster, NodeDescription, Time};
+use shoal_raft_objects::{Cluster, NodeDescription, NodeId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::watch;
@@ -40,6 +40,7 @@ impl asked::Agents for LocalAgents {
             .map(|m| ManagerPeer {
                 node: m.node,
                 addr: m.addr,
+                hostname: m.hostname,
             })
             .collect();
         let agent = Agent::start(shoal_node_agent::Config {
@@ -74,8 +75,12 @@ impl asked::AgentHandle for LocalAgent {
             .map(|m| asked::ManagerAddr {
                 node: m.node,
                 addr: m.addr,
+                hostname: m.hostname,
             })
             .collect()
+    }
+    fn found_manager(&self, node: &NodeId, addr: &str) {
+        self.agent.found_manager(node, addr);
     }
     fn worker_forwarding(&self) -> bool {
         self.agent.worker_forwarding()

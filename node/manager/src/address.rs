@@ -224,25 +224,37 @@ fn routes(text: &str) -> Vec<ipnet::Ipv4Net> {
     text.lines().skip(1).filter_map(route).collect()
 }
 
+/// An address of this host.
+pub struct HostAddress {
+    pub interface: String,
+    /// With the length of its subnet.
+    pub net: ipnet::IpNet,
+}
+
 /// The first address of each interface comes first, IPv4 before IPv6; link-local ones are of no use to others.
-fn interfaces() -> Result<Vec<(String, IpAddr)>> {
+pub fn of_host() -> Result<Vec<HostAddress>> {
     let all = nix::ifaddrs::getifaddrs()
         .map_err(|e| Error::system(format!("cannot list this host's addresses: {e}")))?;
-    let mut found = Vec::new();
-    for interface in all {
-        let Some(address) = interface.address else {
-            continue;
-        };
-        if let Some(v4) = address.as_sockaddr_in() {
-            found.push((interface.interface_name, IpAddr::V4(v4.ip())));
-        } else if let Some(v6) = address.as_sockaddr_in6()
-            && !v6.ip().is_unicast_link_local()
-        {
-            found.push((interface.interface_name, IpAddr::V6(v6.ip())));
-        }
-    }
-    found.sort_by_key(|(_, ip)| ip.is_ipv6());
+    let ip = |address: nix::sys::socket::SockaddrStorage| match address.as_sockaddr_in6() {
+        Some(v6) => (!v6.ip().is_unicast_link_local()).then(|| IpAddr::V6(v6.ip())),
+        None => address.as_sockaddr_in().map(|v4| IpAddr::V4(v4.ip())),
+    };
+    let found = all.filter_map(|interface| {
+        Some(HostAddress {
+            net: ipnet::IpNet::with_netmask(ip(interface.address?)?, ip(interface.netmask?)?).ok()?,
+            interface: interface.interface_name,
+        })
+    });
+    let mut found: Vec<_> = found.collect();
+    found.sort_by_key(|address| address.net.addr().is_ipv6());
     Ok(found)
+}
+
+fn interfaces() -> Result<Vec<(String, IpAddr)>> {
+    let all = of_host()?.into_iter();
+    Ok(all
+        .map(|address| (address.interface, address.net.addr()))
+        .collect())
 }
 
 /// The address that packets to `host:port` leave from. Connecting a datagram socket sends nothing.

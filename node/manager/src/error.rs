@@ -13,6 +13,9 @@ pub(crate) const ALREADY: &str = "This node is already part of a swarm. Use \"do
 pub(crate) const NOT_PART: &str = "This node is not part of a swarm";
 pub(crate) const NO_LEADER: &str = "The swarm does not have a leader. It's possible that too few managers are online. Make sure more \
                                     than half of the managers are online.";
+/// Follows Docker's words, which do not say what to do.
+const RECOVER: &str = "Running tasks go on. If the missing managers are lost for good, run \"docker swarm init --force-new-cluster\" \
+                       on one that is left.";
 pub(crate) const BAD_TOKEN: &str = "A valid join token is necessary to join this cluster";
 
 /// Why this node could not join or leave a cluster, or resume its membership.
@@ -73,7 +76,7 @@ pub(crate) fn rpc(class: Class, code: &str, why: impl std::fmt::Display) -> Erro
 }
 
 pub(crate) fn no_leader() -> Error {
-    Error::unavailable(format!("rpc error: code = Unknown desc = {NO_LEADER}"))
+    Error::unavailable(format!("rpc error: code = Unknown desc = {NO_LEADER} {RECOVER}"))
 }
 
 pub(crate) fn not_ready() -> Error {

@@ -20,6 +20,8 @@ pub struct ManagerAddr {
     pub node: NodeId,
     /// `host:port`
     pub addr: String,
+    /// Empty where it is not known.
+    pub hostname: String,
 }
 
 /// What an agent is started with.
@@ -34,7 +36,7 @@ pub struct AgentSetup {
     /// `host:port` where this node serves its images to others, while it does.
     pub images_addr: watch::Receiver<Option<String>>,
     /// Where other nodes shall send what travels on cluster networks, if not where this node's session comes from.
-    pub data_path_addr: String,
+    pub data_path_addr: watch::Receiver<String>,
 }
 
 /// Starts this node's agent, which is another room.
@@ -49,6 +51,8 @@ pub trait Agents: Send + Sync + 'static {
 #[async_trait]
 pub trait AgentHandle: Send + Sync + 'static {
     fn managers(&self) -> Vec<ManagerAddr>;
+    /// The manager `node` has answered at `addr`, which may be another address than the agent knows.
+    fn found_manager(&self, node: &NodeId, addr: &str);
     /// Whether this cluster's workers may pass their clients' calls on.
     fn worker_forwarding(&self) -> bool;
     /// What managers last said of the cluster, with the numbers of its nodes and managers. Its id is empty before

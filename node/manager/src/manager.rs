@@ -163,7 +163,8 @@ impl Manager {
         })
     }
 
-    async fn probe(&self, node: &NodeId, addr: &str) -> Result<()> {
+    /// Checks that the manager `node` answers at `addr`.
+    pub async fn probe(&self, node: &NodeId, addr: &str) -> Result<()> {
         let unreachable = |why: String| {
             let why = format!(
                 "could not connect to prospective new cluster member using its advertised address: {why}"

@@ -1,5 +1,6 @@
 //! Channels to the other managers, one for each address, made anew when this node's certificate was renewed.
 
+use crate::hints::Hints;
 use parking_lot::Mutex;
 use shoal_api_wire::channel;
 use shoal_node_drivers_certs::Credentials;
@@ -11,6 +12,7 @@ use tonic::transport::Channel;
 #[derive(Clone)]
 pub(crate) struct Peers {
     credentials: Credentials,
+    pub hints: Hints,
     /// The serial of the certificate that the channels were made with, and the channels by address.
     channels: Arc<Mutex<(String, HashMap<String, Channel>)>>,
 }
@@ -19,6 +21,7 @@ impl Peers {
     pub fn new(credentials: Credentials) -> Self {
         Self {
             credentials,
+            hints: Hints::default(),
             channels: Arc::default(),
         }
     }

@@ -6,8 +6,10 @@ use serde::{Deserialize, Serialize};
 use shoal_api_backend::Error;
 use shoal_node_os::file;
 use shoal_raft_objects::RaftId;
+use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
@@ -22,10 +24,13 @@ pub(crate) struct Saved {
     /// `ip:port` under which the others reach it.
     pub advertise_addr: String,
     /// What the user asked for it: an address, an interface, or nothing, so that the node chooses. A node whose host gets another
-    /// address asks again. `None` in the file of an earlier build: the address stays as it is.
+    /// address asks again. `None` in the file of an earlier build.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise_asked: Option<String>,
     pub data_path_addr: String,
+    /// The interface on which each of these addresses was seen last. Those that never were this host's are absent.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub interfaces: BTreeMap<IpAddr, String>,
     /// Set once Raft has admitted this manager; cleared when it stops being one.
     pub raft_id: Option<RaftId>,
     /// Managers at the time of joining: the first to ask.
@@ -40,6 +45,7 @@ impl Saved {
         let known = self.managers.iter().map(|(node, addr)| ManagerAddr {
             node: node.as_str().into(),
             addr: addr.clone(),
+            hostname: String::new(),
         });
         known.collect()
     }
@@ -67,6 +73,37 @@ impl Home {
 
     pub fn raft(&self) -> PathBuf {
         self.root.join("raft")
+    }
+
+    /// Where a recovery writes the log of the manager `id`. It counts once the state file names that id.
+    pub fn next_raft(&self, id: RaftId) -> PathBuf {
+        self.next_rafts().join(id.0.to_string())
+    }
+
+    fn next_rafts(&self) -> PathBuf {
+        self.root.join("raft.next")
+    }
+
+    /// Makes the directories of a recovery's log survive a power cut.
+    pub fn sync_next_raft(&self, id: RaftId) -> Result<(), SwarmError> {
+        for path in [self.next_raft(id), self.next_rafts(), self.root.clone()] {
+            file::sync_directory(&path).map_err(|source| SwarmError::File { path, source })?;
+        }
+        Ok(())
+    }
+
+    /// Puts a recovery's log in place if it belongs to the manager `id`, and removes it if not.
+    pub fn adopt_next_raft(&self, id: RaftId) -> Result<(), SwarmError> {
+        let path = self.next_raft(id);
+        let failed = |source| SwarmError::File {
+            path: path.clone(),
+            source,
+        };
+        if path.try_exists().map_err(failed)? {
+            self.remove_raft()?;
+            file::rename(&path, &self.raft()).map_err(failed)?;
+        }
+        remove(&self.next_rafts())
     }
 
     pub fn agent(&self) -> PathBuf {

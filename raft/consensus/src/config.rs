@@ -2,6 +2,7 @@
 
 use async_trait::async_trait;
 use shoal_raft_log::key::DataKey;
+use shoal_raft_log::rocks;
 use shoal_raft_objects::{NodeId, RaftId};
 use std::io;
 use std::path::PathBuf;
@@ -84,6 +85,15 @@ impl Config {
         }
     }
 
+    pub(crate) fn log(&self) -> rocks::Options {
+        rocks::Options {
+            dir: self.dir.clone(),
+            owner: self.id,
+            key: self.key.clone(),
+            faults: rocks::Faults::default(),
+        }
+    }
+
     pub fn peer(&self) -> Peer {
         Peer {
             id: self.id,
@@ -106,6 +116,7 @@ pub(crate) fn raft(config: &Config) -> Result<openraft::Config, openraft::Config
         // was acknowledged. To lead on in the same term would be to write other entries under the same log ids, and to
         // read from before what a majority holds. A new term costs half a second and finds the longest log.
         enable_leader_restore: Some(false),
+        // For each chunk, not for the whole: see `grpc::snapshot`.
         install_snapshot_timeout: 60_000,
         max_payload_entries: 256,
         max_append_entries: Some(256),

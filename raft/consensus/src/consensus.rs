@@ -32,7 +32,7 @@ pub(crate) trait Engine: Send + Sync + 'static {
     fn members(&self) -> Vec<Member>;
     async fn finish_membership_change(&self) -> Result<(), MembershipError>;
     async fn add_manager(&self, peer: &Peer) -> Result<(), MembershipError>;
-    async fn set_own_address(&self) -> Result<(), MembershipError>;
+    async fn set_address(&self, peer: &Peer) -> Result<(), MembershipError>;
     async fn promote_manager(&self, id: RaftId, within: Duration) -> Result<(), MembershipError>;
     async fn remove_manager(&self, id: RaftId) -> Result<(), MembershipError>;
     async fn transfer_leader(&self, to: Option<RaftId>, within: Duration) -> Result<(), MembershipError>;
@@ -56,12 +56,7 @@ impl Consensus {
     /// Opens the log in `config.dir` and starts to take part. A new manager keeps quiet until it is
     /// [bootstrapped](Self::bootstrap) or a leader speaks to it through [`service`](Self::service).
     pub async fn start(config: Config, dial: Arc<dyn Dial>) -> Result<Consensus, StartError> {
-        let options = rocks::Options {
-            dir: config.dir.clone(),
-            owner: config.id,
-            key: config.key.clone(),
-            faults: rocks::Faults::default(),
-        };
+        let options = config.log();
         let me = config.peer();
         let peers = grpc::Peers::new(dial);
         let runtime = tokio::runtime::Handle::current();
@@ -133,6 +128,11 @@ impl Consensus {
         self.engine.state()
     }
 
+    /// A number that grows while this manager receives entries or chunks of a snapshot.
+    pub fn progress(&self) -> u64 {
+        self.state().applied() + self.service.as_ref().map_or(0, grpc::Service::chunks_received)
+    }
+
     /// A state and all the changes after it.
     pub fn watch(&self) -> (State, Watcher) {
         self.engine.watch()
@@ -168,9 +168,9 @@ impl Consensus {
         self.engine.add_manager(peer).await
     }
 
-    /// Leader only. Has the other managers reach this one at [its address](Self::me), which may be another than before.
-    pub async fn set_own_address(&self) -> Result<(), MembershipError> {
-        self.engine.set_own_address().await
+    /// Leader only. Records a member's new address, which may be the leader's own.
+    pub async fn set_address(&self, peer: &Peer) -> Result<(), MembershipError> {
+        self.engine.set_address(peer).await
     }
 
     /// Leader only. Waits until the manager has the log, then lets it vote. Done twice, it is done once.

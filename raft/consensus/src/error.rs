@@ -19,6 +19,11 @@ pub enum StartError {
 }
 
 impl StartError {
+    /// Another handle has the log open. RocksDB tells that by its text only.
+    pub fn is_in_use(&self) -> bool {
+        matches!(self, StartError::Log(rocks::Error::Open { source, .. }) if source.as_ref().contains("/LOCK: "))
+    }
+
     /// It starts once the disk has room.
     pub fn is_disk_full(&self) -> bool {
         match self {

@@ -5,7 +5,7 @@
 //! ```
 //! [`Consensus`] is the handle: propose, read (`state`, `barrier`), [`watch`](Consensus::watch), follow the leadership,
 //! change the membership, hand over, shut down. [`Raft`](service) is the gRPC service that the caller mounts on its
-//! own TLS listener; [`Dial`] is how the caller lends its connections.
+//! own TLS listener; [`Dial`] is how the caller lends its connections. [`epoch`] starts over with one manager.
 //!
 //! openraft's types stay inside, except in [`engine`], which simulations use to run the same code on another runtime,
 //! network and disk. Nothing here decides what to write. Called by `node/manager` (and `tests/sim`).
@@ -13,6 +13,7 @@
 mod config;
 mod consensus;
 pub mod engine;
+pub mod epoch;
 mod error;
 mod grpc;
 mod leadership;
@@ -32,7 +33,7 @@ pub use node::Applied;
 pub use publish::{Change, Watcher};
 pub use shoal_raft_log::key::{DataKey, Error as KeyError};
 pub use shoal_raft_log::rocks::Failure;
-pub use shoal_raft_store::State;
+pub use shoal_raft_store::{Outcome, State};
 
 /// The Raft id of the manager that starts a cluster. Later ones get the log index of the write that admitted them,
 /// and no such write can have this index: the first two entries are the membership and the first election.

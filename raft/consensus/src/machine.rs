@@ -88,7 +88,7 @@ impl<RT: AsyncRuntime> Machine<RT> {
         self.store.size.clone()
     }
 
-    fn apply_one(
+    pub(crate) fn apply_one(
         &mut self,
         id: LogId,
         payload: &EntryPayload<shoal_raft_log::types::Payload, u64, Member>,

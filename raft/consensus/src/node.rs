@@ -238,8 +238,8 @@ impl<RT: AsyncRuntime> Engine for Node<RT> {
         members::add(self, peer).await
     }
 
-    async fn set_own_address(&self) -> Result<(), MembershipError> {
-        members::set_address(self, &self.me).await
+    async fn set_address(&self, peer: &Peer) -> Result<(), MembershipError> {
+        members::set_address(self, peer).await
     }
 
     async fn promote_manager(&self, id: RaftId, within: Duration) -> Result<(), MembershipError> {

@@ -35,6 +35,7 @@ impl Conversation<'_> {
                 let managers = list.managers.into_iter().map(|m| ManagerPeer {
                     node: m.node_id.into(),
                     addr: m.addr,
+                    hostname: m.hostname,
                 });
                 let managers: Vec<_> = managers.collect();
                 // A node that knew no manager could never come back.

@@ -24,6 +24,7 @@ mod network_entries;
 pub mod orchestrator;
 mod port_options;
 mod reaper;
+pub mod recovery;
 pub mod reports;
 pub mod roles;
 pub mod scheduler;

@@ -1,7 +1,7 @@
 //! What managers send in sessions, made from the cluster's objects.
 
 use super::session::managers;
-use shoal_api_wire::dispatcher::{Change, Welcome, change};
+use shoal_api_wire::dispatcher::{Change, Manager, Managers, Welcome, change};
 use shoal_node_core_cluster::assignments;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{Cluster, codec};
@@ -56,4 +56,17 @@ pub fn assignment(change: assignments::Change) -> Result<(Change, usize), Status
         | change::Change::RemoveConfig(id) => id.len(),
     };
     Ok((Change { change: Some(change) }, size + 16))
+}
+
+pub(super) fn manager_list(state: &State) -> Managers {
+    let managers = state.nodes().iter().filter_map(|node| {
+        Some(Manager {
+            addr: node.manager.as_ref()?.addr.clone(),
+            node_id: node.id.to_string(),
+            hostname: node.description.hostname.clone(),
+        })
+    });
+    Managers {
+        managers: managers.collect(),
+    }
 }

@@ -62,7 +62,7 @@ pub(crate) async fn run(
         caller,
         out,
         sent: Set::default(),
-        managers: Vec::new(),
+        managers: Managers::default(),
         peers: None,
         greeting: None,
         complete: false,
@@ -90,7 +90,7 @@ struct Session {
     caller: Identity,
     out: Out,
     sent: Set,
-    managers: Vec<(String, String)>,
+    managers: Managers,
     peers: Option<Vec<(String, String)>>,
     greeting: Option<Welcome>,
     complete: bool,
@@ -228,18 +228,10 @@ impl Session {
                 .await?;
             self.greeting = Some(greeting);
         }
-        let managers = managers(&state);
+        let managers = messages::manager_list(&state);
         if managers != self.managers {
-            let list = managers
-                .iter()
-                .map(|(node_id, addr)| shoal_api_wire::dispatcher::Manager {
-                    node_id: node_id.clone(),
-                    addr: addr.clone(),
-                });
-            let list = Managers {
-                managers: list.collect(),
-            };
-            self.send(from_manager::Message::Managers(list)).await?;
+            self.send(from_manager::Message::Managers(managers.clone()))
+                .await?;
             self.managers = managers;
         }
         // Before the tasks, which may need their images from them.

@@ -1,5 +1,6 @@
 //! What only the leader does: asks `core/cluster` what is to be decided, and writes it.
 
+mod addresses;
 mod decide;
 mod peer_health;
 mod roles;
@@ -25,6 +26,7 @@ pub(crate) async fn run(manager: Arc<Manager>) {
         let loops = async {
             tokio::join!(
                 decide::run(&manager, over.clone()),
+                addresses::run(&manager, over.clone()),
                 roles::run(&manager, over.clone()),
                 peer_health::run(&manager, over.clone())
             );

@@ -54,9 +54,6 @@ async fn look(manager: &Manager) -> bool {
     if let Err(error) = consensus.finish_membership_change().await {
         tracing::debug!(%error, "a change of the managers is not finished yet");
     }
-    if let Err(error) = tell_own_address(manager).await {
-        tracing::debug!(%error, "this manager's new address is not written down yet");
-    }
     let state = manager.ledger.state();
     let members = Members(consensus.members());
     let mut progress = false;
@@ -96,24 +93,6 @@ async fn look(manager: &Manager) -> bool {
         }
     }
     progress
-}
-
-/// The leader's host may have another address than when it became a manager.
-async fn tell_own_address(manager: &Manager) -> Result<(), String> {
-    let me = manager.ledger.consensus().me();
-    let state = manager.ledger.state();
-    let known = state.node(&me.node).and_then(|node| node.manager.as_ref());
-    if known.is_none_or(|known| known.addr == me.addr) {
-        return Ok(());
-    }
-    let consensus = manager.ledger.consensus();
-    consensus.set_own_address().await.map_err(|e| e.to_string())?;
-    change(manager, &me.node, |node| {
-        if let Some(manager) = &mut node.manager {
-            manager.addr.clone_from(&me.addr);
-        }
-    })
-    .await
 }
 
 async fn promote(manager: &Manager, id: &NodeId) -> Result<(), String> {
@@ -159,7 +138,11 @@ async fn demote(manager: &Manager, id: &NodeId) -> Result<(), String> {
     Ok(())
 }
 
-async fn change(manager: &Manager, id: &NodeId, change: impl FnOnce(&mut Node)) -> Result<(), String> {
+pub(super) async fn change(
+    manager: &Manager,
+    id: &NodeId,
+    change: impl FnOnce(&mut Node),
+) -> Result<(), String> {
     let state = manager.ledger.state();
     let Some(node) = state.node(id) else {
         return Ok(());

@@ -3,12 +3,13 @@
 use super::{ServerState, to_status};
 use crate::error;
 use crate::manager::Manager;
+use crate::swarm::Candidate;
 use shoal_api_wire::membership::membership_client::MembershipClient;
 use shoal_api_wire::membership::membership_server::Membership;
 use shoal_api_wire::membership::{
     ExamineRequest, ExamineResponse, HeardRequest, HeardResponse, JoinRequest, JoinResponse, LeaveRequest,
-    LeaveResponse, Member, PokeRequest, PokeResponse, ProbeRequest, ProbeResponse, ProposeRequest,
-    ProposeResponse,
+    LeaveResponse, LocateRequest, LocateResponse, Member, PokeRequest, PokeResponse, ProbeRequest,
+    ProbeResponse, ProposeRequest, ProposeResponse,
 };
 use shoal_api_wire::removed;
 use shoal_raft_consensus::ProposeError;
@@ -65,6 +66,26 @@ impl Membership for Service {
         }
         manager.dismiss(&caller.node).await.map_err(to_status)?;
         Ok(Response::new(LeaveResponse {}))
+    }
+
+    async fn locate(&self, request: Request<LocateRequest>) -> Result<Response<LocateResponse>, Status> {
+        // A revoked certificate is answered too: that is how a former manager learns of a recovery.
+        let node = self.0.named(request.extensions())?.node;
+        let manager = self.0.manager()?;
+        if self.0.manager_caller(request.extensions()).is_ok() {
+            let addr = request.into_inner().addr;
+            // Nobody listens while the node starts or stops; the caller asks again.
+            let _ = self.0.callers.send(Candidate { node, addr });
+        }
+        let (consensus, hints) = (manager.ledger.consensus(), &manager.ledger.peers.hints);
+        let peers = consensus.members().into_iter().map(|member| member.peer);
+        let managers = peers
+            .chain([consensus.me().clone()])
+            .map(|peer| (peer.node.to_string(), hints.get(&peer).unwrap_or(peer.addr)));
+        Ok(Response::new(LocateResponse {
+            raft_id: consensus.me().id.0,
+            managers: managers.collect(),
+        }))
     }
 
     async fn probe(&self, request: Request<ProbeRequest>) -> Result<Response<ProbeResponse>, Status> {

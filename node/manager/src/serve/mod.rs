@@ -7,7 +7,7 @@
 //! |            |                     | containers on networks     |         |
 //! | Forward    | –                   | if the cluster allows it   | all     |
 //! | Logs       | –                   | Publish                    | all     |
-//! | Membership | –                   | –                          | all     |
+//! | Membership | –                   | Locate                     | all     |
 //! | Raft       | –                   | –                          | all     |
 //! | Images     | –                   | all                        | all     |
 //!
@@ -29,6 +29,7 @@ mod stream;
 use crate::authority::is_refused;
 use crate::host::Images;
 use crate::manager::Manager;
+use crate::swarm::Candidate;
 use parking_lot::RwLock;
 use shoal_api_wire::ca::ca_server::CaServer;
 use shoal_api_wire::channel::{CONNECTION_WINDOW, MESSAGE_BYTES_MAX, STREAM_WINDOW};
@@ -45,7 +46,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use stream::Conn;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, mpsc, watch};
+use tokio::sync::{Semaphore, broadcast, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Router;
@@ -67,17 +68,21 @@ pub(crate) struct ServerState {
     pub poke: Box<dyn Fn() + Send + Sync>,
     /// This node's images, if it offers any.
     images: Option<Arc<dyn Images>>,
+    /// Told of managers that call and say where they are.
+    callers: broadcast::Sender<Candidate>,
 }
 
 impl ServerState {
     pub fn new(
         credentials: Credentials,
         images: Option<Arc<dyn Images>>,
+        callers: broadcast::Sender<Candidate>,
         poke: Box<dyn Fn() + Send + Sync>,
     ) -> Arc<Self> {
         Arc::new(Self {
             credentials,
             images,
+            callers,
             manager: RwLock::new(None),
             raft: watch::Sender::new(None),
             poke,

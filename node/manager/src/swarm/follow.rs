@@ -2,8 +2,8 @@
 
 use super::Inner;
 use super::membership::Membership;
+use super::own_address::OwnAddress;
 use super::retry::Retry;
-use crate::address;
 use crate::manager::Manager;
 use shoal_raft_objects::Role;
 use std::sync::Arc;
@@ -14,14 +14,11 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// A manager without a leader that counts it in for so long asks the others who it is: it may have been demoted, or
 /// removed, while it was away.
 const LEADERLESS: Duration = Duration::from_secs(5);
-/// How often this host's addresses are looked at. An address counts as new when it is found so often in a row: a host that is
-/// given its address again is without one for a moment.
-const ADDRESS_EVERY: Duration = Duration::from_secs(3);
-const ADDRESS_LOOKS: u32 = 3;
 
 impl Membership {
     /// Looks after this member until it stops, leaves or is removed.
     pub fn follow(self: &Arc<Self>) {
+        tokio::spawn(super::discovery::run(self.clone()));
         let membership = self.clone();
         tokio::spawn(async move {
             let mut renewed = membership.credentials.renewed();
@@ -55,9 +52,7 @@ struct Watch {
     /// When a leader counted this manager in last, and whether it was said that none does.
     led: Instant,
     lost: bool,
-    /// An address of this host that may be the new one: since when, and how often it was found.
-    moved: Option<(String, u32)>,
-    address_at: Instant,
+    address: OwnAddress,
 }
 
 impl Watch {
@@ -67,13 +62,12 @@ impl Watch {
             retry: Retry::new(),
             led: now,
             lost: false,
-            moved: None,
-            address_at: now,
+            address: OwnAddress::default(),
         }
     }
 
     async fn look(&mut self, membership: &Arc<Membership>, parts: &Arc<Inner>) {
-        self.address(membership, parts).await;
+        self.address.look(membership, parts).await;
         // A certificate of the other role makes or ends a manager here.
         let is_manager = membership.credentials.identity().role == Role::Manager;
         match membership.manager() {
@@ -85,7 +79,11 @@ impl Watch {
                 }
                 self.led = Instant::now();
             }
-            manager if manager.is_some() || membership.saved().raft_id.is_some() => {
+            manager
+                if manager.is_some()
+                    || membership.saved().raft_id.is_some()
+                    || membership.failure().is_some() =>
+            {
                 drop(manager);
                 if let Err(error) = membership.step_down(parts).await {
                     tracing::error!(%error, "cannot stop being a manager");
@@ -118,46 +116,6 @@ impl Watch {
             if let Some(agent) = membership.agent() {
                 agent.renew();
             }
-        }
-    }
-
-    /// Advertises this host's new address when it has lost the old one, unless a user gave that one.
-    async fn address(&mut self, membership: &Arc<Membership>, parts: &Arc<Inner>) {
-        if self.address_at.elapsed() < ADDRESS_EVERY {
-            return;
-        }
-        self.address_at = Instant::now();
-        let saved = membership.saved();
-        let Some(asked) = &saved.advertise_asked else {
-            return;
-        };
-        let me = membership.credentials.identity().node;
-        let managers = membership
-            .agent()
-            .map(|agent| agent.managers())
-            .unwrap_or_default();
-        let other = managers.into_iter().find(|manager| manager.node != me);
-        let found = address::moved(
-            &saved.advertise_addr,
-            asked,
-            &parts.default_advertise_addr,
-            &saved.listen_addr,
-            other.as_ref().map(|manager| manager.addr.as_str()),
-        );
-        self.moved = found.map(|found| match self.moved.take() {
-            Some((before, looks)) if before == found => (found, looks + 1),
-            _ => (found, 1),
-        });
-        if let Some((found, ADDRESS_LOOKS..)) = &self.moved {
-            tracing::info!(
-                old = saved.advertise_addr,
-                new = found,
-                "this host has another address; advertising it"
-            );
-            if let Err(error) = membership.advertise(parts, found.clone()).await {
-                tracing::warn!(%error, "cannot advertise this host's new address yet");
-            }
-            self.moved = None;
         }
     }
 }

@@ -34,9 +34,9 @@ const DATA_PATH_PORT: u32 = 4789;
 impl Swarm {
     pub(super) async fn start_cluster(&self, request: InitRequest) -> Result<String> {
         let _alone = self.inner.changing.lock().await;
-        self.check_free()?;
-        if request.force_new_cluster {
-            return Err(Error::not_implemented("forcing a new cluster"));
+        match self.check_free() {
+            Err(_) if request.force_new_cluster => return self.recover(&request).await,
+            free => free?,
         }
         if request.auto_lock_managers {
             return Err(Error::not_implemented("locking managers"));
@@ -64,8 +64,7 @@ impl Swarm {
             advertise_asked: Some(request.advertise_addr.clone()),
             data_path_addr: data_path,
             raft_id: Some(FIRST),
-            managers: Vec::new(),
-            removed: None,
+            ..Default::default()
         };
         let node = new.identity.node.clone();
         match self.create(new, node_spec, saved, listener).await {

@@ -57,8 +57,7 @@ impl Swarm {
             advertise_asked: Some(request.advertise_addr.clone()),
             data_path_addr: data_path,
             raft_id: None,
-            managers: Vec::new(),
-            removed: None,
+            ..Default::default()
         };
         let managers = issued
             .0

@@ -1,8 +1,8 @@
 //! A node's membership in a cluster: its identity, its agent, and its manager while it is one.
 
-use super::Inner;
 use super::raft::{self, RunningManager};
 use super::server::Server;
+use super::{Candidate, Inner, own_address};
 use crate::SwarmError;
 use crate::address;
 use crate::host::{AgentHandle, AgentSetup, ManagerAddr};
@@ -12,10 +12,12 @@ use crate::state_file::{Saved, blocking};
 use parking_lot::Mutex;
 use shoal_node_drivers_certs::{Credentials, Files};
 use shoal_raft_objects::Role;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use tokio::sync::watch;
+use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
+
+/// Calls of other managers that wait to be looked at.
+const CALLERS: usize = 16;
 
 /// A node that is a member of a cluster.
 pub(crate) struct Membership {
@@ -27,14 +29,17 @@ pub(crate) struct Membership {
     /// Where this node's agent reaches the manager that runs here.
     own: watch::Sender<Option<String>>,
     images_addr: watch::Sender<Option<String>>,
+    data_path_addr: watch::Sender<String>,
     /// A worker's listener; a manager's is its [`RunningManager`]'s.
     server: Mutex<Option<Server>>,
     agent: OnceLock<Arc<dyn AgentHandle>>,
     manager: Mutex<Option<RunningManager>>,
     /// Why there is no manager here though there should be one.
     failure: Mutex<Option<SwarmError>>,
-    /// This manager's address is another one than the other managers know.
-    moved: AtomicBool,
+    /// Managers that have called here and said where they are.
+    pub(super) callers: broadcast::Sender<Candidate>,
+    /// One writer of the state file at a time.
+    saving: tokio::sync::Mutex<()>,
     /// One change of role at a time.
     changing: tokio::sync::Mutex<()>,
     pub(super) stop: CancellationToken,
@@ -42,10 +47,12 @@ pub(crate) struct Membership {
 
 impl Membership {
     pub fn new(parts: &Arc<Inner>, credentials: Credentials, files: Files, saved: Saved) -> Arc<Self> {
+        let saved = own_address::current(&saved);
         Arc::new(Self {
             peers: Peers::new(credentials.clone()),
             credentials,
             files,
+            data_path_addr: watch::Sender::new(saved.data_path_addr.clone()),
             saved: Mutex::new(saved),
             parts: Arc::downgrade(parts),
             own: watch::Sender::new(None),
@@ -54,7 +61,8 @@ impl Membership {
             agent: OnceLock::new(),
             manager: Mutex::new(None),
             failure: Mutex::new(None),
-            moved: AtomicBool::new(false),
+            callers: broadcast::Sender::new(CALLERS),
+            saving: tokio::sync::Mutex::new(()),
             changing: tokio::sync::Mutex::new(()),
             stop: CancellationToken::new(),
         })
@@ -69,7 +77,12 @@ impl Membership {
         })?;
         let managers = saved.known_managers();
         let raft_id = saved.raft_id;
-        let membership = Self::new(parts, credentials, files, saved);
+        let membership = Self::new(parts, credentials, files, saved.clone());
+        if membership.saved() != saved
+            && let Err(error) = membership.save(|_| {}).await
+        {
+            tracing::warn!(%error, "cannot write down this host's addresses");
+        }
         if membership.credentials.identity().role == Role::Manager
             && let Some(id) = raft_id
         {
@@ -113,6 +126,7 @@ impl Membership {
 
     /// Durable when it returns.
     pub async fn save(&self, change: impl FnOnce(&mut Saved)) -> Result<(), SwarmError> {
+        let _alone = self.saving.lock().await;
         let saved = {
             let mut saved = self.saved.lock();
             change(&mut saved);
@@ -172,7 +186,7 @@ impl Membership {
             managers,
             own_manager: self.own.subscribe(),
             images_addr: self.images_addr.subscribe(),
-            data_path_addr: self.saved().data_path_addr,
+            data_path_addr: self.data_path_addr.subscribe(),
         };
         let agent = parts.agents.start(setup).await.map_err(SwarmError::Agent)?;
         // Called once for each membership.
@@ -180,20 +194,33 @@ impl Membership {
         Ok(())
     }
 
-    /// Has others reach this node at `addr` from now on.
-    pub(super) async fn advertise(
-        self: &Arc<Self>,
-        parts: &Arc<Inner>,
-        addr: String,
-    ) -> Result<(), SwarmError> {
-        self.save(|saved| saved.advertise_addr = addr.clone()).await?;
-        if self.manager().is_some() {
-            self.moved.store(true, Ordering::Relaxed);
-            self.reopen(parts).await;
-        } else if self.server.lock().is_some() {
-            self.images_addr.send_replace(Some(addr));
+    /// Listens on the addresses of `new` and advertises them from now on.
+    pub(super) async fn relocate(self: &Arc<Self>, parts: &Arc<Inner>, new: Saved) -> Result<(), SwarmError> {
+        let alone = self.changing.lock().await;
+        if self.stop.is_cancelled() {
+            return Ok(());
         }
-        Ok(())
+        let old = self.saved().advertise_addr;
+        tracing::info!(
+            old,
+            new = new.advertise_addr,
+            "this host's addresses have changed"
+        );
+        self.data_path_addr.send_replace(new.data_path_addr.clone());
+        let saved = self.save(|saved| {
+            saved.listen_addr = new.listen_addr;
+            saved.advertise_addr = new.advertise_addr;
+            saved.data_path_addr = new.data_path_addr;
+            saved.interfaces = new.interfaces;
+        });
+        let saved = saved.await;
+        // A worker's listener is opened again at the next look.
+        self.withhold_images().await;
+        drop(alone);
+        if self.manager().is_some() {
+            self.reopen(parts).await;
+        }
+        saved
     }
 
     /// There is no manager here because the disk was full.
@@ -240,13 +267,7 @@ impl Membership {
         self.withhold_images().await;
         let listener = Server::listen(&self.saved().listen_addr).await?;
         let server = Server::open(listener, self, parts, Role::Manager);
-        // The other managers know the old address: one that has moved joins again. Without a leader it goes on as it is.
-        let moved = self.moved.swap(false, Ordering::Relaxed) && !remotes.is_empty();
         let opened = match self.saved().raft_id {
-            Some(id) if moved => match raft::join(self, parts, &server, &remotes).await {
-                Err(_) if self.saved().raft_id == Some(id) => raft::open(self, parts, id).await,
-                joined => joined,
-            },
             Some(id) => raft::open(self, parts, id).await,
             None => raft::join(self, parts, &server, &remotes).await,
         };
@@ -265,6 +286,10 @@ impl Membership {
     /// From manager to worker.
     pub(super) async fn step_down(&self, parts: &Inner) -> Result<(), SwarmError> {
         let _alone = self.changing.lock().await;
+        // The files may be those of the next membership by now.
+        if self.stop.is_cancelled() {
+            return Ok(());
+        }
         self.own.send_replace(None);
         self.images_addr.send_replace(None);
         self.stop_manager().await;

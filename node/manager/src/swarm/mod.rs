@@ -1,15 +1,20 @@
 //! This node's membership in a cluster: joining, leaving, and answering for it.
 
+mod discovery;
 mod follow;
 mod info;
 mod init;
 mod join;
 mod leave;
 mod membership;
+mod own_address;
 mod raft;
+mod recover;
 mod removal;
 mod retry;
 mod server;
+
+pub(crate) use discovery::Candidate;
 
 use crate::SwarmError;
 use crate::control::Control;

@@ -4,6 +4,7 @@ use super::membership::Membership;
 use super::server::Server;
 use crate::SwarmError;
 use crate::error;
+use crate::hints::Hints;
 use crate::ledger::Ledger;
 use crate::manager::Manager;
 use crate::peers::Peers;
@@ -14,32 +15,52 @@ use shoal_api_backend::Error;
 use shoal_api_wire::membership::JoinRequest;
 use shoal_node_drivers_certs::{Credentials, Identity};
 use shoal_raft_consensus::{Config, Consensus, Dial, Peer, Stream};
-use shoal_raft_objects::RaftId;
+use shoal_raft_objects::{NodeId, RaftId};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A new manager must hear from a leader, and of itself, within this.
+/// A new manager gives up when nothing arrives from a leader for so long.
 const ADMISSION: Duration = Duration::from_secs(20);
 /// The log is closed within this, or left to be closed by the end of the process.
 const CLOSE: Duration = Duration::from_secs(3);
 
-/// Raft's connections: this node's TLS, and proof that the other end is the very node that is meant.
-pub(crate) struct Dialer(pub Credentials);
+/// Raft's connections: to the address that Raft has for a manager, or to the one at which it was found.
+struct Dialer {
+    credentials: Credentials,
+    hints: Hints,
+}
 
 #[async_trait]
 impl Dial for Dialer {
     async fn dial(&self, peer: &Peer) -> io::Result<Box<dyn Stream>> {
-        let stream = self.0.connect(&peer.addr).await?;
-        let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        let leaf = certificates.first().ok_or(io::ErrorKind::PermissionDenied)?;
-        let identity = Identity::from_der(leaf).map_err(io::Error::other)?;
-        if identity.node != peer.node {
-            let why = format!("{} is node {}, not {}", peer.addr, identity.node, peer.node);
-            return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+        // Side by side: an address that nobody has costs a whole timeout, and a hint may arrive meanwhile.
+        let hinted = || async { connect(&self.credentials, &peer.node, &self.hints.wait(peer).await).await };
+        tokio::select! {
+            Ok(stream) = hinted() => Ok(stream),
+            recorded = connect(&self.credentials, &peer.node, &peer.addr) => match recorded {
+                Err(_) if self.hints.get(peer).is_some() => hinted().await,
+                recorded => recorded,
+            },
         }
-        Ok(Box::new(stream))
     }
+}
+
+/// This node's TLS, and proof that the other end is a manager and the very node that is meant.
+pub(super) async fn connect(
+    credentials: &Credentials,
+    node: &NodeId,
+    addr: &str,
+) -> io::Result<Box<dyn Stream>> {
+    let stream = credentials.connect(addr).await?;
+    let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
+    let leaf = certificates.first().ok_or(io::ErrorKind::PermissionDenied)?;
+    let identity = Identity::from_der(leaf).map_err(io::Error::other)?;
+    if identity.node != *node {
+        let why = format!("{addr} is node {}, not {node}", identity.node);
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+    }
+    Ok(Box::new(stream))
 }
 
 /// A manager with all that stands behind it.
@@ -85,14 +106,22 @@ pub(crate) async fn open(
     parts: &super::Inner,
     id: RaftId,
 ) -> Result<Consensus, SwarmError> {
+    let home = parts.home.clone();
+    blocking(move || home.adopt_next_raft(id)).await?;
+    let dialer = Arc::new(Dialer {
+        credentials: membership.credentials.clone(),
+        hints: membership.peers.hints.clone(),
+    });
+    Ok(Consensus::start(config(membership, parts, id), dialer).await?)
+}
+
+pub(super) fn config(membership: &Membership, parts: &super::Inner, id: RaftId) -> Config {
     let advertise = membership.saved().advertise_addr;
     let node = membership.credentials.identity().node;
-    let config = Config {
+    Config {
         timing: parts.timing,
         ..Config::new(id, node, advertise, parts.home.raft())
-    };
-    let dialer = Arc::new(Dialer(membership.credentials.clone()));
-    Ok(Consensus::start(config, dialer).await?)
+    }
 }
 
 /// Asks the leader to be let into Raft, then takes part. `server` is open already: the leader calls back.
@@ -126,7 +155,12 @@ pub(crate) async fn join(
             state = consensus.state();
         }
     };
-    if tokio::time::timeout(ADMISSION, admitted).await.is_err() {
+    let given_up = tokio::select! {
+        () = admitted => false,
+        () = stalled(&consensus) => true,
+        () = membership.stop.cancelled() => true,
+    };
+    if given_up {
         let _ = tokio::time::timeout(CLOSE, consensus.close()).await;
         // The next attempt asks again.
         membership.save(|saved| saved.raft_id = None).await?;
@@ -136,6 +170,18 @@ pub(crate) async fn join(
         .into());
     }
     Ok(consensus)
+}
+
+/// A large snapshot may take any time, as long as it keeps arriving.
+async fn stalled(consensus: &Consensus) {
+    loop {
+        let before = consensus.progress();
+        tokio::time::sleep(ADMISSION).await;
+        // Past the write that admitted it, a manager that is not listed was removed again.
+        if consensus.progress() == before || consensus.state().applied() > consensus.me().id.0 {
+            return;
+        }
+    }
 }
 
 async fn ask(peers: &Peers, remotes: &[String], advertise: &str) -> Result<u64, Error> {

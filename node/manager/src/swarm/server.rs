@@ -43,7 +43,12 @@ impl Server {
                 agent.renew();
             }
         });
-        let state = ServerState::new(membership.credentials.clone(), parts.images.clone(), poke);
+        let state = ServerState::new(
+            membership.credentials.clone(),
+            parts.images.clone(),
+            membership.callers.clone(),
+            poke,
+        );
         let stop = CancellationToken::new();
         let server = tokio::spawn(serve::run(listener, state.clone(), role, stop.clone()));
         Self { state, server, stop }

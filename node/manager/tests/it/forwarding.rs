@@ -88,6 +88,7 @@ async fn without_a_majority_calls_are_refused_in_words() {
         );
     } else {
         assert!(answer.contains("The swarm does not have a leader."), "{answer}");
+        assert!(answer.contains("--force-new-cluster"), "{answer}");
     }
     assert!(
         begun.elapsed() < std::time::Duration::from_secs(20),

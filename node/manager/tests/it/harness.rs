@@ -8,7 +8,7 @@ use shoal_api_types::swarm::{InitRequest, JoinRequest, Service, ServiceSpec, Tas
 use shoal_node_agent::{Agent, Executor};
 use shoal_node_manager::host::{AgentHandle, AgentSetup, Agents, Events, Http, ManagerAddr};
 use shoal_node_manager::{Config, Swarm};
-use shoal_raft_objects::{Cluster, NodeDescription, Time};
+use shoal_raft_objects::{Cluster, NodeDescription, NodeId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -29,6 +29,7 @@ impl Agents for Host {
         let managers = setup.managers.into_iter().map(|m| shoal_node_agent::ManagerPeer {
             node: m.node,
             addr: m.addr,
+            hostname: m.hostname,
         });
         let agent = Agent::start(shoal_node_agent::Config {
             credentials: setup.credentials,
@@ -52,8 +53,12 @@ impl AgentHandle for Handle {
             .map(|m| ManagerAddr {
                 node: m.node,
                 addr: m.addr,
+                hostname: m.hostname,
             })
             .collect()
+    }
+    fn found_manager(&self, node: &NodeId, addr: &str) {
+        self.0.found_manager(node, addr);
     }
     fn worker_forwarding(&self) -> bool {
         self.0.worker_forwarding()

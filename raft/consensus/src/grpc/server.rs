@@ -15,26 +15,38 @@ use shoal_raft_log::types::{SnapshotMeta, TypeConfig, Vote};
 use shoal_raft_objects::codec;
 use shoal_raft_store::snapshot;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use tonic::{Request, Response, Status, Streaming};
 
 type C = TypeConfig<TokioRuntime>;
 
 /// Answers the other managers for one node.
 #[derive(Clone)]
-pub struct Service(Arc<Node<TokioRuntime>>);
+pub struct Service {
+    node: Arc<Node<TokioRuntime>>,
+    chunks: Arc<AtomicU64>,
+}
 
 impl Service {
     pub(crate) fn new(node: Arc<Node<TokioRuntime>>) -> Service {
-        Service(node)
+        Service {
+            node,
+            chunks: Arc::default(),
+        }
+    }
+
+    /// Of all snapshots so far.
+    pub(crate) fn chunks_received(&self) -> u64 {
+        self.chunks.load(Ordering::Relaxed)
     }
 
     fn raft(&self) -> &openraft::Raft<C, Machine<TokioRuntime>> {
-        self.0.raft()
+        self.node.raft()
     }
 
     /// An address may have a new owner; a message for the old one is not for us.
     fn check(&self, to: u64) -> Result<(), Status> {
-        let id = self.0.me.id.0;
+        let id = self.node.me.id.0;
         if to == id {
             Ok(())
         } else {
@@ -128,6 +140,7 @@ impl Raft for Service {
         let mut decoder = snapshot::Decoder::default();
         while let Some(chunk) = messages.message().await? {
             self.check(chunk.to)?;
+            self.chunks.fetch_add(1, Ordering::Relaxed);
             decoder
                 .push(&chunk.body)
                 .map_err(|e| Status::data_loss(e.to_string()))?;
@@ -150,7 +163,7 @@ impl Raft for Service {
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
         self.check(request.into_inner().to)?;
-        let next = self.0.read_index().await;
+        let next = self.node.read_index().await;
         let next = next.map_err(|e| Status::unavailable(e.to_string()))?;
         Ok(Response::new(ReadIndexResponse { next }))
     }

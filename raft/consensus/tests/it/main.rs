@@ -1,6 +1,7 @@
 //! The consensus as its callers use it.
 
 mod cluster;
+mod epochs;
 mod members;
 mod single;
 mod suite;

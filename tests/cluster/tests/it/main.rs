@@ -20,6 +20,7 @@ mod moved;
 mod networks;
 mod own_tasks;
 mod port_options;
+mod recovery;
 mod released;
 mod remote;
 mod removed;

@@ -1,8 +1,11 @@
-//! A host gets another address while its daemon runs.
+//! Hosts get other addresses.
 
+use crate::mesh::{exec, get, places, servers};
+use crate::recovery::await_managers;
+use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, World, eventually, run_ok};
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const SOON: Duration = Duration::from_secs(40);
 
@@ -64,18 +67,7 @@ fn managers_reach_one_that_has_moved_at_its_new_address() {
     hosts[0].docker_ok(&["swarm", "init"]);
     let command = join_command(&hosts[0], "manager").expect("a command");
     hosts[1..].iter().for_each(|host| join(host, &command));
-    let reachable = |asked: &Host| {
-        let format = "{{.ManagerStatus}}";
-        let shown = asked.docker(&["node", "ls", "--format", format]);
-        let shown = String::from_utf8_lossy(&shown.stdout).into_owned();
-        shown
-            .lines()
-            .filter(|l| matches!(*l, "Leader" | "Reachable"))
-            .count()
-    };
-    eventually("three managers are there", SOON, || {
-        (reachable(&hosts[0]) == 3).then_some(())
-    });
+    await_managers(&hosts[0], 3);
     readdress(&hosts[2], "10.84.0.99");
     eventually("it is reached at its new address", SOON, || {
         let format = "{{.ManagerStatus.Reachability}} {{.ManagerStatus.Addr}}";
@@ -88,4 +80,73 @@ fn managers_reach_one_that_has_moved_at_its_new_address() {
         let label = ["node", "update", "--label-add", "a=b", "host2"];
         hosts[2].docker(&label).status.success().then_some(())
     });
+}
+
+#[test]
+fn a_cluster_starts_again_with_all_addresses_changed() {
+    // The second manager is tied to its address in every way that there is.
+    let mut c = Cluster::form_by(3, 1, "{}", |host| {
+        let flags = ["--listen-addr", "--data-path-addr"]
+            .into_iter()
+            .filter(|_| host.number == 2);
+        flags.map(|flag| format!("{flag}={}", host.address)).collect()
+    });
+    c.hosts[0].docker_ok(&["network", "create", "-d", "overlay", "mesh"]);
+    servers(&c, "web", 4, &["--network=mesh", "--replicas-max-per-node=1"]);
+    c.hosts.iter_mut().for_each(Host::crash);
+    for host in &mut c.hosts {
+        let new = format!("10.85.0.{}", 100 - host.number);
+        readdress(host, &new);
+        host.address = new;
+    }
+    let begun = Instant::now();
+    c.hosts.iter_mut().for_each(Host::spawn);
+    c.hosts.iter_mut().for_each(Host::await_ping);
+    for host in &c.hosts {
+        eventually("a task reaches those of all hosts", SOON, || {
+            let tasks = places(host, "web", "mesh");
+            let asks: Vec<_> = tasks.iter().map(|task| get(task, "index.html") + " &").collect();
+            let answers = exec(host, "web", &(asks.concat() + " wait"))?;
+            (answers.matches("hello").count() == 4).then_some(())
+        });
+    }
+    let took = begun.elapsed();
+    eprintln!("all tasks answer after {took:?}");
+    await_managers(&c.hosts[3], 3);
+    let told = c.hosts[3].docker_ok(&["info", "-f", "{{json .Swarm.RemoteManagers}}"]);
+    assert_eq!(told.matches("10.85.0.").count(), 3, "{told}");
+    assert!(took < Duration::from_secs(15), "{took:?}");
+}
+
+#[test]
+fn a_worker_finds_its_manager_by_host_name() {
+    let mut c = Cluster::form(1, 1);
+    let [manager, worker] = &mut c.hosts[..] else {
+        unreachable!()
+    };
+    // The name is an address in a form that only the resolver reads, so that no name server is needed.
+    let (name, new) = ("10.84.99", "10.84.0.99");
+    let uts = format!("--uts=/proc/{}/ns/uts", manager.daemon_pid().unwrap());
+    run_ok(Command::new("nsenter").args([&uts, "hostname", name]));
+    // Its agent starts again and tells the name.
+    manager.docker_ok(&["swarm", "init", "--force-new-cluster"]);
+    let known = worker.data_root().join("swarm/agent/managers.json");
+    eventually("the worker knows the name", SOON, || {
+        std::fs::read_to_string(&known)
+            .ok()
+            .filter(|text| text.contains(name))
+    });
+    let deaf = "add table ip t; add chain ip t c { type filter hook input priority 0; }; add rule ip t c udp dport 2377 drop";
+    run_ok(worker.command("nft").arg(deaf));
+    manager.kill();
+    readdress(manager, new);
+    manager.start();
+    eventually("the worker knows the new address", SOON, || {
+        worker
+            .api("GET", "/info", None)
+            .text()
+            .contains(new)
+            .then_some(())
+    });
+    worker.docker_ok(&["node", "ls"]);
 }

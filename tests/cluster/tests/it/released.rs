@@ -57,6 +57,10 @@ fn the_data_of_a_released_build_is_taken_up_whole() {
         host.docker_ok(&["node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}"]),
         "Ready Leader"
     );
+    eventually("its new address is recorded", SOON, || {
+        let addr = host.docker_ok(&["node", "inspect", "-f", "{{.ManagerStatus.Addr}}", "self"]);
+        (addr == format!("{}:2377", host.address)).then_some(())
+    });
     assert_eq!(host.docker_ok(&["secret", "ls", "--format", "{{.Name}}"]), "s1");
     assert_eq!(
         host.docker_ok(&["config", "inspect", "--format", "{{json .Spec.Data}}", "c1"]),

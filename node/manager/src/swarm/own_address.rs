@@ -1,0 +1,64 @@
+//! Follows this host's addresses while the node runs.
+
+use super::Inner;
+use super::membership::Membership;
+use crate::address;
+use crate::relocation::relocated;
+use crate::state_file::Saved;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How often this host's addresses are looked at. An address counts as new when it is found so often in a row: a host that is
+/// given its address again is without one for a moment.
+const LOOK_EVERY: Duration = Duration::from_secs(3);
+const LOOKS: u32 = 3;
+
+#[derive(Default)]
+pub(super) struct OwnAddress {
+    /// The addresses that may be the new ones, and how often they were found.
+    moved: Option<(Saved, u32)>,
+    looked: Option<Instant>,
+}
+
+/// `saved` for the addresses that this host has now.
+pub(super) fn current(saved: &Saved) -> Saved {
+    relocated(saved, &address::of_host().unwrap_or_default())
+}
+
+impl OwnAddress {
+    pub async fn look(&mut self, membership: &Arc<Membership>, parts: &Arc<Inner>) {
+        if self.looked.is_some_and(|at| at.elapsed() < LOOK_EVERY) {
+            return;
+        }
+        self.looked = Some(Instant::now());
+        let saved = membership.saved();
+        let mut found = current(&saved);
+        if let Some(addr) = on_another_interface(&found, membership, parts) {
+            found.advertise_addr = addr;
+        }
+        let looks = match self.moved.take() {
+            _ if found == saved => return,
+            Some((before, looks)) if before == found => looks + 1,
+            _ => 1,
+        };
+        if looks < LOOKS {
+            self.moved = Some((found, looks));
+        } else if let Err(error) = membership.relocate(parts, current(&found)).await {
+            tracing::warn!(%error, "cannot write down this host's new address");
+        }
+    }
+}
+
+/// A node that chose its address itself chooses again when its interface has none any more.
+fn on_another_interface(saved: &Saved, membership: &Membership, parts: &Inner) -> Option<String> {
+    let me = membership.credentials.identity().node;
+    let managers = membership.agent()?.managers();
+    let other = managers.iter().find(|manager| manager.node != me);
+    address::moved(
+        &saved.advertise_addr,
+        saved.advertise_asked.as_ref()?,
+        &parts.default_advertise_addr,
+        &saved.listen_addr,
+        other.map(|manager| manager.addr.as_str()),
+    )
+}
