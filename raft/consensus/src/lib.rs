@@ -10,6 +10,7 @@
 //! openraft's types stay inside, except in [`engine`], which simulations use to run the same code on another runtime,
 //! network and disk. Nothing here decides what to write. Called by `node/manager` (and `tests/sim`).
 
+pub mod backup;
 mod config;
 mod consensus;
 pub mod engine;
