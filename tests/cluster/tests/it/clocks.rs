@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// A daemon's wall clock, to be set. Other clocks go on as they are, as they do on a host whose time is set.
-struct Clock(PathBuf);
+pub struct Clock(PathBuf);
 
 impl Clock {
     /// Starts the host's daemon again, with this clock. None where Debian's faketime is not installed.
-    fn of(host: &mut Host) -> Option<Clock> {
+    pub fn of(host: &mut Host) -> Option<Clock> {
         let library = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
         if !Path::new(library).exists() {
             return None;
         }
-        let clock = Clock(host.dir().join("clock"));
+        let clock = Clock::at(host);
         clock.set(0);
         let file = clock.0.display().to_string();
         let vars = [
@@ -30,8 +30,13 @@ impl Clock {
         Some(clock)
     }
 
+    /// The clock of a host that was given one.
+    pub fn at(host: &Host) -> Clock {
+        Clock(host.dir().join("clock"))
+    }
+
     /// So many seconds off the true time.
-    fn set(&self, seconds: i64) {
+    pub fn set(&self, seconds: i64) {
         let new = self.0.with_extension("new");
         std::fs::write(&new, format!("{seconds:+}\n")).expect("a clock");
         std::fs::rename(new, &self.0).expect("a clock");

@@ -13,6 +13,7 @@ mod image_policy;
 mod images;
 mod jobs;
 mod leader;
+mod linearizable;
 mod lost;
 mod mesh;
 mod mixed_builds;
