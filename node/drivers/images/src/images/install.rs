@@ -14,10 +14,12 @@ use crate::error::{Error, Result};
 use crate::images::Images;
 use crate::images::image_store::records::ImageRecord;
 use crate::images::image_store::{ImageStore, Moved, Names};
+use crate::images::layer_transfer::IncomingLayer;
+use crate::images::sealed::Sealed;
 use crate::progress::Sink;
 use crate::spec::config::{self, ConfigFile};
-use crate::spec::digest::{Digest, chain_ids};
-use crate::spec::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_MANIFEST};
+use crate::spec::digest::{Digest, chain_id, chain_ids};
+use crate::spec::manifest::{Descriptor, Manifest, OCI_CONFIG, OCI_MANIFEST, layer_type};
 use crate::store::records::FORMAT;
 use crate::store::unpack::CacheBudget;
 use crate::store::{EndOnDrop, LayerId, Lease, PartialDownload, PartialReader, Unidentified, Unpacked};
@@ -133,6 +135,39 @@ impl Images {
             added: config::now(),
         };
         self.blocking(move |store| store.commit(record, image.raw_config, &names))
+            .await
+    }
+}
+
+impl Images {
+    /// Unpacks one layer without an image, fetching it unless it is here. The layer below it must be here.
+    pub(crate) async fn install_layer(&self, layer: &IncomingLayer, fetch: impl Fetch) -> Result<Sealed> {
+        layer_type(&layer.blob.media_type)?;
+        let chain = chain_id(layer.parent.as_ref(), &layer.diff_id);
+        let _turn = self.layer_locks.lock(&chain).await;
+        if let Some(here) = self.sealed(&chain) {
+            return Ok(here);
+        }
+        let below = |parent| self.sealed(parent).ok_or_else(|| Error::no_such_layer(parent));
+        let _below = layer.parent.as_ref().map(below).transpose()?;
+        let mut lease = Lease::building(&self.store);
+        lease.pin(&chain);
+        lease.pin(&layer.blob.digest);
+        let unpacking = Unpacking {
+            store: self.store.clone(),
+            layer: layer.blob.plain(),
+            id: LayerId {
+                diff_id: layer.diff_id.clone(),
+                chain,
+                parent: layer.parent.clone(),
+            },
+            report: Report::Silent,
+            turns: Arc::new(Semaphore::new(1)),
+            cache: CacheBudget::default(),
+        };
+        let unpacked = unpacking.run(Arc::new(fetch), Step(None)).await?;
+        let record = unpacked.record.clone();
+        self.blocking(move |store| store.register(unpacked).map(|()| Sealed::new(record, lease)))
             .await
     }
 }

@@ -40,7 +40,7 @@ pub struct Held {
 }
 
 impl Sealed {
-    fn new(layer: LayerRecord, lease: Lease) -> Sealed {
+    pub(super) fn new(layer: LayerRecord, lease: Lease) -> Sealed {
         Sealed {
             chain: layer.chain,
             diff_id: layer.diff_id,
@@ -76,6 +76,16 @@ impl Images {
         lease.pin(chain);
         let layer = self.store.view().content.layers.get(chain).cloned();
         Some(Sealed::new(layer?, lease))
+    }
+
+    /// A layer and all below it, bottom first.
+    pub fn stack(&self, top: &Digest) -> Vec<Sealed> {
+        let chains: Vec<Digest> = {
+            let state = self.store.view();
+            let layers = state.content.stack(Some(top));
+            layers.iter().rev().map(|layer| layer.chain.clone()).collect()
+        };
+        chains.iter().filter_map(|chain| self.sealed(chain)).collect()
     }
 
     /// Keeps layers, and all below them, for an owner and without an image: instead of those that it held before, and until

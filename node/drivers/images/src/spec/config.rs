@@ -37,6 +37,9 @@ pub struct ConfigFile {
     pub rootfs: RootFs,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub history: Vec<History>,
+    /// `--cache-to type=inline`: which build steps made the layers. Only the builder reads it.
+    #[serde(rename = "io.shoal.cache.v1", skip_serializing_if = "Value::is_null")]
+    pub build_cache: Value,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

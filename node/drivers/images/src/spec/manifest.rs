@@ -308,7 +308,7 @@ const RESTRICTED: [&str; 2] = [
 ];
 
 /// How a layer is packed is seen from its first bytes; its type is only checked to be one that is a layer.
-fn layer_type(media_type: &str) -> Result<()> {
+pub(crate) fn layer_type(media_type: &str) -> Result<()> {
     let known = [OCI_LAYER, DOCKER_LAYER].iter().chain(&RESTRICTED).any(|base| {
         let rest = media_type.strip_prefix(base);
         rest.is_some_and(|rest| matches!(rest, "" | ".gzip" | "+gzip" | ".zstd" | "+zstd"))

@@ -8,9 +8,11 @@ use crate::error::{Error, Result};
 use crate::images::Images;
 use crate::images::image_store::{ImageStore, Names};
 use crate::images::install::{Fetch, Incoming, Report};
+use crate::images::layer_transfer::IncomingLayer;
 use crate::images::peers::offer::Asked;
 use crate::images::peers::take::{small, take};
 use crate::images::peers::{Offer, Transport};
+use crate::images::sealed::Sealed;
 use crate::progress::Sink;
 use crate::spec::config::{self, ConfigFile};
 use crate::spec::digest::Digest;
@@ -95,6 +97,23 @@ pub(super) async fn copy(
     }
     lease.done();
     Ok(())
+}
+
+impl Images {
+    /// Copies one layer from a node that has its blob.
+    pub async fn copy_layer(
+        &self,
+        layer: &IncomingLayer,
+        transport: Arc<dyn Transport>,
+        node: &str,
+    ) -> Result<Sealed> {
+        let from = Holders {
+            images: self.clone(),
+            transport,
+            nodes: vec![node.to_owned()],
+        };
+        self.install_layer(layer, from).await
+    }
 }
 
 /// The index must lead to the manifest.

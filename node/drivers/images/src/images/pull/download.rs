@@ -27,7 +27,7 @@ const BYTES: usize = 1 << 20;
 const REPORT_EVERY: u64 = 256 * 1024;
 
 /// Brings layers from a registry.
-pub(super) struct Download {
+pub(crate) struct Download {
     pub images: Images,
     pub session: Arc<Session>,
     /// Where to go on if that is a mirror, which may have a manifest and not its layers.
@@ -36,7 +36,7 @@ pub(super) struct Download {
 }
 
 /// The registry behind a mirror, asked for nothing unless the mirror fails.
-pub(super) struct Upstream {
+pub(crate) struct Upstream {
     name: Reference,
     auth: Option<AuthConfig>,
     session: OnceCell<Arc<Session>>,

@@ -30,7 +30,7 @@ const LOCATIONS_MAX: usize = 5;
 /// Repositories that are tried to mount from.
 const MOUNTS_MAX: usize = 3;
 
-pub(super) struct Upload {
+pub(crate) struct Upload {
     pub images: Images,
     pub session: Arc<Session>,
     pub repository: Reference,
@@ -39,7 +39,7 @@ pub(super) struct Upload {
 
 /// Bytes to be sent: a blob of the store, or one that was packed for this.
 #[derive(Clone)]
-enum Source {
+pub(crate) enum Source {
     Stored(Descriptor),
     Packed(Descriptor, Arc<Spooled>),
 }
@@ -65,7 +65,7 @@ impl Upload {
                 return Ok(blob);
             }
         }
-        let source = self.source(&content).await?;
+        let source = Source::of(&self.images, &content, &self.sink).await?;
         let blob = source.descriptor().clone();
         // Packed just now, it may turn out to be what the registry has.
         if content.pack.is_some() && self.elsewhere(id, &blob).await? {
@@ -119,24 +119,6 @@ impl Upload {
             }
         }
         Ok(false)
-    }
-
-    async fn source(&self, content: &Content) -> Result<Source> {
-        let Some(diff_id) = content.pack.clone() else {
-            return Ok(Source::Stored(content.blob.clone()));
-        };
-        let _one = self.images.packs.acquire().await;
-        let (source, sink, id) = (content.blob.clone(), self.sink.clone(), content.label.clone());
-        self.images
-            .blocking(move |store| {
-                let packed = packed(store, &source, |done| {
-                    sink.count(&id, "Pushing", done, Some(source.size));
-                })?;
-                let blob = Descriptor::new(&format!("{OCI_LAYER}+gzip"), packed.digest.clone(), packed.size);
-                store.known.set_packed(&diff_id, &blob);
-                Ok(Source::Packed(blob, Arc::new(packed)))
-            })
-            .await
     }
 
     /// In one request where the registry takes that, else in a part of its own.
@@ -203,13 +185,31 @@ impl Upload {
 }
 
 impl Source {
-    fn descriptor(&self) -> &Descriptor {
+    pub async fn of(images: &Images, content: &Content, sink: &Sink) -> Result<Source> {
+        let Some(diff_id) = content.pack.clone() else {
+            return Ok(Source::Stored(content.blob.clone()));
+        };
+        let _one = images.packs.acquire().await;
+        let (source, sink, id) = (content.blob.clone(), sink.clone(), content.label.clone());
+        images
+            .blocking(move |store| {
+                let packed = packed(store, &source, |done| {
+                    sink.count(&id, "Pushing", done, Some(source.size));
+                })?;
+                let blob = Descriptor::new(&format!("{OCI_LAYER}+gzip"), packed.digest.clone(), packed.size);
+                store.known.set_packed(&diff_id, &blob);
+                Ok(Source::Packed(blob, Arc::new(packed)))
+            })
+            .await
+    }
+
+    pub fn descriptor(&self) -> &Descriptor {
         match self {
             Source::Stored(blob) | Source::Packed(blob, _) => blob,
         }
     }
 
-    fn open(&self, store: &ImageStore) -> Result<std::fs::File> {
+    pub fn open(&self, store: &ImageStore) -> Result<std::fs::File> {
         match self {
             Source::Stored(blob) => store.open_blob(&blob.digest),
             Source::Packed(_, spooled) => spooled.open(),

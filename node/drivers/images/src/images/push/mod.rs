@@ -3,9 +3,9 @@
 //! What came from a registry goes as it came, digest by digest. What was made here is packed on the way, once: the
 //! next push knows what came of it and asks the registry first.
 
-mod blob;
+pub(super) mod blob;
 mod pack;
-mod plan;
+pub(super) mod plan;
 
 use std::sync::Arc;
 

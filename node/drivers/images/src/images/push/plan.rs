@@ -15,7 +15,7 @@ use crate::store::Lease;
 
 /// One blob.
 #[derive(Debug, Clone)]
-pub(super) struct Content {
+pub(crate) struct Content {
     /// How progress names it.
     pub label: String,
     pub blob: Descriptor,
