@@ -25,6 +25,7 @@ struct Inner {
     credentials: Credentials,
     /// By the managers' last word, this node among them.
     known: Mutex<BTreeMap<NodeId, String>>,
+    managers: Mutex<Vec<NodeId>>,
     channels: Mutex<Channels>,
     shunned: Mutex<HashMap<NodeId, Instant>>,
 }
@@ -42,6 +43,7 @@ impl Peers {
             inner: Arc::new(Inner {
                 credentials,
                 known: Mutex::default(),
+                managers: Mutex::default(),
                 channels: Mutex::default(),
                 shunned: Mutex::default(),
             }),
@@ -53,6 +55,14 @@ impl Peers {
         self.inner.channels.lock().open.retain(|node, _| !gone(node));
         self.inner.shunned.lock().retain(|node, _| !gone(node));
         *self.inner.known.lock() = known;
+    }
+
+    pub(crate) fn set_managers(&self, managers: Vec<NodeId>) {
+        *self.inner.managers.lock() = managers;
+    }
+
+    pub fn is_manager(&self, node: &NodeId) -> bool {
+        self.inner.managers.lock().contains(node)
     }
 
     /// This node.

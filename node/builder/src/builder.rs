@@ -10,6 +10,7 @@ use shoal_node_drivers_images::{ConfigFile, Digest, Images, Platform, Sealed};
 use tokio::sync::Semaphore;
 
 use crate::cache::Cache;
+use crate::cache::peers::Peers;
 use crate::cache_mounts::CacheMounts;
 use crate::error::{Error, Result, of_images};
 use crate::files::{Folders, Hashes};
@@ -29,6 +30,7 @@ pub struct Builder {
 pub(crate) struct Inner {
     pub images: Images,
     pub runner: Arc<dyn Runner>,
+    pub peers: Arc<dyn Peers>,
     pub config: Config,
     pub cache: Arc<Cache>,
     pub mounts: Arc<CacheMounts>,
@@ -53,7 +55,12 @@ pub struct Config {
 
 impl Builder {
     /// Opens the cache and removes what builds of an earlier run left behind.
-    pub async fn open(config: Config, images: Images, runner: Arc<dyn Runner>) -> Result<Builder> {
+    pub async fn open(
+        config: Config,
+        images: Images,
+        runner: Arc<dyn Runner>,
+        peers: Arc<dyn Peers>,
+    ) -> Result<Builder> {
         for key in images.snapshots() {
             if key.starts_with(PREFIX) {
                 images.discard(&key).await.map_err(of_images)?;
@@ -75,6 +82,7 @@ impl Builder {
             is_collecting: AtomicBool::new(false),
             images,
             runner,
+            peers,
             config,
         };
         inner.failed.remove_old(&inner.images);

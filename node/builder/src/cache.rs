@@ -7,6 +7,12 @@
 //! A record is written when its step ends, and survives the daemon's death. Its layer is held a moment later, several at a time:
 //! until then this process keeps it, so that no build waits for the disk.
 
+pub(crate) mod export;
+pub(crate) mod history;
+pub(crate) mod import;
+pub(crate) mod index;
+pub(crate) mod peers;
+
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -147,13 +153,13 @@ impl Cache {
     }
 
     /// The layer of a step with this key, if it is still here.
-    pub fn find(&self, key: &Key) -> Option<Made> {
+    pub fn find(&self, key: &str) -> Option<Made> {
         let mut state = self.state.lock();
-        let record = state.records.get_mut(&key.digest)?;
+        let record = state.records.get_mut(key)?;
         let Some(layer) = self.images.sealed(&record.chain) else {
-            state.remove(&key.digest);
+            state.remove(key);
             drop(state);
-            let _ = file::remove(&self.path(&key.digest));
+            let _ = file::remove(&self.path(key));
             return None;
         };
         let now = now_unix();
@@ -172,7 +178,7 @@ impl Cache {
         Some(made)
     }
 
-    /// Remembers a step that was run, or whose layer an image has.
+    /// Remembers a step that was run, or whose layer came from elsewhere.
     pub fn add(self: &Arc<Self>, step: &Step, key: Key, parent: Option<Digest>, made: &Made, took: Duration) {
         let now = now_unix();
         let record = Record {

@@ -5,6 +5,8 @@
 //!            data/        what steps see
 //! ```
 
+mod peers;
+
 use std::collections::HashMap;
 use std::fs::{self, File, Permissions};
 use std::io;
@@ -17,16 +19,22 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use shoal_node_core_build::Sharing;
 use shoal_node_os::{file, tree};
-use tokio::sync::{Mutex as Turn, OwnedMutexGuard};
+use tokio::sync::{Mutex as Turn, OwnedMutexGuard, Semaphore};
 
 use crate::clock::now_unix;
 use crate::error::{Error, Result};
+use crate::files::Folder;
+
+pub(crate) use peers::copy_from_peers;
 
 const ABOUT_BYTES_MAX: u64 = 64 << 10;
+const SENDS_MAX: usize = 8;
 
 pub(crate) struct CacheMounts {
     directory: PathBuf,
     table: Mutex<HashMap<String, Entry>>,
+    /// Copies that go to other nodes at a time.
+    sends: Arc<Semaphore>,
 }
 
 #[derive(Default)]
@@ -93,19 +101,21 @@ impl CacheMounts {
         Ok(Arc::new(CacheMounts {
             directory,
             table: Mutex::new(table),
+            sends: Arc::new(Semaphore::new(SENDS_MAX)),
         }))
     }
 
-    /// The directory for an id, made and filled by `seed` if there is none. Waits for its turn where the sharing says so.
+    /// The directory for an id. If there is none, it is what `copy` brings, or else is made and filled by `seed`. Waits for
+    /// its turn where the sharing says so.
     pub async fn acquire(
         self: &Arc<Self>,
         id: &str,
         sharing: Sharing,
         owner: Owner,
+        copy: impl Future<Output = Option<Folder>>,
         seed: impl FnOnce(&File) -> Result<()> + Send + 'static,
     ) -> Result<Lease> {
-        let sum = Sha256::digest(format!("{id}\0{}\0{}\0{:o}", owner.uid, owner.gid, owner.mode));
-        let name = hex::encode(&sum[..10]);
+        let name = name(id, owner);
         let (name, turn) = {
             let mut table = self.table.lock();
             let in_use = |name: &String| table.get(name).is_some_and(|entry| entry.users > 0);
@@ -132,12 +142,22 @@ impl CacheMounts {
         };
         let turn = turn.lock_owned().await;
         let (this, name) = (self.clone(), lease.name.clone());
-        crate::blocking(move || this.make(&name, owner, seed)).await?;
+        let copy = match lease.path().exists() {
+            true => None,
+            false => copy.await,
+        };
+        crate::blocking(move || this.make(&name, owner, copy, seed)).await?;
         lease._turn = (sharing == Sharing::Locked).then_some(turn);
         Ok(lease)
     }
 
-    fn make(&self, name: &str, owner: Owner, seed: impl FnOnce(&File) -> Result<()>) -> Result<()> {
+    fn make(
+        &self,
+        name: &str,
+        owner: Owner,
+        copy: Option<Folder>,
+        seed: impl FnOnce(&File) -> Result<()>,
+    ) -> Result<()> {
         let directory = self.directory.join(name);
         let failed =
             |e: io::Error| Error::system(format!("make the cache mount {}: {e}", directory.display()));
@@ -146,8 +166,13 @@ impl CacheMounts {
             fs::create_dir_all(&directory).map_err(failed)?;
             let draft = directory.join("new");
             file::remove_directory(&draft).map_err(failed)?;
-            fs::create_dir(&draft).map_err(failed)?;
-            seed(&File::open(&draft).map_err(failed)?)?;
+            match copy {
+                Some(copy) => fs::rename(copy.path(), &draft).map_err(failed)?,
+                None => {
+                    fs::create_dir(&draft).map_err(failed)?;
+                    seed(&File::open(&draft).map_err(failed)?)?;
+                }
+            }
             chown(&draft, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
             fs::set_permissions(&draft, Permissions::from_mode(owner.mode)).map_err(failed)?;
             fs::rename(&draft, &data).map_err(failed)?;
@@ -180,6 +205,19 @@ impl CacheMounts {
             in_use,
         });
         measured.collect()
+    }
+
+    /// Removes whole mounts: the programs that fill them do not expect single files to vanish. Blocks.
+    pub fn remove_larger(&self, bytes_max: u64) {
+        for mount in self.kept() {
+            if mount.bytes > bytes_max && self.remove(&mount.name) {
+                tracing::info!(
+                    id = mount.about.id,
+                    bytes = mount.bytes,
+                    "removed a cache mount that outgrew its space"
+                );
+            }
+        }
     }
 
     /// Removes one that nobody uses; says whether it did. Blocks.
@@ -221,6 +259,12 @@ impl Drop for Lease {
     }
 }
 
+/// The same on all nodes.
+pub(crate) fn name(id: &str, owner: Owner) -> String {
+    let sum = Sha256::digest(format!("{id}\0{}\0{}\0{:o}", owner.uid, owner.gid, owner.mode));
+    hex::encode(&sum[..10])
+}
+
 fn data(directory: &Path, name: &str) -> PathBuf {
     directory.join(name).join("data")
 }
@@ -238,7 +282,7 @@ mod tests {
 
     async fn acquire(mounts: &Arc<CacheMounts>, sharing: Sharing) -> Lease {
         mounts
-            .acquire("../../etc", sharing, ROOT, |_| Ok(()))
+            .acquire("../../etc", sharing, ROOT, async { None }, |_| Ok(()))
             .await
             .unwrap()
     }
@@ -258,6 +302,22 @@ mod tests {
         assert!(!mounts.remove(&name), "it is in use");
         drop((first, locked));
         acquire(&mounts, Sharing::Locked).await;
+    }
+
+    #[tokio::test]
+    async fn a_mount_used_while_it_is_sent_does_not_count() {
+        use futures_util::TryStreamExt;
+        let dir = tempfile::tempdir().unwrap();
+        let mounts = CacheMounts::open(dir.path().to_owned()).unwrap();
+        let lease = acquire(&mounts, Sharing::Shared).await;
+        let name = lease.name.clone();
+        assert!(mounts.send(&name).is_err(), "it is in use");
+        drop(lease);
+        assert!(mounts.send("../mounts").is_err());
+        assert!(mounts.send(&name).unwrap().try_collect::<Vec<_>>().await.is_ok());
+        let tar = mounts.send(&name).unwrap();
+        acquire(&mounts, Sharing::Shared).await;
+        assert!(tar.try_collect::<Vec<_>>().await.is_err());
     }
 
     #[tokio::test]

@@ -2,10 +2,13 @@
 
 use std::any::Any;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use async_trait::async_trait;
-use shoal_api_backend::Duplex;
+use bytes::Bytes;
+use shoal_api_backend::{BoxStream, Duplex};
 use shoal_api_types::auth::AuthConfig;
+use shoal_node_drivers_images::{Descriptor, Digest};
 use zeroize::Zeroizing;
 
 use crate::error::Result;
@@ -38,6 +41,27 @@ pub trait Client: Send + Sync + 'static {
         let _ = host;
         Ok(None)
     }
+
+    /// A directory that `--cache-from` or `--cache-to` names.
+    async fn cache_directory(&self, path: &str) -> Result<Arc<dyn BlobStore>> {
+        Err(crate::Error::not_found(format!(
+            "the client offers no cache directory {path}"
+        )))
+    }
+
+    /// A whole cache was written to such a directory. The client enters the manifest in the directory's index.
+    fn cache_written(&self, manifest: Descriptor) {
+        let _ = manifest;
+    }
+}
+
+/// Blobs by digest, on the client's side.
+#[async_trait]
+pub trait BlobStore: Send + Sync + 'static {
+    async fn has(&self, digest: &Digest) -> Result<bool>;
+    /// The client is asked when the stream is first polled. The bytes are not checked against the digest.
+    fn read(&self, digest: &Digest) -> BoxStream<Result<Bytes>>;
+    async fn write(&self, blob: &Descriptor, bytes: BoxStream<Result<Bytes>>) -> Result<()>;
 }
 
 pub type Connection = Box<dyn Duplex>;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shoal_api_types::container::Ulimit;
-use shoal_node_drivers_images::Platform;
+use shoal_node_drivers_images::{Digest, Platform};
 use tokio_util::sync::CancellationToken;
 
 use crate::builder::Solved;
@@ -35,6 +35,9 @@ pub struct Job {
     /// Asks the registry for base images, also for those that are here.
     pub pull: bool,
     pub cache_from: Vec<CacheImport>,
+    pub cache_to: Vec<CacheExport>,
+    /// Names under which the result will be pushed. Its layers go there while later steps run.
+    pub push_to: Vec<String>,
     pub network: Network,
     /// Steps that ask for it run on the host's network. With `network` that is what all of them do.
     pub host_network_allowed: bool,
@@ -65,6 +68,8 @@ impl Job {
             no_cache: NoCache::default(),
             pull: false,
             cache_from: Vec::new(),
+            cache_to: Vec::new(),
+            push_to: Vec::new(),
             network: Network::Default,
             host_network_allowed: false,
             hosts: Vec::new(),
@@ -103,6 +108,27 @@ pub enum NoCache {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CacheImport {
-    /// An image whose layers and history are compared with the steps.
+    /// An image, or a cache in a registry.
     Image(String),
+    /// A cache in a directory of the client.
+    Directory { path: String, manifest: Digest },
+}
+
+/// One `--cache-to`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CacheExport {
+    pub target: CacheTarget,
+    /// `mode=max`: the steps of all stages, not only those whose layers the result has.
+    pub all_stages: bool,
+    /// The build succeeds although the export fails.
+    pub ignore_error: bool,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum CacheTarget {
+    /// The configuration of the image.
+    Inline,
+    Registry(String),
+    /// A directory of the client.
+    Directory(String),
 }

@@ -13,9 +13,10 @@
 //! solve     steps side by side: key → cache, or run → layer
 //! steps/    one step: RUN, COPY, WORKDIR        files/    what steps read      flights   one step of several builds
 //! cache     keys and layers that were made      space     what may go of it    export    image, files, archives
+//! cache/    the same on other nodes (`Peers`), in registries and in directories of the client
 //! ```
 //! A finished step is a layer of the store and its key is durable, so a build after a crash goes on from there. What is asked
-//! of the outside is asked through the three traits above.
+//! of the outside is asked through the traits above.
 //!
 //! It never parses a Dockerfile (`core/build` does), never makes namespaces (the engine does), never resolves a path of a
 //! client other than by descriptor, and never writes a secret anywhere. Called by `node/daemon`.
@@ -47,11 +48,12 @@ mod transcript;
 mod vertices;
 
 pub use builder::{Builder, Built, Config, Solved};
+pub use cache::peers::{Peers, StepOffer};
 pub use classic::Builds;
-pub use client::{Client, Connection, Secret, Tree, Wanted};
+pub use client::{BlobStore, Client, Connection, Secret, Tree, Wanted};
 pub use error::{Error, Kind, Location, Result};
 pub use export::{ExportResult, Image, Output};
-pub use job::{CacheImport, Context, Job, NoCache};
+pub use job::{CacheExport, CacheImport, CacheTarget, Context, Job, NoCache};
 pub use progress::{Event, Log, Progress, Status, Stream, Vertex, Warning};
 pub use runner::{Limits, Mount, Network, Run, Runner, Source};
 pub use space::Space;

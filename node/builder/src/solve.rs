@@ -3,22 +3,24 @@
 //! A step's key is made of its instruction, of what it reads, and of the layers below it. So a step that was run again and came
 //! to the same layer leads to the same keys after it.
 
-use std::collections::HashMap;
+mod publish;
+mod reuse;
+
 use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, try_join, try_join_all};
 use shoal_node_core_build::{Input, Layer, Op, Patterns, ResultImage, Source, Step, StepId, key};
-use shoal_node_drivers_images::{ConfigFile, Digest, Image, Platform, Sealed};
+use shoal_node_drivers_images::{ConfigFile, Digest, Platform, Sealed};
 
-use crate::bases::Search;
+use self::reuse::Reuse;
 use crate::builder::{Builder, Built, Inner, Solved};
 use crate::error::{Error, Kind, Location, Result};
 use crate::files::{Files, checksum};
 use crate::flights::Made;
 use crate::glob;
-use crate::job::{CacheImport, Job};
+use crate::job::Job;
 use crate::prepare::PreparedBuild;
 use crate::progress::{Event, Log, Vertex};
 use crate::steps::{self, Setting};
@@ -42,26 +44,24 @@ struct Solving {
     inner: Arc<Inner>,
     setting: Arc<Setting>,
     prepared: PreparedBuild,
-    /// Images that count as cache, and for some steps what their history has to be.
-    imported: Vec<Image>,
-    histories: HashMap<StepId, Vec<String>>,
+    reuse: Reuse,
 }
 
 impl Builder {
     pub(crate) async fn run(&self, job: &Job, prepared: PreparedBuild) -> Result<Solved> {
         let vertices = prepared.vertices.clone();
         let work = async {
-            let solving = Solving {
+            let mut solving = Solving {
                 inner: self.inner.clone(),
                 setting: Arc::new(Setting {
                     client: job.client.clone(),
                     limits: job.limits.clone(),
                 }),
-                imported: self.imported(job, &prepared).await,
-                histories: histories(&prepared.graph.results),
+                reuse: Reuse::new(&self.inner.images, job, &prepared).await,
                 prepared,
             };
-            Arc::new(solving).all().await
+            solving.trace_lineages(job).await;
+            Arc::new(solving).all(job).await
         };
         let done = tokio::select! {
             done = work => done,
@@ -73,63 +73,10 @@ impl Builder {
         self.collect_soon();
         done
     }
-
-    /// The images of `--cache-from`. One that cannot be had is no reason to fail.
-    async fn imported(&self, job: &Job, prepared: &PreparedBuild) -> Vec<Image> {
-        let mut found = Vec::new();
-        for CacheImport::Image(name) in &job.cache_from {
-            let host = Platform::host();
-            let name = shoal_node_core_build::ImageName {
-                name: name.clone(),
-                platform: shoal_node_core_build::Platform::new(&host.os, &host.architecture, &host.variant),
-            };
-            let search = Search {
-                images: &self.inner.images,
-                client: &*job.client,
-                progress: &*job.progress,
-                pull: false,
-                exact: false,
-            };
-            let importing = format!("importing cache manifest from {}", name.name);
-            let vertex = prepared.vertices.id(&importing);
-            if let Ok(image) = prepared
-                .vertices
-                .within(&importing, search.find(&name, &vertex))
-                .await
-            {
-                found.push(image);
-            }
-        }
-        found
-    }
-}
-
-/// For each step of a result the history of an image that has its layer as its last.
-fn histories(results: &[ResultImage]) -> HashMap<StepId, Vec<String>> {
-    let mut histories = HashMap::new();
-    for result in results {
-        let unknown = Layer {
-            diff_id: String::new(),
-            created: String::new(),
-        };
-        let file = result.finish(&vec![unknown; result.layers.len()]);
-        let texts: Vec<&String> = file.history.iter().map(|entry| &entry.created_by).collect();
-        let layers = file
-            .history
-            .iter()
-            .enumerate()
-            .filter(|(_, entry)| !entry.empty_layer);
-        let ends: Vec<usize> = layers.map(|(at, _)| at).collect();
-        let own = ends.len().saturating_sub(result.layers.len());
-        for (step, end) in result.layers.iter().zip(&ends[own..]) {
-            histories.insert(*step, texts[..=*end].iter().map(|text| (*text).clone()).collect());
-        }
-    }
-    histories
 }
 
 impl Solving {
-    async fn all(self: Arc<Self>) -> Result<Solved> {
+    async fn all(self: Arc<Self>, job: &Job) -> Result<Solved> {
         let graph = &self.prepared.graph;
         let mut running: Vec<Running> = Vec::with_capacity(graph.steps.len());
         for step in &graph.steps {
@@ -140,13 +87,15 @@ impl Solving {
                 _ => None,
             });
             let inputs = inputs.collect();
-            let work = self.clone().step(step.id, parent, inputs);
+            let work = self.clone().step_unless_imported(step.id, parent, inputs);
             running.push(work.boxed().shared());
         }
         let results = graph.results.iter().map(|result| self.result(result, &running));
-        Ok(Solved {
-            results: try_join_all(results).await?,
-        })
+        let results = try_join_all(results).boxed();
+        let mut results = self.while_pushing(job, &running, results).await?;
+        self.complete_skipped(&running).await;
+        self.export_caches(job, &mut results).await?;
+        Ok(Solved { results })
     }
 
     async fn result(&self, result: &ResultImage, running: &[Running]) -> Result<Built> {
@@ -283,19 +232,12 @@ impl Solving {
     ) -> Result<Made> {
         let inputs = self.checksums(step, &files).await?;
         let key = key(step, parent.as_ref().map(Digest::as_str), &inputs);
-        let cache = &self.inner.cache;
-        if !step.no_cache {
-            let found = cache.find(&key).or_else(|| {
-                let found = self.of_import(step, parent.as_ref())?;
-                cache.add(step, key.clone(), parent.clone(), &found, Default::default());
-                Some(found)
-            });
-            if let Some(made) = found {
-                self.prepared.vertices.complete(vertex.clone(), true, None).await;
-                return Ok(made);
-            }
+        if let Some(made) = self.cached(step, vertex, &key, parent.as_ref()).await {
+            self.reuse.finish(step.id, &key.digest, parent, &made, false);
+            self.prepared.vertices.complete(vertex.clone(), true, None).await;
+            return Ok(made);
         }
-        for reason in cache.explain(step, &key) {
+        for reason in self.inner.cache.explain(step, &key) {
             let text = format!("not in the cache: {reason}\n");
             self.prepared.vertices.log(&vertex.id, text).await;
         }
@@ -333,6 +275,7 @@ impl Solving {
                 made => break made?,
             }
         };
+        self.reuse.finish(step.id, &key.digest, parent, &made, true);
         self.prepared.vertices.complete(vertex.clone(), false, None).await;
         Ok(made)
     }
@@ -372,35 +315,6 @@ impl Solving {
             sums.collect()
         })
         .await
-    }
-
-    /// The layer that an imported image has for a step: on the same layers, and with the same history up to there. That tells
-    /// nothing of what was copied.
-    fn of_import(&self, step: &Step, parent: Option<&Digest>) -> Option<Made> {
-        let wanted = self.histories.get(&step.id)?;
-        if matches!(step.op, Op::Copy(_)) || !step.inputs.is_empty() {
-            return None;
-        }
-        self.imported.iter().find_map(|image| {
-            let history = image.config.history.get(..wanted.len())?;
-            if !history
-                .iter()
-                .zip(wanted)
-                .all(|(entry, wanted)| entry.created_by == *wanted)
-            {
-                return None;
-            }
-            let layers = history.iter().filter(|entry| !entry.empty_layer).count();
-            let at = layers.checked_sub(1)?;
-            let below = at.checked_sub(1).and_then(|below| image.layers.get(below));
-            if below != parent {
-                return None;
-            }
-            Some(Made {
-                layer: self.inner.images.sealed(image.layers.get(at)?)?,
-                created: history.last()?.created.clone().unwrap_or_default(),
-            })
-        })
     }
 }
 

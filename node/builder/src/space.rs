@@ -43,6 +43,17 @@ pub struct Space {
     pub max_used: u64,
     /// Of the disk.
     pub min_free: u64,
+    /// Of each cache mount.
+    pub max_mount: u64,
+}
+
+impl Space {
+    /// The most that one cache mount may have.
+    pub(crate) fn of_one_mount(&self) -> Option<u64> {
+        [self.max_mount, self.max_used]
+            .into_iter()
+            .find(|bytes| *bytes > 0)
+    }
 }
 
 /// One thing that the builder keeps.
@@ -157,6 +168,10 @@ impl Builder {
         tokio::spawn(async move {
             tokio::time::sleep(COLLECT_AFTER).await;
             builder.inner.is_collecting.store(false, Ordering::SeqCst);
+            if space.max_mount > 0 {
+                let mounts = builder.inner.mounts.clone();
+                let _ = tokio::task::spawn_blocking(move || mounts.remove_larger(space.max_mount)).await;
+            }
             let options = PruneBuildCache {
                 reserved_space: signed(space.reserved),
                 max_used_space: signed(space.max_used),

@@ -7,7 +7,7 @@ use crate::job::Job;
 use crate::options::{self, Given};
 use crate::references::{Lease, Reference, definition};
 use crate::session::SessionClient;
-use crate::{questions, status, workers};
+use crate::{cache_options, questions, status, workers};
 use bytes::Bytes;
 use serde_json::json;
 use shoal_api_buildkit::control::CacheOptionsEntry;
@@ -19,7 +19,7 @@ use shoal_api_buildkit::frontend::{
     ReadFileRequest, ReadFileResponse, Ref, RefMap, Result as Returned, ReturnRequest, ReturnResponse,
     SolveRequest, SolveResponse, StatFileRequest, StatFileResponse,
 };
-use shoal_node_builder::{CacheImport, Error, Job as BuilderJob, Solved};
+use shoal_node_builder::{Error, Job as BuilderJob, Solved};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -175,6 +175,7 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Bu
         record: job.record.clone(),
         session: job.request.session.clone(),
         elsewhere: options::elsewhere(wanted.options),
+        cache_manifest: job.cache_manifest.clone(),
         uploaded: Default::default(),
     };
     let mut order = BuilderJob::new(Arc::new(client), job.record.clone());
@@ -188,14 +189,9 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Bu
         input: &input,
     };
     options::apply(&mut order, wanted.options, &given)?;
-    for import in wanted.cache {
-        if let Some(name) = import.attributes.get("ref") {
-            let import = CacheImport::Image(name.clone());
-            if !order.cache_from.contains(&import) {
-                order.cache_from.push(import);
-            }
-        }
-    }
+    order.cache_from = cache_options::imports(wanted.options, wanted.cache)?;
+    order.cache_to = cache_options::exports(&job.request)?;
+    order.push_to = cache_options::pushed_names(&job.request.exporters);
     Ok(order)
 }
 

@@ -201,14 +201,6 @@ impl Controller {
         let Some(id) = bridge::returned(result) else {
             return Ok(BTreeMap::new());
         };
-        let caches = job.request.cache.as_ref().map_or(&[][..], |cache| &cache.exports);
-        // Any image of ours serves as a cache as it is.
-        if let Some(cache) = caches.iter().find(|cache| cache.r#type != "inline") {
-            return Err(Status::unknown(format!(
-                "--cache-to type={} is not supported: push the image, and give its name to --cache-from",
-                cache.r#type
-            )));
-        }
         let reference = self.shared.references.get(id);
         let reference = reference.ok_or_else(|| Status::not_found(format!("no such ref: {id}")))?;
         let (shared, task) = (self.shared.clone(), job.clone());
@@ -230,7 +222,11 @@ impl Controller {
         let exported = exported
             .await
             .map_err(|error| Status::internal(format!("the builder failed: {error}")))?;
-        exported.map_err(|error| status::of(&error))
+        let mut response = exported.map_err(|error| status::of(&error))?;
+        if let Some(manifest) = job.cache_manifest.get() {
+            response.insert("cache.manifest".into(), serde_json::json!(manifest).to_string());
+        }
+        Ok(response)
     }
 }
 

@@ -5,7 +5,8 @@ use crate::table::Table;
 use shoal_api_buildkit::control::SolveRequest;
 use shoal_api_buildkit::frontend::Result as Returned;
 use shoal_api_buildkit::rpc;
-use std::sync::Arc;
+use shoal_node_drivers_images::Descriptor;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -32,6 +33,8 @@ pub(crate) struct Job {
     pub cancel: CancellationToken,
     /// Work that goes on when the call that began it is dropped.
     pub tasks: TaskTracker,
+    /// Of the cache that was written to a directory of the client.
+    pub cache_manifest: Arc<OnceLock<Descriptor>>,
     returned: watch::Sender<Option<Result<Returned, rpc::Status>>>,
 }
 
@@ -44,6 +47,7 @@ impl Jobs {
             created: SystemTime::now(),
             cancel: CancellationToken::new(),
             tasks: TaskTracker::new(),
+            cache_manifest: Arc::default(),
             returned: watch::Sender::default(),
         });
         match self.table.insert(&id, job.clone(), JOBS_MAX) {

@@ -14,6 +14,7 @@
 //! it: jobs, sessions, references. Called by `node/daemon`.
 
 mod bridge;
+mod cache_options;
 mod content;
 mod control;
 mod door;

@@ -2,9 +2,8 @@
 
 use crate::session::UPLOAD;
 use crate::status;
-use serde::Deserialize;
 use shoal_api_types::container::Ulimit;
-use shoal_node_builder::{CacheImport, Context, Error, Job, Network, NoCache, Solved};
+use shoal_node_builder::{Context, Error, Job, Network, NoCache, Solved};
 use shoal_node_drivers_images::Platform;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,10 +100,6 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
             "cpuquota" => job.limits.cpu_quota = number()?,
             "cpusetcpus" => job.limits.cpuset_cpus.clone_from(value),
             "cpusetmems" => job.limits.cpuset_mems.clone_from(value),
-            "cache-from" => job
-                .cache_from
-                .extend(list(value).map(|name| CacheImport::Image(name.to_owned()))),
-            "cache-imports" => job.cache_from.extend(imports(value)?),
             _ => {
                 if let Some(name) = key.strip_prefix("build-arg:") {
                     job.build_args.insert(name.to_owned(), value.clone());
@@ -134,7 +129,7 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
     Ok(())
 }
 
-fn list(text: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
@@ -196,28 +191,6 @@ fn ulimits(text: &str) -> Option<Vec<Ulimit>> {
     list(text).map(ulimit).collect()
 }
 
-/// `[{"Type":"registry","Attrs":{"ref":"…"}}]`
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Import {
-    r#type: String,
-    #[serde(default)]
-    attrs: BTreeMap<String, String>,
-}
-
-fn imports(text: &str) -> Result<Vec<CacheImport>, Error> {
-    let all: Vec<Import> = serde_json::from_str(text)
-        .map_err(|error| Error::invalid(format!("reading --cache-from: {error}")))?;
-    let import = |import: Import| match (import.r#type.as_str(), import.attrs.get("ref")) {
-        ("registry", Some(name)) => Ok(CacheImport::Image(name.clone())),
-        ("registry", None) => Err(Error::invalid("--cache-from type=registry needs a ref")),
-        (other, _) => Err(Error::invalid(format!(
-            "--cache-from type={other} is not supported: the cache of this builder stays here, and images of a registry count as cache"
-        ))),
-    };
-    all.into_iter().map(import).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -264,7 +237,6 @@ mod tests {
                 ("no-cache", "one,two"),
                 ("add-hosts", "a=1.2.3.4,b=::1"),
                 ("ulimit", "nofile=100:200"),
-                ("cache-imports", r#"[{"Type":"registry","Attrs":{"ref":"r/c"}}]"#),
                 ("context:base", "docker-image://alpine:3"),
                 ("context:dep", "input:0-a::linux/amd64"),
                 ("context:more", "local:more"),
@@ -278,7 +250,6 @@ mod tests {
         assert_eq!(job.no_cache, NoCache::Stages(vec!["one".into(), "two".into()]));
         assert_eq!(job.hosts[1], ("b".into(), "::1".into()));
         assert_eq!((job.ulimits[0].soft, job.ulimits[0].hard), (100, 200));
-        assert_eq!(job.cache_from, [CacheImport::Image("r/c".into())]);
         assert!(matches!(&job.contexts["base"], Context::Image(name) if name == "alpine:3"));
         assert!(matches!(&job.contexts["dep"], Context::Solved(_)));
         assert!(matches!(&job.contexts["more"], Context::Client(name) if name == "more"));
@@ -306,8 +277,6 @@ mod tests {
             ("ulimit", "nofile"),
             ("shm-size", "much"),
             ("context:dep", "input:gone"),
-            ("cache-imports", "[{"),
-            ("cache-imports", r#"[{"Type":"s3"}]"#),
         ] {
             assert!(job(&[wrong], &[]).is_err(), "{wrong:?}");
         }

@@ -2,6 +2,7 @@
 
 use crate::authz::Authorization;
 use crate::builds;
+use crate::cluster_cache::{self, PeerCaches};
 use crate::config::{Config, Loaded};
 use crate::host::{LocalAgents, NodeSystem, SwarmEvents, TunnelledApi, Warnings};
 use crate::listen::{self, Sockets};
@@ -90,17 +91,23 @@ async fn serve_with(
     });
     let authorization = Authorization::new(Plugins::default(), config.authorization_plugins.clone());
     authorization.check().await?;
+    let trust = config.builder.cluster_cache;
+    let peer_caches = PeerCaches {
+        runner: runner.clone(),
+        trust,
+    };
+    let builder = builds::open(&engine, config, Arc::new(peer_caches)).await?;
+    let offered_cache = cluster_cache::offered(&builder, trust);
     let swarm = Swarm::open(SwarmConfig {
         dir: config.data_root.join("swarm"),
         agents: Arc::new(LocalAgents::new(runner.clone())),
         events: Arc::new(SwarmEvents::new(engine.events.clone())),
-        images: Some(Arc::new(OfferedImages::new(runner.clone()))),
+        images: Some(Arc::new(OfferedImages::new(runner.clone(), offered_cache))),
         default_advertise_addr: config.swarm_default_advertise_addr.clone().unwrap_or_default(),
         timing: Default::default(),
     })
     .await;
     let warnings = Warnings::default();
-    let builder = builds::open(&engine, config).await?;
     let cache = Arc::new(Builds::new(builder.clone()));
     let buildkit = builds::buildkit(builder, cache.clone(), &engine, config)?;
     let api = router(Backends {

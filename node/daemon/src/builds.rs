@@ -4,7 +4,9 @@ use crate::config::Config as Daemon;
 use anyhow::{Context, Result, anyhow};
 use async_trait::async_trait;
 use shoal_api_backend::Bytes;
-use shoal_node_builder::{Builder, Builds, Config, Error, Limits, Network, Run, Runner, Source, Stream};
+use shoal_node_builder::{
+    Builder, Builds, Config, Error, Limits, Network, Peers, Run, Runner, Source, Stream,
+};
 use shoal_node_buildkit::{BuildKit, Settings};
 use shoal_node_core_host::ocispec::resources::Limits as Resources;
 use shoal_node_drivers_images::{InUse, Rootfs};
@@ -19,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 const OUTPUT_MAX: usize = 32;
 
 /// The builder over a started engine.
-pub async fn open(engine: &Engine, daemon: &Daemon) -> Result<Builder> {
+pub async fn open(engine: &Engine, daemon: &Daemon, peers: Arc<dyn Peers>) -> Result<Builder> {
     let disk = rustix::fs::statvfs(&daemon.data_root)?;
     let disk = disk.f_blocks.saturating_mul(disk.f_frsize);
     let config = Config {
@@ -30,7 +32,7 @@ pub async fn open(engine: &Engine, daemon: &Daemon) -> Result<Builder> {
     let runner = Arc::new(Steps {
         engine: engine.clone(),
     });
-    let builder = Builder::open(config, images, runner).await;
+    let builder = Builder::open(config, images, runner, peers).await;
     builder.map_err(|e| anyhow!("opening the builder: {e}"))
 }
 

@@ -7,6 +7,7 @@ mod args;
 mod assemble;
 mod authz;
 mod builds;
+mod cluster_cache;
 mod config;
 mod host;
 mod listen;

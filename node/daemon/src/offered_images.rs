@@ -15,11 +15,12 @@ use tonic::Status;
 
 pub struct OfferedImages {
     runner: Arc<TaskRunner>,
+    build_cache: Option<Arc<dyn asked::BuildCache>>,
 }
 
 impl OfferedImages {
-    pub fn new(runner: Arc<TaskRunner>) -> Self {
-        Self { runner }
+    pub fn new(runner: Arc<TaskRunner>, build_cache: Option<Arc<dyn asked::BuildCache>>) -> Self {
+        Self { runner, build_cache }
     }
 }
 
@@ -36,6 +37,10 @@ fn status(error: Error) -> Status {
 impl asked::Images for OfferedImages {
     fn knows(&self, node: &NodeId) -> bool {
         self.runner.peers().is_some_and(|peers| peers.knows(node))
+    }
+
+    fn build_cache(&self) -> Option<Arc<dyn asked::BuildCache>> {
+        self.build_cache.clone()
     }
 
     async fn resolve(&self, request: ResolveRequest) -> Result<ResolveResponse, Status> {

@@ -4,7 +4,7 @@ use async_trait::async_trait;
 use futures_util::stream::BoxStream;
 use shoal_api_backend::Duplex;
 use shoal_api_wire::images::{
-    MeetRequest, MeetResponse, Piece, ReadRequest, ResolveRequest, ResolveResponse,
+    FindStepResponse, MeetRequest, MeetResponse, Piece, ReadRequest, ResolveRequest, ResolveResponse,
 };
 use shoal_node_drivers_certs::{Credentials, Files};
 use shoal_raft_objects::{Cluster, NodeDescription, NodeId, Time};
@@ -81,6 +81,17 @@ pub trait Images: Send + Sync + 'static {
     async fn meet(&self, caller: &str, request: MeetRequest) -> Result<MeetResponse, Status>;
     /// The blob's pieces; nobody reading any more ends it.
     async fn read(&self, request: ReadRequest) -> Result<BlobPieces, Status>;
+    /// None if this node does not share it.
+    fn build_cache(&self) -> Option<Arc<dyn BuildCache>> {
+        None
+    }
+}
+
+/// This node's build cache, for other nodes of its cluster.
+pub trait BuildCache: Send + Sync + 'static {
+    fn find_step(&self, key: &str) -> FindStepResponse;
+    fn has_mount(&self, name: &str) -> bool;
+    fn read_mount(&self, name: &str) -> Result<BlobPieces, Status>;
 }
 
 /// Serves a client's HTTP connection that another node has passed on. Every request on it is answered here.

@@ -38,6 +38,9 @@ impl Conversation<'_> {
                     hostname: m.hostname,
                 });
                 let managers: Vec<_> = managers.collect();
+                session
+                    .peers
+                    .set_managers(managers.iter().map(|m| m.node.clone()).collect());
                 // A node that knew no manager could never come back.
                 if !managers.is_empty() {
                     session.managers.set(|known| known.managers = managers);

@@ -16,7 +16,7 @@ use crate::error::{Error, Result};
 use crate::snapshot::Snapshot;
 
 pub(crate) use checksum::{Hashes, checksum};
-pub(crate) use receive::{Folder, Folders, receive, unpacked};
+pub(crate) use receive::{Folder, Folders, receive, receive_with, unpacked};
 pub(crate) use remote::{checkout, clone, download, fetch, is_archive};
 pub(crate) use select::{Object, join, names, resolve, select, split};
 

@@ -66,26 +66,36 @@ impl Drop for Folder {
 /// Unpacks a tar, plain or compressed, and reads its stream to the end: some clients do not listen before.
 pub(crate) async fn receive(
     folders: &Folders,
-    mut body: BoxStream<Result<Bytes, shoal_api_backend::Error>>,
+    body: BoxStream<Result<Bytes, shoal_api_backend::Error>>,
+) -> Result<Folder> {
+    let body = body.map(|piece| piece.map_err(io::Error::other)).boxed();
+    receive_with(folders, body, |tar, path| unpacked(tar, path)).await
+}
+
+/// Has `fill` make a folder of a stream. Its reader fails before the disk is full.
+pub(crate) async fn receive_with(
+    folders: &Folders,
+    mut body: BoxStream<io::Result<Bytes>>,
+    fill: fn(&mut (dyn Read + Send), &Path) -> Result<()>,
 ) -> Result<Folder> {
     let folder = folders.make()?;
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let path = folder.path().to_owned();
     let work = crate::blocking(move || {
-        let source = BodyReader {
+        let mut source = BodyReader {
             pieces,
             rest: Bytes::new(),
             directory: path.clone(),
             until_look: 0,
         };
-        unpacked(source, &path)
+        fill(&mut source, &path)
     });
     let feed = async move {
         let mut sender = Some(sender);
         while let Some(piece) = body.next().await {
             let broken = piece.is_err();
             if let Some(to) = &sender
-                && to.send(piece.map_err(io::Error::other)).await.is_err()
+                && to.send(piece).await.is_err()
             {
                 sender = None;
             }

@@ -10,27 +10,32 @@ use std::sync::Arc;
 
 use rustix::fs::OFlags;
 use shoal_node_core_build::{Input, MountKind, Run};
-use shoal_node_drivers_images::{Images, Rootfs};
+use shoal_node_drivers_images::Rootfs;
 use shoal_node_os::copy::{self, Options};
 use shoal_node_os::root;
 use tokio::net::UnixListener;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 use zeroize::Zeroizing;
 
-use crate::cache_mounts::{CacheMounts, Owner};
+use crate::builder::Inner;
+use crate::cache_mounts::{Owner, copy_from_peers};
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::files::{Files, Folders};
+use crate::files::Files;
 use crate::runner::{Mount, Source};
 use crate::snapshot::Snapshot;
+use crate::transcript::Transcript;
 
 const SCRIPT_MODE: u32 = 0o755;
 
 /// Where mounts take their contents from.
 pub(super) struct Supplies<'a> {
-    pub images: &'a Images,
-    pub folders: &'a Folders,
-    pub caches: &'a Arc<CacheMounts>,
+    pub inner: &'a Inner,
+    pub transcript: &'a Transcript,
+    pub cancel: &'a CancellationToken,
+    /// No cache mount is copied from another node.
+    pub no_cache: bool,
     pub client: &'a Arc<dyn Client>,
     pub inputs: &'a [Input],
     /// One for each input.
@@ -88,7 +93,18 @@ pub(super) async fn prepare(run: &Run, supplies: &Supplies<'_>) -> Result<Prepar
                 });
                 let seed =
                     move |empty: &File| first.map_or(Ok(()), |(files, path)| seeded(&files, &path, empty));
-                let lease = supplies.caches.acquire(id, *sharing, owner, seed).await?;
+                let copy = async {
+                    if supplies.no_cache {
+                        return None;
+                    }
+                    let copy = copy_from_peers(supplies.inner, id, owner, supplies.transcript);
+                    supplies.cancel.run_until_cancelled(copy).await.flatten()
+                };
+                let lease = supplies
+                    .inner
+                    .mounts
+                    .acquire(id, *sharing, owner, copy, seed)
+                    .await?;
                 prepared.add(target, Source::Host(lease.path()), *read_only);
                 prepared.keepers.push(Box::new(lease));
             }
@@ -183,7 +199,7 @@ async fn bind(
         prepared.keepers.push(Box::new((found, files)));
         return Ok(Source::Host(PathBuf::from(name)));
     }
-    let scratch = Snapshot::new(supplies.images, None).await?;
+    let scratch = Snapshot::new(&supplies.inner.images, None).await?;
     let rootfs = Rootfs {
         lower: files.layers.clone(),
         ..scratch.rootfs.clone()
@@ -209,7 +225,7 @@ fn seeded(files: &Files, path: &str, empty: &File) -> Result<()> {
 /// A socket whose connections go to the client's agent.
 fn agent(supplies: &Supplies<'_>, id: &str, owner: Owner, prepared: &mut Prepared) -> Result<PathBuf> {
     let failed = |e: std::io::Error| Error::system(format!("forward the ssh agent: {e}"));
-    let folder = supplies.folders.make()?;
+    let folder = supplies.inner.folders.make()?;
     let path = folder.path().join("agent");
     let listener = UnixListener::bind(&path).map_err(failed)?;
     chown(&path, Some(owner.uid), Some(owner.gid)).map_err(failed)?;

@@ -45,9 +45,10 @@ pub(super) async fn run(
     cancel: &CancellationToken,
 ) -> Result<Vec<String>> {
     let supplies = Supplies {
-        images: &inner.images,
-        folders: &inner.folders,
-        caches: &inner.mounts,
+        inner,
+        transcript,
+        cancel,
+        no_cache: step.no_cache,
         client: &setting.client,
         inputs: &step.inputs,
         files,

@@ -12,6 +12,8 @@ use std::time::Duration;
 use tonic::Status;
 
 const CONTEXT: &str = "source.local";
+/// Matches no record. A filter without any value would match all.
+const NO_ID: &str = "none";
 
 pub(crate) async fn usage(shared: &Shared, filters: &[String]) -> Result<Vec<UsageRecord>, Status> {
     let filters = Terms::parse(filters)?;
@@ -33,8 +35,21 @@ pub(crate) async fn prune(shared: &Arc<Shared>, request: &PruneRequest) -> Resul
         max_used_space: request.max_used_space,
         min_free_space: request.min_free_space,
     };
-    for (key, value) in filters.equal.iter().flatten() {
-        options.filters.add(key, value.clone());
+    for term in filters.0.iter().filter(|term| term.operator == "==") {
+        options.filters.add(&term.key, term.value.clone());
+    }
+    // The builder knows equality only, so it is told the ids that other terms select. buildx sends `--filter id=X` as `id~=X`.
+    if filters.0.iter().any(|term| term.operator != "==") {
+        options.filters = Filters::new();
+        options.filters.add("id", NO_ID);
+        for record in before
+            .iter()
+            .cloned()
+            .map(of_cache)
+            .filter(|record| filters.admit(record))
+        {
+            options.filters.add("id", record.id);
+        }
     }
     if !age.is_zero() {
         options.filters.add("until", format!("{}s", age.as_secs()));
@@ -106,12 +121,8 @@ fn of_context(kept: &Kept) -> UsageRecord {
     }
 }
 
-/// `type==regular,id~=abc`: each text is one alternative, whose parts must all hold.
-struct Terms {
-    any: Vec<Vec<Term>>,
-    /// The parts that compare with `==`, where there is one alternative only.
-    equal: Option<Vec<(String, String)>>,
-}
+/// `type==regular,id~=abc`: all parts must hold.
+struct Terms(Vec<Term>);
 
 struct Term {
     key: String,
@@ -121,32 +132,18 @@ struct Term {
 
 impl Terms {
     fn parse(texts: &[String]) -> Result<Terms, Status> {
-        let mut any = Vec::new();
-        for text in texts.iter().filter(|text| !text.is_empty()) {
-            any.push(text.split(',').map(Term::parse).collect::<Result<Vec<_>, _>>()?);
+        let mut texts = texts.iter().filter(|text| !text.is_empty());
+        let terms = texts.next().into_iter().flat_map(|text| text.split(','));
+        match texts.next() {
+            None => terms.map(Term::parse).collect::<Result<_, _>>().map(Terms),
+            Some(_) => Err(Status::invalid_argument(
+                "one filter can be given, of terms like type==regular",
+            )),
         }
-        let equal = match &any[..] {
-            [all] if all.iter().all(|term| term.operator == "==") => Some(
-                all.iter()
-                    .map(|term| (term.key.clone(), term.value.clone()))
-                    .collect(),
-            ),
-            [] => Some(Vec::new()),
-            _ => {
-                return Err(Status::invalid_argument(
-                    "one filter can be given, of terms like type==regular",
-                ));
-            }
-        };
-        Ok(Terms { any, equal })
     }
 
     fn admit(&self, record: &UsageRecord) -> bool {
-        self.any.is_empty()
-            || self
-                .any
-                .iter()
-                .any(|all| all.iter().all(|term| term.admits(record)))
+        self.0.iter().all(|term| term.admits(record))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The client of a build as the builder asks it.
 
 use super::upload;
-use super::{PATIENCE, Session, Sessions, describe, ssh};
+use super::{ContentStore, PATIENCE, Session, Sessions, describe, ssh};
 use crate::files::contexts::{Contexts, Lease};
 use crate::files::receive::{outgoing, receive};
 use crate::files::tree::read_file;
@@ -14,10 +14,11 @@ use shoal_api_buildkit::filesync::CredentialsRequest;
 use shoal_api_buildkit::secrets::GetSecretRequest;
 use shoal_api_buildkit::ssh::CheckAgentRequest;
 use shoal_api_types::auth::AuthConfig;
-use shoal_node_builder::{Client, Connection, Error, Kind, Result, Secret, Tree, Wanted};
+use shoal_node_builder::{BlobStore, Client, Connection, Error, Kind, Result, Secret, Tree, Wanted};
+use shoal_node_drivers_images::Descriptor;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::OnceCell;
 use tonic::{Code, Request};
@@ -37,6 +38,8 @@ pub(crate) struct SessionClient {
     pub session: String,
     /// Directories that another session of the same client serves, by name.
     pub elsewhere: BTreeMap<String, String>,
+    /// The job's.
+    pub cache_manifest: Arc<OnceLock<Descriptor>>,
     /// The standard input, which can be read once.
     pub uploaded: OnceCell<Arc<Lease>>,
 }
@@ -125,6 +128,16 @@ impl Client for SessionClient {
             },
             () = session.gone() => Err(Error::canceled()),
         }
+    }
+
+    async fn cache_directory(&self, path: &str) -> Result<Arc<dyn BlobStore>> {
+        let session = self.session(&self.session).await?;
+        Ok(Arc::new(ContentStore::new(session, format!("local:{path}"))))
+    }
+
+    fn cache_written(&self, manifest: Descriptor) {
+        // All directories of a build get the same cache.
+        let _ = self.cache_manifest.set(manifest);
     }
 
     async fn has_ssh(&self, id: &str) -> Result<bool> {

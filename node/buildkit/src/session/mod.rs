@@ -1,16 +1,19 @@
 //! The connection on which a client serves us: its files, secrets, ssh agents and logins.
 
 mod client;
+mod content;
 mod ssh;
 mod tunnel;
 mod upload;
 
 pub(crate) use client::{SessionClient, UPLOAD};
+pub(crate) use content::ContentStore;
 pub(crate) use tunnel::tunnel;
 
 use crate::table::Table;
 use shoal_api_backend::{ClientSession, Duplex};
 use shoal_api_buildkit::MESSAGE_BYTES_MAX;
+use shoal_api_buildkit::content::content_client::ContentClient;
 use shoal_api_buildkit::files::Packet;
 use shoal_api_buildkit::filesync::BytesMessage;
 use shoal_api_buildkit::filesync::auth_client::AuthClient;
@@ -116,6 +119,7 @@ macro_rules! client {
 }
 
 impl Session {
+    client!(content, ContentClient);
     client!(files, FileSyncClient);
     client!(results, FileSendClient);
     client!(logins, AuthClient);

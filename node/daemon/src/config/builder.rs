@@ -1,4 +1,4 @@
-//! `builder` of `daemon.json`: what the build cache may have of the disk.
+//! `builder` of `daemon.json`: what the build cache may have of the disk, and with which nodes it is shared.
 
 use super::size;
 use serde::Deserialize;
@@ -9,6 +9,19 @@ use shoal_node_builder::Space;
 #[serde(default)]
 pub struct Builder {
     pub gc: Collection,
+    #[serde(rename = "clusterCache")]
+    pub cluster_cache: ClusterCache,
+}
+
+/// Whose steps and cache mounts this node takes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ClusterCache {
+    #[default]
+    All,
+    Managers,
+    /// Nobody's, and it offers none.
+    Off,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -19,6 +32,7 @@ pub struct Collection {
     pub default_reserved_space: Value,
     pub default_max_used_space: Value,
     pub default_min_free_space: Value,
+    pub max_cache_mount_space: Value,
     /// Of several rules the last counts: in Docker it is the one for everything.
     pub policy: Vec<Rule>,
 }
@@ -39,6 +53,7 @@ impl Default for Collection {
             default_reserved_space: Value::Null,
             default_max_used_space: Value::Null,
             default_min_free_space: Value::Null,
+            max_cache_mount_space: Value::Null,
             policy: Vec::new(),
         }
     }
@@ -65,11 +80,13 @@ impl Builder {
         )?;
         let max_used = of("maxUsedSpace", [&rule.max_used_space, &gc.default_max_used_space])?;
         let min_free = of("minFreeSpace", [&rule.min_free_space, &gc.default_min_free_space])?;
+        let max_mount = of("maxCacheMountSpace", [&gc.max_cache_mount_space, &Value::Null])?;
         Ok(Some(Space {
             reserved: reserved.unwrap_or(disk / 10),
             // Space that is to be kept was the most there could be, before there were other bounds.
             max_used: max_used.or(reserved).unwrap_or(disk / 10 * 6),
             min_free: min_free.unwrap_or(disk / 5),
+            max_mount: max_mount.unwrap_or(0),
         }))
     }
 }

@@ -10,6 +10,7 @@ mod merge;
 mod tests;
 
 use crate::args::Args;
+pub use builder::ClusterCache;
 pub use merge::merge;
 use serde::Deserialize;
 use serde_json::Value;

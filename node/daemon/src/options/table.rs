@@ -413,7 +413,7 @@ pub const KNOWN: &[Known] = &[
     file_works(
         "builder",
         Map,
-        "Space for the build cache (`gc`; default at most 60% of the disk, with 20% of it free)",
+        "Space for the build cache (`gc`; default at most 60% of the disk, with 20% of it free), and whose cache this node uses (`clusterCache`: all, managers or off; default all)",
     ),
     file("containerd-plugin-namespace", Text),
     file("nri-opts", Map),

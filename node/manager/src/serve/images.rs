@@ -1,9 +1,12 @@
 //! This node's images for other nodes of its cluster: who calls is checked here, the rest is the engine's.
 
 use super::ServerState;
-use crate::host::BlobPieces;
+use crate::host::{BlobPieces, BuildCache};
 use shoal_api_wire::images::images_server::{Images, ImagesServer};
-use shoal_api_wire::images::{MeetRequest, MeetResponse, ReadRequest, ResolveRequest, ResolveResponse};
+use shoal_api_wire::images::{
+    CacheMountRequest, FindCacheMountResponse, FindStepRequest, FindStepResponse, MeetRequest, MeetResponse,
+    ReadRequest, ResolveRequest, ResolveResponse,
+};
 use shoal_api_wire::pieces;
 use shoal_node_drivers_certs::Peer;
 use std::convert::Infallible;
@@ -84,6 +87,13 @@ impl Service {
         }
     }
 
+    fn build_cache(&self, extensions: &Extensions) -> Result<Arc<dyn BuildCache>, Status> {
+        let (images, _) = self.allowed(extensions)?;
+        images
+            .build_cache()
+            .ok_or_else(|| Status::unimplemented("this node does not share its build cache"))
+    }
+
     async fn blob(&self, request: Request<Body>) -> Result<BlobPieces, Status> {
         let (images, _) = self.allowed(request.extensions())?;
         images.read(pieces::request(request.into_inner()).await?).await
@@ -93,6 +103,7 @@ impl Service {
 #[tonic::async_trait]
 impl Images for Service {
     type ReadStream = BlobPieces;
+    type ReadCacheMountStream = BlobPieces;
 
     async fn resolve(&self, request: Request<ResolveRequest>) -> Result<Response<ResolveResponse>, Status> {
         let (images, _) = self.allowed(request.extensions())?;
@@ -110,5 +121,30 @@ impl Images for Service {
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
         let (images, _) = self.allowed(request.extensions())?;
         images.read(request.into_inner()).await.map(Response::new)
+    }
+
+    async fn find_step(
+        &self,
+        request: Request<FindStepRequest>,
+    ) -> Result<Response<FindStepResponse>, Status> {
+        let cache = self.build_cache(request.extensions())?;
+        Ok(Response::new(cache.find_step(&request.get_ref().key)))
+    }
+
+    async fn find_cache_mount(
+        &self,
+        request: Request<CacheMountRequest>,
+    ) -> Result<Response<FindCacheMountResponse>, Status> {
+        let cache = self.build_cache(request.extensions())?;
+        let found = cache.has_mount(&request.get_ref().name);
+        Ok(Response::new(FindCacheMountResponse { found }))
+    }
+
+    async fn read_cache_mount(
+        &self,
+        request: Request<CacheMountRequest>,
+    ) -> Result<Response<BlobPieces>, Status> {
+        let cache = self.build_cache(request.extensions())?;
+        cache.read_mount(&request.get_ref().name).map(Response::new)
     }
 }

@@ -11,7 +11,7 @@ pub fn digests(texts: &[String]) -> Result<Vec<Digest>> {
     texts.iter().map(|text| digest(text)).collect()
 }
 
-fn descriptor(from: &Descriptor) -> wire::Descriptor {
+pub fn descriptor(from: &Descriptor) -> wire::Descriptor {
     wire::Descriptor {
         media_type: from.media_type.clone(),
         digest: from.digest.to_string(),
@@ -19,7 +19,7 @@ fn descriptor(from: &Descriptor) -> wire::Descriptor {
     }
 }
 
-fn descriptor_from(from: &wire::Descriptor) -> Result<Descriptor> {
+pub fn descriptor_from(from: &wire::Descriptor) -> Result<Descriptor> {
     Ok(Descriptor::new(
         &from.media_type,
         digest(&from.digest)?,

@@ -1,0 +1,124 @@
+//! Joins the builder's cache with the cluster: this node's questions to others, and its answers to theirs.
+
+use crate::config::ClusterCache;
+use async_trait::async_trait;
+use futures_util::{StreamExt, TryStreamExt};
+use shoal_api_backend::{BoxStream, Bytes};
+use shoal_api_wire::images::images_client::ImagesClient;
+use shoal_api_wire::images::{CacheMountRequest, FindStepRequest, FindStepResponse, Piece};
+use shoal_node_builder::{Builder, Error, Peers, Result, StepOffer};
+use shoal_node_drivers_images::Transport;
+use shoal_node_manager::host::{BlobPieces, BuildCache};
+use shoal_node_tasks::TaskRunner;
+use shoal_node_tasks::peers::{PeerNodes, wire};
+use std::sync::Arc;
+use tonic::Status;
+use tonic::transport::Channel;
+
+/// The other nodes as the builder asks them; nobody outside of a swarm.
+pub struct PeerCaches {
+    pub runner: Arc<TaskRunner>,
+    pub trust: ClusterCache,
+}
+
+impl PeerCaches {
+    fn client(&self, node: &str) -> Result<ImagesClient<Channel>> {
+        let peers = self
+            .runner
+            .peers()
+            .ok_or_else(|| Error::failed("this node is in no swarm"))?;
+        peers.images(&node.into()).map_err(failed)
+    }
+}
+
+/// Also the `Unimplemented` of an earlier build: to the builder each failure is a miss.
+fn failed(status: Status) -> Error {
+    Error::failed(status.message())
+}
+
+#[async_trait]
+impl Peers for PeerCaches {
+    fn trusted(&self) -> Vec<String> {
+        let Some(peers) = self.runner.peers() else {
+            return Vec::new();
+        };
+        let trusted = peers.others().into_iter().filter(|node| match self.trust {
+            ClusterCache::All => true,
+            ClusterCache::Managers => peers.is_manager(node),
+            ClusterCache::Off => false,
+        });
+        trusted.map(|node| node.to_string()).collect()
+    }
+
+    fn transport(&self) -> Arc<dyn Transport> {
+        Arc::new(PeerNodes::new(self.runner.peers()))
+    }
+
+    async fn find_step(&self, node: &str, key: &str) -> Result<Option<StepOffer>> {
+        let request = FindStepRequest { key: key.to_owned() };
+        let answer = self
+            .client(node)?
+            .find_step(request)
+            .await
+            .map_err(failed)?
+            .into_inner();
+        let Some(blob) = answer.blob else { return Ok(None) };
+        let invalid = |error| Error::failed(format!("read the offer of a step: {error}"));
+        Ok(Some(StepOffer {
+            diff_id: wire::digest(&answer.diff_id).map_err(invalid)?,
+            blob: wire::descriptor_from(&blob).map_err(invalid)?,
+            created: answer.created,
+        }))
+    }
+
+    async fn has_mount(&self, node: &str, name: &str) -> Result<bool> {
+        let request = CacheMountRequest {
+            name: name.to_owned(),
+        };
+        let answer = self.client(node)?.find_cache_mount(request).await;
+        Ok(answer.map_err(failed)?.into_inner().found)
+    }
+
+    async fn read_mount(&self, node: &str, name: &str) -> Result<BoxStream<Result<Bytes>>> {
+        let request = CacheMountRequest {
+            name: name.to_owned(),
+        };
+        let answer = self.client(node)?.read_cache_mount(request).await;
+        let pieces = answer.map_err(failed)?.into_inner();
+        Ok(pieces.map_ok(|piece| piece.data).map_err(failed).boxed())
+    }
+}
+
+/// What other nodes get of this builder's cache.
+pub fn offered(builder: &Builder, trust: ClusterCache) -> Option<Arc<dyn BuildCache>> {
+    match trust {
+        ClusterCache::All | ClusterCache::Managers => Some(Arc::new(OfferedCache(builder.clone()))),
+        ClusterCache::Off => None,
+    }
+}
+
+struct OfferedCache(Builder);
+
+impl BuildCache for OfferedCache {
+    fn find_step(&self, key: &str) -> FindStepResponse {
+        let found = self.0.offer_step(key).map(|offer| FindStepResponse {
+            blob: Some(wire::descriptor(&offer.blob)),
+            diff_id: offer.diff_id.to_string(),
+            created: offer.created,
+        });
+        found.unwrap_or_default()
+    }
+
+    fn has_mount(&self, name: &str) -> bool {
+        self.0.offers_mount(name)
+    }
+
+    fn read_mount(&self, name: &str) -> Result<BlobPieces, Status> {
+        let aborted = |error: Error| Status::aborted(error.message);
+        let tar = self.0.send_mount(name).map_err(aborted)?;
+        Ok(tar
+            .map_ok(|data| Piece { data, moved: 0 })
+            .map_err(aborted)
+            .boxed())
+    }
+}
