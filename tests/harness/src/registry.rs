@@ -125,6 +125,16 @@ impl Registry {
         if self.tls { "https" } else { "http" }
     }
 
+    /// How many blobs it has stored, manifests among them.
+    pub fn blobs(&self) -> usize {
+        let found = crate::run(
+            Command::new("find")
+                .arg(&self.dir)
+                .args(["-path", "*/blobs/*/data"]),
+        );
+        String::from_utf8_lossy(&found.stdout).lines().count()
+    }
+
     /// A name in it.
     pub fn name(&self, repository: &str) -> String {
         format!("{}/{repository}", self.host)

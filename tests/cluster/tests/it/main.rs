@@ -2,6 +2,7 @@
 
 mod acked;
 mod attached;
+mod build_cache;
 mod chaos;
 mod churn;
 mod clocks;

@@ -1,5 +1,7 @@
 //! `docker build` as it comes, with buildx; bake, and Compose's `up --build`.
 
+mod cache;
+
 use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{Guests, docker, run};
 use std::fs;

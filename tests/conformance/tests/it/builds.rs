@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 use shoal_tests_conformance::{Engine, IMAGE};
-use shoal_tests_harness::run;
+use shoal_tests_harness::{eventually, family, run};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -296,23 +296,22 @@ fn a_killed_daemon_goes_on_from_the_finished_steps() {
     let text = "FROM shoaltest\nRUN cat /proc/sys/kernel/random/uuid > /once\nRUN sleep 600\n";
     let project = Project::new(&[("Dockerfile", text)]);
     let mut building = command(&e, &project, &[]).spawn().expect("docker starts");
-    let is_running = |e: &Engine| {
-        let usage = e.api("GET", "/v1.51/system/df?type=build-cache", None);
-        let usage: Value = serde_json::from_slice(&usage.body).expect("JSON");
-        usage["BuildCache"]
-            .as_array()
-            .is_some_and(|caches| !caches.is_empty())
-    };
-    for _ in 0..200 {
-        if is_running(&e) {
-            break;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
-    std::thread::sleep(std::time::Duration::from_secs(1));
     let host = e.host().expect("our own");
+    let sleeps =
+        |pid: &u32| std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| line == b"sleep\x00600\0");
+    let soon = std::time::Duration::from_secs(60);
+    let step = eventually("the second step runs", soon, || {
+        family(&host.processes()).into_iter().find(sleeps)
+    });
+    let count = |path: &Path| std::fs::read_dir(path).expect("a folder").count();
+    let left = ["snapshots", "builder/contexts"].map(|name| host.data_root().join(name));
+    assert_ne!(count(&left[0]), 0);
+    std::thread::sleep(std::time::Duration::from_secs(1));
     host.kill();
     host.start();
+    eventually("the step's process and files are gone", soon, || {
+        (!sleeps(&step) && left.iter().all(|path| count(path) == 0)).then_some(())
+    });
     let _ = building.kill();
     let _ = building.wait();
     project.write("Dockerfile", &text.replace("RUN sleep 600", "RUN cat /once"));
