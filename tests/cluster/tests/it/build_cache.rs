@@ -1,6 +1,7 @@
 //! What one node has built, no other builds again. Steps write random words, so equal words prove that a step did not run.
 
 use crate::images::{LOCAL, await_all, global, id};
+use crate::mixed_builds::earlier;
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, eventually, run, run_ok};
 use std::fs;
@@ -145,4 +146,15 @@ fn a_new_cache_mount_starts_from_a_peers_copy() {
     c.hosts[0].api("POST", "/v1.51/build/prune?all=1", None);
     build(&c.hosts[0], Door::Classic, &["--no-cache"], &run("ls > /word"));
     assert_eq!(word(&c.hosts[0]), "");
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn mixed_builds_share_steps_under_an_earlier_leader() {
+    let c = Cluster::form_of_builds(&[earlier(), None, None]);
+    await_peers(&c, "ready");
+    let steps = format!("RUN --mount=type=cache,target=/c {RANDOM} > /word");
+    build(&c.hosts[1], Door::Classic, &[], &steps);
+    build(&c.hosts[2], Door::Classic, &[], &steps);
+    assert_eq!(word(&c.hosts[2]), word(&c.hosts[1]));
 }

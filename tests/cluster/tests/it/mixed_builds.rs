@@ -12,7 +12,7 @@ use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, eventually};
 use std::path::PathBuf;
 
-fn earlier() -> Option<PathBuf> {
+pub fn earlier() -> Option<PathBuf> {
     Some(PathBuf::from(
         std::env::var_os("SHOAL_EARLIER").expect("SHOAL_EARLIER=FOLDER"),
     ))
