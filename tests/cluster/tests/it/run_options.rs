@@ -80,7 +80,13 @@ fn tasks_get_run_options_only_where_allowed() {
         &["sleep", "1000"],
     );
     let tasks = await_containers(worker, "gpu", 2);
-    let mut gpus = [0, 1].map(|n| inside(&tasks[n], "echo $GPU"));
+    let mut gpus = [0, 1].map(|n| {
+        let environment = inside(&tasks[n], "cat /proc/1/environ");
+        environment
+            .split('\0')
+            .filter_map(|variable| variable.strip_prefix("GPU="))
+            .collect::<String>()
+    });
     gpus.sort();
     assert_eq!(gpus, ["0", "1"]);
     await_error(manager, "gpu", "insufficient resources on 1 node");
