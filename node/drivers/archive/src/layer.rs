@@ -8,7 +8,7 @@ use rustix::io::Errno;
 
 use shoal_node_os::beneath::DEPTH_MAX;
 use shoal_node_os::listing::Listing;
-use shoal_node_os::{descriptor, overlay, root};
+use shoal_node_os::{descriptor, overlay, root, tree};
 
 use crate::error::{Error, Result};
 use crate::pack::Packer;
@@ -30,6 +30,7 @@ pub struct Whole<'a> {
 /// their data and directories that lack their contents are written as they are there.
 pub fn layer<W: Write>(upper: BorrowedFd<'_>, whole: Option<Whole<'_>>, out: W) -> Result<(W, bool)> {
     let mut packer = Packer::new(out);
+    packer.strict = true;
     if let Some(whole) = whole {
         packer.shift = Shifted::new(whole.shift, whole.root);
     }
@@ -47,11 +48,12 @@ pub fn layer<W: Write>(upper: BorrowedFd<'_>, whole: Option<Whole<'_>>, out: W) 
             continue;
         };
         let next = next.to_bytes();
-        // What is gone by now is left out.
-        let Ok(fd) = descriptor::entry(listing.fd.as_fd(), next) else {
+        let Some(fd) = packer.present(descriptor::entry(listing.fd.as_fd(), next), &name)? else {
             continue;
         };
-        let Ok(stat) = fstat(&fd) else { continue };
+        let Some(stat) = packer.present(fstat(&fd), &name)? else {
+            continue;
+        };
         if overlay::is_whiteout(&stat) {
             name.extend_from_slice(WHITEOUT);
             name.extend_from_slice(next);
@@ -85,7 +87,7 @@ pub fn layer<W: Write>(upper: BorrowedFd<'_>, whole: Option<Whole<'_>>, out: W) 
             if levels.len() >= DEPTH_MAX {
                 return Err(Error::os("read a tree that is too deep", Errno::NAMETOOLONG));
             }
-            let Ok(below) = descriptor::directory(fd.as_fd()) else {
+            let Some(below) = packer.present(descriptor::directory(fd.as_fd()), &name)? else {
                 continue;
             };
             if let Some(whole) = whole
@@ -105,7 +107,9 @@ pub fn layer<W: Write>(upper: BorrowedFd<'_>, whole: Option<Whole<'_>>, out: W) 
                 mark(&mut packer, &name)?;
                 name.truncate(length);
             }
-            let Ok(below) = Listing::open(below) else { continue };
+            let Some(below) = packer.present(Listing::open(below), &name)? else {
+                continue;
+            };
             levels.push((below, length));
         }
     }
@@ -126,4 +130,25 @@ fn mark<W: Write>(packer: &mut Packer<W>, name: &[u8]) -> Result<()> {
         xattrs: &[],
     };
     packer.out.header(&entry).map_err(Error::Stream)
+}
+
+/// Deletes in `parent` what the member `name` of a layer stands for. None if it is no whiteout.
+pub(crate) fn whiteout(parent: BorrowedFd<'_>, name: &[u8]) -> Option<rustix::io::Result<()>> {
+    Some(match name.strip_prefix(WHITEOUT)? {
+        _ if name == OPAQUE => clear(parent),
+        b"" | b"." | b".." => Err(Errno::INVAL),
+        hidden => match tree::remove(parent, hidden) {
+            Err(Errno::NOENT) => Ok(()),
+            removed => removed,
+        },
+    })
+}
+
+/// Removes everything in a directory.
+pub(crate) fn clear(directory: BorrowedFd<'_>) -> rustix::io::Result<()> {
+    let mut listing = Listing::open(descriptor::directory(directory)?)?;
+    while let Some(name) = listing.next()? {
+        tree::remove(directory, name.to_bytes())?;
+    }
+    Ok(())
 }

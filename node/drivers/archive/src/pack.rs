@@ -43,12 +43,23 @@ pub fn export<W: Write>(root: BorrowedFd<'_>, shift: &Shift, out: W) -> Result<W
     packer.finish()
 }
 
+/// Writes a directory itself, as `.`, and everything in it, or fails.
+pub fn volume<W: Write>(top: BorrowedFd<'_>, out: W) -> Result<W> {
+    let mut packer = Packer::new(out);
+    packer.strict = true;
+    let top = descriptor::directory(top).map_err(Error::on("open", b"."))?;
+    packer.tree(top, b".".to_vec(), true)?;
+    packer.finish()
+}
+
 pub(crate) struct Packer<W: Write> {
     pub out: Writer<W>,
     /// Names in the archive of files with several names, by where they are.
     links: HashMap<(u64, u64), Vec<u8>>,
     bytes: usize,
     pub shift: Shifted,
+    /// A file that cannot be looked at is an error. Otherwise it is left out, as by `docker cp`.
+    pub strict: bool,
 }
 
 impl<W: Write> Packer<W> {
@@ -58,6 +69,15 @@ impl<W: Write> Packer<W> {
             links: HashMap::new(),
             bytes: 0,
             shift: Shifted::default(),
+            strict: false,
+        }
+    }
+
+    /// None for a file that is left out. One that is gone by now always is.
+    pub fn present<T>(&self, found: std::result::Result<T, Errno>, name: &[u8]) -> Result<Option<T>> {
+        match found {
+            Err(errno) if self.strict && errno != Errno::NOENT => Err(Error::on("read", name)(errno)),
+            found => Ok(found.ok()),
         }
     }
 
@@ -90,17 +110,21 @@ impl<W: Write> Packer<W> {
                 continue;
             };
             name.extend_from_slice(next.to_bytes());
-            // What is gone by now, or cannot be looked at, is left out.
-            let Ok(fd) = descriptor::entry(listing.fd.as_fd(), next.to_bytes()) else {
+            let Some(fd) = self.present(descriptor::entry(listing.fd.as_fd(), next.to_bytes()), &name)?
+            else {
                 continue;
             };
-            let Ok(stat) = fstat(&fd) else { continue };
+            let Some(stat) = self.present(fstat(&fd), &name)? else {
+                continue;
+            };
             self.one(fd.as_fd(), &stat, &name)?;
             if descriptor::kind(&stat) == FileType::Directory {
                 if levels.len() >= DEPTH_MAX {
                     return Err(Error::os("read a tree that is too deep", Errno::NAMETOOLONG));
                 }
-                let Ok(below) = descriptor::directory(fd.as_fd()).and_then(Listing::open) else {
+                let Some(below) =
+                    self.present(descriptor::directory(fd.as_fd()).and_then(Listing::open), &name)?
+                else {
                     continue;
                 };
                 name.push(b'/');
@@ -145,7 +169,7 @@ impl<W: Write> Packer<W> {
         }
         let target;
         if kind == Type::Symlink {
-            let Ok(link) = descriptor::link_target(fd) else {
+            let Some(link) = self.present(descriptor::link_target(fd), name)? else {
                 return Ok(());
             };
             target = link;

@@ -17,6 +17,7 @@ use shoal_node_os::decompress::decompress;
 use shoal_node_os::{descriptor, root, tree, xattrs};
 
 use crate::error::{Error, Result};
+use crate::layer::{clear, whiteout};
 use crate::path::ClientPath;
 use crate::shift::{Shift, Shifted};
 use crate::stat::followed;
@@ -34,6 +35,19 @@ pub struct Options {
     pub owner: Option<(u32, u32)>,
     /// What the archive's owners are to us.
     pub shift: Shift,
+    pub content: Content,
+}
+
+/// What an archive stands for.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Content {
+    /// Files to be added.
+    #[default]
+    Files,
+    /// What [`crate::layer`] wrote: its whiteouts delete.
+    Layer,
+    /// What [`crate::volume`] wrote: it replaces the directory's content, owner and mode.
+    Volume,
 }
 
 /// Unpacks `source`, plain or compressed, into the directory at `path` in `root`.
@@ -115,13 +129,23 @@ impl Unpacker {
             return Err(Error::on("openat", &member.path)(Errno::NAMETOOLONG));
         }
         let Some((&name, above)) = parts.split_last() else {
-            // The directory that we unpack into stays what it is.
             return match member.kind {
+                Kind::Directory if self.options.content == Content::Volume => {
+                    let top = self.enter(&[], &member.path)?;
+                    clear(top.as_fd()).map_err(Error::on("unlinkat", &member.path))?;
+                    self.extract(tar, member, &[b"."], top.as_fd(), b".")
+                }
+                // The directory that we unpack into stays what it is.
                 Kind::Directory => Ok(()),
                 _ => Err(refused()),
             };
         };
         let parent = self.enter(above, &member.path)?;
+        if self.options.content == Content::Layer
+            && let Some(deleted) = whiteout(parent.as_fd(), name)
+        {
+            return deleted.map_err(Error::on("unlinkat", &member.path));
+        }
         let extracted = self.extract(tar, member, &parts, parent.as_fd(), name);
         self.parent.get_or_insert((above.join(&b'/'), parent));
         extracted

@@ -76,6 +76,7 @@ impl Containers {
                 no_overwrite_dir_non_dir: options.no_overwrite_dir_non_dir,
                 owner,
                 shift: place.shift().clone(),
+                ..Options::default()
             };
             driver::unpack(place.root(), &path, reader, unpacking).map_err(fail)
         })?;

@@ -1,7 +1,7 @@
 //! Archives made wrong, unpacked for real: whatever comes of it, it comes of it inside the target.
 
 use crate::{entry, open};
-use shoal_node_drivers_archive::{ClientPath, Options, unpack};
+use shoal_node_drivers_archive::{ClientPath, Content, Options, unpack};
 use shoal_tests_mutate::mutations;
 use std::fs;
 use std::os::fd::AsFd;
@@ -23,6 +23,9 @@ fn whatever_is_in_it_stays_in_the_target() {
     fs::write(outside.join("f"), "mine").expect("written");
     let link = outside.display().to_string();
     let seed = [
+        entry(b'5', ".", "", b""),
+        entry(b'0', ".wh.gone", "", b""),
+        entry(b'0', ".wh..wh..opq", "", b""),
         entry(b'5', "d", "", b""),
         entry(b'0', "d/f", "", b"hello"),
         entry(b'2', "d/l", &link, b""),
@@ -50,7 +53,10 @@ fn whatever_is_in_it_stays_in_the_target() {
             descriptor.as_fd(),
             &ClientPath::new("/t"),
             &bytes[..],
-            Options::default(),
+            Options {
+                content: [Content::Files, Content::Layer, Content::Volume][round % 3],
+                ..Options::default()
+            },
         );
         assert_eq!(
             fs::read_dir(&root).expect("listed").count(),
@@ -62,4 +68,30 @@ fn whatever_is_in_it_stays_in_the_target() {
         assert_eq!(fs::read_dir(dir.path()).expect("listed").count(), 2, "above");
         fs::remove_dir_all(&root).expect("removed");
     });
+}
+
+#[test]
+fn whiteouts_delete_nothing_outside_the_target() {
+    for name in [".wh...", ".wh..", "up/.wh.kept", "up/.wh..wh..opq"] {
+        let dir = tempfile::tempdir().expect("a folder");
+        fs::create_dir(dir.path().join("t")).expect("made");
+        fs::write(dir.path().join("kept"), "").expect("written");
+        let layer = [
+            entry(b'2', "up", "..", b""),
+            entry(b'0', name, "", b""),
+            vec![0; 1024],
+        ]
+        .concat();
+        let options = Options {
+            content: Content::Layer,
+            ..Options::default()
+        };
+        let done = unpack(
+            open(dir.path()).as_fd(),
+            &ClientPath::new("/t"),
+            &layer[..],
+            options,
+        );
+        assert!(done.is_err() && dir.path().join("kept").exists(), "{name}");
+    }
 }
