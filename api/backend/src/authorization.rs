@@ -17,6 +17,8 @@ pub struct Call {
     pub body: Option<Bytes>,
     /// The client's certificates in DER, its own first; none without TLS.
     pub certificates: Vec<Vec<u8>>,
+    /// The id of the node that has passed the call on.
+    pub node: Option<String>,
 }
 
 /// An answer that is about to be given.

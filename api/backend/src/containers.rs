@@ -119,6 +119,8 @@ pub struct CommitContainer {
 /// Everything about containers but exec. `id` is an id, an unambiguous prefix of one, or a name.
 #[async_trait]
 pub trait Containers: Send + Sync + 'static {
+    /// Whether `id` means a container of this engine, or several. Never blocks.
+    fn contains(&self, id: &str) -> bool;
     async fn create(&self, request: CreateContainer) -> Result<CreateResponse>;
     async fn list(&self, options: ListContainers) -> Result<Vec<Arc<Listed>>>;
     async fn inspect(&self, id: &str, size: bool) -> Result<ContainerInspect>;
@@ -152,6 +154,10 @@ pub trait Containers: Send + Sync + 'static {
     /// A tar of `path`.
     async fn archive_get(&self, id: &str, path: &str) -> Result<(PathStat, BoxStream<Result<Bytes>>)>;
     async fn archive_put(&self, id: &str, options: PutArchive, tar: BoxStream<Result<Bytes>>) -> Result<()>;
+    /// A tar of the volume at `mount`, or for `/` of the container's own layer, with whiteouts. The container does not run.
+    async fn export_data(&self, id: &str, mount: &str) -> Result<BoxStream<Result<Bytes>>>;
+    /// Puts such a tar into a container that has never run, durably. A volume is emptied first.
+    async fn import_data(&self, id: &str, mount: &str, tar: BoxStream<Result<Bytes>>) -> Result<()>;
     /// One sample a second, or one when `stream` is off; `one_shot` does not wait for a second reading.
     async fn stats(&self, id: &str, stream: bool, one_shot: bool) -> Result<BoxStream<Result<Stats>>>;
 }

@@ -8,6 +8,8 @@ use shoal_api_types::exec::*;
 
 #[async_trait]
 pub trait Execs: Send + Sync + 'static {
+    /// Never blocks.
+    fn contains(&self, id: &str) -> bool;
     /// Answers the exec's id.
     async fn create(&self, container: &str, request: ExecCreateRequest) -> Result<String>;
     /// Starts in the background.

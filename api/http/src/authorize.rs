@@ -30,6 +30,7 @@ pub(crate) async fn request(
         headers: headers(request.headers()),
         body: None,
         certificates: origin.certificates.to_vec(),
+        node: origin.peer.as_ref().map(|peer| peer.node_id.clone()),
     };
     let path = without_version(request.uri().path());
     let shown =
@@ -102,7 +103,7 @@ fn without_version(path: &str) -> &str {
 fn is_upload(method: &Method, path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).take(4).collect();
     match parts[..] {
-        ["containers", _, "archive"] => method == Method::PUT,
+        ["containers", _, .., "archive" | "data"] => method == Method::PUT,
         ["build"]
         | ["session"]
         | ["grpc"]

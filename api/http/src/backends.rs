@@ -1,7 +1,7 @@
 //! The implementations behind the API.
 
 use shoal_api_backend::{
-    BuildKit, Builds, Containers, Execs, Forwarding, Images, Networks, Swarm, System, Volumes,
+    BuildKit, Builds, Containers, Execs, Forwarding, Images, Networks, Remote, Swarm, System, Volumes,
 };
 use std::sync::Arc;
 
@@ -18,4 +18,6 @@ pub struct Backends {
     pub system: Arc<dyn System>,
     pub swarm: Arc<dyn Swarm>,
     pub forwarding: Arc<dyn Forwarding>,
+    /// Without it only this node's containers are served.
+    pub remote: Option<Arc<dyn Remote>>,
 }

@@ -46,7 +46,10 @@ pub(crate) const SEARCH: &[&str] = &["is-automated", "is-official", "stars"];
 
 /// Reads `filters=`; keys that are not in `known` are refused.
 pub(crate) fn read(params: &Params, known: &[&str]) -> Result<Filters, Failure> {
-    let filters = any(params)?;
+    self::known(any(params)?, known)
+}
+
+pub(crate) fn known(filters: Filters, known: &[&str]) -> Result<Filters, Failure> {
     match filters.unknown_key(known) {
         Some(key) => Err(Error::invalid(format!("invalid filter '{key}'")).into()),
         None => Ok(filters),

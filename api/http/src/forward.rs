@@ -1,14 +1,17 @@
-//! A cluster call on its way to a manager: the request itself is replayed as HTTP/1.1 over a connection to that manager, and
-//! the answer relayed as it comes, streams and upgrades included, so that a client cannot tell.
+//! A call on its way to another node: the request itself is replayed as HTTP/1.1 over a connection to that node, and the
+//! answer relayed as it comes, streams and upgrades included, so that a client cannot tell.
 
 use crate::connection::Origin;
+use crate::hijack::pump;
 use crate::reply;
 use axum::body::Body;
+use axum::response::IntoResponse;
 use axum::response::Response;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
 use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use shoal_api_backend::{ApiVersion, Duplex, Error};
 use std::time::Duration;
 
@@ -38,16 +41,6 @@ pub async fn ask(
     path: &str,
     body: Option<&impl serde::Serialize>,
 ) -> Result<bytes::Bytes, Error> {
-    let unreachable = |reason: String| {
-        Error::unavailable(format!(
-            "rpc error: code = Unavailable desc = could not reach a manager of the swarm: {reason}"
-        ))
-    };
-    let (mut sender, connection) = http1::Builder::new()
-        .handshake(TokioIo::new(duplex))
-        .await
-        .map_err(|e| unreachable(e.to_string()))?;
-    tokio::spawn(connection);
     let content = match body {
         Some(body) => serde_json::to_vec(body).map_err(|e| Error::system(e.to_string()))?,
         None => Vec::new(),
@@ -55,64 +48,105 @@ pub async fn ask(
     let request = Request::builder()
         .method(method)
         .uri(path)
-        .header(header::HOST, "docker")
         .header(header::CONTENT_TYPE, "application/json")
-        .header(FORWARDED, "1")
         .body(Body::from(content))
         .map_err(|e| Error::system(e.to_string()))?;
-    let answer = async {
-        let response = sender.send_request(request).await.map_err(|e| e.to_string())?;
-        let status = response.status();
-        let body = http_body_util::Limited::new(response.into_body(), ANSWER_BYTES_MAX);
-        let body = http_body_util::BodyExt::collect(body)
-            .await
-            .map_err(|e| e.to_string())?;
-        Ok::<_, String>((status, body.to_bytes()))
-    };
-    let (status, body) = tokio::time::timeout(ANSWER_PATIENCE, answer)
-        .await
-        .map_err(|_| unreachable("no answer in time".into()))?
-        .map_err(unreachable)?;
-    if status.is_success() {
-        return Ok(body);
-    }
-    let said: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-    let message = said["message"].as_str().unwrap_or("refused without a word");
-    Err(Error::new(reply::class_of(status), message))
+    let answer = async { whole(call(duplex, request, unreachable).await?.into_body()).await };
+    let answer = tokio::time::timeout(ANSWER_PATIENCE, answer).await;
+    answer.map_err(|_| unreachable("no answer in time".into()))?
 }
 
-/// Replays the request over `duplex` and relays the answer.
-pub(crate) async fn replay(mut request: Request<Body>, duplex: Box<dyn Duplex>, origin: &Origin) -> Response {
-    let client_upgrade = request.extensions_mut().remove::<OnUpgrade>();
-    let version = request.extensions().get::<ApiVersion>().copied();
-    if let Err(reason) = prepare(&mut request, version) {
-        return unreachable(&reason);
+/// Makes a request of this daemon's own. A refusal is an error in the other node's words; `broken` words a failure of the
+/// connection.
+pub async fn call(
+    duplex: Box<dyn Duplex>,
+    request: Request<Body>,
+    broken: impl FnOnce(String) -> Error,
+) -> Result<Response, Error> {
+    let response = send(request, duplex).await.map_err(broken)?;
+    match response.status() {
+        status if status.is_success() || status == StatusCode::NOT_MODIFIED => Ok(response),
+        _ => Err(refusal(response).await),
     }
-    let (mut sender, connection) = match http1::Builder::new().handshake(TokioIo::new(duplex)).await {
-        Ok(both) => both,
-        Err(reason) => return unreachable(&reason.to_string()),
-    };
+}
+
+/// The body of another node's answer that is no stream.
+pub async fn whole(body: Body) -> Result<bytes::Bytes, Error> {
+    let whole = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await;
+    whole.map_err(|e| Error::unavailable(format!("could not read another node's answer: {e}")))
+}
+
+/// As one part of a path, or a value in a query.
+pub fn escaped(text: &str) -> String {
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+pub(crate) async fn refusal(response: Response) -> Error {
+    let class = reply::class_of(response.status());
+    let body = whole(response.into_body()).await.unwrap_or_default();
+    let said: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
+    Error::new(
+        class,
+        said["message"].as_str().unwrap_or("refused without a word"),
+    )
+}
+
+/// Replays a cluster call to a manager.
+pub(crate) async fn replay(request: Request<Body>, duplex: Box<dyn Duplex>, origin: &Origin) -> Response {
+    let relayed = relay(request, duplex, origin).await;
+    relayed.unwrap_or_else(|reason| reply::Failure(unreachable(reason)).into_response())
+}
+
+/// Replays a client's request over `duplex` and relays the answer.
+pub(crate) async fn relay(
+    mut request: Request<Body>,
+    duplex: Box<dyn Duplex>,
+    origin: &Origin,
+) -> Result<Response, String> {
+    let client = request.extensions_mut().remove::<OnUpgrade>();
+    let mut response = send(request, duplex).await?;
+    response.headers_mut().remove(header::DATE);
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        strip_hop_headers(response.headers_mut());
+        return Ok(response);
+    }
+    let client = client.ok_or("it asked for an upgrade that the client did not")?;
+    origin.exchange.take_over();
+    let (node, origin) = (hyper::upgrade::on(&mut response), origin.clone());
     tokio::spawn(async move {
-        if let Err(reason) = connection.with_upgrades().await {
-            tracing::debug!(%reason, "the connection to a manager ended early");
+        if let (Ok(client), Ok(node)) = tokio::join!(client, node) {
+            pump(TokioIo::new(client), &origin, TokioIo::new(node)).await;
         }
     });
-    let mut response = match sender.send_request(request).await {
-        Ok(response) => response,
-        Err(reason) => return unreachable(&reason.to_string()),
-    };
-    if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        return relay_upgrade(response, client_upgrade, origin);
-    }
-    strip_hop_headers(response.headers_mut());
-    response.headers_mut().remove(header::DATE);
+    Ok(response.map(|_| Body::empty()))
+}
+
+async fn send(mut request: Request<Body>, duplex: Box<dyn Duplex>) -> Result<Response, String> {
+    let version = request.extensions().get::<ApiVersion>().copied();
+    prepare(&mut request, version)?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(duplex))
+        .await
+        .map_err(|e| e.to_string())?;
+    tokio::spawn(async move {
+        if let Err(reason) = connection.with_upgrades().await {
+            tracing::debug!(%reason, "the connection to another node ended early");
+        }
+    });
+    let response = sender
+        .send_request(request)
+        .await
+        .map_err(|e| match std::error::Error::source(&e) {
+            Some(source) if e.is_user() => source.to_string(),
+            _ => e.to_string(),
+        })?;
     // The sender must live as long as the body: hyper ends the connection when it goes.
-    response.map(|body| {
+    Ok(response.map(|body| {
         Body::new(Keep {
             body,
             _sender: sender,
         })
-    })
+    }))
 }
 
 fn prepare(request: &mut Request<Body>, version: Option<ApiVersion>) -> Result<(), String> {
@@ -155,31 +189,11 @@ fn strip_hop_headers(headers: &mut HeaderMap) {
     headers.remove("proxy-connection");
 }
 
-fn relay_upgrade(
-    mut response: http::Response<hyper::body::Incoming>,
-    client: Option<OnUpgrade>,
-    origin: &Origin,
-) -> Response {
-    let Some(client) = client else {
-        return unreachable("the manager asked for an upgrade that the client did not");
-    };
-    origin.exchange.take_over();
-    let manager = hyper::upgrade::on(&mut response);
-    tokio::spawn(async move {
-        if let (Ok(client), Ok(manager)) = tokio::join!(client, manager) {
-            let _ =
-                tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(manager)).await;
-        }
-    });
-    response.map(|_| Body::empty())
-}
-
-fn unreachable(reason: &str) -> Response {
+fn unreachable(reason: String) -> Error {
     tracing::warn!(reason, "could not pass a call on to a manager");
-    reply::error(
-        StatusCode::SERVICE_UNAVAILABLE,
-        &format!("rpc error: code = Unavailable desc = could not reach a manager of the swarm: {reason}"),
-    )
+    Error::unavailable(format!(
+        "rpc error: code = Unavailable desc = could not reach a manager of the swarm: {reason}"
+    ))
 }
 
 /// A relayed body that keeps the connection it comes from.

@@ -21,7 +21,7 @@ use http::{HeaderValue, StatusCode, header};
 use hyper::ext::ReasonPhrase;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use shoal_api_backend::{ApiVersion, Attached, Error};
+use shoal_api_backend::{ApiVersion, Attached, Duplex, Error};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const RAW: &str = "application/vnd.docker.raw-stream";
@@ -130,7 +130,8 @@ impl Takeover {
 
     fn reply(self, kind: &'static str, far: impl Future<Output = Attached> + Send + 'static) -> Response {
         let origin = self.origin.clone();
-        let mut response = self.serve(|connection| async move { pump(connection, &origin, far.await).await });
+        let mut response =
+            self.serve(|connection| async move { pump(connection, &origin, far.await.stream).await });
         response
             .extensions_mut()
             .insert(ReasonPhrase::from_static(b"UPGRADED"));
@@ -151,9 +152,9 @@ fn frame(stream: u8, text: &str) -> Vec<u8> {
 
 /// Copies until the output has ended or the client has gone. The end of the client's bytes closes stdin and leaves the
 /// output alone.
-async fn pump(client: Connection, origin: &Origin, attached: Attached) {
+pub(crate) async fn pump(client: Connection, origin: &Origin, process: impl Duplex) {
     let (mut from_client, mut to_client) = tokio::io::split(client);
-    let (mut from_process, mut to_process) = tokio::io::split(attached.stream);
+    let (mut from_process, mut to_process) = tokio::io::split(process);
     let input = async {
         copy(&mut from_client, &mut to_process).await;
         let _ = to_process.shutdown().await;

@@ -7,6 +7,7 @@
 //! that another node of the cluster passes on. It never touches containers, the disk (but for its own socket) or the
 //! cluster. Called by the daemon, and by the manager's forwarding service.
 
+mod access;
 mod authorize;
 mod backends;
 mod body;
@@ -18,13 +19,16 @@ mod gojson;
 mod hijack;
 mod listen;
 mod params;
+mod remote;
 mod reply;
 mod router;
 mod routes;
 mod websocket;
 
+pub use access::Access;
+pub use axum::body::Body;
 pub use backends::Backends;
 pub use connection::{Limits, Peer, serve_duplex};
-pub use forward::ask;
+pub use forward::{ask, call, escaped, whole};
 pub use listen::{BindError, Listener, Serving, TlsFiles, plain_tcp_is_safe, serve};
 pub use router::{Router, router};

@@ -1,10 +1,12 @@
 //! From a request to a reply: path and version, then a route, then the headers that every reply carries.
 
+use crate::access::Access;
 use crate::authorize;
 use crate::backends::Backends;
 use crate::body::writes;
 use crate::connection::Origin;
 use crate::forward;
+use crate::remote;
 use crate::reply;
 use crate::routes;
 use axum::body::Body;
@@ -65,9 +67,13 @@ impl<S: Send + Sync> FromRequestParts<S> for Version {
 
 impl Router {
     pub(crate) async fn answer(&self, mut request: Request<Body>, origin: Origin) -> Response {
+        // A cluster call was asked about where the client made it. A call to this engine is this node's to judge as well.
+        let judged = origin
+            .peer
+            .as_ref()
+            .is_none_or(|peer| peer.access == Access::Engine);
         let mut response = match &self.authorizer {
-            // What another node passes on was asked about there.
-            Some(authorizer) if origin.peer.is_none() && authorizer.is_enabled() => {
+            Some(authorizer) if judged && authorizer.is_enabled() => {
                 match authorize::request(&**authorizer, &mut request, &origin).await {
                     Ok(call) => {
                         let response = self.versioned(request, origin.clone()).await;
@@ -108,17 +114,20 @@ impl Router {
         if request.method() == Method::HEAD && path != "/_ping" && !path.ends_with("/archive") {
             return reply::page_not_found();
         }
-        let cluster = forward::is_cluster_call(request.method(), path);
         if let Some(peer) = &origin.peer {
-            if !cluster {
-                tracing::warn!(
-                    node = peer.node_id,
-                    path,
-                    "refused a call that no node may pass on"
-                );
-                return reply::error(StatusCode::FORBIDDEN, "this call is not passed on between nodes");
+            if let Err(error) = peer
+                .access
+                .check(request.method(), path, &*self.backends.containers)
+                .await
+            {
+                return reply::Failure(error).into_response();
             }
-        } else if cluster {
+        } else if let Some((remote, location)) = remote::locate(&self.backends, path).await {
+            // Boxed, so that the future of a local request stays small.
+            return Box::pin(remote::replay(remote, location, request, &origin))
+                .await
+                .into_response();
+        } else if forward::is_cluster_call(request.method(), path) {
             match self.backends.forwarding.route(writes(request.method())).await {
                 Route::Local => {}
                 Route::Remote(duplex) => return forward::replay(request, duplex, &origin).await,

@@ -8,11 +8,13 @@
 //! agent    ──Dispatcher.Session──▶ any manager        joiner ──Ca.Root, Ca.Issue──▶ any manager ──▶ leader
 //! node     ──Forward.Tunnel──────▶ leader (one hop)   agent  ──Logs.Publish──────▶ its session's manager
 //! follower ──Membership.Propose──▶ leader             manager ◀─Raft─▶ manager
+//! node     ──Engines.ConnectEngine──▶ its session's manager ◀──Engines.DialBack── any node
 //! node     ──Images.Resolve, Meet, Read──▶ any node
 //! ```
 
 pub mod channel;
 pub mod pieces;
+pub mod pipe;
 pub mod removed;
 pub mod tunnel;
 
@@ -26,6 +28,11 @@ pub mod shoal {
     pub mod dispatcher {
         pub mod v1 {
             tonic::include_proto!("shoal.dispatcher.v1");
+        }
+    }
+    pub mod engines {
+        pub mod v1 {
+            tonic::include_proto!("shoal.engines.v1");
         }
     }
     pub mod forward {
@@ -57,6 +64,7 @@ pub mod shoal {
 
 pub use shoal::ca::v1 as ca;
 pub use shoal::dispatcher::v1 as dispatcher;
+pub use shoal::engines::v1 as engines;
 pub use shoal::forward::v1 as forward;
 pub use shoal::images::v1 as images;
 pub use shoal::logs::v1 as logs;

@@ -12,6 +12,7 @@ use crate::runner::Shared;
 use crate::saved_tasks::SavedTasks;
 use crate::session::Session;
 use crate::worker::Worker;
+use shoal_api_wire::dispatcher::DialBack;
 use shoal_node_core_host::overlay::{NetworkEntries, NetworkUpdate};
 use shoal_node_drivers_certs::{Credentials, Files};
 use shoal_raft_objects::NodeId;
@@ -22,11 +23,15 @@ use std::time::Duration;
 use tokio::sync::{Notify, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use tonic::transport::Channel;
 
 /// A manager that does not answer a good-bye does not keep a node from leaving.
 const FAREWELL: Duration = Duration::from_secs(1);
 /// Tasks prepared, started, stopped or removed at a time.
 const PERMITS: usize = 32;
+
+/// Called when a manager asks for a connection to this node's engine, with the channel to that manager. Returns at once.
+pub type OnDialBack = Arc<dyn Fn(Channel, DialBack) + Send + Sync>;
 
 pub struct Config {
     /// Who this node is; replaced in place when its certificate is renewed.
@@ -44,6 +49,7 @@ pub struct Config {
     /// Where other nodes shall send what travels on cluster networks; empty for where this node's session comes from.
     pub data_path_addr: watch::Receiver<String>,
     pub executor: Arc<dyn Executor>,
+    pub dial_back: OnDialBack,
 }
 
 /// A cheap handle to the running agent. Dropping all handles does not stop it: [`Agent::stop`] does.
@@ -55,6 +61,7 @@ pub struct Agent {
     attachments: Attachments,
     renew: Arc<Notify>,
     connected: watch::Receiver<bool>,
+    channel: watch::Receiver<Option<Channel>>,
     removed: watch::Receiver<Option<String>>,
     leaving: CancellationToken,
     session_over: CancellationToken,
@@ -86,6 +93,7 @@ impl Agent {
         let renew = Arc::new(Notify::new());
         let leaving = CancellationToken::new();
         let (connected, is_connected) = watch::channel(false);
+        let (channel, open_channel) = watch::channel(None);
         let (removed, is_removed) = watch::channel(None);
         let loops = TaskTracker::new();
         let renewal = Renewal {
@@ -117,6 +125,8 @@ impl Agent {
             data_path_addr: config.data_path_addr,
             renew: renew.clone(),
             connected,
+            channel,
+            dial_back: config.dial_back,
             removed,
             leaving: leaving.clone(),
             stop: stop.clone(),
@@ -134,6 +144,7 @@ impl Agent {
             attachments,
             renew,
             connected: is_connected,
+            channel: open_channel,
             removed: is_removed,
             leaving,
             session_over,
@@ -170,6 +181,11 @@ impl Agent {
     /// True while a manager holds this node's session.
     pub fn connected(&self) -> watch::Receiver<bool> {
         self.connected.clone()
+    }
+
+    /// The channel to the manager that holds this node's session.
+    pub fn channel(&self) -> Option<Channel> {
+        self.channel.borrow().clone()
     }
 
     /// Why this node is not part of its cluster any more, in the managers' words, once they have said so. The agent

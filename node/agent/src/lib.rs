@@ -27,7 +27,7 @@ mod saved_tasks;
 mod session;
 mod worker;
 
-pub use agent::{Agent, Config};
+pub use agent::{Agent, Config, OnDialBack};
 pub use attachments::{Attachments, CallError};
 pub use executor::{Executor, Exit, LogLine, LogOptions, LogStream, SecretsAndConfigs, Started, TaskError};
 pub use managers::{ClusterView, ManagerPeer};

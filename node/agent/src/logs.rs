@@ -1,4 +1,4 @@
-//! Logs of tasks on their way to whoever follows a service's logs.
+//! Logs of tasks for a cluster that has a manager of feature level 0. Newer managers read them from the engine.
 
 use crate::executor::{LogLine, LogOptions, LogStream};
 use crate::runner::Shared;

@@ -2,6 +2,7 @@
 
 mod conversation;
 
+use crate::agent::OnDialBack;
 use crate::logs::Logs;
 use crate::managers::{ClusterView, Managers};
 use crate::network_state::Changed;
@@ -83,6 +84,9 @@ pub(crate) struct Session {
     pub renew: Arc<Notify>,
     /// True while a manager has greeted and not gone.
     pub connected: watch::Sender<bool>,
+    /// The channel to that manager.
+    pub channel: watch::Sender<Option<Channel>>,
+    pub dial_back: OnDialBack,
     /// Set when the managers say that this node is not part of the cluster any more.
     pub removed: watch::Sender<Option<String>>,
     /// Set before `stop` when the node leaves its cluster.
@@ -110,6 +114,7 @@ impl Session {
                     () = self.in_vain(&addr), if own.as_ref() != Some(&addr) => break,
                 };
                 let greeted = self.connected.send_replace(false);
+                self.channel.send_replace(None);
                 match ended {
                     Ok(()) => {}
                     Err(error) => {
@@ -200,6 +205,7 @@ impl Session {
         self.welcomed(&welcome);
         self.shared.orders.begin(grace);
         self.shared.reporter.restart();
+        self.channel.send_replace(Some(channel.clone()));
         self.connected.send_replace(true);
         tracing::debug!(addr, "session open");
 

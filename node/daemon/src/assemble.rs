@@ -22,6 +22,7 @@ use shoal_node_engine::{
     Runtime, SeccompDefault,
 };
 use shoal_node_manager::{Config as SwarmConfig, Swarm};
+use shoal_node_remote::RemoteContainers;
 use shoal_node_tasks::{Attachments, TaskRunner, VolumeDrivers};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -135,10 +136,18 @@ async fn serve_with(
         )),
         swarm: Arc::new(swarm.clone()),
         forwarding: Arc::new(swarm.clone()),
+        remote: Some(Arc::new(RemoteContainers::new(
+            Arc::new(swarm.clone()),
+            Arc::new(engine.containers.clone()),
+            Arc::new(engine.system.clone()),
+        ))),
     })
     .serving_from(oldest)
     .authorized_by(Arc::new(authorization.clone()));
-    swarm.serve_with(Arc::new(TunnelledApi::new(api.clone())));
+    swarm.serve_with(Arc::new(TunnelledApi {
+        api: api.clone(),
+        cluster_access: config.cluster_access,
+    }));
 
     let shutdown = CancellationToken::new();
     if let Some(address) = config.metrics_addr.as_deref().filter(|a| !a.is_empty()) {

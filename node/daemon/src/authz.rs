@@ -129,15 +129,16 @@ impl Authorization {
 }
 
 fn question(call: &Call) -> Question<'_> {
-    let user = call
-        .certificates
-        .first()
-        .map(|der| common_name(der))
-        .unwrap_or_default();
+    let (user, user_method) = match (&call.node, call.certificates.first()) {
+        // Never without a name: plugins take that for root on the local socket.
+        (Some(node), _) => (format!("node:{node}"), "swarm"),
+        (None, Some(der)) => (common_name(der), "TLS"),
+        (None, None) => (String::new(), ""),
+    };
     let body = call.body.as_ref().map(|bytes| BASE64_STANDARD.encode(bytes));
     Question {
         user,
-        user_method: if call.certificates.is_empty() { "" } else { "TLS" },
+        user_method,
         request_method: &call.method,
         request_uri: &call.uri,
         request_body: body.unwrap_or_default(),
@@ -208,6 +209,7 @@ mod tests {
             headers: [("Content-Type".to_owned(), "application/json".to_owned())].into(),
             body: Some("{}".into()),
             certificates: Vec::new(),
+            node: None,
         };
         let asked = serde_json::to_value(question(&call)).unwrap();
         let expected = serde_json::json!({
@@ -225,5 +227,11 @@ mod tests {
             .decode(asked["RequestPeerCertificates"][0].as_str().unwrap())
             .unwrap();
         assert_eq!(shown, pem(&[1, 2, 3]).into_bytes());
+        let of_node = Call {
+            node: Some("n1".into()),
+            ..Call::default()
+        };
+        let asked = question(&of_node);
+        assert_eq!((asked.user.as_str(), asked.user_method), ("node:n1", "swarm"));
     }
 }

@@ -3,11 +3,14 @@
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use shoal_api_backend::{BoxStream, Builds, Duplex, Events, MeasureUsage, Ping, Result, System};
-use shoal_api_http::{Peer, Router, serve_duplex};
+use shoal_api_backend::{
+    BoxStream, Builds, Duplex, Events, LogStream, Logs, MeasureUsage, Ping, Result, System,
+};
+use shoal_api_http::{Access, Peer, Router, serve_duplex};
 use shoal_api_types::auth::{AuthConfig, AuthResponse};
 use shoal_api_types::event::EventMessage;
 use shoal_api_types::system::{DiskUsage, Info, Version};
+use shoal_api_wire::pipe::Pipe;
 use shoal_node_agent::{Agent, Executor, ManagerPeer};
 use shoal_node_manager::{Swarm, host as asked};
 use shoal_node_tasks::{Attachments, TaskRunner};
@@ -51,6 +54,7 @@ impl asked::Agents for LocalAgents {
             own_manager: setup.own_manager,
             images_addr: setup.images_addr,
             data_path_addr: setup.data_path_addr,
+            dial_back: setup.dial_back,
             executor: self.runner.clone(),
         })?;
         self.runner.attachments.joined(agent.attachments());
@@ -92,6 +96,9 @@ impl asked::AgentHandle for LocalAgent {
     fn connected(&self) -> watch::Receiver<bool> {
         self.agent.connected()
     }
+    fn channel(&self) -> Option<tonic::transport::Channel> {
+        self.agent.channel()
+    }
     fn removed(&self) -> watch::Receiver<Option<String>> {
         self.agent.removed()
     }
@@ -110,21 +117,38 @@ impl asked::AgentHandle for LocalAgent {
 
 /// Serves connections that other nodes pass on with the same API.
 pub struct TunnelledApi {
-    api: Router,
+    pub api: Router,
+    /// Other nodes may use this node's engine.
+    pub cluster_access: bool,
 }
 
-impl TunnelledApi {
-    pub fn new(api: Router) -> Self {
-        Self { api }
-    }
-}
-
+#[async_trait]
 impl asked::Http for TunnelledApi {
     fn serve(&self, connection: Box<dyn Duplex>) {
-        let peer = Peer {
-            node_id: String::new(),
+        tokio::spawn(serve_duplex(connection, self.api.clone(), Peer::default()));
+    }
+
+    fn serve_engine(&self, connection: Pipe, caller: asked::Caller) {
+        let (node_id, access) = match caller {
+            asked::Caller::OtherNode(id) if !self.cluster_access => (id, Access::Denied),
+            asked::Caller::OtherNode(id) | asked::Caller::ThisNode(id) => (id, Access::Engine),
+            asked::Caller::LogReader(id) => (id, Access::TaskLogs),
         };
-        tokio::spawn(serve_duplex(connection, self.api.clone(), peer));
+        let peer = Peer {
+            node_id,
+            access,
+            closed: connection.closed(),
+        };
+        tokio::spawn(serve_duplex(Box::new(connection), self.api.clone(), peer));
+    }
+
+    async fn read_log(
+        &self,
+        connection: Box<dyn Duplex>,
+        container: &str,
+        options: &Logs,
+    ) -> Result<LogStream> {
+        shoal_node_remote::read_log(connection, container, options).await
     }
 }
 

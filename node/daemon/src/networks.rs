@@ -5,6 +5,7 @@ use async_trait::async_trait;
 use http::Method;
 use serde::de::DeserializeOwned;
 use shoal_api_backend::{Class, Error, Forwarding, Networks, Result, Route, Swarm as _};
+use shoal_api_http::escaped;
 use shoal_api_types::network::*;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_engine::OverlayNetworks;
@@ -46,7 +47,7 @@ impl AllNetworks {
             Route::Local => self.membership.control()?.networks(filters.clone()).await,
             Route::Remote(duplex) => {
                 let filters = serde_json::to_string(&filters.0).map_err(|e| Error::system(e.to_string()))?;
-                let path = format!("/swarm/networks?filters={}", quoted(&filters));
+                let path = format!("/swarm/networks?filters={}", escaped(&filters));
                 read(&shoal_api_http::ask(duplex, Method::GET, &path, NOTHING).await?)
             }
             Route::Refuse(error) => Err(error),
@@ -57,7 +58,7 @@ impl AllNetworks {
         match self.membership.route(false).await {
             Route::Local => self.membership.control()?.network(id, verbose).await,
             Route::Remote(duplex) => {
-                let path = format!("/swarm/networks/{}?verbose={verbose}", quoted(id));
+                let path = format!("/swarm/networks/{}?verbose={verbose}", escaped(id));
                 read(&shoal_api_http::ask(duplex, Method::GET, &path, NOTHING).await?)
             }
             Route::Refuse(error) => Err(error),
@@ -68,7 +69,7 @@ impl AllNetworks {
         match self.membership.route(true).await {
             Route::Local => self.membership.control()?.remove_network(id).await,
             Route::Remote(duplex) => {
-                let path = format!("/swarm/networks/{}", quoted(id));
+                let path = format!("/swarm/networks/{}", escaped(id));
                 shoal_api_http::ask(duplex, Method::DELETE, &path, NOTHING)
                     .await
                     .map(drop)
@@ -102,15 +103,6 @@ fn is_dependent(own: &Network) -> bool {
 
 fn taken(name: &str) -> Error {
     Error::conflict(format!("network with name {name} already exists"))
-}
-
-/// As part of an address.
-fn quoted(text: &str) -> String {
-    let byte = |b: u8| match b {
-        b if b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.') => char::from(b).to_string(),
-        b => format!("%{b:02X}"),
-    };
-    text.bytes().map(byte).collect()
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T> {

@@ -2,10 +2,12 @@
 
 use async_trait::async_trait;
 use futures_util::stream::BoxStream;
-use shoal_api_backend::Duplex;
+use shoal_api_backend::{Duplex, Error, LogStream, Logs};
+use shoal_api_wire::dispatcher::DialBack;
 use shoal_api_wire::images::{
     FindStepResponse, MeetRequest, MeetResponse, Piece, ReadRequest, ResolveRequest, ResolveResponse,
 };
+use shoal_api_wire::pipe::Pipe;
 use shoal_node_drivers_certs::{Credentials, Files};
 use shoal_raft_objects::{Cluster, NodeDescription, NodeId, Time};
 use std::collections::BTreeMap;
@@ -13,6 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::Status;
+use tonic::transport::Channel;
 
 /// A manager as others reach it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -37,7 +40,11 @@ pub struct AgentSetup {
     pub images_addr: watch::Receiver<Option<String>>,
     /// Where other nodes shall send what travels on cluster networks, if not where this node's session comes from.
     pub data_path_addr: watch::Receiver<String>,
+    pub dial_back: OnDialBack,
 }
+
+/// Takes a manager's request for a connection to this node's engine, with the channel to that manager.
+pub type OnDialBack = Arc<dyn Fn(Channel, DialBack) + Send + Sync>;
 
 /// Starts this node's agent, which is another room.
 #[async_trait]
@@ -59,6 +66,8 @@ pub trait AgentHandle: Send + Sync + 'static {
     /// one was heard.
     fn cluster(&self) -> (Cluster, u64, u64);
     fn connected(&self) -> watch::Receiver<bool>;
+    /// The channel to the manager that holds this node's session.
+    fn channel(&self) -> Option<Channel>;
     /// Why this node is not part of its cluster any more, once the managers have said so.
     fn removed(&self) -> watch::Receiver<Option<String>>;
     /// Fetch a new certificate now.
@@ -94,10 +103,29 @@ pub trait BuildCache: Send + Sync + 'static {
     fn read_mount(&self, name: &str) -> Result<BlobPieces, Status>;
 }
 
-/// Serves a client's HTTP connection that another node has passed on. Every request on it is answered here.
+/// The far end of a connection to this node's engine, with its node's id.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Caller {
+    ThisNode(String),
+    OtherNode(String),
+    /// It may read the logs of tasks and nothing else.
+    LogReader(String),
+}
+
+/// Speaks HTTP on connections between nodes. They are served in the background, and every request on them is answered here.
+#[async_trait]
 pub trait Http: Send + Sync + 'static {
-    /// Returns at once; the connection is served in the background until it ends.
+    /// Serves the cluster calls that another node passes on.
     fn serve(&self, connection: Box<dyn Duplex>);
+    /// Serves calls to this node's engine.
+    fn serve_engine(&self, connection: Pipe, caller: Caller);
+    /// Asks the engine at the other end for a container's log.
+    async fn read_log(
+        &self,
+        connection: Box<dyn Duplex>,
+        container: &str,
+        options: &Logs,
+    ) -> Result<LogStream, Error>;
 }
 
 /// Docker's events of scope `swarm`.

@@ -6,7 +6,7 @@
 //!                                       ▲                             │ events
 //!             leader: decide, roles ────┘ (core/cluster decides)      ▼
 //! agents ◀──────────── dispatch (any manager, from its own replica) ◀─┘
-//! joiners ─▶ authority      workers ─▶ forward ─▶ the leader's API      service logs ─▶ broker ─▶ agents
+//! joiners ─▶ authority      workers ─▶ forward ─▶ the leader's API      nodes, service logs ─▶ engines ─▶ any node's API
 //! ```
 //! [`Swarm`] is the one handle: it implements the cluster's half of `api/backend` and says where a call is answered.
 //! Nothing here decides what should run where (`node/core/cluster` does), touches a container (the agent does), or
@@ -17,6 +17,7 @@ mod authority;
 mod clock;
 mod control;
 mod dispatch;
+mod engines;
 mod error;
 mod feature_level;
 mod forward;

@@ -1,4 +1,5 @@
-//! Service logs: whoever is asked subscribes on all managers; each asks the nodes whose sessions it holds.
+//! Service logs where a node or a manager has feature level 0; otherwise see [`crate::engines::task_logs`].
+//! The manager that is asked subscribes on all managers; each asks the nodes whose sessions it holds.
 
 use crate::dispatch::Sessions;
 use crate::ledger::Ledger;
@@ -15,11 +16,11 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
 /// Batches under way to one follower of logs.
-const QUEUE: usize = 16;
+pub(crate) const QUEUE: usize = 16;
 /// Another manager must accept a subscription within this, or its nodes are left out.
 const SUBSCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-type Sink = mpsc::Sender<Result<Batch, Status>>;
+pub(crate) type Sink = mpsc::Sender<Result<Batch, Status>>;
 
 struct Subscription {
     sink: Sink,
@@ -53,6 +54,9 @@ impl Broker {
         options: LogOptions,
     ) -> Lines {
         let (sink, lines) = mpsc::channel(QUEUE);
+        if tasks.is_empty() {
+            return lines;
+        }
         let targets = tasks.iter().map(|(node, tasks)| Target {
             node_id: node.to_string(),
             task_ids: tasks.iter().map(ToString::to_string).collect(),

@@ -2,6 +2,7 @@
 
 use crate::authority;
 use crate::dispatch::{Examiner, Heartbeats, Reports, Sessions, notifier};
+use crate::engines::Tickets;
 use crate::error;
 use crate::host::{Events, Http};
 use crate::leader;
@@ -30,6 +31,7 @@ pub(crate) struct Manager {
     pub reports: Reports,
     pub broker: Broker,
     pub examiner: Examiner,
+    pub tickets: Tickets,
     pub stop: CancellationToken,
     http: Arc<OnceLock<Arc<dyn Http>>>,
     loops: TaskTracker,
@@ -46,6 +48,7 @@ impl Manager {
         let manager = Arc::new(Self {
             broker: Broker::new(ledger.clone()),
             examiner: Examiner::default(),
+            tickets: Tickets::default(),
             ledger,
             sessions: Arc::default(),
             heartbeats: Heartbeats::new(),
@@ -80,6 +83,12 @@ impl Manager {
         self.sessions.end_all();
         self.loops.close();
         self.loops.wait().await;
+    }
+
+    pub fn http(&self) -> Result<&Arc<dyn Http>> {
+        self.http
+            .get()
+            .ok_or_else(|| Error::unavailable("this daemon's API is not ready yet"))
     }
 
     /// Serves a connection that another node has passed on.

@@ -60,8 +60,11 @@ fn takes_over(first_line: &[u8]) -> bool {
     if parts.peek().is_some_and(|part| part.starts_with("v1.")) {
         parts.next();
     }
-    let parts: Vec<&str> = parts.take(4).collect();
-    matches!(parts[..], ["containers", _, "attach"] | ["exec", _, "start"])
+    let parts: Vec<&str> = parts.take(5).collect();
+    matches!(
+        parts[..],
+        ["containers", _, "attach"] | ["containers", _, _, "attach"] | ["exec", _, "start"]
+    )
 }
 
 /// The head with its target escaped, if it holds bytes that a URI may not hold: Go's server takes `?filters={"label":["a"]}`

@@ -171,7 +171,7 @@ async fn whole_if_small(
     }
 }
 
-/// Answers the cluster calls that another node passes on over `duplex`. Only those: everything else is refused, however the
+/// Answers the calls that another node passes on over `duplex`. What its [`crate::Access`] does not cover is refused, however the
 /// request is written. They are answered here and passed on no further.
 pub async fn serve_duplex(duplex: Box<dyn Duplex>, router: Router, peer: Peer) {
     // The end is seen by reading only, and hyper does not read while it answers.

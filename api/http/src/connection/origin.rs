@@ -3,6 +3,7 @@
 
 use super::exchange::Exchange;
 use super::unread;
+use crate::access::Access;
 use axum::body::Body;
 use futures_util::StreamExt;
 use std::os::fd::{AsFd, OwnedFd};
@@ -16,9 +17,12 @@ use tokio_util::sync::CancellationToken;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 /// The node that passed a request on, proven by its certificate.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default)]
 pub struct Peer {
     pub node_id: String,
+    pub access: Access,
+    /// Cancelled when it has closed the whole connection.
+    pub closed: CancellationToken,
 }
 
 /// In every request's extensions.
@@ -84,6 +88,9 @@ impl Origin {
     /// Returns when the client has closed its connection whole. One that closed only its sending half, as the stock command
     /// line does where it has no input, still reads. Over TCP the kernel finds out by asking.
     pub async fn closed(&self) {
+        if let Some(peer) = &self.peer {
+            return peer.closed.cancelled().await;
+        }
         let (ClientSocket::Tcp(fd) | ClientSocket::Unix(fd)) = &self.socket else {
             return std::future::pending().await;
         };

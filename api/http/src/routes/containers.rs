@@ -5,18 +5,20 @@ use crate::body;
 use crate::filters;
 use crate::gates;
 use crate::params::Params;
+use crate::remote::OtherNodes;
 use crate::reply::{self, Answer, Failure};
 use crate::router::Version;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{delete, get, post};
-use http::{HeaderMap, StatusCode};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use shoal_api_backend::{
-    ApiVersion, CommitContainer, CreateContainer, Error, ListContainers, RemoveContainer, StopContainer,
-    TerminalSize,
+    ApiVersion, CommitContainer, CreateContainer, Error, ListContainers, Listed, RemoveContainer,
+    StopContainer, TerminalSize,
 };
 use shoal_api_types::container::{Config, CreateRequest, UpdateConfig};
 use shoal_api_types::message::IdResponse;
+use std::sync::Arc;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -39,16 +41,31 @@ pub(super) fn routes() -> Routes {
         .route("/commit", post(commit))
 }
 
-async fn list(State(api): Api, Version(version): Version, params: Params) -> Answer {
-    let filters = filters::read(&params, filters::CONTAINERS)?;
+async fn list(
+    State(api): Api,
+    OtherNodes(remote): OtherNodes,
+    Version(version): Version,
+    params: Params,
+) -> Answer {
+    let mut filters = filters::any(&params)?;
+    let nodes = remote.and_then(|remote| Some((remote, filters.0.remove_entry("node")?)));
+    let filters = filters::known(filters, filters::CONTAINERS)?;
     let limit = usize::try_from(params.int("limit")?.unwrap_or(0)).unwrap_or(0);
-    let options = ListContainers {
+    let mut options = ListContainers {
         all: params.flag("all"),
         limit,
         size: params.flag("size"),
         filters,
     };
-    let list = api.containers.list(options).await?;
+    let (list, missing) = match nodes {
+        None => (api.containers.list(options).await?, Vec::new()),
+        Some((remote, nodes)) => {
+            options.filters.0.extend([nodes]);
+            let found = remote.list(options).await?;
+            let listed = found.containers.into_iter().map(Listed::new).map(Arc::new);
+            (listed.collect(), found.missing)
+        }
+    };
     let shape = gates::summary_shape(version);
     let texts: Result<Vec<&str>, _> = list
         .iter()
@@ -60,11 +77,18 @@ async fn list(State(api): Api, Version(version): Version, params: Params) -> Ans
             })
         })
         .collect();
-    Ok(reply::array(texts))
+    let mut response = reply::array(texts);
+    if !missing.is_empty()
+        && let Ok(names) = HeaderValue::try_from(missing.join(", "))
+    {
+        response.headers_mut().insert("x-shoal-missing-nodes", names);
+    }
+    Ok(response)
 }
 
 async fn create(
     State(api): Api,
+    OtherNodes(remote): OtherNodes,
     Version(version): Version,
     params: Params,
     headers: HeaderMap,
@@ -82,16 +106,17 @@ async fn create(
     } else {
         None
     };
-    let name = params.get("name").to_owned();
-    let mut created = api
-        .containers
-        .create(CreateContainer {
-            name,
-            platform,
-            request,
-            of_task: false,
-        })
-        .await?;
+    let named = |name: &str| CreateContainer {
+        name: name.to_owned(),
+        platform,
+        request,
+        of_task: false,
+    };
+    let name = params.get("name");
+    let mut created = match (remote, name.trim_start_matches('/').split_once('/')) {
+        (Some(remote), Some((node, name))) => remote.create(node, named(name)).await?,
+        _ => api.containers.create(named(name)).await?,
+    };
     created.warnings.extend(deprecated.map(str::to_owned));
     Ok(reply::json_with(StatusCode::CREATED, &created))
 }

@@ -6,6 +6,7 @@ mod cluster_networks;
 mod containers;
 mod execs;
 mod images;
+mod moves;
 mod networks;
 mod nodes;
 mod plugins;
@@ -31,6 +32,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(containers::routes())
         .merge(streams::routes())
         .merge(execs::routes())
+        .merge(moves::routes())
         .merge(images::routes())
         .merge(networks::routes())
         .merge(volumes::routes())

@@ -5,6 +5,7 @@ use crate::body;
 use crate::filters;
 use crate::gates;
 use crate::params::Params;
+use crate::remote::OtherNodes;
 use crate::reply::{self, Answer};
 use crate::router::Version;
 use axum::body::Body;
@@ -55,7 +56,13 @@ async fn info(State(api): Api, Version(version): Version) -> Answer {
     Ok(reply::json(&gates::info(info, version)))
 }
 
-async fn events(State(api): Api, Version(version): Version, params: Params, headers: HeaderMap) -> Answer {
+async fn events(
+    State(api): Api,
+    OtherNodes(remote): OtherNodes,
+    Version(version): Version,
+    params: Params,
+    headers: HeaderMap,
+) -> Answer {
     let options = Events {
         since: params.point("since")?,
         until: params.point("until")?,
@@ -71,7 +78,11 @@ async fn events(State(api): Api, Version(version): Version, params: Params, head
         return Err(Error::invalid(text).into());
     }
     let kind = event_type(&headers, version);
-    let lines = api.system.events(options).await?.map(move |event| {
+    let events = match remote {
+        Some(remote) if options.filters.contains("node") => remote.events(options).await?,
+        _ => api.system.events(options).await?,
+    };
+    let lines = events.map(move |event| {
         let mut event = event.map_err(|reason| {
             // The broken end of the stream is how a reader learns that it lacks something.
             tracing::warn!(%reason, "a reader of events is cut off");

@@ -2,8 +2,8 @@ use crate::fake::{Fake, frame};
 use crate::wire::{Daemon, until};
 use async_trait::async_trait;
 use serde_json::json;
-use shoal_api_backend::{Error, Forwarding, Route};
-use shoal_api_http::{Peer, Router, router, serve_duplex};
+use shoal_api_backend::{Authorizer, Call, CallAnswer, Error, Forwarding, Route};
+use shoal_api_http::{Access, Peer, Router, router, serve_duplex};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -25,6 +25,7 @@ impl Forwarding for To {
             self.manager.clone(),
             Peer {
                 node_id: "worker-1".into(),
+                ..Peer::default()
             },
         ));
         Route::Remote(Box::new(near))
@@ -112,17 +113,43 @@ async fn streams_are_relayed_as_they_come_and_end_with_their_reader() {
     }
 }
 
+/// Refuses node `worker-1` what concerns container `cat`, and the list of nodes.
+struct Plugin;
+#[async_trait]
+impl Authorizer for Plugin {
+    fn is_enabled(&self) -> bool {
+        true
+    }
+    async fn may_call(&self, call: &Call) -> Result<(), Error> {
+        match (call.node.as_deref(), call.uri.as_str()) {
+            (Some("worker-1"), "/containers/cat/json" | "/nodes") => Err(Error::forbidden("no")),
+            _ => Ok(()),
+        }
+    }
+    async fn may_answer(&self, _: &Call, _: &CallAnswer) -> Result<(), Error> {
+        Ok(())
+    }
+}
+
 #[tokio::test]
-async fn a_node_may_pass_on_cluster_calls_only() {
-    let manager = router(Fake::default().forwarding_by(Arc::new(Never)));
-    for (target, status) in [
-        ("GET /nodes", 200),
-        ("GET /v1.41/tasks", 200),
-        ("GET /containers/json", 403),
-        ("GET //containers/json", 301),
-        ("POST /v1.41/containers/create", 403),
-        ("POST /swarm/leave", 403),
-        ("GET /info", 403),
+async fn a_node_gets_only_what_its_access_covers() {
+    let manager = router(Fake::default().forwarding_by(Arc::new(Never))).authorized_by(Arc::new(Plugin));
+    for (access, target, status) in [
+        (Access::Cluster, "GET /nodes", 200),
+        (Access::Cluster, "GET /v1.41/tasks", 200),
+        (Access::Cluster, "GET /containers/json", 403),
+        (Access::Cluster, "GET //containers/json", 301),
+        (Access::Cluster, "POST /v1.41/containers/create", 403),
+        (Access::Cluster, "POST /swarm/leave", 403),
+        (Access::Cluster, "GET /info", 403),
+        (Access::Engine, "GET /containers/echo/json", 200),
+        (Access::Engine, "GET /containers/cat/json", 403),
+        (Access::Engine, "POST /swarm/leave", 403),
+        (Access::Engine, "GET /secrets", 403),
+        (Access::Engine, "POST /networks/create", 403),
+        (Access::TaskLogs, "GET /containers/echo/logs?stdout=1", 403),
+        (Access::TaskLogs, "GET /containers/echo/json", 403),
+        (Access::Denied, "GET /containers/json", 403),
     ] {
         let (mut near, far) = tokio::io::duplex(1 << 14);
         tokio::spawn(serve_duplex(
@@ -130,6 +157,8 @@ async fn a_node_may_pass_on_cluster_calls_only() {
             manager.clone(),
             Peer {
                 node_id: "worker-1".into(),
+                access,
+                ..Peer::default()
             },
         ));
         near.write_all(format!("{target} HTTP/1.1\r\nHost: d\r\n\r\n").as_bytes())

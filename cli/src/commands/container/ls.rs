@@ -87,10 +87,10 @@ pub fn rows(found: &[Json], whole: bool, sized: bool) -> Vec<Json> {
             .into_iter()
             .flatten()
             .filter_map(|n| n.as_str());
-        // Names that linked containers give it are shown with --no-trunc only.
-        let names = names
-            .map(|n| n.trim_start_matches('/'))
-            .filter(|n| whole || !n.contains('/'));
+        // Names that linked containers give it are shown with --no-trunc only. One of another node has only NODE/NAME.
+        let names = names.map(|n| n.trim_start_matches('/'));
+        let all = whole || names.clone().all(|n| n.contains('/'));
+        let names = names.filter(|n| all || !n.contains('/'));
         let mounts = || c["Mounts"].as_array().into_iter().flatten();
         let sources = mounts().filter_map(|x| x["Name"].as_str().or(x["Source"].as_str()));
         let networks = c["NetworkSettings"]["Networks"].as_object();

@@ -7,6 +7,7 @@ mod exec;
 pub mod inspect;
 pub mod logs;
 pub mod ls;
+mod moving;
 mod options;
 mod port;
 pub mod prune;
@@ -33,6 +34,7 @@ pub fn leaves() -> Vec<Leaf> {
         inspect::leaf(),
         logs::leaf(),
         ls::leaf(),
+        moving::leaf(),
         port::leaf(),
         prune::leaf(),
         stats::leaf(),

@@ -48,6 +48,11 @@ impl Conversation<'_> {
             }
             Some(from_manager::Message::Welcome(welcome)) => session.welcomed(&welcome),
             Some(from_manager::Message::Renew(_)) => session.renew.notify_one(),
+            Some(from_manager::Message::DialBack(request)) => {
+                if let Some(channel) = &*session.channel.borrow() {
+                    (session.dial_back)(channel.clone(), request);
+                }
+            }
             Some(from_manager::Message::LogStart(start)) => self.logs.start(start),
             Some(from_manager::Message::LogStop(stop)) => self.logs.stop(&stop.subscription),
             Some(from_manager::Message::Examine(examine)) => self.examine(examine.question),

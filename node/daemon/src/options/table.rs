@@ -203,6 +203,12 @@ pub const KNOWN: &[Known] = &[
         "Serve the API without TLS on addresses other machines reach",
     ),
     works(
+        "cluster-access",
+        "cluster-access",
+        Bool,
+        "Let other nodes of the swarm reach this node's containers (default true)",
+    ),
+    works(
         "add-runtime",
         "runtimes",
         Map,

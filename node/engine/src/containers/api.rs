@@ -18,6 +18,9 @@ impl Containers {
 
 #[async_trait]
 impl api::Containers for Containers {
+    fn contains(&self, id: &str) -> bool {
+        !self.get(id).is_err_and(|error| error.class == Class::NotFound)
+    }
     async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
         self.timed("create", Containers::create(self, request)).await
     }
@@ -89,6 +92,12 @@ impl api::Containers for Containers {
     }
     async fn archive_put(&self, id: &str, options: PutArchive, tar: BoxStream<Result<Bytes>>) -> Result<()> {
         Containers::archive_put(self, id, options, tar).await
+    }
+    async fn export_data(&self, id: &str, mount: &str) -> Result<BoxStream<Result<Bytes>>> {
+        Containers::export_data(self, id, mount).await
+    }
+    async fn import_data(&self, id: &str, mount: &str, tar: BoxStream<Result<Bytes>>) -> Result<()> {
+        Containers::import_data(self, id, mount, tar).await
     }
     async fn stats(&self, id: &str, stream: bool, one_shot: bool) -> Result<BoxStream<Result<Stats>>> {
         Containers::stats(self, id, stream, one_shot).await

@@ -218,6 +218,10 @@ fn running(view: &Arc<View>, id: &str) -> Result<Arc<View>> {
 
 #[async_trait]
 impl api::Execs for Execs {
+    fn contains(&self, id: &str) -> bool {
+        self.table.get(id).is_some()
+    }
+
     async fn create(&self, container: &str, request: ExecCreateRequest) -> Result<String> {
         let handle = self.registry.get(container)?;
         let view = running(&handle.view(), handle.id()).map_err(|e| match handle.view().phase() {

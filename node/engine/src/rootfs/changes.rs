@@ -49,7 +49,7 @@ pub fn layers(rootfs: Rootfs) -> Result<(OwnedFd, Vec<PathBuf>)> {
     }
 }
 
-fn open(path: &Path) -> Result<OwnedFd> {
+pub fn open(path: &Path) -> Result<OwnedFd> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     rustix::fs::open(path, flags, Mode::empty()).map_err(|e| system(format!("open {}: {e}", path.display())))
 }

@@ -6,6 +6,7 @@
 mod archive;
 mod changes;
 mod commit;
+mod data;
 mod export;
 mod open;
 mod pipe;

@@ -3,16 +3,15 @@
 use super::Control;
 use super::service::find_service;
 use super::task::find_task;
-use crate::logbroker::Lines;
+use crate::engines::task_logs;
 use async_trait::async_trait;
 use shoal_api_backend::{BoxStream, Bytes, Error, LogStream, Logs, Result, TaskLogs};
 use shoal_api_types::Timestamp;
 use shoal_api_wire::dispatcher::LogOptions;
 use shoal_api_wire::logs::{Batch, Line};
-use shoal_raft_objects::{NodeId, Task, TaskId, TaskState};
-use std::collections::{BTreeMap, HashMap};
+use shoal_raft_objects::{FeatureLevel, NodeId, ServiceId, TaskId};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
-use std::sync::Arc;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -22,36 +21,45 @@ impl TaskLogs for Control {
         let state = self.manager.ledger.current().await?;
         let service = find_service(&state, id)?;
         let tty = is_tty(service.spec.task_template.container_spec.as_ref());
-        let tasks: Vec<Arc<Task>> = state.tasks_of_service(&service.id).cloned().collect();
-        self.logs(tasks, options, tty)
+        self.logs(&service.id, None, options, tty)
     }
 
     async fn task_logs(&self, id: &str, options: Logs) -> Result<LogStream> {
         let state = self.manager.ledger.current().await?;
         let task = find_task(&state, id)?;
         let tty = is_tty(task.spec.container_spec.as_ref());
-        self.logs(vec![task], options, tty)
+        self.logs(&task.service_id, Some(&task.id), options, tty)
     }
 }
 
 impl Control {
-    fn logs(&self, tasks: Vec<Arc<Task>>, options: Logs, tty: bool) -> Result<LogStream> {
+    /// Of all tasks of a service, or of `only` one.
+    fn logs(
+        &self,
+        service: &ServiceId,
+        only: Option<&TaskId>,
+        options: Logs,
+        tty: bool,
+    ) -> Result<LogStream> {
         if !options.stdout && !options.stderr {
             return Err(Error::invalid(
                 "Bad parameters: you must choose at least one stream",
             ));
         }
         let mut by_node: BTreeMap<NodeId, Vec<TaskId>> = BTreeMap::new();
-        let mut known = HashMap::new();
-        for task in tasks {
-            // A task without a node has said nothing.
-            if !task.node_id.is_empty() && task.status.state >= TaskState::Assigned {
-                by_node
+        let mut direct = Vec::new();
+        let state = self.manager.ledger.state();
+        let tasks = state
+            .tasks_of_service(service)
+            .filter(|task| only.is_none_or(|id| *id == task.id));
+        for task in tasks.filter(|task| task_logs::is_assigned(task)) {
+            match task_logs::is_reachable(&state, task) {
+                true => direct.push(task.clone()),
+                false => by_node
                     .entry(task.node_id.clone())
                     .or_default()
-                    .push(task.id.clone());
+                    .push(task.id.clone()),
             }
-            known.insert(task.id.to_string(), task);
         }
         let wanted = LogOptions {
             stdout: options.stdout,
@@ -65,19 +73,23 @@ impl Control {
                 .map_or(-1, |tail| i64::try_from(tail).unwrap_or(i64::MAX)),
             details: options.details,
         };
-        let lines: Lines = self
+        let brokered = self
             .manager
             .broker
             .follow(&self.manager.sessions, by_node, wanted);
+        // The broker does not follow tasks that start later.
+        let growing = (only.is_none() && state.managers_support(FeatureLevel::V1)).then(|| service.clone());
+        let direct = task_logs::read(self.manager.clone(), direct, growing, options.clone());
+        let lines = ReceiverStream::new(direct).merge(ReceiverStream::new(brokered));
         let render = Render {
-            known,
+            service: service.clone(),
             timestamps: options.timestamps,
             details: options.details,
             until: options.until,
             tty,
         };
         // Clients stop reading at the first error: it comes when all that can be had was sent.
-        let state = (ReceiverStream::new(lines), render, Vec::<String>::new());
+        let state = (lines, render, BTreeSet::new());
         let frames = futures_util::stream::unfold(Some(state), |state| async move {
             let (mut lines, render, mut errors) = state?;
             match lines.next().await {
@@ -88,7 +100,7 @@ impl Control {
                 }
                 Some(Err(status)) => Some((Err(Error::system(status.message().to_owned())), None)),
                 None if errors.is_empty() => None,
-                None => Some((Ok(render.errors(&errors)), None)),
+                None => Some((Ok(render.errors(&Vec::from_iter(errors))), None)),
             }
         });
         let frames: BoxStream<Result<Bytes>> = Box::pin(frames);
@@ -101,7 +113,7 @@ fn is_tty(container: Option<&shoal_raft_objects::ContainerSpec>) -> bool {
 }
 
 struct Render {
-    known: HashMap<String, Arc<Task>>,
+    service: ServiceId,
     timestamps: bool,
     details: bool,
     until: Option<Timestamp>,
@@ -137,10 +149,7 @@ impl Render {
         }
         if self.details {
             // Without these the stock CLI cannot say whose line it is.
-            let service = self
-                .known
-                .get(&line.task_id)
-                .map_or("", |t| t.service_id.as_str());
+            let service = &self.service;
             let _ = write!(
                 text,
                 "com.docker.swarm.node.id={},com.docker.swarm.service.id={service},com.docker.swarm.task.id={}",

@@ -124,6 +124,11 @@ impl Sessions {
         self.inner.lock().1.keys().cloned().collect()
     }
 
+    /// The queue to `node`'s agent, if its session is here.
+    pub fn sender(&self, node: &NodeId) -> Option<Out> {
+        self.inner.lock().1.get(node).map(|entry| entry.out.clone())
+    }
+
     /// Says something to `node`'s agent, if its session is here and it keeps up.
     pub fn tell(&self, node: &NodeId, message: from_manager::Message) -> bool {
         let entry = self.inner.lock().1.get(node).cloned();

@@ -1,10 +1,11 @@
 //! Clients' connections that another node passes on.
 
 use super::{ServerState, to_status};
-use crate::control::convert::node::role;
+use crate::manager::Manager;
 use shoal_api_wire::forward::Chunk;
 use shoal_api_wire::forward::forward_server::Forward;
 use shoal_api_wire::tunnel::{self, Answer, RELAYED};
+use shoal_node_drivers_certs::Identity;
 use shoal_raft_objects::Role;
 use std::sync::Arc;
 use tonic::{Request, Response, Status, Streaming};
@@ -18,15 +19,7 @@ impl Forward for Service {
     async fn tunnel(&self, request: Request<Streaming<Chunk>>) -> Result<Response<Answer>, Status> {
         let (caller, manager) = self.0.known_caller(request.extensions()).await?;
         let relayed = request.metadata().contains_key(RELAYED);
-        if caller.role == Role::Worker {
-            let state = manager.ledger.state();
-            if relayed || !state.cluster().is_some_and(|c| c.spec.worker_forwarding) {
-                return Err(Status::permission_denied(format!(
-                    "a {} may not pass on its clients' calls in this swarm",
-                    role(caller.role)
-                )));
-            }
-        }
+        may_forward(&caller, &manager, relayed)?;
         if relayed {
             // Passed on once already: it is answered here, whoever leads now.
             let (near, answer) = tunnel::accept(request.into_inner());
@@ -50,5 +43,22 @@ impl Forward for Service {
             }
         });
         Ok(Response::new(answer))
+    }
+}
+
+/// A worker speaks for its own clients only, and only where the cluster allows it.
+pub(super) fn may_forward(caller: &Identity, manager: &Manager, relayed: bool) -> Result<(), Status> {
+    let allowed = || {
+        manager
+            .ledger
+            .state()
+            .cluster()
+            .is_some_and(|c| c.spec.worker_forwarding)
+    };
+    match caller.role {
+        Role::Worker if relayed || !allowed() => Err(Status::permission_denied(
+            "a worker may not pass on its clients' calls in this swarm",
+        )),
+        _ => Ok(()),
     }
 }

@@ -6,6 +6,7 @@
 //! | Dispatcher | –                   | its own session, its own   | its own |
 //! |            |                     | containers on networks     |         |
 //! | Forward    | –                   | if the cluster allows it   | all     |
+//! | Engines    | –                   | the same; DialBack always  | all     |
 //! | Logs       | –                   | Publish                    | all     |
 //! | Membership | –                   | Locate                     | all     |
 //! | Raft       | –                   | –                          | all     |
@@ -19,6 +20,7 @@
 
 mod ca;
 mod dispatcher;
+mod engines;
 mod forward;
 mod images;
 mod logs;
@@ -34,6 +36,7 @@ use parking_lot::RwLock;
 use shoal_api_wire::ca::ca_server::CaServer;
 use shoal_api_wire::channel::{CONNECTION_WINDOW, MESSAGE_BYTES_MAX, STREAM_WINDOW};
 use shoal_api_wire::dispatcher::dispatcher_server::DispatcherServer;
+use shoal_api_wire::engines::engines_server::EnginesServer;
 use shoal_api_wire::forward::forward_server::ForwardServer;
 use shoal_api_wire::logs::logs_server::LogsServer;
 use shoal_api_wire::membership::membership_server::MembershipServer;
@@ -238,6 +241,7 @@ fn managers(router: Router, shared: Arc<ServerState>) -> Router {
             DispatcherServer::new(dispatcher::Service(shared.clone()))
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
         )
+        .add_service(EnginesServer::new(engines::Service(shared.clone())))
         .add_service(ForwardServer::new(forward::Service(shared.clone())))
         .add_service(
             LogsServer::new(logs::Service(shared.clone())).max_decoding_message_size(MESSAGE_BYTES_MAX),

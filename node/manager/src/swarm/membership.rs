@@ -187,6 +187,7 @@ impl Membership {
             own_manager: self.own.subscribe(),
             images_addr: self.images_addr.subscribe(),
             data_path_addr: self.data_path_addr.subscribe(),
+            dial_back: super::engines::dial_back(parts, self.stop.clone()),
         };
         let agent = parts.agents.start(setup).await.map_err(SwarmError::Agent)?;
         // Called once for each membership.

@@ -1,6 +1,7 @@
 //! This node's membership in a cluster: joining, leaving, and answering for it.
 
 mod discovery;
+mod engines;
 mod follow;
 mod info;
 mod init;

@@ -5,15 +5,15 @@ use parking_lot::Mutex;
 use shoal_api_wire::images::{
     MeetRequest, MeetResponse, Offer, Piece, ReadRequest, ResolveRequest, ResolveResponse,
 };
-use shoal_node_agent::{
-    Executor, Exit, LogLine, LogOptions, LogStream, Peers, SecretsAndConfigs, Started, TaskError,
-};
+use shoal_api_wire::pipe::Pipe;
+use shoal_node_agent::{Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, Started, TaskError};
 use shoal_node_manager::host;
 use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{NodeDescription, NodeId, Task, TaskId, Time};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 use tonic::Status;
 
@@ -31,6 +31,8 @@ pub struct FakeHost {
     pub peers: Mutex<Option<Peers>>,
     /// Lines that were taken of the logs of containers from the image `loud`, which never stops talking.
     pub taken: Arc<AtomicUsize>,
+    /// Open connections to its engine.
+    pub connections: Arc<AtomicUsize>,
 }
 
 impl FakeHost {
@@ -40,6 +42,7 @@ impl FakeHost {
             containers: Mutex::default(),
             peers: Mutex::default(),
             taken: Arc::default(),
+            connections: Arc::default(),
         }
     }
 
@@ -147,31 +150,29 @@ impl Executor for FakeHost {
         Ok(self.containers.lock().keys().cloned().collect())
     }
 
-    async fn logs(&self, task: &Task, options: LogOptions) -> Result<mpsc::Receiver<LogLine>, TaskError> {
-        let (lines, receiver) = mpsc::channel(8);
-        let line = LogLine {
-            details: String::new(),
-            stream: LogStream::Stdout,
-            timestamp: Time(1_700_000_000_000_000_000),
-            data: format!("hello from {}\n", task.name()).into(),
-        };
-        let container = task.spec.container_spec.as_ref();
-        let loud = container.is_some_and(|c| c.image == "loud");
-        let taken = self.taken.clone();
-        tokio::spawn(async move {
-            let long = LogLine {
-                data: vec![b'x'; 16 << 10].into(),
-                ..line.clone()
-            };
-            while loud && lines.send(long.clone()).await.is_ok() {
-                taken.fetch_add(1, Ordering::Relaxed);
-            }
-            let _ = lines.send(line).await;
-            if options.follow {
-                lines.closed().await;
-            }
-        });
-        Ok(receiver)
+    async fn logs(&self, _: &Task, _: LogOptions) -> Result<mpsc::Receiver<LogLine>, TaskError> {
+        unreachable!("managers of this build read logs from the engine")
+    }
+}
+
+impl FakeHost {
+    /// An engine that reads to the end and answers one line. The log of service `loud` has no end.
+    pub async fn serve(self: Arc<Self>, mut connection: Pipe, caller: host::Caller) -> std::io::Result<()> {
+        self.connections.fetch_add(1, Ordering::Relaxed);
+        let mut asked = String::new();
+        connection.read_to_string(&mut asked).await?;
+        let long = "x".repeat(16 << 10) + "\n";
+        while asked.starts_with("loud.") {
+            connection.write_all(long.as_bytes()).await?;
+            self.taken.fetch_add(1, Ordering::Relaxed);
+        }
+        connection
+            .write_all(format!("{asked}, {caller:?}, from {}", self.name).as_bytes())
+            .await?;
+        connection.shutdown().await?;
+        connection.closed().cancelled().await;
+        self.connections.fetch_sub(1, Ordering::Relaxed);
+        Ok(())
     }
 }
 

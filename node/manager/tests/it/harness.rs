@@ -2,11 +2,13 @@
 
 use crate::fake::FakeHost;
 use async_trait::async_trait;
-use shoal_api_backend::{ControlPlane, Duplex, Error, Swarm as _};
+use futures_util::TryStreamExt;
+use shoal_api_backend::{ControlPlane, Duplex, Error, LogStream, Logs, Swarm as _};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm::{InitRequest, JoinRequest, Service, ServiceSpec, Task};
+use shoal_api_wire::pipe::Pipe;
 use shoal_node_agent::{Agent, Executor};
-use shoal_node_manager::host::{AgentHandle, AgentSetup, Agents, Events, Http, ManagerAddr};
+use shoal_node_manager::host::{AgentHandle, AgentSetup, Agents, Caller, Events, Http, ManagerAddr};
 use shoal_node_manager::{Config, Swarm};
 use shoal_raft_objects::{Cluster, NodeDescription, NodeId, Time};
 use std::collections::BTreeMap;
@@ -14,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
+use tokio_util::io::ReaderStream;
 
 struct Host(Arc<FakeHost>);
 
@@ -39,6 +42,7 @@ impl Agents for Host {
             own_manager: setup.own_manager,
             images_addr: setup.images_addr,
             data_path_addr: setup.data_path_addr,
+            dial_back: setup.dial_back,
             executor: self.0.clone(),
         })?;
         Ok(Arc::new(Handle(agent)))
@@ -70,6 +74,9 @@ impl AgentHandle for Handle {
     fn connected(&self) -> watch::Receiver<bool> {
         self.0.connected()
     }
+    fn channel(&self) -> Option<tonic::transport::Channel> {
+        self.0.channel()
+    }
     fn removed(&self) -> watch::Receiver<Option<String>> {
         self.0.removed()
     }
@@ -91,9 +98,26 @@ impl Events for Quiet {
 }
 
 /// Answers each byte with this node's name.
-struct Echo(String);
+struct Echo(String, Arc<FakeHost>);
 
+#[async_trait]
 impl Http for Echo {
+    fn serve_engine(&self, connection: Pipe, caller: Caller) {
+        tokio::spawn(self.1.clone().serve(connection, caller));
+    }
+
+    async fn read_log(
+        &self,
+        mut connection: Box<dyn Duplex>,
+        container: &str,
+        _: &Logs,
+    ) -> Result<LogStream, Error> {
+        connection.write_all(container.as_bytes()).await.unwrap();
+        connection.shutdown().await.unwrap();
+        let frames = Box::pin(ReaderStream::new(connection).map_err(|e| Error::system(e.to_string())));
+        Ok(LogStream { tty: true, frames })
+    }
+
     fn serve(&self, mut connection: Box<dyn Duplex>) {
         let name = self.0.clone();
         tokio::spawn(async move {
@@ -192,7 +216,7 @@ async fn open(name: &str, host: &Arc<FakeHost>, dir: &std::path::Path) -> Swarm 
         timing: Default::default(),
     })
     .await;
-    swarm.serve_with(Arc::new(Echo(name.to_owned())));
+    swarm.serve_with(Arc::new(Echo(name.to_owned(), host.clone())));
     swarm
 }
 

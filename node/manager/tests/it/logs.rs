@@ -11,7 +11,6 @@ async fn readers_who_pause_hold_up_nobody_else() {
     let manager = Node::init("m1").await;
     let worker = Node::worker_of("w1", &manager).await;
     let mut loud = spec("loud", 1);
-    loud.task_template.container_spec.as_mut().unwrap().image = "loud".into();
     let constraints = serde_json::json!({"Constraints": ["node.role==worker"]});
     loud.task_template.placement = serde_json::from_value(constraints).unwrap();
     let id = create(&manager, loud).await;

@@ -2,6 +2,7 @@
 //! pretended.
 
 mod address;
+mod engines;
 mod failover;
 mod fake;
 mod forwarding;

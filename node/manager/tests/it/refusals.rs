@@ -8,12 +8,14 @@ use shoal_api_wire::ca::{IssueRequest, RenewRequest, RootRequest};
 use shoal_api_wire::channel;
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
 use shoal_api_wire::dispatcher::{FromAgent, Hello, from_agent};
+use shoal_api_wire::engines::ConnectRequest;
 use shoal_api_wire::logs::SubscribeRequest;
 use shoal_api_wire::logs::logs_client::LogsClient;
 use shoal_api_wire::membership::membership_client::MembershipClient;
 use shoal_api_wire::membership::{
     HeardRequest, JoinRequest, LeaveRequest, PokeRequest, ProbeRequest, ProposeRequest,
 };
+use shoal_api_wire::pipe::Call;
 use shoal_api_wire::raft::Message;
 use shoal_api_wire::raft::raft_client::RaftClient;
 use shoal_node_drivers_certs::{Credentials, Files, Issued, Request, Root, connect_unverified};
@@ -178,6 +180,21 @@ async fn only_who_may_is_answered() {
         tunnel(its.clone(), true).await.unwrap_err().code(),
         Code::PermissionDenied
     );
+    let relayed = ConnectRequest {
+        node_id: manager.id().await,
+        caller: "another".into(),
+        task_logs: false,
+    };
+    let code = |call: Result<Call, tonic::Status>| call.err().map(|status| status.code());
+    assert_eq!(
+        code(Call::connect(its.clone(), &relayed).await),
+        Some(Code::PermissionDenied)
+    );
+    assert_eq!(
+        code(Call::connect(channel(&addr, None), &relayed).await),
+        Some(Code::Unauthenticated)
+    );
+    assert_eq!(code(Call::dial_back(its.clone(), 1).await), Some(Code::NotFound));
     let manager_id = manager.id().await;
     assert_eq!(
         renew(its.clone(), &manager_id).await.unwrap_err().code(),

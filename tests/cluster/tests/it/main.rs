@@ -1,11 +1,13 @@
 //! All cluster cases.
 
 mod acked;
+mod across_nodes;
 mod attached;
 mod build_cache;
 mod chaos;
 mod churn;
 mod clocks;
+mod container_move;
 mod encrypted;
 mod faults;
 mod foreground;

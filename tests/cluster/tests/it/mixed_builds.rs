@@ -7,6 +7,7 @@
 //! SHOAL_EARLIER=/tmp/earlier/target/debug tests/run long builds
 //! ```
 
+use crate::across_nodes::{has, name, ok, sh, words};
 use crate::mesh::{LIMIT, await_whole, servers};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, eventually};
@@ -48,6 +49,31 @@ fn an_upgrade_and_a_downgrade_replace_no_task() {
         assert_eq!(c.tasks(0, "web").len(), replicas);
         let after = c.pids(0);
         assert!(before.iter().all(|(id, pid)| after.get(id) == Some(pid)));
+    }
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn service_logs_come_from_nodes_of_both_builds() {
+    for builds in [[earlier(), None], [None, earlier()]] {
+        let c = Cluster::form_of_builds(&builds);
+        let (first, second) = (&c.hosts[0], name(&c.hosts[1]));
+        let create = "service create -d --no-resolve-image --mode global --name web shoaltest:latest";
+        sh(first, create, "echo up; exec sleep 1000");
+        c.await_running(0, "web", 2, LIMIT);
+        let both = || (first.docker(&words("service logs --raw web")).stdout == b"up\nup\n").then_some(());
+        eventually("both managers' tasks are heard", LIMIT, both);
+        if builds[0].is_none() {
+            has(
+                &first.docker_err(&["top", &format!("web.{second}")]),
+                "earlier build",
+            );
+        }
+        ok(first, &format!("node demote {second}"));
+        eventually("it is a worker", LIMIT, || {
+            (ok(first, "info -f {{.Swarm.Managers}}") == "1").then_some(())
+        });
+        eventually("the worker's task is heard too", LIMIT, both);
     }
 }
 

@@ -132,6 +132,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-core-build", &["node-core-host", "api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
     ("node-core-cluster", &["raft-objects", "raft-store"]),
+    ("node-remote", &["api-backend", "api-http", "api-types"]),
     ("api-http", &["api-backend", "api-tls", "api-types"]),
     ("api-client", &["api-tls", "api-types"]),
     ("api-backend", &["api-types"]),

@@ -4,6 +4,15 @@ use super::*;
 
 #[async_trait]
 impl Containers for Fake {
+    fn contains(&self, id: &str) -> bool {
+        known(id).is_ok()
+    }
+    async fn export_data(&self, id: &str, _: &str) -> Result<BoxStream<Result<Bytes>>> {
+        Containers::export(self, id).await
+    }
+    async fn import_data(&self, id: &str, _: &str, tar: BoxStream<Result<Bytes>>) -> Result<()> {
+        self.archive_put(id, PutArchive::default(), tar).await
+    }
     async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
         self.0.created.lock().unwrap().push(request);
         Ok(CreateResponse {
@@ -141,6 +150,9 @@ impl Containers for Fake {
 
 #[async_trait]
 impl Execs for Fake {
+    fn contains(&self, id: &str) -> bool {
+        known(id).is_ok()
+    }
     async fn create(&self, container: &str, _: ExecCreateRequest) -> Result<String> {
         known(container).map(|()| container.to_owned())
     }

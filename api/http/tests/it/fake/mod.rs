@@ -66,6 +66,7 @@ impl Fake {
             system: all.clone(),
             swarm: all,
             forwarding,
+            remote: None,
         }
     }
 }

@@ -1,0 +1,58 @@
+//! `container move`. The daemon conducts the move; this shows its steps.
+
+use crate::app::{Leaf, Session};
+use crate::commands::parse::*;
+use crate::commands::progress;
+use anyhow::Result;
+use clap::{Arg, ArgMatches};
+use http::{HeaderMap, Method};
+use shoal_api_client::{Body, query};
+
+const HELP: &str = "\
+Stops the container, copies its image, own layer, volumes and configuration, starts it on NODE and removes
+the original. If a step fails, the original is started again. The container keeps its name and gets a new
+id; its log is not copied. Interrupting this command does not interrupt the move.
+
+Examples:
+  shoal container move db node2
+  shoal container move --keep node2/db node3";
+
+pub fn leaf() -> Leaf {
+    Leaf {
+        path: &["container", "move"],
+        also: &[],
+        about: "Move a container with its volumes to another node of the swarm",
+        args: |c| {
+            name(c, "CONTAINER")
+                .arg(Arg::new("node").value_name("NODE").required(true))
+                .arg(switch(
+                    "keep",
+                    "Keep the stopped original, its log and its volumes",
+                ))
+                .arg(switch(
+                    "shared-mounts",
+                    "Bind mounts and volumes with a driver or options show the same data on NODE",
+                ))
+                .after_help(HELP)
+        },
+        run: |s, m| Box::pin(run(s, m)),
+    }
+}
+
+async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let flag = |name: &str| if on(m, name) { "1" } else { "" };
+    let path = query(
+        &format!("/containers/{}/move", required(m, "name")?),
+        &[
+            ("node", required(m, "node")?),
+            ("keep", flag("keep")),
+            ("sharedMounts", flag("shared-mounts")),
+        ],
+    );
+    let steps = s
+        .client
+        .lines(Method::POST, &path, Body::Empty, HeaderMap::new())
+        .await?;
+    progress::show(steps, false).await?;
+    Ok(0)
+}

@@ -1,0 +1,19 @@
+//! One Docker across the nodes: finds, lists, creates and moves the containers of any node of the cluster.
+//!
+//! It is a client of the nodes' own API, this node's too, over the connections that `api/backend::Engines` gives. It never
+//! touches a container, the disk or Raft, and keeps nothing but a cache of where ids were seen. Called by `api/http`, which
+//! replays a client's request itself once it knows the node.
+
+mod client;
+mod containers;
+mod create;
+mod events;
+mod image;
+mod list;
+mod locate;
+mod logs;
+mod moving;
+mod selection;
+
+pub use containers::RemoteContainers;
+pub use logs::read_log;
