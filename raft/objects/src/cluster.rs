@@ -4,6 +4,7 @@ use crate::feature_level::RequiredLevels;
 use crate::id::ClusterId;
 use crate::meta::{Annotations, Meta, Time};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// Settings a user may change through `docker swarm update`. Durations are nanoseconds.
@@ -29,6 +30,17 @@ pub struct ClusterSpec {
     pub worker_forwarding: bool,
     /// Bumped by `docker swarm ca --rotate`.
     pub ca_force_rotate: u64,
+    pub external_cas: Vec<ExternalCa>,
+}
+
+/// A server that signs node certificates over the cfssl protocol.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ExternalCa {
+    pub url: String,
+    pub options: BTreeMap<String, String>,
+    /// The root that it signs for; empty for the cluster's current one.
+    pub cert_pem: String,
 }
 
 impl Default for ClusterSpec {
@@ -51,6 +63,7 @@ impl Default for ClusterSpec {
             task_log_driver: None,
             worker_forwarding: true,
             ca_force_rotate: 0,
+            external_cas: Vec::new(),
         }
     }
 }
@@ -60,6 +73,7 @@ impl Default for ClusterSpec {
 #[serde(default)]
 pub struct RootCa {
     pub cert_pem: String,
+    /// Empty if only an external CA has the key.
     pub key_pem: String,
     /// `sha256:<hex>` of the certificate's DER.
     pub digest: String,
@@ -79,7 +93,34 @@ pub struct CaState {
     pub root: RootCa,
     /// The next root while a rotation is under way.
     pub rotation: Option<RootCa>,
+    /// The next root's name and key, signed by the current root. With it, nodes that know only the current root accept
+    /// certificates of the next one. Empty without a rotation.
+    pub cross_signed_pem: String,
     pub last_force_rotate: u64,
+}
+
+impl CaState {
+    /// The root that new certificates come from.
+    pub fn issuer(&self) -> &RootCa {
+        self.rotation.as_ref().unwrap_or(&self.root)
+    }
+
+    /// The roots that nodes trust, the current one first.
+    pub fn trusted_pem(&self) -> String {
+        let roots = std::iter::once(&self.root).chain(&self.rotation);
+        roots.map(|root| root.cert_pem.as_str()).collect()
+    }
+}
+
+/// The key that unlocks managers, as users type it. It is kept out of `{:?}`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct UnlockKeyText(pub String);
+
+impl fmt::Debug for UnlockKeyText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("UnlockKeyText(..)")
+    }
 }
 
 /// Whoever holds one may join in its role, so they are kept out of `{:?}`.
@@ -110,6 +151,6 @@ pub struct Cluster {
     /// Serials of certificates, and ids of removed nodes whose every certificate is meant, that must be refused until
     /// they expire, with that time.
     pub revoked: Vec<(String, Time)>,
-    pub unlock_key: Option<String>,
+    pub unlock_key: Option<UnlockKeyText>,
     pub required_levels: RequiredLevels,
 }

@@ -83,7 +83,7 @@ pub struct NodeDescription {
     pub plugins: Vec<(String, String)>,
     /// All volume drivers are among them, and not only `local`.
     pub lists_volume_drivers: bool,
-    /// The CA that issued the node's certificate (PEM), its subject and public key (DER): Docker's `TLSInfo`.
+    /// The roots that the node trusts (PEM), and subject and public key (DER) of its certificate's issuer: Docker's `TLSInfo`.
     pub trust_root: String,
     pub issuer_subject: Vec<u8>,
     pub issuer_public_key: Vec<u8>,
@@ -139,6 +139,10 @@ pub struct Node {
     /// Serial of the certificate that this node was issued last (hex); older ones of the same node are refused
     /// once a removal or demotion made them void.
     pub certificate_serial: String,
+    /// Serial of the certificate that it asked for the last one with. It still holds that one if the answer was lost.
+    pub previous_serial: String,
+    /// When the longest-lived of its certificates expires, by the wall clock; zero if unknown.
+    pub certificates_expire: Time,
     /// The node's own addresses on networks: one on the ingress network, over which published ports are answered.
     pub attachments: Vec<Attachment>,
 }

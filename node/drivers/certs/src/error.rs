@@ -13,6 +13,16 @@ pub enum Error {
     Request(rcgen::Error),
     #[error("cannot read {what}: {why}")]
     Parse { what: &'static str, why: String },
+    #[error("{0}")]
+    Unfit(&'static str),
+    #[error("nodes would refuse the certificate: {0}")]
+    Refused(rustls::Error),
+    #[error("external CA {url} did not sign: {why}")]
+    External { url: String, why: String },
+    #[error("the node's keys are sealed with an unlock key")]
+    Locked,
+    #[error("invalid key provided")]
+    WrongKey,
     #[error("cannot set up TLS: {0}")]
     Tls(#[from] rustls::Error),
     #[error("{path}: {source}", path = path.display())]

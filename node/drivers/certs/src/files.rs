@@ -1,16 +1,25 @@
 //! Certificates on disk: a directory that only root can read.
 //!
-//! A node's key and certificate live in one file, so that a crash can never leave one without the other.
+//! A node's key and certificate live in one file, so that a crash can never leave one without the other. On a locked manager
+//! that file is sealed with the unlock key and holds the key of the Raft log as well. So one rename locks a manager or changes
+//! its unlock key.
 
-use crate::Error;
+use crate::{Error, Identity, UnlockKey};
+use parking_lot::Mutex;
 use shoal_node_os::file;
-use std::fs;
-use std::io;
-use std::os::unix::fs::DirBuilderExt;
+use shoal_raft_objects::Role;
+use std::io::{self, Read};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::{fmt, fs};
+use zeroize::Zeroizing;
 
 const NODE: &str = "swarm-node.pem";
 const ROOT: &str = "swarm-root-ca.crt";
+/// Begins a sealed node file. Sealed in it are the log's key and the text of the plain file.
+const SEALED: &[u8] = b"shoal-sealed 1\n";
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// All that a node needs to prove who it is.
 #[derive(Clone, PartialEq, Eq)]
@@ -20,36 +29,74 @@ pub struct Issued {
     pub root_pem: String,
 }
 
-/// The directory of one node's certificates.
+/// The keys that a locked manager has in the clear in its memory only.
+#[derive(Clone)]
+pub struct Lock {
+    pub unlock_key: UnlockKey,
+    log_key: Zeroizing<[u8; 32]>,
+}
+
+impl Lock {
+    pub fn new(unlock_key: UnlockKey, log_key: &[u8; 32]) -> Self {
+        let log_key = Zeroizing::new(*log_key);
+        Self { unlock_key, log_key }
+    }
+
+    pub fn log_key(&self) -> &[u8; 32] {
+        &self.log_key
+    }
+}
+
+impl fmt::Debug for Lock {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Lock(..)")
+    }
+}
+
+/// The directory of one node's certificates. Clones share its [`Lock`].
 #[derive(Clone, Debug)]
 pub struct Files {
     dir: PathBuf,
+    /// Held while the files are read or written.
+    lock: Arc<Mutex<Option<Lock>>>,
 }
 
 impl Files {
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self { dir: dir.into() }
+        Self {
+            dir: dir.into(),
+            lock: Arc::default(),
+        }
     }
 
     /// Durable when it returns. The root is written first: without a node certificate it means nothing.
+    ///
+    /// Workers are never locked. A worker's certificate ends the lock, and the key of a former log is gone with it.
     pub fn save(&self, issued: &Issued) -> Result<(), Error> {
+        let role = Identity::from_pem(&issued.certificate_pem)?.role;
+        let mut lock = self.lock.lock();
         fs::DirBuilder::new()
             .recursive(true)
             .mode(0o700)
             .create(&self.dir)
-            .map_err(|source| self.error(&self.dir, source))?;
-        self.write(ROOT, &issued.root_pem)?;
-        self.write(NODE, &format!("{}{}", issued.key_pem, issued.certificate_pem))
+            .map_err(failed(&self.dir))?;
+        let root = self.dir.join(ROOT);
+        file::replace(&root, issued.root_pem.as_bytes(), 0o600).map_err(failed(&root))?;
+        let next = lock.clone().filter(|_| role == Role::Manager);
+        let text = Zeroizing::new(format!("{}{}", issued.key_pem, issued.certificate_pem));
+        self.write_node(text.as_bytes(), next.as_ref())?;
+        *lock = next;
+        Ok(())
     }
 
-    /// What was saved, or nothing if this node has no certificate.
+    /// What was saved, or nothing if this node has no certificate. [`Error::Locked`] until a sealed file is unlocked.
     pub fn load(&self) -> Result<Option<Issued>, Error> {
-        let Some(node) = self.read(NODE)? else {
+        let lock = self.lock.lock();
+        let Some(stored) = self.read(NODE)? else {
             return Ok(None);
         };
-        let root_pem = self
-            .read(ROOT)?
-            .ok_or_else(|| self.error(&self.dir.join(ROOT), io::ErrorKind::NotFound.into()))?;
+        let (node, _) = unseal(stored, lock.as_ref().map(|lock| &lock.unlock_key))?;
+        let node = String::from_utf8_lossy(&node);
         let split = node
             .find("-----BEGIN CERTIFICATE-----")
             .ok_or_else(|| Error::parse("node certificate", "the file holds no certificate"))?;
@@ -57,33 +104,107 @@ impl Files {
         Ok(Some(Issued {
             certificate_pem: certificate_pem.to_owned(),
             key_pem: key_pem.to_owned(),
-            root_pem,
+            root_pem: String::from_utf8_lossy(&self.read_existing(ROOT)?).into_owned(),
         }))
     }
 
     /// Forgets who the node was. What is gone already is no error.
     pub fn remove(&self) -> Result<(), Error> {
-        file::remove_directory(&self.dir).map_err(|source| self.error(&self.dir, source))
+        file::remove_directory(&self.dir).map_err(failed(&self.dir))
     }
 
-    fn read(&self, name: &str) -> Result<Option<String>, Error> {
+    pub fn current_lock(&self) -> Option<Lock> {
+        self.lock.lock().clone()
+    }
+
+    /// Makes the sealed file readable through this handle. The disk stays as it is.
+    pub fn unlock(&self, key: &UnlockKey) -> Result<(), Error> {
+        let mut lock = self.lock.lock();
+        (_, *lock) = unseal(self.read_existing(NODE)?, Some(key))?;
+        Ok(())
+    }
+
+    /// For a node that becomes a manager and has no log yet: the next [`save`](Self::save) is sealed, with a new log key.
+    pub fn lock_next(&self, key: UnlockKey) {
+        let mut lock = self.lock.lock();
+        lock.get_or_insert_with(|| Lock::new(key, &rand::random()));
+    }
+
+    /// Writes a manager's file again, sealed with `next` or plain. Durable when it returns.
+    pub fn set_lock(&self, next: Option<Lock>) -> Result<(), Error> {
+        let mut lock = self.lock.lock();
+        let key = lock.as_ref().map(|lock| &lock.unlock_key);
+        let (text, _) = unseal(self.read_existing(NODE)?, key)?;
+        // It may have been demoted since the caller looked.
+        let role = Identity::from_pem(&String::from_utf8_lossy(&text))?.role;
+        let next = next.filter(|_| role == Role::Manager);
+        self.write_node(&text, next.as_ref())?;
+        *lock = next;
+        Ok(())
+    }
+
+    fn read(&self, name: &str) -> Result<Option<Vec<u8>>, Error> {
         let path = self.dir.join(name);
-        match fs::read_to_string(&path) {
-            Ok(text) => Ok(Some(text)),
-            Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(None),
-            Err(e) => Err(self.error(&path, e)),
-        }
+        file::read(&path, FILE_BYTES_MAX).map_err(failed(&path))
     }
 
-    fn write(&self, name: &str, text: &str) -> Result<(), Error> {
-        let path = self.dir.join(name);
-        file::replace(&path, text.as_bytes(), 0o600).map_err(|source| self.error(&path, source))
+    fn read_existing(&self, name: &str) -> Result<Vec<u8>, Error> {
+        self.read(name)?
+            .ok_or_else(|| failed(&self.dir.join(name))(io::ErrorKind::NotFound.into()))
     }
 
-    fn error(&self, path: &Path, source: io::Error) -> Error {
-        Error::File {
-            path: path.to_owned(),
-            source,
-        }
+    fn write_node(&self, text: &[u8], lock: Option<&Lock>) -> Result<(), Error> {
+        let path = self.dir.join(NODE);
+        let Some(lock) = lock else {
+            return file::replace(&path, text, 0o600).map_err(failed(&path));
+        };
+        let plain = Zeroizing::new([&lock.log_key[..], text].concat());
+        let sealed = [SEALED, &lock.unlock_key.seal(&plain)?].concat();
+        overwrite_after(&path, || file::replace(&path, &sealed, 0o600))
+    }
+}
+
+/// The text of a node file, and its lock if it is sealed.
+fn unseal(stored: Vec<u8>, key: Option<&UnlockKey>) -> Result<(Zeroizing<Vec<u8>>, Option<Lock>), Error> {
+    let Some(sealed) = stored.strip_prefix(SEALED) else {
+        return Ok((Zeroizing::new(stored), None));
+    };
+    let key = key.ok_or(Error::Locked)?;
+    let plain = key.open(sealed)?;
+    let (log_key, text) = plain.split_first_chunk().ok_or(Error::WrongKey)?;
+    Ok((
+        Zeroizing::new(text.to_vec()),
+        Some(Lock::new(key.clone(), log_key)),
+    ))
+}
+
+/// Removes a file that holds a key, durably, and overwrites its blocks. One that is gone already is no error.
+pub fn erase(path: &Path) -> Result<(), Error> {
+    let Some(dir) = path.parent().filter(|_| path.exists()) else {
+        return Ok(());
+    };
+    overwrite_after(path, || {
+        file::remove(path).and_then(|()| file::sync_directory(dir))
+    })
+}
+
+/// Fills the file at `path` with zeros once `unlink` has taken its last name, so that no key stays in free blocks.
+fn overwrite_after(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> Result<(), Error> {
+    let old = fs::OpenOptions::new().write(true).open(path);
+    unlink().map_err(failed(path))?;
+    if let Ok(mut old) = old
+        && let Ok(metadata) = old.metadata()
+        && metadata.nlink() == 0
+    {
+        // Best effort: the change itself is durable, and a copy-on-write file system keeps the old blocks anyway.
+        let _ = io::copy(&mut io::repeat(0).take(metadata.len()), &mut old).and_then(|_| old.sync_data());
+    }
+    Ok(())
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> Error {
+    move |source| Error::File {
+        path: path.to_owned(),
+        source,
     }
 }

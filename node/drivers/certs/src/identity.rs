@@ -1,6 +1,6 @@
 //! What a certificate says of its holder.
 
-use crate::Error;
+use crate::{BACKDATE, Error};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use shoal_raft_objects::{ClusterId, NodeId, Role};
@@ -83,6 +83,11 @@ impl Identity {
             not_before: at(validity.not_before.timestamp()),
             not_after: at(validity.not_after.timestamp()),
         })
+    }
+
+    /// A certificate counts for [`BACKDATE`] past its end, for nodes whose clocks are ahead.
+    pub fn is_expired(&self, now: SystemTime) -> bool {
+        now > self.not_after + BACKDATE
     }
 
     /// When to ask for the next certificate: somewhere in 50 to 80 % of the validity, by a `chance` in 0..1, so that

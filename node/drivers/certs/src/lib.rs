@@ -1,6 +1,6 @@
 //! Who a node is, and how nodes know each other: the cluster's CA, node certificates, join tokens and the TLS between.
 //!
-//! One root per cluster (ECDSA P-256). A node's certificate says in its subject who it is: CN = node id, O = cluster
+//! One root per cluster, two during a rotation. A node's certificate says in its subject who it is: CN = node id, O = cluster
 //! id, OU = `swarm-manager` or `swarm-worker`. Servers are known by their role, not by their address: a client asks
 //! for the name `swarm-manager`, which only managers' certificates carry; or for a node's id, where that very node is meant.
 //!
@@ -9,6 +9,7 @@
 //! because a resumed one would keep the identity of a certificate that is no longer true. Called by `node/manager`
 //! and `node/agent`.
 
+mod cfssl;
 mod credentials;
 mod error;
 mod files;
@@ -16,14 +17,19 @@ mod identity;
 mod peer;
 mod request;
 mod root;
+mod rotation;
+mod signing_key;
 mod token;
+mod unlock_key;
 mod verify;
 
-pub use credentials::Credentials;
+pub use cfssl::Cfssl;
+pub use credentials::{Credentials, KnownManagers};
 pub use error::Error;
-pub use files::{Files, Issued};
+pub use files::{Files, Issued, Lock, erase};
 pub use identity::{Identity, ou};
 pub use peer::{Acceptor, ClientStream, NodeStream, Peer, ServerStream, connect_unverified};
 pub use request::Request;
 pub use root::{BACKDATE, LEAF_VALIDITY_MIN, ROOT_VALIDITY, Root, RootInfo};
-pub use token::{Token, TokenError};
+pub use token::{Claims, Token, TokenError};
+pub use unlock_key::{UnlockKey, UnlockKeyError};

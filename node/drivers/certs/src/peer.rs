@@ -33,6 +33,8 @@ pub struct Peer {
     pub addr: SocketAddr,
     /// Nothing for a client without a certificate. A certificate that is wrong never gets as far as here.
     pub identity: Option<Identity>,
+    /// In place of `identity`, for a client whose certificate is right but has expired. It may only ask for a new one.
+    pub expired: Option<Identity>,
 }
 
 impl Credentials {
@@ -49,7 +51,7 @@ impl Credentials {
     }
 
     pub fn acceptor(&self) -> Acceptor {
-        Acceptor(TlsAcceptor::from(self.server.clone()))
+        Acceptor(self.clone())
     }
 }
 
@@ -91,19 +93,47 @@ async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
 
 /// The listening side of the handshake.
 #[derive(Clone)]
-pub struct Acceptor(TlsAcceptor);
+pub struct Acceptor(Credentials);
 
 impl Acceptor {
     pub async fn accept(&self, tcp: TcpStream, addr: SocketAddr) -> io::Result<(ServerStream, Peer)> {
         tcp.set_nodelay(true)?;
-        let mut stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, self.0.accept(tcp))
+        let tls = TlsAcceptor::from(self.0.server.clone());
+        let mut stream = tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(tcp))
             .await
             .map_err(|_| io::ErrorKind::TimedOut)??;
         stream.get_mut().1.set_buffer_limit(Some(SEALED));
-        let identity = match stream.get_ref().1.peer_certificates() {
+        let mut identity = match stream.get_ref().1.peer_certificates() {
             Some([leaf, ..]) => Some(Identity::from_der(leaf).map_err(io::Error::other)?),
             _ => None,
         };
-        Ok((stream, Peer { addr, identity }))
+        let expired = identity.take_if(|identity| !self.0.known.accepts(identity));
+        Ok((
+            stream,
+            Peer {
+                addr,
+                identity,
+                expired,
+            },
+        ))
+    }
+
+    /// Resolves once the client's certificate is of a root that this node trusts no more. Never for a client without one.
+    pub fn distrusted(&self, stream: &ServerStream) -> impl Future<Output = ()> + Send + use<> {
+        let chain = stream
+            .get_ref()
+            .1
+            .peer_certificates()
+            .unwrap_or_default()
+            .to_vec();
+        let credentials = self.0.clone();
+        let mut renewed = credentials.renewed();
+        async move {
+            while renewed.changed().await.is_ok() {
+                if !chain.is_empty() && !credentials.trusts(&chain) {
+                    return;
+                }
+            }
+        }
     }
 }

@@ -2,6 +2,9 @@
 
 use crate::Error;
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
+use rustls::pki_types::CertificateSigningRequestDer;
+use rustls::pki_types::pem::PemObject;
+use x509_parser::prelude::{FromDer, X509CertificationRequest};
 
 /// A key that never leaves the node, and the request that asks for a certificate of it. The request's subject is
 /// empty: the CA alone decides what the certificate says.
@@ -23,5 +26,21 @@ impl Request {
             csr_pem: csr.pem().map_err(make("a certificate request"))?,
             key_pem: key.serialize_pem(),
         })
+    }
+
+    /// Refuses a request that holds more than a public key.
+    pub(crate) fn check_bare(csr_pem: &str) -> Result<(), Error> {
+        const UNREADABLE: Error = Error::Request(rcgen::Error::CouldNotParseCertificationRequest);
+        // Another parser might choose another block.
+        if csr_pem.matches("-----BEGIN").count() != 1 {
+            return Err(UNREADABLE);
+        }
+        let der = CertificateSigningRequestDer::from_pem_slice(csr_pem.as_bytes()).map_err(|_| UNREADABLE)?;
+        let (_, request) = X509CertificationRequest::from_der(&der).map_err(|_| UNREADABLE)?;
+        let asked = request.certification_request_info;
+        match asked.subject.iter().next().is_none() && asked.attributes().is_empty() {
+            true => Ok(()),
+            false => Err(Error::Request(rcgen::Error::UnsupportedInCsr)),
+        }
     }
 }

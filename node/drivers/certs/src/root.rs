@@ -1,6 +1,9 @@
 //! The cluster's certificate authority.
 
+use crate::signing_key::SigningKey;
 use crate::{Error, identity};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType, SerialNumber,
@@ -26,7 +29,7 @@ pub struct Root {
 }
 
 /// What `docker info` and nodes show of a root.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct RootInfo {
     /// DER of the subject.
     pub subject: Vec<u8>,
@@ -89,7 +92,7 @@ impl Root {
             what: "a node certificate",
             source,
         };
-        let key = KeyPair::from_pem(&self.key_pem).map_err(make)?;
+        let key = SigningKey::from_pem(&self.key_pem)?;
         let issuer = Issuer::from_ca_cert_pem(&self.cert_pem, key).map_err(make)?;
         let mut request = CertificateSigningRequestParams::from_pem(csr_pem).map_err(Error::Request)?;
         let mut name = DistinguishedName::new();
@@ -127,6 +130,11 @@ impl Root {
         Ok(format!("sha256:{}", hex::encode(Self::digest(cert_pem)?)))
     }
 
+    /// Each certificate of a bundle by itself, with 64 characters a line and nothing around it.
+    pub fn split(bundle_pem: &str) -> Result<Vec<String>, Error> {
+        Ok(certificates(bundle_pem)?.iter().map(|der| pem(der)).collect())
+    }
+
     pub fn info(cert_pem: &str) -> Result<RootInfo, Error> {
         let der = der(cert_pem)?;
         let (_, cert) = X509Certificate::from_der(&der).map_err(|e| Error::parse("root certificate", e))?;
@@ -137,12 +145,22 @@ impl Root {
     }
 }
 
-fn der(cert_pem: &str) -> Result<CertificateDer<'static>, Error> {
+pub(crate) fn der(cert_pem: &str) -> Result<CertificateDer<'static>, Error> {
     CertificateDer::from_pem_slice(cert_pem.as_bytes()).map_err(|e| Error::parse("root certificate", e))
 }
 
+pub(crate) fn certificates(bundle_pem: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let read: Result<_, _> = CertificateDer::pem_slice_iter(bundle_pem.as_bytes()).collect();
+    read.map_err(|e| Error::parse("certificate", e))
+}
+
+fn pem(der: &[u8]) -> String {
+    let lines: String = der.chunks(48).map(|line| STANDARD.encode(line) + "\n").collect();
+    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
+}
+
 /// 127 random bits: positive in DER, and never the same twice.
-fn serial() -> SerialNumber {
+pub(crate) fn serial() -> SerialNumber {
     let mut bytes: [u8; 16] = rand::random();
     bytes[0] = (bytes[0] & 0x7f) | 0x40;
     SerialNumber::from_slice(&bytes)

@@ -1,7 +1,7 @@
 //! Checking the other side's certificate against a root that can change while the configuration stays.
 
 use crate::Identity;
-use crate::credentials::Current;
+use crate::credentials::{Current, KnownManagersSlot};
 use arc_swap::ArcSwap;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -9,17 +9,26 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::fmt;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// Verifies both directions with whatever root is in force at the handshake.
 pub(crate) struct Verifier {
     current: Arc<ArcSwap<Current>>,
+    known: KnownManagersSlot,
     schemes: Vec<SignatureScheme>,
 }
 
 impl Verifier {
-    pub(crate) fn new(current: Arc<ArcSwap<Current>>, schemes: Vec<SignatureScheme>) -> Self {
-        Self { current, schemes }
+    pub(crate) fn new(
+        current: Arc<ArcSwap<Current>>,
+        known: KnownManagersSlot,
+        schemes: Vec<SignatureScheme>,
+    ) -> Self {
+        Self {
+            current,
+            known,
+            schemes,
+        }
     }
 }
 
@@ -29,24 +38,20 @@ impl fmt::Debug for Verifier {
     }
 }
 
-/// Verifies `leaf` at `now`, or at its own beginning if that is still to come. The cluster's CA makes certificates to be used
-/// at once, so one that begins in the future only says that a clock was wrong when it was made, or is wrong here. To refuse
-/// it would keep a node out that cannot get another one without it.
-fn verify<T>(
+/// The holder of `leaf`, and the moment of its validity that is nearest to `now`. Chains are verified at that moment, and
+/// expiry is judged apart.
+///
+/// The cluster's CA makes certificates to be used at once, so one that begins in the future only says that a clock was wrong
+/// when it was made, or is wrong here. To refuse it would keep a node out that cannot get another one without it.
+pub(crate) fn within_validity(
     leaf: &CertificateDer<'_>,
     now: UnixTime,
-    at: impl Fn(UnixTime) -> Result<T, Error>,
-) -> Result<T, Error> {
-    match at(now) {
-        Err(Error::InvalidCertificate(
-            CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. },
-        )) => {
-            let identity = Identity::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
-            let begin = identity.not_before.duration_since(UNIX_EPOCH).unwrap_or_default();
-            at(UnixTime::since_unix_epoch(begin))
-        }
-        verified => verified,
-    }
+) -> Result<(Identity, UnixTime), Error> {
+    let identity = Identity::from_der(leaf).map_err(|_| CertificateError::BadEncoding)?;
+    let now = UNIX_EPOCH + Duration::from_secs(now.as_secs());
+    let at = now.max(identity.not_before).min(identity.not_after);
+    let at = UnixTime::since_unix_epoch(at.duration_since(UNIX_EPOCH).unwrap_or_default());
+    Ok((identity, at))
 }
 
 impl ServerCertVerifier for Verifier {
@@ -58,11 +63,12 @@ impl ServerCertVerifier for Verifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let current = self.current.load();
-        verify(end_entity, now, |at| {
-            let servers = &current.servers;
-            servers.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, at)
-        })
+        let (identity, at) = within_validity(end_entity, now)?;
+        if !self.known.accepts(&identity) {
+            return Err(CertificateError::Expired.into());
+        }
+        let servers = &self.current.load().servers;
+        servers.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, at)
     }
 
     fn verify_tls12_signature(
@@ -110,10 +116,13 @@ impl ClientCertVerifier for Verifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let current = self.current.load();
-        verify(end_entity, now, |at| {
-            current.clients.verify_client_cert(end_entity, intermediates, at)
-        })
+        let (identity, at) = within_validity(end_entity, now)?;
+        // A manager lets any expired client in, to renew its certificate: see `Peer::expired`.
+        if self.known.get().is_none() && !self.known.accepts(&identity) {
+            return Err(CertificateError::Expired.into());
+        }
+        let clients = &self.current.load().clients;
+        clients.verify_client_cert(end_entity, intermediates, at)
     }
 
     fn verify_tls12_signature(

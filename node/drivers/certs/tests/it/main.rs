@@ -2,3 +2,4 @@
 
 mod files;
 mod handshake;
+mod user_input;
