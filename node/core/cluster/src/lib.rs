@@ -19,6 +19,7 @@ pub mod defaults;
 mod draft;
 mod enforcer;
 pub mod liveness;
+pub mod manager_count;
 mod memory;
 mod network_entries;
 pub mod orchestrator;

@@ -101,6 +101,8 @@ pub fn actions(view: &State, members: &dyn Members, leader: &NodeId) -> Vec<Acti
     let mut actions = Vec::new();
     for node in view.nodes().iter().filter(|node| node.role != node.spec.role) {
         let action = match (node.spec.role, &node.manager) {
+            // It would come back with the log and the Raft id of a member that was removed.
+            (Role::Manager, _) if misses_its_demotion(view, node) => continue,
             (Role::Manager, _) => Action::Promote(node.id.clone()),
             (Role::Worker, Some(manager)) if members.contains(manager.raft_id) => {
                 if !keeps_quorum(view, members, manager.raft_id) {
@@ -118,4 +120,10 @@ pub fn actions(view: &State, members: &dyn Members, leader: &NodeId) -> Vec<Acti
         actions.push(action);
     }
     actions
+}
+
+/// It was demoted, and has not fetched a worker's certificate since.
+fn misses_its_demotion(view: &State, node: &Node) -> bool {
+    let mut revoked = view.cluster().into_iter().flat_map(|cluster| &cluster.revoked);
+    revoked.any(|(serial, _)| *serial == node.certificate_serial)
 }
