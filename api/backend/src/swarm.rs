@@ -54,6 +54,8 @@ pub trait ControlPlane:
 pub trait ClusterSettings: Send + Sync {
     async fn inspect(&self) -> Result<Cluster>;
     async fn update(&self, options: UpdateSwarm, spec: Spec) -> Result<()>;
+    /// A token that carries node labels or an expiry.
+    async fn join_token(&self, request: JoinTokenRequest) -> Result<String>;
     async fn unlock_key(&self) -> Result<UnlockKeyResponse>;
 }
 

@@ -1,21 +1,24 @@
 //! Getting the next certificate, in time or when a manager says so.
 
 use crate::managers::Managers;
-use shoal_api_wire::ca::{RenewRequest, ca_client::CaClient};
+use shoal_api_wire::ca::{IssueResponse, RenewRequest, ca_client::CaClient};
 use shoal_api_wire::removed;
-use shoal_node_drivers_certs::{Credentials, Files, Issued, Request};
+use shoal_node_drivers_certs::{Credentials, Files, Issued, Request, UnlockKey, UnlockKeyError};
+use shoal_raft_objects::Role;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// One manager has so long to answer.
-const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// One manager has so long to answer. It may have to wait for one external CA that is down.
+const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 /// Between tries, when no manager would renew.
 const RETRY: Duration = Duration::from_secs(5);
 /// A renewal that waits for a far day still looks at the clock now and then: clocks jump.
-const LOOK_MAX: Duration = Duration::from_secs(3600);
+const LOOK_MAX: Duration = Duration::from_secs(60);
+/// Between renewals that no manager asked for. On a host whose clock is far ahead, every new certificate is due at once.
+const PAUSE_MIN: Duration = Duration::from_secs(300);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RenewError {
@@ -23,6 +26,10 @@ pub enum RenewError {
     Certificate(#[from] shoal_node_drivers_certs::Error),
     #[error("manager {addr} did not renew the certificate: {why}")]
     Manager { addr: String, why: String },
+    #[error("cannot read the unlock key that a manager sent: {0}")]
+    UnlockKey(#[from] UnlockKeyError),
+    #[error("cannot save the certificate: {0}")]
+    Save(#[from] tokio::task::JoinError),
     #[error("no manager is known")]
     NoManager,
     /// No certificate will ever be given: the node is not part of the cluster any more.
@@ -44,12 +51,14 @@ impl Renewal {
     /// Renews at a random point in 50-80 % of the certificate's life, and at once when `asked`.
     pub async fn keep(self) {
         let mut due = self.credentials.identity().renew_at(rand::random());
+        let mut earliest = Instant::now();
         loop {
             let left = due.duration_since(SystemTime::now()).unwrap_or_default();
+            let pause = earliest.saturating_duration_since(Instant::now());
             tokio::select! {
                 () = self.stop.cancelled() => return,
                 () = self.asked.notified() => {}
-                () = tokio::time::sleep(left.min(LOOK_MAX)) => {
+                () = tokio::time::sleep(left.min(LOOK_MAX).max(pause)) => {
                     if SystemTime::now() < due {
                         continue;
                     }
@@ -57,7 +66,10 @@ impl Renewal {
             }
             let candidates = self.managers.candidates(self.own.borrow().clone());
             match renew(&self.credentials, &self.files, &candidates).await {
-                Ok(()) => due = self.credentials.identity().renew_at(rand::random()),
+                Ok(()) => {
+                    due = self.credentials.identity().renew_at(rand::random());
+                    earliest = Instant::now() + PAUSE_MIN;
+                }
                 Err(RenewError::Removed(why)) => {
                     self.removed.send_replace(Some(why));
                     return;
@@ -79,24 +91,7 @@ async fn renew(credentials: &Credentials, files: &Files, managers: &[String]) ->
     let mut last = RenewError::NoManager;
     for addr in managers {
         match ask(credentials, addr, &request.csr_pem).await {
-            Ok((certificate_pem, root_pem)) => {
-                let issued = Issued {
-                    certificate_pem,
-                    key_pem: request.key_pem,
-                    root_pem,
-                };
-                // In force first: a full disk must not cost a node its renewed identity while it runs.
-                credentials.replace(&issued)?;
-                let files = files.clone();
-                let saved = tokio::task::spawn_blocking(move || files.save(&issued)).await;
-                return match saved {
-                    Ok(saved) => Ok(saved?),
-                    Err(error) => Err(RenewError::Manager {
-                        addr: addr.clone(),
-                        why: error.to_string(),
-                    }),
-                };
-            }
+            Ok(answer) => return install(credentials, files, answer, request.key_pem).await,
             Err(status) if removed::is(&status) => {
                 return Err(RenewError::Removed(status.message().to_owned()));
             }
@@ -111,17 +106,45 @@ async fn renew(credentials: &Credentials, files: &Files, managers: &[String]) ->
     Err(last)
 }
 
-async fn ask(credentials: &Credentials, addr: &str, csr_pem: &str) -> Result<(String, String), Status> {
+/// Saves the new certificate and puts it in force.
+async fn install(
+    credentials: &Credentials,
+    files: &Files,
+    answer: IssueResponse,
+    key_pem: String,
+) -> Result<(), RenewError> {
+    let issued = Issued {
+        certificate_pem: answer.certificate_pem,
+        key_pem,
+        root_pem: answer.root_pem,
+    };
+    // An unusable certificate must not replace the one on disk.
+    let next = Credentials::new(&issued)?;
+    let promoted = credentials.identity().role == Role::Worker && next.identity().role == Role::Manager;
+    if promoted && !answer.unlock_key.is_empty() {
+        files.lock_next(UnlockKey::parse(&answer.unlock_key)?);
+    }
+    let (files, saving) = (files.clone(), issued.clone());
+    let saved = tokio::task::spawn_blocking(move || files.save(&saving)).await?;
+    // A full disk must not cost a running node its identity. But a rotation ends when all nodes report the new issuer, and a new
+    // manager may seal its log with a key from that file: both must survive a restart.
+    if saved.is_ok() || (!promoted && next.issuer() == credentials.issuer()) {
+        credentials.replace(&issued)?;
+    }
+    Ok(saved?)
+}
+
+async fn ask(credentials: &Credentials, addr: &str, csr_pem: &str) -> Result<IssueResponse, Status> {
     let unreachable = |error: tonic::transport::Error| Status::unavailable(error.to_string());
     let channel = crate::session::channel(credentials, addr).map_err(unreachable)?;
     let mut client = CaClient::new(channel);
     let request = RenewRequest {
         csr_pem: csr_pem.to_owned(),
-        on_behalf_of: String::new(),
+        ..Default::default()
     };
     let answer = tokio::time::timeout(CALL_TIMEOUT, client.renew(request))
         .await
         .map_err(|_| Status::deadline_exceeded("no answer"))??
         .into_inner();
-    Ok((answer.certificate_pem, answer.root_pem))
+    Ok(answer)
 }

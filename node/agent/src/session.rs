@@ -16,7 +16,7 @@ use shoal_api_wire::dispatcher::{
     self, Applied, Describe, FromAgent, Goodbye, Heartbeat, Hello, from_agent, from_manager,
 };
 use shoal_api_wire::removed;
-use shoal_node_drivers_certs::{Credentials, Root};
+use shoal_node_drivers_certs::Credentials;
 use shoal_raft_objects::{FeatureLevel, NodeDescription, codec};
 use std::sync::Arc;
 use std::time::Duration;
@@ -315,12 +315,10 @@ impl Session {
 
     async fn describe(&self) -> NodeDescription {
         let mut description = self.shared.executor.describe().await;
-        let root = self.credentials.root_pem();
-        if let Ok(info) = Root::info(&root) {
-            description.issuer_subject = info.subject;
-            description.issuer_public_key = info.public_key;
-        }
-        description.trust_root = root;
+        let issuer = self.credentials.issuer();
+        description.issuer_subject = issuer.subject;
+        description.issuer_public_key = issuer.public_key;
+        description.trust_root = self.credentials.root_pem();
         description.set_feature_level(FeatureLevel::CURRENT);
         description.data_path_addr = self.data_path_addr.borrow().clone();
         description.images_addr = self.images_addr.borrow().clone().unwrap_or_default();

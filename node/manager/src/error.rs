@@ -30,6 +30,12 @@ pub enum SwarmError {
     State { path: std::path::PathBuf, why: String },
     #[error(transparent)]
     Certificates(#[from] shoal_node_drivers_certs::Error),
+    #[error(transparent)]
+    LogKey(#[from] shoal_raft_consensus::KeyError),
+    #[error(
+        "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker swarm unlock\" to unlock it."
+    )]
+    Locked,
     #[error("cannot start consensus: {0}")]
     Consensus(#[from] StartError),
     #[error("cannot listen on {addr}: {source}")]
@@ -65,6 +71,7 @@ impl From<SwarmError> for Error {
     fn from(error: SwarmError) -> Error {
         match error {
             SwarmError::Refused(error) => error,
+            SwarmError::Locked => Error::unavailable(error.to_string()),
             other => Error::system(other.to_string()),
         }
     }
@@ -81,6 +88,17 @@ pub(crate) fn no_leader() -> Error {
 
 pub(crate) fn not_ready() -> Error {
     Error::unavailable("the swarm is not ready yet")
+}
+
+pub(crate) fn argument(why: impl std::fmt::Display) -> Error {
+    rpc(Class::InvalidParameter, "InvalidArgument", why)
+}
+
+pub(crate) fn certificate(error: shoal_node_drivers_certs::Error) -> Error {
+    match error {
+        shoal_node_drivers_certs::Error::Request(_) => argument(error),
+        _ => Error::system(error.to_string()),
+    }
 }
 
 pub(crate) fn precondition(why: impl std::fmt::Display) -> Error {

@@ -14,6 +14,7 @@
 
 mod address;
 mod authority;
+mod autolock;
 mod clock;
 mod control;
 mod dispatch;

@@ -1,6 +1,7 @@
 //! A manager that runs: its ledger, and everything that works on it.
 
 use crate::authority;
+use crate::autolock::Autolock;
 use crate::dispatch::{Examiner, Heartbeats, Reports, Sessions, notifier};
 use crate::engines::Tickets;
 use crate::error;
@@ -26,6 +27,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
 pub(crate) struct Manager {
     pub ledger: Ledger,
+    pub autolock: Autolock,
     pub sessions: Arc<Sessions>,
     pub heartbeats: Heartbeats,
     pub reports: Reports,
@@ -44,12 +46,18 @@ pub(crate) struct Admitted {
 }
 
 impl Manager {
-    pub fn start(ledger: Ledger, http: Arc<OnceLock<Arc<dyn Http>>>, events: Arc<dyn Events>) -> Arc<Self> {
+    pub fn start(
+        ledger: Ledger,
+        autolock: Autolock,
+        http: Arc<OnceLock<Arc<dyn Http>>>,
+        events: Arc<dyn Events>,
+    ) -> Arc<Self> {
         let manager = Arc::new(Self {
             broker: Broker::new(ledger.clone()),
             examiner: Examiner::default(),
             tickets: Tickets::default(),
             ledger,
+            autolock,
             sessions: Arc::default(),
             heartbeats: Heartbeats::new(),
             reports: Reports::default(),
@@ -63,9 +71,12 @@ impl Manager {
             watcher,
             manager.sessions.clone(),
             events,
+            manager.autolock.cluster_changed.clone(),
             manager.stop.clone(),
         ));
         loops.spawn(leader::run(manager.clone()));
+        let m = manager.clone();
+        loops.spawn(async move { m.autolock.run(&m.ledger, &m.stop).await });
         let m = manager.clone();
         loops.spawn(async move { m.reports.run(m.ledger.clone(), m.stop.clone()).await });
         let m = manager.clone();

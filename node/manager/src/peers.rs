@@ -26,6 +26,10 @@ impl Peers {
         }
     }
 
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
     pub fn channel(&self, addr: &str) -> Result<Channel, Status> {
         let serial = self.credentials.identity().serial;
         let mut channels = self.channels.lock();

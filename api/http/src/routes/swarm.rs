@@ -20,6 +20,7 @@ pub(super) fn routes() -> Routes {
         .route("/swarm/join", post(join))
         .route("/swarm/leave", post(leave))
         .route("/swarm/update", post(update))
+        .route("/swarm/join-token", post(join_token))
         .route("/swarm/unlockkey", get(unlock_key))
         .route("/swarm/unlock", post(unlock))
 }
@@ -56,6 +57,11 @@ async fn update(State(api): Api, params: Params, headers: HeaderMap, body: Body)
     };
     api.swarm.control()?.update(options, spec).await?;
     Ok(reply::ok())
+}
+
+async fn join_token(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
+    let request = body::json(&headers, body).await?;
+    Ok(reply::json(&api.swarm.control()?.join_token(request).await?))
 }
 
 async fn unlock_key(State(api): Api) -> Answer {

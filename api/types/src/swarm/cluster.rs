@@ -192,6 +192,19 @@ pub struct UnlockKeyResponse {
     pub unlock_key: String,
 }
 
+/// Body of `POST /swarm/join-token`, which Docker does not have.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct JoinTokenRequest {
+    /// `worker` or `manager`.
+    pub role: String,
+    /// Node labels for each node that joins with the token.
+    pub labels: Dict<String>,
+    /// Nanoseconds until the token expires, if it does.
+    #[serde(rename = "TTL")]
+    pub ttl: Option<u64>,
+}
+
 /// What this daemon knows of its cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -15,8 +15,8 @@ mod task_spec;
 pub use allow_list::AllowList;
 pub use cluster::{
     CaConfig, Cluster, ClusterInfo, DispatcherConfig, EncryptionConfig, ExternalCa, Info, InitRequest,
-    JoinRequest, JoinTokens, OrchestrationConfig, Peer, RaftConfig, Spec, TaskDefaults, UnlockKeyResponse,
-    UnlockRequest,
+    JoinRequest, JoinTokenRequest, JoinTokens, OrchestrationConfig, Peer, RaftConfig, Spec, TaskDefaults,
+    UnlockKeyResponse, UnlockRequest,
 };
 pub use common::{Annotations, DiscreteResource, GenericResource, Meta, NamedResource, TlsInfo, Version};
 pub use container_spec::{

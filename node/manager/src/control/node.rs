@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use shoal_api_backend::{Error, Nodes, Result};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
-use shoal_node_core_cluster::roles;
+use shoal_node_core_cluster::{manager_count, roles};
 use shoal_raft_consensus::{Member, State};
 use shoal_raft_objects::{Kind, Membership, Node, NodeId, Role, Write};
 use std::sync::Arc;
@@ -42,10 +42,11 @@ impl Nodes for Control {
     async fn update_node(&self, id: &str, version: u64, spec: api::NodeSpec) -> Result<()> {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;
-        let spec = convert::spec_from(&spec)?;
+        let mut spec = convert::spec_from(&spec)?;
         if spec.role == Role::Worker && node.spec.role == Role::Manager {
             let members = Members(self.manager.ledger.consensus().members());
             roles::may_demote(&state, &members, &node).map_err(error::precondition)?;
+            manager_count::keep_as_worker(&state, &mut spec);
         }
         if spec.role == Role::Manager && node.spec.role == Role::Worker {
             let cluster = state.cluster().ok_or_else(error::not_ready)?;
@@ -72,7 +73,7 @@ impl Nodes for Control {
         // Its certificates are refused from the same moment on.
         let writes = vec![
             Write::Update {
-                object: authority::banish(cluster, &node.id).into(),
+                object: authority::banish(cluster, &node).into(),
                 touched: cluster.meta.touched,
             },
             Write::Delete {

@@ -13,7 +13,9 @@ pub fn welcome(state: &State, grace: Duration) -> Welcome {
     let spec = state.cluster().map(|c| c.spec.clone()).unwrap_or_default();
     let mut shown = state.cluster().map(|c| Cluster::clone(c)).unwrap_or_default();
     shown.ca.root.key_pem.clear();
-    shown.ca.rotation = None;
+    if let Some(next) = &mut shown.ca.rotation {
+        next.key_pem.clear();
+    }
     shown.tokens = Default::default();
     shown.unlock_key = None;
     shown.revoked.clear();

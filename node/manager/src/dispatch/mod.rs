@@ -1,5 +1,6 @@
 //! What agents are told and what they say, on every manager, from its own replica.
 
+mod description;
 mod examiner;
 pub(crate) mod heartbeats;
 mod messages;

@@ -9,6 +9,7 @@ use shoal_raft_consensus::{Change, Watcher};
 use shoal_raft_objects::{Event, Network, Node, Object, Service};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 /// Follows `watcher` until this manager stops.
@@ -16,6 +17,7 @@ pub(crate) async fn run(
     mut watcher: Watcher,
     sessions: Arc<Sessions>,
     events: Arc<dyn Events>,
+    cluster_changed: Arc<Notify>,
     stop: CancellationToken,
 ) {
     loop {
@@ -25,7 +27,10 @@ pub(crate) async fn run(
         };
         match change {
             None => return,
-            Some(Change::Lagged(_)) => sessions.wake_all(),
+            Some(Change::Lagged(_)) => {
+                sessions.wake_all();
+                cluster_changed.notify_one();
+            }
             Some(Change::Events {
                 index,
                 events: happened,
@@ -34,6 +39,9 @@ pub(crate) async fn run(
                 sessions.happened(index, &concerns);
                 for event in happened.iter() {
                     emit(events.as_ref(), event);
+                    if let Object::Cluster(_) = event.object() {
+                        cluster_changed.notify_one();
+                    }
                 }
             }
         }

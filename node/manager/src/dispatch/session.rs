@@ -1,8 +1,9 @@
 //! One agent's session: what its node shall have, from this manager's replica; what the agent says, to the leader.
 
+use super::description::Described;
 use super::messages;
 use super::sessions::{Entry, Out};
-use crate::ledger::WriteError;
+use crate::authority::rotation;
 use crate::manager::Manager;
 use shoal_api_wire::dispatcher::{
     Acked, Alive, Assignments, FromAgent, FromManager, Managers, Peer, Peers, Renew, Welcome, from_agent,
@@ -14,9 +15,7 @@ use shoal_node_core_cluster::concern::Touched;
 use shoal_node_core_cluster::liveness;
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{
-    NetworkId, Node, NodeDescription, NodeId, Refusal, TaskId, TaskStatus, Write, codec,
-};
+use shoal_raft_objects::{NetworkId, TaskId, TaskStatus, codec};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,6 +64,7 @@ pub(crate) async fn run(
         managers: Managers::default(),
         peers: None,
         greeting: None,
+        described: None,
         complete: false,
         renewing: false,
         last_sent: 0,
@@ -93,6 +93,7 @@ struct Session {
     managers: Managers,
     peers: Option<Vec<(String, String)>>,
     greeting: Option<Welcome>,
+    described: Option<Described>,
     complete: bool,
     renewing: bool,
     /// The number of the last assignments that were sent: the log index they are of, or more, so that each has its own.
@@ -223,7 +224,12 @@ impl Session {
             return Err(Status::unavailable("this manager does not know the node yet"));
         };
         let greeting = messages::welcome(&state, grace);
+        let mut outdated = node.role != self.caller.role;
         if self.greeting.as_ref() != Some(&greeting) {
+            // The roots are part of the greeting, so they can only have changed with it.
+            if let (Some(cluster), Some(described)) = (state.cluster(), &self.described) {
+                outdated |= rotation::is_behind(&cluster.ca, &described.description);
+            }
             self.send(from_manager::Message::Welcome(greeting.clone()))
                 .await?;
             self.greeting = Some(greeting);
@@ -249,7 +255,7 @@ impl Session {
             self.send(from_manager::Message::Peers(list)).await?;
             self.peers = Some(peers);
         }
-        if node.role != self.caller.role && !self.renewing {
+        if outdated && !self.renewing {
             self.renewing = true;
             self.send(from_manager::Message::Renew(Renew {})).await?;
         }
@@ -330,51 +336,14 @@ impl Session {
             .map_err(|_| Status::cancelled("the agent is gone"))
     }
 
-    /// Writes the node's description down if it changed, in the background: the session does not wait for it.
-    fn described(&self, description: &[u8], addr: &str) -> Result<(), Status> {
-        let description: NodeDescription =
-            codec::decode(description).map_err(|e| Status::invalid_argument(e.to_string()))?;
-        let manager = self.manager.clone();
-        let node = self.caller.node.clone();
-        let addr = addr.to_owned();
-        tokio::spawn(async move {
-            let stop = manager.stop.clone();
-            tokio::select! {
-                () = stop.cancelled() => {}
-                () = describe(&manager, &node, description, addr) => {}
-            }
-        });
+    fn described(&mut self, description: &[u8], addr: &str) -> Result<(), Status> {
+        self.described = Some(Described::new(
+            &self.manager,
+            &self.caller.node,
+            description,
+            addr,
+        )?);
         Ok(())
-    }
-}
-
-async fn describe(manager: &Manager, node: &NodeId, description: NodeDescription, addr: String) {
-    loop {
-        let state = manager.ledger.state();
-        let Some(known) = state.node(node) else { return };
-        if known.description == description && known.status.addr == addr {
-            return;
-        }
-        let mut changed = Node::clone(known);
-        let touched = changed.meta.touched;
-        changed.description = description.clone();
-        changed.status.addr = addr.clone();
-        let write = Write::Update {
-            object: changed.into(),
-            touched,
-        };
-        match manager.ledger.write(vec![write]).await {
-            Ok(_) => return,
-            Err(WriteError::Refused(Refusal::Stale { .. })) => {
-                // This replica learns of the change that came between.
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-            Err(WriteError::Refused(_)) => return,
-            Err(WriteError::Other(error)) => {
-                tracing::debug!(%error, %node, "the node's description waits");
-                tokio::time::sleep(Duration::from_secs(1)).await;
-            }
-        }
     }
 }
 

@@ -5,8 +5,9 @@ use crate::authority;
 use crate::manager::{Manager, Members};
 use shoal_api_wire::membership::PokeRequest;
 use shoal_api_wire::membership::membership_client::MembershipClient;
+use shoal_node_core_cluster::manager_count;
 use shoal_node_core_cluster::roles::{self, Action};
-use shoal_raft_consensus::Change;
+use shoal_raft_consensus::{Change, State};
 use shoal_raft_objects::{Node, NodeId, Object, Role, Write};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -56,6 +57,7 @@ async fn look(manager: &Manager) -> bool {
     }
     let state = manager.ledger.state();
     let members = Members(consensus.members());
+    upkeep(manager, &state, &members).await;
     let mut progress = false;
     for action in roles::actions(&state, &members, &consensus.me().node) {
         let done = match &action {
@@ -93,6 +95,26 @@ async fn look(manager: &Manager) -> bool {
         }
     }
     progress
+}
+
+/// Finishes a rotation of the root, and keeps the number of managers. Both wait for changes of nodes, as roles do.
+async fn upkeep(manager: &Manager, state: &State, members: &Members) {
+    let rotated = authority::rotation::finished(state).map(|cluster| Write::Update {
+        touched: cluster.meta.touched,
+        object: cluster.into(),
+    });
+    let counted = manager_count::next_change(state, members, manager.ledger.now().clock).map(|node| {
+        tracing::info!(node = %node.id, role = ?node.spec.role, "changing a node's role to keep the number of managers");
+        Write::Update {
+            touched: node.meta.touched,
+            object: node.into(),
+        }
+    });
+    for write in rotated.into_iter().chain(counted) {
+        if let Err(error) = manager.ledger.write(vec![write]).await {
+            tracing::debug!(?error, "could not write a finished rotation or a new role yet");
+        }
+    }
 }
 
 async fn promote(manager: &Manager, id: &NodeId) -> Result<(), String> {

@@ -7,6 +7,7 @@ use shoal_api_wire::ca::ca_client::CaClient;
 use shoal_api_wire::ca::ca_server::Ca;
 use shoal_api_wire::ca::{IssueRequest, IssueResponse, RenewRequest, RootRequest, RootResponse};
 use shoal_api_wire::removed;
+use shoal_node_drivers_certs::{Identity, Peer};
 use shoal_raft_objects::{NodeDescription, NodeId, Role, codec};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -52,12 +53,20 @@ impl Ca for Service {
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<IssueResponse>, Status> {
         // A node that was demoted still shows its manager's certificate, which is revoked: it may fetch the next one
         // with it, and nothing else. A node that was removed may not even that.
-        let caller = self.0.named(request.extensions())?;
+        let expired = request
+            .extensions()
+            .get::<Peer>()
+            .and_then(|peer| peer.expired.clone());
+        let caller = match &expired {
+            Some(identity) => self.recognize(identity).await?,
+            None => self.0.named(request.extensions())?,
+        };
         let manager = self.0.manager()?;
         let mut request = request.into_inner();
         let node = if request.on_behalf_of.is_empty() {
+            request.shown_serial = caller.serial;
             caller.node
-        } else if caller.role == Role::Manager && !self.0.is_revoked(&caller) {
+        } else if caller.role == Role::Manager && expired.is_none() && !self.0.is_revoked(&caller) {
             NodeId::from(request.on_behalf_of.as_str())
         } else {
             return Err(Status::permission_denied(
@@ -70,7 +79,7 @@ impl Ca for Service {
             let channel = manager.ledger.peers.channel(&leader.addr)?;
             return CaClient::new(channel).renew(request).await;
         }
-        match authority::renew(&manager.ledger, &request.csr_pem, &node).await {
+        match authority::renew(&manager.ledger, &request.csr_pem, &node, &request.shown_serial).await {
             Ok(Some(granted)) => Ok(Response::new(answer(granted, manager.addrs()))),
             Ok(None) => Err(removed::status(node.as_str())),
             Err(error) => Err(to_status(error)),
@@ -78,13 +87,35 @@ impl Ca for Service {
     }
 }
 
-fn answer(granted: Granted, managers: Vec<String>) -> IssueResponse {
+impl Service {
+    /// The holder of an expired certificate, if the cluster still knows it by that one.
+    async fn recognize(&self, expired: &Identity) -> Result<Identity, Status> {
+        let identity = self.0.of_this_swarm(expired.clone())?;
+        let state = self.0.manager()?.ledger.current().await.map_err(to_status)?;
+        match state.node(&identity.node) {
+            None => Err(removed::status(identity.node.as_str())),
+            Some(node) if authority::may_renew_expired(node, &identity) => Ok(identity),
+            Some(_) => Err(Status::permission_denied(format!(
+                "this certificate of node {} has expired and was replaced: leave the swarm and join it again",
+                identity.node
+            ))),
+        }
+    }
+}
+
+fn answer(Granted { certificate, cluster }: Granted, managers: Vec<String>) -> IssueResponse {
+    let holder = certificate.identity;
+    let unlock_key = cluster
+        .unlock_key
+        .clone()
+        .filter(|_| holder.role == Role::Manager);
     IssueResponse {
-        certificate_pem: granted.certificate_pem,
-        root_pem: granted.root_pem,
-        node_id: granted.node.to_string(),
-        cluster_id: granted.cluster.id.to_string(),
-        role: role(granted.role).to_owned(),
+        certificate_pem: certificate.chain_pem,
+        root_pem: cluster.ca.trusted_pem(),
+        node_id: holder.node.to_string(),
+        cluster_id: cluster.id.to_string(),
+        role: role(holder.role).to_owned(),
         managers,
+        unlock_key: unlock_key.map(|key| key.0).unwrap_or_default(),
     }
 }

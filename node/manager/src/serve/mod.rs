@@ -12,6 +12,8 @@
 //! | Raft       | –                   | –                          | all     |
 //! | Images     | –                   | all                        | all     |
 //!
+//! An expired certificate is good for Renew alone, unless it is a manager's last one (`authority/expiry`).
+//!
 //! A worker's listener serves Images and nothing else.
 //!
 //! Role and name come from the certificate of the connection that a call arrives on, checked for every call against
@@ -100,6 +102,8 @@ impl ServerState {
 
     /// From now on everything is answered.
     pub fn open(&self, manager: Arc<Manager>) {
+        self.credentials
+            .set_known_managers(Arc::<Manager>::downgrade(&manager));
         *self.manager.write() = Some(manager);
     }
 
@@ -134,10 +138,20 @@ impl ServerState {
 
     /// The caller, revoked or not.
     fn named(&self, extensions: &Extensions) -> Result<Identity, Status> {
-        let identity = extensions
-            .get::<Peer>()
+        let peer = extensions.get::<Peer>();
+        if let Some(expired) = peer.and_then(|peer| peer.expired.as_ref()) {
+            return Err(Status::permission_denied(format!(
+                "the certificate of node {} has expired",
+                expired.node
+            )));
+        }
+        let identity = peer
             .and_then(|peer| peer.identity.clone())
             .ok_or_else(|| Status::unauthenticated("this call needs a certificate of the swarm"))?;
+        self.of_this_swarm(identity)
+    }
+
+    fn of_this_swarm(&self, identity: Identity) -> Result<Identity, Status> {
         if identity.cluster != self.credentials.identity().cluster {
             return Err(Status::permission_denied(
                 "the certificate belongs to another swarm",
@@ -284,7 +298,7 @@ async fn accept(
         tokio::spawn(async move {
             match acceptor.accept(tcp, from).await {
                 // The listener has stopped meanwhile: the connection is dropped with it.
-                Ok((stream, peer)) => drop(ready.send(Ok(Conn { stream, peer })).await),
+                Ok((stream, peer)) => drop(ready.send(Ok(Conn::new(stream, peer, &acceptor))).await),
                 Err(error) => tracing::debug!(%error, %from, "a handshake failed"),
             }
             drop(slot);

@@ -1,15 +1,41 @@
 //! A connection that knows who is on the other side.
 
-use shoal_node_drivers_certs::{Peer, ServerStream};
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, Fuse, FusedFuture};
+use shoal_node_drivers_certs::{Acceptor, Peer, ServerStream};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 
+/// Calls have so long to finish on a connection whose certificate has expired, or whose root was rotated out.
+const GRACE: Duration = Duration::from_secs(10);
+
 pub struct Conn {
-    pub stream: ServerStream,
-    pub peer: Peer,
+    stream: ServerStream,
+    peer: Peer,
+    /// Resolves when the client has to connect again, with a newer certificate.
+    outdated: Fuse<BoxFuture<'static, ()>>,
+}
+
+impl Conn {
+    pub fn new(stream: ServerStream, peer: Peer, acceptor: &Acceptor) -> Self {
+        let (expired, distrusted) = (peer.expired.is_some(), acceptor.distrusted(&stream));
+        let outdated = async move {
+            if !expired {
+                distrusted.await;
+            }
+            tokio::time::sleep(GRACE).await;
+        };
+        let outdated = outdated.boxed().fuse();
+        Self {
+            stream,
+            peer,
+            outdated,
+        }
+    }
 }
 
 impl Connected for Conn {
@@ -26,6 +52,9 @@ impl AsyncRead for Conn {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.outdated.is_terminated() || self.outdated.poll_unpin(cx).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
         Pin::new(&mut self.stream).poll_read(cx, buf)
     }
 }

@@ -2,19 +2,19 @@
 
 use super::Swarm;
 use super::membership::Membership;
+use crate::SwarmError;
 use crate::control::convert::cluster::info;
 use shoal_api_types::Slice;
 use shoal_api_types::swarm as api;
 
 impl Swarm {
-    /// The `Swarm` header of `_ping`: `inactive`, `error`, `active/manager` or `active/worker`. Asked for every request,
+    /// The `Swarm` header of `_ping`: `inactive`, `error`, `locked`, `active/manager` or `active/worker`. Asked for every request,
     /// so it looks at nothing but this node's own membership.
     pub fn ping_state(&self) -> String {
         match self.membership() {
             Some(membership) if membership.manager().is_some() => "active/manager",
             Some(_) => "active/worker",
-            None if self.inner.failure.lock().is_none() => "inactive",
-            None => "error",
+            None => state_without_membership(self.inner.failure.lock().as_ref()),
         }
         .to_owned()
     }
@@ -24,7 +24,7 @@ impl Swarm {
             Some(membership) => of(&membership),
             None => {
                 let failure = self.inner.failure.lock();
-                let state = if failure.is_some() { "error" } else { "inactive" };
+                let state = state_without_membership(failure.as_ref());
                 api::Info {
                     local_node_state: state.to_owned(),
                     error: failure.as_ref().map(ToString::to_string).unwrap_or_default(),
@@ -32,6 +32,14 @@ impl Swarm {
                 }
             }
         }
+    }
+}
+
+fn state_without_membership(failure: Option<&SwarmError>) -> &'static str {
+    match failure {
+        None => "inactive",
+        Some(SwarmError::Locked) => "locked",
+        Some(_) => "error",
     }
 }
 

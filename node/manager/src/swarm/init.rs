@@ -6,7 +6,9 @@ use super::raft::{self, RunningManager};
 use super::server::Server;
 use crate::SwarmError;
 use crate::address;
-use crate::control::convert::cluster::spec_from;
+use crate::authority::{self, Signed, rotation};
+use crate::autolock;
+use crate::control::convert::cluster::{newer_setting, spec_from};
 use crate::control::convert::node::availability_from;
 use crate::error;
 use crate::ids::{Ids, now};
@@ -15,16 +17,15 @@ use crate::state_file::blocking;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm::InitRequest;
 use shoal_node_core_cluster::allocator::networks;
-use shoal_node_drivers_certs::{Credentials, Files, Identity, Issued, Request, Root, Token};
+use shoal_node_drivers_certs::{Credentials, Files, Issued, Request};
 use shoal_raft_consensus::{FIRST, State};
 use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::node::{ManagerStatus, NodeStatus};
 use shoal_raft_objects::{
-    Annotations, CaState, Cluster, ClusterId, ClusterSpec, JoinTokens, Network, NetworkId, NetworkSpec, Node,
-    NodeId, NodeSpec, NodeState, Proposal, Role, RootCa, Write,
+    Annotations, CaState, Cluster, ClusterId, ClusterSpec, FeatureLevel, Network, NetworkId, NetworkSpec,
+    Node, NodeId, NodeSpec, NodeState, Proposal, Role, Write,
 };
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
 /// Docker's, for networks that a user does not give a subnet.
 const ADDRESS_POOL: &str = "10.0.0.0/8";
@@ -37,9 +38,6 @@ impl Swarm {
         match self.check_free() {
             Err(_) if request.force_new_cluster => return self.recover(&request).await,
             free => free?,
-        }
-        if request.auto_lock_managers {
-            return Err(Error::not_implemented("locking managers"));
         }
         let listen = address::listen(&request.listen_addr)?;
         let advertise = address::advertise(
@@ -57,7 +55,7 @@ impl Swarm {
         };
         let spec = spec_from(&request.spec, &ClusterSpec::default())?;
         let listener = Server::listen(&listen.to_string()).await?;
-        let new = NewCluster::new(spec, pool, request.data_path_port)?;
+        let new = NewCluster::new(spec, pool, &request)?;
         let saved = Saved {
             listen_addr: listen.to_string(),
             advertise_addr: advertise.to_string(),
@@ -66,7 +64,7 @@ impl Swarm {
             raft_id: Some(FIRST),
             ..Default::default()
         };
-        let node = new.identity.node.clone();
+        let node = new.certificate.identity.node.clone();
         match self.create(new, node_spec, saved, listener).await {
             Ok(membership) => {
                 *self.inner.membership.write() = Some(membership);
@@ -91,6 +89,9 @@ impl Swarm {
         let home = parts.home.clone();
         blocking(move || home.clear()).await?;
         let files = Files::new(parts.home.certificates());
+        if let Some(key) = autolock::unlock_key(&new.cluster)? {
+            files.lock_next(key);
+        }
         let credentials = Credentials::new(&new.issued)?;
         let membership = Membership::new(parts, credentials, files.clone(), saved);
         let server = Server::open(listener, &membership, parts, Role::Manager);
@@ -116,8 +117,8 @@ impl Swarm {
             }
         };
         let addr = membership.saved().advertise_addr;
-        let node = Node {
-            id: new.identity.node.clone(),
+        let mut node = Node {
+            id: new.certificate.identity.node.clone(),
             spec: node_spec,
             role: Role::Manager,
             description,
@@ -132,9 +133,9 @@ impl Swarm {
                 ..Default::default()
             },
             manager: Some(ManagerStatus { raft_id: FIRST, addr }),
-            certificate_serial: new.identity.serial.clone(),
             ..Default::default()
         };
+        new.certificate.record(&mut node);
         let mut proposal = Proposal {
             at: now(),
             writes: vec![Write::Create(new.cluster.into()), Write::Create(node.into())],
@@ -171,28 +172,20 @@ impl Swarm {
 struct NewCluster {
     cluster: Cluster,
     issued: Issued,
-    identity: Identity,
+    certificate: Signed,
 }
 
 impl NewCluster {
-    fn new(spec: ClusterSpec, (pool, subnet_size): (Vec<String>, u32), data_path_port: u32) -> Result<Self> {
-        let failed = |e: shoal_node_drivers_certs::Error| Error::system(e.to_string());
-        let now = SystemTime::now();
-        let root = Root::create(now).map_err(failed)?;
-        let digest = Root::digest(root.cert_pem()).map_err(failed)?;
-        let cluster = Cluster {
+    fn new(spec: ClusterSpec, (pool, subnet_size): (Vec<String>, u32), asked: &InitRequest) -> Result<Self> {
+        let data_path_port = asked.data_path_port;
+        let root = rotation::desired_root(&asked.spec.ca_config)?;
+        let mut cluster = Cluster {
             id: ClusterId::draw(&mut Ids),
+            tokens: rotation::new_tokens(&root)?,
             ca: CaState {
-                root: RootCa {
-                    cert_pem: root.cert_pem().to_owned(),
-                    key_pem: root.key_pem().to_owned(),
-                    digest: Root::digest_text(root.cert_pem()).map_err(failed)?,
-                },
+                root,
+                last_force_rotate: spec.ca_force_rotate,
                 ..Default::default()
-            },
-            tokens: JoinTokens {
-                worker: Token::generate(&digest).text(),
-                manager: Token::generate(&digest).text(),
             },
             default_addr_pool: pool,
             subnet_size,
@@ -204,21 +197,22 @@ impl NewCluster {
             spec,
             ..Default::default()
         };
-        let request = Request::new().map_err(failed)?;
-        let validity = Duration::from_nanos(u64::try_from(cluster.spec.node_cert_expiry).unwrap_or(0));
+        cluster.spec.autolock |= asked.auto_lock_managers;
+        autolock::set_key(&mut cluster, false);
+        if newer_setting(&cluster.spec).is_some() || !asked.spec.ca_config.signing_ca_cert.is_empty() {
+            cluster.required_levels.managers = FeatureLevel::V1;
+        }
+        let request = Request::new().map_err(error::certificate)?;
         let node = NodeId::draw(&mut Ids);
-        let certificate_pem = root
-            .sign(&request.csr_pem, &node, &cluster.id, Role::Manager, now, validity)
-            .map_err(failed)?;
-        let identity = Identity::from_pem(&certificate_pem).map_err(failed)?;
+        let certificate = authority::sign_locally(&cluster, &request.csr_pem, &node, Role::Manager)?;
         Ok(Self {
             issued: Issued {
-                certificate_pem,
+                certificate_pem: certificate.chain_pem.clone(),
                 key_pem: request.key_pem,
-                root_pem: root.cert_pem().to_owned(),
+                root_pem: cluster.ca.trusted_pem(),
             },
             cluster,
-            identity,
+            certificate,
         })
     }
 }

@@ -6,6 +6,7 @@ use super::raft::{self, RunningManager};
 use super::server::Server;
 use crate::SwarmError;
 use crate::address;
+use crate::autolock;
 use crate::control::convert::node::availability_from;
 use crate::error;
 use crate::host::ManagerAddr;
@@ -66,10 +67,7 @@ impl Swarm {
             .chain(&remotes)
             .map(|addr| (String::new(), addr.clone()));
         saved.managers = managers.collect();
-        match self
-            .enter(issued.1, saved, issued.0.role == "manager", remotes)
-            .await
-        {
+        match self.enter(issued.1, saved, &issued.0, remotes).await {
             Ok(membership) => {
                 *self.inner.membership.write() = Some(membership);
                 Ok(())
@@ -100,14 +98,17 @@ impl Swarm {
                     continue;
                 }
             };
-            let digest = Root::digest(&root_pem).map_err(|e| Error::system(e.to_string()))?;
-            if !token.is_for(&digest) {
+            // Nothing vouches for the answer, so only the one root in it that the token names is trusted.
+            let mut roots = Root::split(&root_pem).map_err(error::certificate)?.into_iter();
+            let Some(root_pem) =
+                roots.find(|root| Root::digest(root).is_ok_and(|digest| token.is_for(&digest)))
+            else {
                 // No other remote is asked: the user must be told that the token is for another cluster.
                 return Err(Error::invalid(format!(
                     "remote CA does not match fingerprint. Expected: {}",
                     token.text().split('-').nth(2).unwrap_or_default()
                 )));
-            }
+            };
             let question = IssueRequest {
                 csr_pem: request.csr_pem.clone(),
                 token: token.text(),
@@ -134,13 +135,16 @@ impl Swarm {
         &self,
         issued: Issued,
         saved: Saved,
-        as_manager: bool,
+        answer: &IssueResponse,
         remotes: Vec<String>,
     ) -> std::result::Result<Arc<Membership>, SwarmError> {
         let parts = &self.inner;
         let home = parts.home.clone();
         blocking(move || home.clear()).await?;
         let files = Files::new(parts.home.certificates());
+        if !answer.unlock_key.is_empty() {
+            files.lock_next(autolock::parse(&answer.unlock_key)?);
+        }
         let credentials = Credentials::new(&issued)?;
         let membership = Membership::new(parts, credentials, files.clone(), saved);
         let home = parts.home.clone();
@@ -152,7 +156,7 @@ impl Swarm {
             Ok(files.save(&issued)?)
         })
         .await?;
-        if as_manager {
+        if answer.role == "manager" {
             let listener = Server::listen(&membership.saved().listen_addr).await?;
             let server = Server::open(listener, &membership, parts, Role::Manager);
             match raft::join(&membership, parts, &server, &remotes).await {

@@ -22,6 +22,9 @@ impl Swarm {
             let idle = match &*self.inner.failure.lock() {
                 None => false,
                 Some(SwarmError::Removed(_)) => true,
+                Some(SwarmError::Locked) if !force => {
+                    return Err(Error::unavailable(super::unlock::LEAVE_LOCKED));
+                }
                 Some(_) => force,
             };
             if !idle {

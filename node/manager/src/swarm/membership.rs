@@ -69,8 +69,7 @@ impl Membership {
     }
 
     /// The membership that this node had before its daemon was started.
-    pub async fn resume(parts: &Arc<Inner>, saved: Saved) -> Result<Arc<Self>, SwarmError> {
-        let files = Files::new(parts.home.certificates());
+    pub async fn resume(parts: &Arc<Inner>, saved: Saved, files: Files) -> Result<Arc<Self>, SwarmError> {
         let credentials = Credentials::load(&files)?.ok_or_else(|| SwarmError::State {
             path: parts.home.certificates(),
             why: "this node has no certificate".into(),
@@ -118,6 +117,16 @@ impl Membership {
 
     pub fn agent(&self) -> Option<Arc<dyn AgentHandle>> {
         self.agent.get().cloned()
+    }
+
+    /// Asks this node's agent for a new certificate when called. It does not keep the membership alive.
+    pub fn renewer(self: &Arc<Self>) -> Box<dyn Fn() + Send + Sync> {
+        let weak = Arc::downgrade(self);
+        Box::new(move || {
+            if let Some(agent) = weak.upgrade().and_then(|membership| membership.agent()) {
+                agent.renew();
+            }
+        })
     }
 
     pub fn saved(&self) -> Saved {

@@ -14,6 +14,7 @@ mod recover;
 mod removal;
 mod retry;
 mod server;
+mod unlock;
 
 pub(crate) use discovery::Candidate;
 
@@ -28,6 +29,7 @@ use membership::Membership;
 use parking_lot::{Mutex, RwLock};
 use shoal_api_backend::{ControlPlane, Error, Forwarding, Result, Route};
 use shoal_api_types::swarm::{Info, InitRequest, JoinRequest, UnlockRequest};
+use shoal_node_drivers_certs::UnlockKey;
 use shoal_raft_consensus::Timing;
 use shoal_raft_objects::{FeatureLevel, NodeDescription};
 use std::path::PathBuf;
@@ -100,7 +102,7 @@ impl Swarm {
             failure: Mutex::default(),
         });
         let swarm = Self { inner };
-        if let Err(error) = swarm.resume().await {
+        if let Err(error) = swarm.resume(None).await {
             tracing::error!(%error, "cannot resume this node's membership in its swarm");
             *swarm.inner.failure.lock() = Some(error);
         }
@@ -141,19 +143,20 @@ impl Swarm {
             if self.inner.stopped.is_cancelled() || !fails_for_now() {
                 return;
             }
-            let failure = self.resume().await.err();
+            let failure = self.resume(None).await.err();
             *self.inner.failure.lock() = failure;
         }
     }
 
-    async fn resume(&self) -> Result<(), SwarmError> {
+    async fn resume(&self, key: Option<UnlockKey>) -> Result<(), SwarmError> {
         let Some(saved) = self.inner.home.load()? else {
             return Ok(());
         };
         if let Some(why) = saved.removed {
             return Err(SwarmError::Removed(why));
         }
-        let membership = Membership::resume(&self.inner, saved).await?;
+        let files = unlock::open_files(&self.inner.home, key).await?;
+        let membership = Membership::resume(&self.inner, saved, files).await?;
         *self.inner.membership.write() = Some(membership);
         Ok(())
     }
@@ -193,14 +196,16 @@ impl shoal_api_backend::Swarm for Swarm {
         finish(tokio::spawn(async move { swarm.leave_cluster(force).await })).await
     }
 
-    async fn unlock(&self, _: UnlockRequest) -> Result<()> {
-        Err(Error::not_implemented("unlocking a manager"))
+    async fn unlock(&self, request: UnlockRequest) -> Result<()> {
+        let swarm = self.clone();
+        finish(tokio::spawn(async move {
+            swarm.unlock_manager(&request.unlock_key).await
+        }))
+        .await
     }
 
     fn control(&self) -> Result<Arc<dyn ControlPlane>> {
-        let membership = self
-            .membership()
-            .ok_or_else(|| Error::unavailable(error::NOT_A_MANAGER))?;
+        let membership = self.membership().ok_or_else(|| self.no_membership())?;
         let manager = membership
             .manager()
             .ok_or_else(|| Error::unavailable(error::WORKER))?;
@@ -221,7 +226,7 @@ async fn finish<T>(work: tokio::task::JoinHandle<Result<T>>) -> Result<T> {
 impl Forwarding for Swarm {
     async fn route(&self, _write: bool) -> Route {
         let Some(membership) = self.membership() else {
-            return Route::Refuse(Error::unavailable(error::NOT_A_MANAGER));
+            return Route::Refuse(self.no_membership());
         };
         if let Some(manager) = membership.manager() {
             return forward::from_manager(&manager).await;

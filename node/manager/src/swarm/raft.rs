@@ -3,6 +3,7 @@
 use super::membership::Membership;
 use super::server::Server;
 use crate::SwarmError;
+use crate::autolock::{self, Autolock};
 use crate::error;
 use crate::hints::Hints;
 use crate::ledger::Ledger;
@@ -72,14 +73,15 @@ pub(crate) struct RunningManager {
 
 impl RunningManager {
     pub fn start(
-        membership: &Membership,
+        membership: &Arc<Membership>,
         server: Server,
         consensus: Consensus,
         parts: &super::Inner,
     ) -> Self {
         server.state.mount_raft(&consensus);
         let ledger = Ledger::new(consensus.clone(), membership.peers.clone());
-        let manager = Manager::start(ledger, parts.http.clone(), parts.events.clone());
+        let autolock = Autolock::new(membership.files.clone(), &parts.home.raft(), membership.renewer());
+        let manager = Manager::start(ledger, autolock, parts.http.clone(), parts.events.clone());
         server.state.open(manager.clone());
         Self {
             manager,
@@ -120,6 +122,7 @@ pub(super) fn config(membership: &Membership, parts: &super::Inner, id: RaftId) 
     let node = membership.credentials.identity().node;
     Config {
         timing: parts.timing,
+        key: autolock::log_key(&membership.files),
         ..Config::new(id, node, advertise, parts.home.raft())
     }
 }

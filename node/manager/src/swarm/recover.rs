@@ -9,18 +9,18 @@
 use super::membership::Membership;
 use super::server::Server;
 use super::{Swarm, raft};
-use crate::control::convert::cluster::spec_from;
+use crate::control::convert::cluster::{newer_setting, spec_from};
 use crate::control::convert::node::availability_from;
 use crate::ids::now;
 use crate::state_file::{Saved, blocking};
-use crate::{SwarmError, address, authority, error};
+use crate::{SwarmError, address, authority, autolock, error};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm::InitRequest;
 use shoal_node_core_cluster::recovery;
 use shoal_node_drivers_certs::{Credentials, Files, Identity};
 use shoal_raft_consensus::{Config, Outcome, State, epoch};
 use shoal_raft_objects::node::ManagerStatus;
-use shoal_raft_objects::{Cluster, Proposal, Role, Write};
+use shoal_raft_objects::{Cluster, FeatureLevel, Proposal, Role, Write};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
@@ -31,6 +31,9 @@ impl Swarm {
     /// Answers this node's id. The caller holds the lock on changes.
     pub(super) async fn recover(&self, request: &InitRequest) -> Result<String> {
         let parts = &self.inner;
+        if self.is_locked() {
+            return Err(SwarmError::Locked.into());
+        }
         let files = match self.membership() {
             Some(membership) => membership.files.clone(),
             None => Files::new(parts.home.certificates()),
@@ -54,7 +57,8 @@ impl Swarm {
         }
         let replaced = self.replace_log(log, &me, next.saved(), request).await;
         // After a failure too: the old log is in place then.
-        let failure = self.resume().await.err();
+        let key = next.files.current_lock().map(|lock| lock.unlock_key);
+        let failure = self.resume(key).await.err();
         let resumed = failure
             .as_ref()
             .map_or(Ok(()), |e| Err(Error::system(e.to_string())));
@@ -64,6 +68,7 @@ impl Swarm {
         tracing::warn!("this manager has recovered the swarm alone; all other nodes are workers now");
         if let Some(manager) = self.membership().and_then(|membership| membership.manager()) {
             manager.ledger.leader().await?;
+            manager.autolock.converge(&manager.ledger).await?;
         }
         Ok(me.node.to_string())
     }
@@ -156,8 +161,7 @@ fn writes(
         ));
     };
     check_networks(before, request)?;
-    let mut cluster = Cluster::clone(before);
-    cluster.spec = spec_from(&request.spec, &before.spec)?;
+    let mut cluster = with_settings(before, request)?;
     for former in state.nodes().iter() {
         if former.role == Role::Manager && former.id != me.node {
             cluster = authority::revoke(&cluster, former);
@@ -170,6 +174,10 @@ fn writes(
         object: cluster.into(),
     }];
     for mut node in recovery::nodes_with_one_manager(state, &me.node, manager) {
+        if node.id == me.node {
+            // The log may end before its last renewal, and after expiry a node is known by this record.
+            node.certificate_serial.clone_from(&me.serial);
+        }
         if node.id == me.node && !request.availability.is_empty() {
             node.spec.availability = availability_from(&request.availability)?;
         }
@@ -179,6 +187,26 @@ fn writes(
         });
     }
     Ok(writes)
+}
+
+/// `before` with the settings that the request gives. Those that it leaves out stay, autolock and external CAs too.
+fn with_settings(before: &Cluster, request: &InitRequest) -> Result<Cluster> {
+    if authority::rotation::is_asked(&before.ca, &request.spec.ca_config) {
+        return Err(Error::invalid(
+            "cannot force a new cluster with another root certificate: rotate it afterwards",
+        ));
+    }
+    let mut cluster = before.clone();
+    cluster.spec = spec_from(&request.spec, &before.spec)?;
+    cluster.spec.autolock |= before.spec.autolock || request.auto_lock_managers;
+    if cluster.spec.external_cas.is_empty() {
+        cluster.spec.external_cas.clone_from(&before.spec.external_cas);
+    }
+    autolock::set_key(&mut cluster, false);
+    if newer_setting(&cluster.spec).is_some() {
+        cluster.required_levels.managers = before.required_levels.managers.max(FeatureLevel::V1);
+    }
+    Ok(cluster)
 }
 
 /// Networks that exist were cut from the address pool, and their traffic uses the port.

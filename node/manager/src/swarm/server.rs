@@ -37,12 +37,7 @@ impl Server {
         parts: &super::Inner,
         role: Role,
     ) -> Self {
-        let weak = Arc::downgrade(membership);
-        let poke = Box::new(move || {
-            if let Some(agent) = weak.upgrade().and_then(|membership| membership.agent()) {
-                agent.renew();
-            }
-        });
+        let poke = membership.renewer();
         let state = ServerState::new(
             membership.credentials.clone(),
             parts.images.clone(),

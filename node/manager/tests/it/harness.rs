@@ -282,3 +282,17 @@ pub async fn leader_id(asked: &Node) -> Option<String> {
         .find(|n| n.manager_status.as_ref().is_some_and(|m| m.leader))
         .map(|n| n.id)
 }
+
+/// Changes the swarm's settings as clients do: all of them are read and sent back.
+pub async fn update_swarm(
+    node: &Node,
+    change: impl FnOnce(&mut shoal_api_types::swarm::Spec),
+) -> Result<(), Error> {
+    let mut swarm = node.control().inspect().await?.info;
+    change(&mut swarm.spec);
+    let options = shoal_api_backend::UpdateSwarm {
+        version: swarm.meta.version.index,
+        ..Default::default()
+    };
+    node.control().update(options, swarm.spec).await
+}

@@ -3,8 +3,10 @@
 
 mod address;
 mod engines;
+mod external_ca;
 mod failover;
 mod fake;
+mod feature_level;
 mod forwarding;
 mod harness;
 mod images;

@@ -24,7 +24,7 @@ use std::time::{Duration, Instant, SystemTime};
 use tonic::Code;
 use tonic::transport::Channel;
 
-fn channel(addr: &str, credentials: Option<Credentials>) -> Channel {
+pub fn channel(addr: &str, credentials: Option<Credentials>) -> Channel {
     channel::lazy(addr, move |addr| {
         let credentials = credentials.clone();
         async move {
@@ -37,7 +37,7 @@ fn channel(addr: &str, credentials: Option<Credentials>) -> Channel {
     .unwrap()
 }
 
-fn credentials(node: &Node) -> Credentials {
+pub fn credentials(node: &Node) -> Credentials {
     let files = Files::new(node.dir.path().join("swarm/certificates"));
     Credentials::load(&files).unwrap().unwrap()
 }
@@ -99,6 +99,7 @@ async fn renew(channel: Channel, on_behalf_of: &str) -> Result<(), tonic::Status
     let request = RenewRequest {
         csr_pem: Request::new().unwrap().csr_pem,
         on_behalf_of: on_behalf_of.to_owned(),
+        ..Default::default()
     };
     CaClient::new(channel).renew(request).await.map(drop)
 }

@@ -243,7 +243,7 @@ async fn no_certificate_of_a_removed_manager_is_of_use() {
     // It has a newer certificate since: that is the one which the cluster knows.
     let request = RenewRequest {
         csr_pem: Request::new().unwrap().csr_pem,
-        on_behalf_of: String::new(),
+        ..Default::default()
     };
     CaClient::new(dial(&third, &first)).renew(request).await.unwrap();
     let propose = async || {

@@ -43,6 +43,9 @@ impl ClusterSettings for Fake {
     async fn update(&self, _: UpdateSwarm, _: swarm::Spec) -> Result<()> {
         Ok(())
     }
+    async fn join_token(&self, _: swarm::JoinTokenRequest) -> Result<String> {
+        Err(no_swarm())
+    }
     async fn unlock_key(&self) -> Result<swarm::UnlockKeyResponse> {
         Err(no_swarm())
     }

@@ -5,15 +5,18 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
+use shoal_node_core_cluster::manager_count;
 use shoal_node_drivers_certs::{LEAF_VALIDITY_MIN, Root};
+use shoal_raft_objects::cluster::ExternalCa;
 use shoal_raft_objects::{Cluster, ClusterSpec};
 
 pub fn info(cluster: &Cluster) -> api::ClusterInfo {
+    let issuer = Root::info(&cluster.ca.issuer().cert_pem).unwrap_or_default();
     api::ClusterInfo {
         id: cluster.id.to_string(),
         meta: meta(&cluster.meta),
         spec: spec(&cluster.spec),
-        tls_info: tls_info(&cluster.ca.root.cert_pem),
+        tls_info: tls_info(&cluster.ca.root.cert_pem, &issuer.subject, &issuer.public_key),
         root_rotation_in_progress: cluster.ca.rotation.is_some(),
         default_addr_pool: shoal_api_types::Slice(Some(cluster.default_addr_pool.clone())),
         subnet_size: cluster.subnet_size,
@@ -21,14 +24,15 @@ pub fn info(cluster: &Cluster) -> api::ClusterInfo {
     }
 }
 
-pub fn tls_info(root_pem: &str) -> api::TlsInfo {
-    let Ok(info) = Root::info(root_pem) else {
-        return api::TlsInfo::default();
-    };
+/// Of two trusted roots, the current one is shown.
+pub fn tls_info(trusted_pem: &str, issuer_subject: &[u8], issuer_public_key: &[u8]) -> api::TlsInfo {
     api::TlsInfo {
-        trust_root: root_pem.to_owned(),
-        cert_issuer_subject: STANDARD.encode(info.subject),
-        cert_issuer_public_key: STANDARD.encode(info.public_key),
+        trust_root: trusted_pem
+            .split_inclusive("-----END CERTIFICATE-----\n")
+            .take(1)
+            .collect(),
+        cert_issuer_subject: STANDARD.encode(issuer_subject),
+        cert_issuer_public_key: STANDARD.encode(issuer_public_key),
     }
 }
 
@@ -54,6 +58,7 @@ pub fn spec(spec: &ClusterSpec) -> api::Spec {
         ca_config: api::CaConfig {
             node_cert_expiry: spec.node_cert_expiry,
             force_rotate: spec.ca_force_rotate,
+            external_cas: shoal_api_types::Slice(Some(spec.external_cas.iter().map(external_ca).collect())),
             ..Default::default()
         },
         task_defaults: api::TaskDefaults {
@@ -66,6 +71,7 @@ pub fn spec(spec: &ClusterSpec) -> api::Spec {
 }
 
 /// `base` with what the client gave. Members that it left out keep the value of `base`, as swarmkit's merge does.
+/// Autolock and the external CAs are always as given: leaving them out is how a client turns them off.
 pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
     let mut spec = base.clone();
     if !matches!(given.annotations.name.as_str(), "" | "default") {
@@ -121,17 +127,54 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
         }
         spec.node_cert_expiry = given.ca_config.node_cert_expiry;
     }
-    if !given.ca_config.external_cas.is_empty() {
-        return Err(Error::not_implemented("an external certificate authority"));
-    }
-    if !given.ca_config.signing_ca_cert.is_empty() || given.ca_config.force_rotate > base.ca_force_rotate {
-        return Err(Error::not_implemented("rotating the cluster's root certificate"));
+    spec.external_cas = given
+        .ca_config
+        .external_cas
+        .iter()
+        .map(external_ca_from)
+        .collect::<Result<_>>()?;
+    if given.ca_config.force_rotate != 0 {
+        spec.ca_force_rotate = given.ca_config.force_rotate;
     }
     if let Some(driver) = &given.task_defaults.log_driver {
         spec.task_log_driver = Some(super::as_stored(driver)?);
     }
-    if given.encryption_config.auto_lock_managers {
-        return Err(Error::not_implemented("locking managers"));
-    }
+    spec.autolock = given.encryption_config.auto_lock_managers;
+    manager_count::wanted(&spec).map_err(|e| Error::invalid(e.to_string()))?;
     Ok(spec)
+}
+
+/// A setting in `spec` that managers of feature level 0 would ignore, by its name for users.
+pub fn newer_setting(spec: &ClusterSpec) -> Option<&'static str> {
+    let settings = [
+        (spec.autolock, "autolock"),
+        (!spec.external_cas.is_empty(), "an external CA"),
+        (
+            matches!(manager_count::wanted(spec), Ok(Some(_))),
+            "keeping a number of managers",
+        ),
+    ];
+    settings.into_iter().find_map(|(used, name)| used.then_some(name))
+}
+
+const CFSSL: &str = "cfssl";
+
+fn external_ca(server: &ExternalCa) -> api::ExternalCa {
+    api::ExternalCa {
+        protocol: CFSSL.to_owned(),
+        url: server.url.clone(),
+        options: shoal_api_types::Dict(Some(server.options.clone())),
+        ca_cert: server.cert_pem.clone(),
+    }
+}
+
+fn external_ca_from(given: &api::ExternalCa) -> Result<ExternalCa> {
+    if !given.protocol.eq_ignore_ascii_case(CFSSL) {
+        return Err(Error::invalid(format!("invalid protocol: {:?}", given.protocol)));
+    }
+    Ok(ExternalCa {
+        url: given.url.clone(),
+        options: given.options.clone().into_map(),
+        cert_pem: given.ca_cert.clone(),
+    })
 }

@@ -57,13 +57,17 @@ pub fn spec_from(given: &api::NodeSpec) -> Result<NodeSpec> {
     Ok(NodeSpec {
         name: given.annotations.name.clone(),
         labels: given.annotations.labels.clone().into_map(),
-        role: match given.role.as_str() {
-            "worker" => Role::Worker,
-            "manager" => Role::Manager,
-            other => return Err(Error::invalid(format!("invalid Role: {other:?}"))),
-        },
+        role: role_from(&given.role)?,
         availability: availability_from(&given.availability)?,
     })
+}
+
+pub fn role_from(text: &str) -> Result<Role> {
+    match text {
+        "worker" => Ok(Role::Worker),
+        "manager" => Ok(Role::Manager),
+        other => Err(Error::invalid(format!("invalid Role: {other:?}"))),
+    }
 }
 
 pub fn availability_from(text: &str) -> Result<Availability> {
@@ -125,7 +129,11 @@ fn description(description: &NodeDescription) -> api::NodeDescription {
             labels: Dict(Some(description.engine_labels.clone())),
             plugins: Slice(Some(plugins.collect())),
         },
-        tls_info: cluster::tls_info(&description.trust_root),
+        tls_info: cluster::tls_info(
+            &description.trust_root,
+            &description.issuer_subject,
+            &description.issuer_public_key,
+        ),
     }
 }
 

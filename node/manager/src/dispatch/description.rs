@@ -1,0 +1,62 @@
+//! What a node says of itself in its session, on its way into the node's object.
+
+use crate::ledger::WriteError;
+use crate::manager::Manager;
+use shoal_raft_objects::{Node, NodeDescription, NodeId, Refusal, Write, codec};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::task::AbortOnDropHandle;
+use tonic::Status;
+
+/// A node's last description. It is written in the background until this is dropped: a retry must not overwrite a newer one.
+pub(super) struct Described {
+    pub description: Arc<NodeDescription>,
+    _writing: AbortOnDropHandle<()>,
+}
+
+impl Described {
+    pub fn new(manager: &Arc<Manager>, node: &NodeId, encoded: &[u8], addr: &str) -> Result<Self, Status> {
+        let description: NodeDescription =
+            codec::decode(encoded).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let description = Arc::new(description);
+        let writing = write(
+            manager.clone(),
+            node.clone(),
+            description.clone(),
+            addr.to_owned(),
+        );
+        Ok(Self {
+            description,
+            _writing: AbortOnDropHandle::new(tokio::spawn(writing)),
+        })
+    }
+}
+
+async fn write(manager: Arc<Manager>, node: NodeId, description: Arc<NodeDescription>, addr: String) {
+    loop {
+        let state = manager.ledger.state();
+        let Some(known) = state.node(&node) else { return };
+        if known.description == *description && known.status.addr == addr {
+            return;
+        }
+        let mut changed = Node::clone(known);
+        changed.description.clone_from(&description);
+        changed.status.addr = addr.clone();
+        let write = Write::Update {
+            object: changed.into(),
+            touched: known.meta.touched,
+        };
+        match manager.ledger.write(vec![write]).await {
+            Ok(_) => return,
+            Err(WriteError::Refused(Refusal::Stale { .. })) => {
+                // This replica learns of the change that came between.
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            Err(WriteError::Refused(_)) => return,
+            Err(WriteError::Other(error)) => {
+                tracing::debug!(%error, %node, "the node's description waits");
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
+    }
+}
