@@ -1,8 +1,12 @@
 //! `shoal swarm …`.
 
+mod ca;
+mod join_token;
+mod lock;
+mod update;
+
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
-use crate::format::duration_of;
 use anyhow::Result;
 use clap::{Arg, ArgMatches, Command};
 use http::Method;
@@ -17,7 +21,7 @@ pub fn leaves() -> Vec<Leaf> {
             about: "Initialize a swarm",
             args: |c| {
                 addresses(c)
-                    .arg(switch("autolock", "Enable manager autolocking"))
+                    .arg(switch("autolock", lock::AUTOLOCK_HELP))
                     .arg(switch(
                         "force-new-cluster",
                         "Force create a new cluster from current state",
@@ -75,41 +79,11 @@ pub fn leaves() -> Vec<Leaf> {
                 })
             },
         },
-        Leaf {
-            path: &["swarm", "join-token"],
-            also: &[],
-            about: "Manage join tokens",
-            args: |c| {
-                c.arg(switch("quiet", "Only display token").short('q'))
-                    .arg(switch("rotate", "Rotate join token"))
-                    .arg(
-                        Arg::new("role")
-                            .value_name("worker|manager")
-                            .value_parser(["worker", "manager"])
-                            .required(true),
-                    )
-            },
-            run: |s, m| Box::pin(join_token(s, m)),
-        },
-        Leaf {
-            path: &["swarm", "update"],
-            also: &[],
-            about: "Update the swarm",
-            args: |c| {
-                c.arg(one("task-history-limit", "int", "Task history retention limit"))
-                    .arg(one(
-                        "cert-expiry",
-                        "duration",
-                        "Validity period for node certificates (ns|us|ms|s|m|h)",
-                    ))
-                    .arg(one(
-                        "dispatcher-heartbeat",
-                        "duration",
-                        "Dispatcher heartbeat period (ns|us|ms|s|m|h)",
-                    ))
-            },
-            run: |s, m| Box::pin(update(s, m)),
-        },
+        join_token::leaf(),
+        update::leaf(),
+        lock::unlock_leaf(),
+        lock::key_leaf(),
+        ca::leaf(),
     ]
 }
 
@@ -146,10 +120,13 @@ async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
     let id: String = begun.await.map_err(advise)?;
     println!("Swarm initialized: current node ({id}) is now a manager.\n");
     let swarm: Json = s.client.get("/swarm").await?;
-    how_to_join(s, &swarm, "worker").await?;
+    join_token::how_to_join(s, "worker", join_token::of(&swarm, "worker")).await?;
     println!(
         "To add a manager to this swarm, run 'shoal swarm join-token manager' and follow the instructions.\n"
     );
+    if on(m, "autolock") {
+        lock::how_to_unlock(s).await?;
+    }
     Ok(0)
 }
 
@@ -166,24 +143,6 @@ fn advise(mut error: Error) -> Error {
         message.push_str(" - specify one with --advertise-addr");
     }
     error
-}
-
-async fn how_to_join(s: &Session, swarm: &Json, role: &str) -> Result<()> {
-    let info: Json = s.client.get("/info").await?;
-    let remote = info["Swarm"]["RemoteManagers"][0]["Addr"]
-        .as_str()
-        .unwrap_or_default()
-        .to_owned();
-    let token = token(swarm, role);
-    println!(
-        "To add a {role} to this swarm, run the following command:\n\n    shoal swarm join --token {token} {remote}\n"
-    );
-    Ok(())
-}
-
-fn token<'a>(swarm: &'a Json, role: &str) -> &'a str {
-    let key = if role == "manager" { "Manager" } else { "Worker" };
-    swarm["JoinTokens"][key].as_str().unwrap_or_default()
 }
 
 async fn join(s: &Session, m: &ArgMatches) -> Result<u8> {
@@ -204,56 +163,5 @@ async fn join(s: &Session, m: &ArgMatches) -> Result<u8> {
         "This node joined a swarm as a {}.",
         if manager { "manager" } else { "worker" }
     );
-    Ok(0)
-}
-
-async fn join_token(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let role = required(m, "role")?;
-    let mut swarm: Json = s.client.get("/swarm").await?;
-    if on(m, "rotate") {
-        let flag = if role == "manager" {
-            "rotateManagerToken"
-        } else {
-            "rotateWorkerToken"
-        };
-        let version = swarm["Version"]["Index"].to_string();
-        let path = query("/swarm/update", &[("version", &version), (flag, "true")]);
-        s.client
-            .plain(Method::POST, &path, Body::json(&swarm["Spec"])?)
-            .await?;
-        swarm = s.client.get("/swarm").await?;
-        if !on(m, "quiet") {
-            println!("Successfully rotated {role} join token.\n");
-        }
-    }
-    if on(m, "quiet") {
-        println!("{}", token(&swarm, role));
-    } else {
-        how_to_join(s, &swarm, role).await?;
-    }
-    Ok(0)
-}
-
-async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let mut swarm: Json = s.client.get("/swarm").await?;
-    let version = swarm["Version"]["Index"].to_string();
-    let spec = &mut swarm["Spec"];
-    if let Some(limit) = number::<i64>(m, "task-history-limit")? {
-        spec["Orchestration"]["TaskHistoryRetentionLimit"] = json!(limit);
-    }
-    if let Some(expiry) = text(m, "cert-expiry") {
-        spec["CAConfig"]["NodeCertExpiry"] = json!(duration_of(expiry)?);
-    }
-    if let Some(period) = text(m, "dispatcher-heartbeat") {
-        spec["Dispatcher"]["HeartbeatPeriod"] = json!(duration_of(period)?);
-    }
-    s.client
-        .plain(
-            Method::POST,
-            &query("/swarm/update", &[("version", &version)]),
-            Body::json(spec)?,
-        )
-        .await?;
-    println!("Swarm updated.");
     Ok(0)
 }

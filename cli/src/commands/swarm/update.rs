@@ -1,0 +1,79 @@
+//! `shoal swarm update`, and the request that every change of the swarm ends in.
+
+use super::{ca, lock};
+use crate::app::{Leaf, Session};
+use crate::commands::parse::*;
+use crate::format::duration_of;
+use anyhow::Result;
+use clap::ArgMatches;
+use clap::parser::ValueSource;
+use http::Method;
+use serde_json::{Value as Json, json};
+use shoal_api_client::{Body, query};
+
+const MANAGERS_LABEL: &str = "io.shoal.managers";
+
+pub fn leaf() -> Leaf {
+    Leaf {
+        path: &["swarm", "update"],
+        also: &[],
+        about: "Update the swarm",
+        args: |c| {
+            ca::settings(c)
+                .arg(switch("autolock", lock::AUTOLOCK_HELP))
+                .arg(one("task-history-limit", "int", "Task history retention limit"))
+                .arg(one(
+                    "dispatcher-heartbeat",
+                    "duration",
+                    "Dispatcher heartbeat period (ns|us|ms|s|m|h)",
+                ))
+                .arg(one(
+                    "managers",
+                    "int",
+                    "Promote workers to keep 3, 5 or 7 managers (0 turns it off)",
+                ))
+        },
+        run: |s, m| Box::pin(update(s, m)),
+    }
+}
+
+async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let mut swarm: Json = s.client.get("/swarm").await?;
+    let root = swarm["TLSInfo"]["TrustRoot"].clone();
+    let spec = &mut swarm["Spec"];
+    ca::apply_settings(m, &mut spec["CAConfig"], &root)?;
+    if let Some(limit) = number::<i64>(m, "task-history-limit")? {
+        spec["Orchestration"]["TaskHistoryRetentionLimit"] = json!(limit);
+    }
+    if let Some(period) = text(m, "dispatcher-heartbeat") {
+        spec["Dispatcher"]["HeartbeatPeriod"] = json!(duration_of(period)?);
+    }
+    match (number::<u32>(m, "managers")?, &mut spec["Labels"]) {
+        (Some(0), Json::Object(labels)) => drop(labels.remove(MANAGERS_LABEL)),
+        (Some(count @ 1..), labels) => labels[MANAGERS_LABEL] = json!(count.to_string()),
+        _ => {}
+    }
+    let autolock = &mut spec["EncryptionConfig"]["AutoLockManagers"];
+    let locks = on(m, "autolock") && *autolock != true;
+    if m.value_source("autolock") == Some(ValueSource::CommandLine) {
+        *autolock = json!(on(m, "autolock"));
+    }
+    send(s, &swarm, None).await?;
+    println!("Swarm updated.");
+    if locks {
+        lock::how_to_unlock(s).await?;
+    }
+    Ok(0)
+}
+
+/// Sends the spec of `swarm`, an answer to `GET /swarm`. `rotate` is the query parameter of a token or key to replace.
+pub async fn send(s: &Session, swarm: &Json, rotate: Option<&str>) -> Result<()> {
+    let version = swarm["Version"]["Index"].to_string();
+    let mut parameters = vec![("version", version.as_str())];
+    parameters.extend(rotate.map(|flag| (flag, "true")));
+    let path = query("/swarm/update", &parameters);
+    s.client
+        .plain(Method::POST, &path, Body::json(&swarm["Spec"])?)
+        .await?;
+    Ok(())
+}
