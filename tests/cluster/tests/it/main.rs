@@ -37,4 +37,5 @@ mod service_references;
 mod six;
 mod strangers;
 mod tasks;
+mod trust;
 mod updates;
