@@ -92,7 +92,9 @@ pub(crate) fn frontend_capabilities() -> Vec<ApiCap> {
 }
 
 pub(crate) fn definition_capabilities() -> Vec<ApiCap> {
-    DEFINITION.iter().map(enabled).collect()
+    // buildx drops these caches without a word unless they are announced. This way they arrive, and are refused.
+    let refused = ["cache.gha", "cache.s3"];
+    DEFINITION.iter().chain(&refused).map(enabled).collect()
 }
 
 fn enabled(id: &&str) -> ApiCap {

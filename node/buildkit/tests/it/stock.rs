@@ -52,6 +52,19 @@ async fn an_image_is_built_from_what_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_github_cache_is_refused_and_not_dropped() {
+    let Some(engine) = Engine::start() else { return };
+    engine.write("app/Dockerfile", "ECHO one\n");
+    let service = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let cache = format!(
+        "type=gha,token=x,url=http://{}",
+        service.local_addr().expect("an address")
+    );
+    let done = engine.buildx(&["build", "--cache-to", &cache, "."]).await;
+    assert!(done.text.contains("type=gha is not supported"), "{}", done.text);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn errors_point_at_their_line() {
     let Some(engine) = Engine::start() else { return };
     engine.write("app/Dockerfile", "ECHO one\nFAIL\n");
