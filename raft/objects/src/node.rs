@@ -148,6 +148,14 @@ pub struct Node {
 }
 
 impl Node {
+    /// For people: the name that a user gave it, else its host name.
+    pub fn display_name(&self) -> &str {
+        match self.spec.name.as_str() {
+            "" => &self.description.hostname,
+            given => given,
+        }
+    }
+
     /// Where what travels on cluster networks is sent.
     pub fn data_path(&self) -> &str {
         match self.description.data_path_addr.as_str() {

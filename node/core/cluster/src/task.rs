@@ -6,6 +6,10 @@ use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
     Annotations, IdSource, Node, NodeId, NodeState, Service, Task, TaskId, TaskState, Time,
 };
+use shoal_raft_store::State;
+
+/// Docker's message for a task that waits for a node.
+pub(crate) const PENDING: &str = "pending task scheduling";
 
 /// Managers want it to run (or, for a job, to run to its end).
 pub fn is_wanted(task: &Task) -> bool {
@@ -15,6 +19,14 @@ pub fn is_wanted(task: &Task) -> bool {
 /// Nothing more will come from it.
 pub fn is_over(task: &Task) -> bool {
     task.status.state.is_terminal()
+}
+
+/// It has ended without being told to.
+pub(crate) fn ended_by_itself(task: &Task) -> bool {
+    matches!(
+        task.status.state,
+        TaskState::Complete | TaskState::Failed | TaskState::Rejected
+    )
 }
 
 pub(crate) fn is_assigned(task: &Task) -> bool {
@@ -62,7 +74,7 @@ pub(crate) fn new(service: &Service, slot: u64, node: NodeId, wall: Time, ids: &
         task.status.message = "created".into();
     } else {
         task.status.state = TaskState::Pending;
-        task.status.message = "pending task scheduling".into();
+        task.status.message = PENDING.into();
     }
     task
 }
@@ -88,4 +100,20 @@ pub(crate) fn shut_down(draft: &mut Draft<'_>, task: &Task, desired: TaskState) 
 /// since its spec never changes.
 pub(crate) fn by_age(a: &Task, b: &Task) -> std::cmp::Ordering {
     (a.meta.version, a.spec_version, &a.id).cmp(&(b.meta.version, b.spec_version, &b.id))
+}
+
+/// Why a task that is wanted does not run yet, for people.
+pub(crate) fn waits_for(state: &State, task: &Task) -> String {
+    let node = state
+        .node(&task.node_id)
+        .map_or("its node", |node| node.display_name());
+    match task.status.state {
+        _ if !task.status.err.is_empty() => task.status.err.clone(),
+        TaskState::New | TaskState::Pending => "it waits for the scheduler".into(),
+        TaskState::Preparing => format!("{node} is fetching the image or creating the container"),
+        TaskState::Starting => format!("the container on {node} is not healthy yet"),
+        _ if task.desired > TaskState::Ready => format!("{node} has not started it yet"),
+        _ if task.start_after.is_some() => "it waits for the restart delay".into(),
+        _ => "it waits for the task before it to stop".into(),
+    }
 }

@@ -65,7 +65,7 @@ fn emit(events: &dyn Events, event: &Event) {
             Some(attributes) => ("node", attributes),
             None => return,
         },
-        (_, Object::Node(node)) => ("node", named(&node_name(node))),
+        (_, Object::Node(node)) => ("node", named(node.display_name())),
         (
             Event::Updated {
                 old: Object::Service(old),
@@ -107,17 +107,9 @@ fn named(name: &str) -> BTreeMap<String, String> {
     [("name".to_owned(), name.to_owned())].into()
 }
 
-fn node_name(node: &Node) -> String {
-    if node.spec.name.is_empty() {
-        node.description.hostname.clone()
-    } else {
-        node.spec.name.clone()
-    }
-}
-
 /// What of a node's change a user would call one; nothing for a new certificate or description.
 fn node_change(old: &Node, new: &Node) -> Option<BTreeMap<String, String>> {
-    let mut attributes = named(&node_name(new));
+    let mut attributes = named(new.display_name());
     let mut changed = old.spec != new.spec;
     let pairs = [
         (

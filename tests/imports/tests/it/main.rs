@@ -131,8 +131,11 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-drivers-certs", &["node-os", "api-tls", "raft-objects"]),
     ("node-core-build", &["node-core-host", "api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
-    ("node-core-cluster", &["raft-objects", "raft-store"]),
     ("node-remote", &["api-backend", "api-http", "api-types"]),
+    (
+        "node-core-cluster",
+        &["api-types", "node-core-host", "raft-objects", "raft-store"],
+    ),
     ("api-http", &["api-backend", "api-tls", "api-types"]),
     ("api-client", &["api-tls", "api-types"]),
     ("api-backend", &["api-types"]),

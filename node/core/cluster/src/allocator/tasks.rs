@@ -4,7 +4,7 @@ use super::addresses::Pools;
 use super::services::{named, networks, of_nodes};
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::task::is_wanted;
+use crate::task::{PENDING, is_wanted};
 use shoal_raft_objects::{AttachedContainer, Attachment, Service, Task, TaskId, TaskState};
 use shoal_raft_store::State;
 
@@ -53,7 +53,7 @@ pub(crate) fn attach(draft: &mut Draft<'_>, waiting: &[TaskId], pools: &mut Pool
                     service.map_or_else(Vec::new, |service| of_nodes(draft.state(), service));
                 task.networks = attachments;
                 task.status.state = TaskState::Pending;
-                task.status.message = "pending task scheduling".into();
+                task.status.message = PENDING.into();
                 task.status.err.clear();
             }
             Err(error) if task.status.err == error => continue,

@@ -11,7 +11,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
-    update::count_failures(scene, service);
+    if update::stops_on_failures(scene, service) {
+        return None;
+    }
     let service = &*current(scene, service);
     let nodes: BTreeMap<NodeId, Arc<Node>> = scene
         .draft

@@ -10,7 +10,7 @@ mod job;
 mod replicated;
 mod restart;
 mod slot;
-mod update;
+pub(crate) mod update;
 
 pub use dirty::is_dirty;
 pub use slot::Slot;
@@ -24,6 +24,7 @@ use crate::{enforcer, reaper};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{IdSource, Service, ServiceId, Task, TaskState, Time};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What the parts of one service's reconciliation share.
 pub(crate) struct Scene<'d, 's> {
@@ -41,6 +42,14 @@ impl Scene<'_, '_> {
     /// For people.
     pub fn wall(&self) -> Time {
         self.draft.wall
+    }
+
+    pub fn is_dirty(&self, service: &Service, task: &Task) -> bool {
+        is_dirty(
+            service,
+            task,
+            self.draft.state().node(&task.node_id).map(|node| &**node),
+        )
     }
 
     pub fn tasks(&self, service: &ServiceId) -> Vec<Arc<Task>> {
@@ -120,4 +129,9 @@ pub(crate) fn current(scene: &Scene<'_, '_>, service: &Service) -> Arc<Service> 
         Some(service) => service.clone(),
         None => Arc::new(service.clone()),
     }
+}
+
+/// A duration as specs have it.
+fn nanos(n: i64) -> Duration {
+    Duration::from_nanos(u64::try_from(n).unwrap_or(0))
 }

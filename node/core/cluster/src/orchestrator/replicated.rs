@@ -8,7 +8,9 @@ use shoal_raft_objects::{NodeId, Service, TaskState, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: u64) -> Option<Time> {
-    update::count_failures(scene, service);
+    if update::stops_on_failures(scene, service) {
+        return None;
+    }
     let service = &*current(scene, service);
     let slots = slot::group(scene.tasks(&service.id));
     let (kept, surplus) = keep(slots, service, replicas);

@@ -1,7 +1,7 @@
 //! What ended is started again, as the restart policy says.
 
 use super::slot::Slot;
-use super::{Scene, update};
+use super::{Scene, nanos, update};
 use crate::enforcer::{self, Reason};
 use crate::step::earliest;
 use crate::task::{self, is_lost, is_over, is_wanted, shut_down};
@@ -55,23 +55,25 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
             enforcer::explain(scene.draft, old);
         }
         shut_down(scene.draft, old, TaskState::Shutdown);
-        if has_stand_in(service, slot, old) {
+        if has_stand_in(scene, service, slot, old) {
             continue;
         }
         if allowed(old) && slot.wanted().filter(|other| is_same_version(old, other)).count() < 2 {
-            let new = replacement(scene, service, old, lost);
+            let new = replacement(scene, service, slot, old, lost);
             scene.draft.create_task(new);
         }
     }
 }
 
-/// During a start-first update a slot has a task of either version. What ended is not replaced while the other runs and is the
-/// one that is wanted, or as good as any while the update is paused.
-fn has_stand_in(service: &Service, slot: &Slot, ended: &Task) -> bool {
-    slot.wanted().any(|other| {
-        other.id != ended.id
-            && other.status.state == TaskState::Running
-            && (other.spec_version == service.spec_version || update::is_paused(service))
+/// During a start-first update a slot has a task of either version. The old one is not replaced, as the new one is its
+/// replacement. The new one is not replaced while the update is paused and the old one runs.
+fn has_stand_in(scene: &Scene<'_, '_>, service: &Service, slot: &Slot, ended: &Task) -> bool {
+    let mut others = slot
+        .wanted()
+        .filter(|other| other.id != ended.id && !is_over(other));
+    others.any(|other| {
+        !scene.is_dirty(service, other)
+            || (other.status.state == TaskState::Running && update::is_paused(service))
     })
 }
 
@@ -127,10 +129,17 @@ pub(crate) fn is_in_the_way(scene: &Scene<'_, '_>, new: &Task, old: &Task) -> bo
         && !is_lost(scene.draft.state().node(&old.node_id).map(|n| &**n))
 }
 
-fn replacement(scene: &mut Scene<'_, '_>, service: &Service, old: &Task, lost: bool) -> Task {
+fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Task, lost: bool) -> Task {
     let now = scene.now();
     let mut new = task::new(service, old.slot, global_node(old), scene.wall(), scene.ids);
     let wanted = new.desired;
+    // An update under way watches each first task of its spec in a slot, and one that only had to change its node.
+    let moves = old.by_update && old.status.state < TaskState::Running;
+    new.by_update = update::is_under_way(service) && (moves || scene.is_dirty(service, old));
+    if is_over(old) && new.by_update {
+        // Delay and attempts belong to the spec that failed: a rollback restores the slot at once.
+        return new;
+    }
     if is_over(old) && !lost {
         let policy = old.spec.restart_policy.clone().unwrap_or_default();
         let delay = policy.delay.map_or(DELAY, nanos);
@@ -138,7 +147,7 @@ fn replacement(scene: &mut Scene<'_, '_>, service: &Service, old: &Task, lost: b
             new.desired = TaskState::Ready;
             new.start_after = Some(now.after(delay));
         }
-        count(old, &mut new, now);
+        count(slot, old, &mut new, now);
     } else {
         // The node is to blame, not the task: no delay, and no attempt of the policy is used up.
         new.restarts = old.restarts;
@@ -156,22 +165,41 @@ fn replacement(scene: &mut Scene<'_, '_>, service: &Service, old: &Task, lost: b
 }
 
 /// The attempts within the window go with the slot, as a number.
-fn count(old: &Task, new: &mut Task, now: Time) {
-    if old.spec_version != new.spec_version || window_is_over(old, now) || old.restarts == 0 {
+fn count(slot: &Slot, old: &Task, new: &mut Task, now: Time) {
+    if old.spec_version != new.spec_version || old.restarts == 0 {
         new.restarts = 1;
         new.restarts_since = Some(now);
+    } else if window_is_over(old, now) {
+        // The window slides: the oldest attempt has left it, and the slot's history shows the later ones.
+        let attempts = slot
+            .tasks
+            .iter()
+            .filter(|t| is_same_version(t, old) && task::ended_by_itself(t));
+        let within = attempts
+            .map(|t| t.meta.entered)
+            .filter(|at| now.since(*at) <= window(old));
+        new.restarts = within.clone().count().max(1) as u64;
+        new.restarts_since = within.min().or(Some(now));
     } else {
         new.restarts = old.restarts.saturating_add(1);
         new.restarts_since = old.restarts_since;
     }
 }
 
+/// Zero: attempts count for ever.
+fn window(task: &Task) -> Duration {
+    nanos(
+        task.spec
+            .restart_policy
+            .as_ref()
+            .and_then(|p| p.window)
+            .unwrap_or(0),
+    )
+}
+
 fn window_is_over(task: &Task, at: Time) -> bool {
-    let window = task.spec.restart_policy.as_ref().and_then(|p| p.window);
-    match (window.map(nanos), task.restarts_since) {
-        (Some(window), Some(since)) if !window.is_zero() => at.since(since) > window,
-        _ => false,
-    }
+    let window = window(task);
+    !window.is_zero() && task.restarts_since.is_some_and(|since| at.since(since) > window)
 }
 
 fn global_node(task: &Task) -> shoal_raft_objects::NodeId {
@@ -185,8 +213,4 @@ fn global_node(task: &Task) -> shoal_raft_objects::NodeId {
 /// During a start-first update a slot has two tasks; each is replaced for itself. Two of one version are one too many.
 fn is_same_version(a: &Task, b: &Task) -> bool {
     a.spec_version == b.spec_version
-}
-
-fn nanos(n: i64) -> Duration {
-    Duration::from_nanos(u64::try_from(n).unwrap_or(0))
 }

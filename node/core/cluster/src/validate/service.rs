@@ -2,6 +2,7 @@
 
 use super::{Invalid, container, invalid, service_name};
 use crate::constraint;
+use crate::orchestrator::update::progress_deadline;
 use crate::port_options;
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::{ModeKind, ResourceRequirements, run_options};
@@ -24,6 +25,7 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
             "{label} is a container label: use --container-label, or `labels` outside of `deploy` in a stack file"
         ));
     }
+    progress_deadline(spec)?;
     mode(spec)?;
     for config in [&spec.update_config, &spec.rollback_config].into_iter().flatten() {
         update(config)?;

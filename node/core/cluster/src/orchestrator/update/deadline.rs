@@ -1,0 +1,59 @@
+//! The progress deadline: how long a new task may stay in one state before its update stops.
+
+use crate::orchestrator::{Slot, nanos};
+use crate::task::{is_over, waits_for};
+use crate::validate::{Invalid, invalid};
+use shoal_node_core_host::{durations, health};
+use shoal_raft_objects::{Service, ServiceSpec, Task, TaskState, Time};
+use shoal_raft_store::State;
+use std::time::Duration;
+
+const LABEL: &str = "shoal.update.progress-deadline";
+/// The start period of the service's health check is added.
+const DEFAULT: Duration = Duration::from_secs(10 * 60);
+
+/// The service's deadline; zero if it has none.
+pub(crate) fn progress_deadline(spec: &ServiceSpec) -> Result<Duration, Invalid> {
+    match spec.labels.get(LABEL).map(String::as_str) {
+        None => {
+            let container = spec.task_template.container_spec.as_ref();
+            let check = container.and_then(|container| container.healthcheck.as_ref());
+            Ok(DEFAULT + nanos(check.map_or(0, |check| check.start_period)))
+        }
+        Some("0") => Ok(Duration::ZERO),
+        Some(value) => match durations::nanoseconds(value) {
+            Some(limit) => Ok(nanos(limit)),
+            None => invalid(format!(
+                "invalid label {LABEL}={value}: it should be a duration such as 90s or 15m, or 0 for no deadline"
+            )),
+        },
+    }
+}
+
+/// When `new`, which does not run yet, is overdue. All times come from the state, so a new leader finds the same.
+pub(super) fn overdue_at(service: &Service, slot: &Slot, new: &Task) -> Option<Time> {
+    let limit = limit(service);
+    // The wait for the old task to stop has its own bound, the stop grace period.
+    if limit.is_zero() || new.desired == TaskState::Ready {
+        return None;
+    }
+    let stopped = slot.tasks.iter().filter(|task| is_over(task));
+    // A change of the service counts as progress, so that a resumed update gets the whole time again.
+    let progress = new.meta.entered.max(service.meta.changed);
+    Some(
+        stopped
+            .fold(progress, |at, task| at.max(task.meta.entered))
+            .after(limit),
+    )
+}
+
+pub(super) fn explain(state: &State, service: &Service, overdue: &Task) -> String {
+    let limit = health::duration(u64::try_from(limit(service).as_millis()).unwrap_or(u64::MAX));
+    let (id, word) = (&overdue.id, overdue.status.state.name());
+    format!("task {id} was {word} for {limit}: {}", waits_for(state, overdue))
+}
+
+/// An earlier build may have stored any value under the label.
+fn limit(service: &Service) -> Duration {
+    progress_deadline(&service.spec).unwrap_or(DEFAULT)
+}

@@ -1,0 +1,63 @@
+//! Tasks of an update that end within the monitor time count against it.
+
+use super::policy::{FailureAction, UpdatePolicy};
+use super::status::{self, Cause};
+use crate::orchestrator::Scene;
+use crate::task::{is_over, is_wanted};
+use shoal_raft_objects::{Service, Task, TaskState};
+use std::time::Duration;
+
+/// Counts the failures, and stops the update past the ratio. Runs before anything replaces the failed tasks.
+///
+/// True if the update was stopped. The service is then left alone until that is stored: a spec that was rolled back needs its
+/// ports and addresses before tasks are made from it.
+pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) -> bool {
+    let policy = UpdatePolicy::of(service);
+    let failed = ended_early(scene, service, policy.monitor);
+    let Some(first) = failed.first().filter(|_| status::is_under_way(service)) else {
+        return false;
+    };
+    let mut service = service.clone();
+    let counts = service.update_status.get_or_insert_default();
+    counts.failures += failed.len() as u64;
+    let ratio = counts.failures as f32 / counts.slots.max(1) as f32;
+    let stops = ratio > policy.failure_ratio_max && policy.on_failure != FailureAction::Continue;
+    if stops {
+        status::stop(
+            &mut service,
+            policy.on_failure,
+            Cause::TaskEnded(first.id.clone()),
+            scene.wall(),
+        );
+    } else {
+        for mut counted in failed {
+            counted.by_update = false;
+            scene.draft.update_task(counted);
+        }
+    }
+    scene.draft.update_service(service);
+    stops
+}
+
+fn ended_early(scene: &mut Scene<'_, '_>, service: &Service, monitor: Duration) -> Vec<Task> {
+    let tasks = scene.tasks(&service.id);
+    let mut failed = Vec::new();
+    for task in tasks.iter().filter(|task| task.by_update && is_wanted(task)) {
+        if task.status.state == TaskState::Running {
+            scene
+                .memory
+                .running
+                .entry(task.id.clone())
+                .or_insert(task.meta.entered);
+        } else if is_over(task) && task.status.state < TaskState::Orphaned {
+            // Not seen running, perhaps by another leader: the doubt counts against the update.
+            let since = scene.memory.running.get(&task.id);
+            let ran = since.map_or(Duration::ZERO, |since| task.meta.entered.since(*since));
+            // A dirty task is one of an earlier update: its failure must not stop the rollback that removes it.
+            if ran <= monitor && !scene.is_dirty(service, task) {
+                failed.push(Task::clone(task));
+            }
+        }
+    }
+    failed
+}

@@ -1,0 +1,188 @@
+//! A rolling update: slots whose task is not what the service now says are replaced, a few at a time.
+//!
+//! There is no updater that could be lost: how far an update has come is read off the tasks each time. A slot that the
+//! update has taken in hand holds a task marked `by_update`; until that task runs (and for the configured delay
+//! after), it occupies one of `parallelism` lanes. Scaling during an update changes the set of slots and nothing else.
+
+mod deadline;
+mod failures;
+mod policy;
+mod status;
+
+pub(crate) use deadline::progress_deadline;
+pub(crate) use failures::stops_on_failures;
+pub(crate) use status::{is_paused, is_under_way};
+
+use super::slot::Slot;
+use super::{Scene, current, restart};
+use crate::step::earliest;
+use crate::task::{self, is_over, shut_down};
+use policy::UpdatePolicy;
+use shoal_raft_objects::{NodeId, Service, Task, TaskState, Time};
+use status::Cause;
+use std::sync::Arc;
+
+/// How far the slots have come that the update has taken in hand.
+#[derive(Default)]
+struct Progress {
+    busy_lanes: usize,
+    /// Slots whose new task does not run yet, or runs beside the old one.
+    unfinished: usize,
+    /// A new task is within its monitor time.
+    monitoring: bool,
+    /// A new task that is past the progress deadline.
+    overdue: Option<Arc<Task>>,
+    wake_at: Option<Time>,
+}
+
+/// Takes the next slots in hand, finishes those that have come up, and says when to look again.
+pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slot]) -> Option<Time> {
+    let service = &*current(scene, service);
+    let policy = UpdatePolicy::of(service);
+    let mut progress = Progress::default();
+    let mut dirty = Vec::new();
+    for slot in slots {
+        match look(scene, service, slot) {
+            Look::Dirty => dirty.push(slot),
+            Look::Clean => {}
+            Look::Taken(new) => progress.follow(scene, service, &policy, slot, new),
+        }
+    }
+    if is_paused(service) {
+        return progress.wake_at;
+    }
+    if let Some(task) = progress.overdue.filter(|_| is_under_way(service)) {
+        // Neither the ratio nor "continue" applies: going on would stop running tasks for others that cannot start.
+        let cause = Cause::Deadline(deadline::explain(scene.draft.state(), service, &task));
+        let mut stopped = service.clone();
+        status::stop(&mut stopped, policy.on_failure, cause, scene.wall());
+        scene.draft.update_service(stopped);
+        return None;
+    }
+    let left = dirty.len() + progress.unfinished;
+    // Each change by a user clears the status, also one that comes while the last slot is replaced.
+    if !dirty.is_empty() || (left > 0 && service.update_status.is_none()) {
+        status::begin(scene, service, left as u64);
+    } else if left == 0 && !progress.monitoring {
+        status::complete(scene, service);
+    }
+    // What does not run loses nothing by being replaced first.
+    dirty.sort_by_key(|slot| (slot.is_running(), slot.number));
+    for slot in dirty
+        .into_iter()
+        .take(policy.lanes.saturating_sub(progress.busy_lanes))
+    {
+        replace(scene, service, slot, &policy);
+    }
+    progress.wake_at
+}
+
+impl Progress {
+    /// Counts one slot in, and stops its old task once `new` has proved itself.
+    fn follow(
+        &mut self,
+        scene: &mut Scene<'_, '_>,
+        service: &Service,
+        policy: &UpdatePolicy,
+        slot: &Slot,
+        new: Arc<Task>,
+    ) {
+        let now = scene.now();
+        let runs = new.status.state == TaskState::Running;
+        let monitored = runs && self.awaits(new.meta.entered.after(policy.monitor), now);
+        let proven = runs && !(monitored && policy.keeps_old());
+        if proven {
+            retire_others(scene, slot, &new);
+        }
+        // The slot's failure was counted and tolerated. The restart policy has it now, and the update goes on.
+        if !new.by_update && new.restarts > 0 {
+            return;
+        }
+        self.monitoring |= monitored;
+        self.unfinished += usize::from(!runs || (!proven && slot.wanted().count() > 1));
+        if !runs || self.awaits(new.meta.entered.after(policy.delay), now) {
+            self.busy_lanes += 1;
+        }
+        if !runs && deadline::overdue_at(service, slot, &new).is_some_and(|at| !self.awaits(at, now)) {
+            self.overdue.get_or_insert(new);
+        }
+    }
+
+    /// Whether `at` is still to come; the service is then looked at again at that time.
+    fn awaits(&mut self, at: Time, now: Time) -> bool {
+        if at > now {
+            self.wake_at = earliest(self.wake_at, Some(at));
+        }
+        at > now
+    }
+}
+
+enum Look {
+    Clean,
+    /// Waits for its turn.
+    Dirty,
+    /// Replaced by this task, which may not run yet.
+    Taken(Arc<Task>),
+}
+
+fn look(scene: &Scene<'_, '_>, service: &Service, slot: &Slot) -> Look {
+    let dirty = |task: &Task| scene.is_dirty(service, task);
+    if slot.wanted().next().is_none() {
+        return match slot.rested() {
+            Some(task) if dirty(task) => Look::Dirty,
+            _ => Look::Clean,
+        };
+    }
+    // This update's task has failed beside the old one, and the restart policy allows no other.
+    let given_up = |last: &Arc<Task>| {
+        task::ended_by_itself(last) && last.meta.version >= service.meta.version && !dirty(last)
+    };
+    let clean: Vec<_> = slot.wanted().filter(|task| !dirty(task)).collect();
+    let several = slot.wanted().count() > 1;
+    // Several clean tasks: the one that is furthest, the older of equals.
+    let best = clean
+        .into_iter()
+        .rev()
+        .max_by_key(|task| (!is_over(task), task.status.state))
+        .cloned();
+    match best {
+        None if slot.rested().is_some_and(given_up) => Look::Clean,
+        None => Look::Dirty,
+        Some(task) if task.by_update || several => Look::Taken(task),
+        Some(_) => Look::Clean,
+    }
+}
+
+/// The new task runs well: what it was made for may go.
+fn retire_others(scene: &mut Scene<'_, '_>, slot: &Slot, new: &Task) {
+    for old in slot.wanted().filter(|task| task.id != new.id) {
+        shut_down(scene.draft, old, TaskState::Shutdown);
+    }
+}
+
+fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, policy: &UpdatePolicy) {
+    let node = if slot.number == 0 {
+        slot.node.clone()
+    } else {
+        NodeId::default()
+    };
+    let mut new = task::new(service, slot.number, node, scene.wall(), scene.ids);
+    new.by_update = true;
+    // Only what runs can be left running meanwhile.
+    let running = slot.wanted().find(|task| task.status.state == TaskState::Running);
+    if let Some(running) = running.filter(|_| policy.start_first) {
+        // What an update before this one had begun is not waited for: two at a time, never three.
+        for old in slot.wanted().filter(|old| old.id != running.id) {
+            shut_down(scene.draft, old, TaskState::Shutdown);
+        }
+    } else {
+        for old in slot.wanted() {
+            shut_down(scene.draft, old, TaskState::Shutdown);
+        }
+        let in_the_way = |old: &Arc<Task>| restart::is_in_the_way(scene, &new, old);
+        if scene.tasks_of(slot, &service.id).iter().any(in_the_way) {
+            new.desired = TaskState::Ready;
+        }
+    }
+    scene.draft.create_task(new);
+}

@@ -1,0 +1,116 @@
+//! A service's `UpdateStatus`: an update begins, then completes, pauses or is rolled back. Messages begin as Docker's do.
+
+use super::policy::FailureAction;
+use crate::orchestrator::Scene;
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{Service, ServiceSpec, TaskId, Time, UpdateStatus};
+
+const DEADLINE: &str = "the progress deadline";
+
+/// Why an update stops.
+pub(super) enum Cause {
+    TaskEnded(TaskId),
+    /// With what the task waits for.
+    Deadline(String),
+}
+
+pub(crate) fn is_under_way(service: &Service) -> bool {
+    service
+        .update_status
+        .as_ref()
+        .is_some_and(|s| matches!(s.state, UpdateState::Updating | UpdateState::RollbackStarted))
+}
+
+pub(crate) fn is_paused(service: &Service) -> bool {
+    service
+        .update_status
+        .as_ref()
+        .is_some_and(|s| matches!(s.state, UpdateState::Paused | UpdateState::RollbackPaused))
+}
+
+pub(super) fn is_rolling_back(service: &Service) -> bool {
+    let state = service.update_status.as_ref().map(|status| status.state);
+    matches!(
+        state,
+        Some(UpdateState::RollbackStarted | UpdateState::RollbackPaused)
+    )
+}
+
+/// Records that `slots` slots are to be replaced, unless the update has begun already.
+pub(super) fn begin(scene: &mut Scene<'_, '_>, service: &Service, slots: u64) {
+    let mut status = service.update_status.clone().unwrap_or_default();
+    let rollback = matches!(status.state, UpdateState::RollbackStarted);
+    if rollback && status.slots > 0 {
+        return;
+    }
+    if !rollback {
+        if service.update_status.is_some() && status.state == UpdateState::Updating {
+            return;
+        }
+        status = UpdateStatus {
+            message: "update in progress".into(),
+            started_at: Some(scene.wall()),
+            ..Default::default()
+        };
+    }
+    status.started_at.get_or_insert(scene.wall());
+    status.slots = slots;
+    status.failures = 0;
+    let mut service = service.clone();
+    service.update_status = Some(status);
+    scene.draft.update_service(service);
+}
+
+pub(super) fn complete(scene: &mut Scene<'_, '_>, service: &Service) {
+    if !is_under_way(service) {
+        return;
+    }
+    let mut service = service.clone();
+    let status = service.update_status.get_or_insert_default();
+    (status.state, status.message) = match status.state {
+        // A failed task keeps its error. One that only waited has none, so the cause stays here.
+        UpdateState::RollbackStarted if status.message.contains(DEADLINE) => (
+            UpdateState::RollbackCompleted,
+            format!("rollback completed: {}", status.message),
+        ),
+        UpdateState::RollbackStarted => (UpdateState::RollbackCompleted, "rollback completed".into()),
+        _ => (UpdateState::Completed, "update completed".into()),
+    };
+    status.completed_at = Some(scene.wall());
+    scene.draft.update_service(service);
+}
+
+/// Rolls the update back if `action` asks for that and it is possible; pauses it otherwise.
+pub(super) fn stop(service: &mut Service, action: FailureAction, cause: Cause, wall: Time) {
+    let due_to = match cause {
+        Cause::TaskEnded(task) => format!("due to failure or early termination of task {task}"),
+        Cause::Deadline(why) => format!("due to {DEADLINE}: {why}"),
+    };
+    let status = service.update_status.get_or_insert_default();
+    // After a scaling in mid-update the previous spec makes the failing tasks too.
+    let helps = |previous: &mut ServiceSpec| {
+        previous.task_template != service.spec.task_template
+            || previous.endpoint_spec != service.spec.endpoint_spec
+    };
+    if status.state == UpdateState::RollbackStarted {
+        // A rollback is never rolled back.
+        status.state = UpdateState::RollbackPaused;
+        status.message = format!("rollback paused {due_to}");
+    } else if action == FailureAction::Rollback
+        && let Some(previous) = service.previous_spec.take_if(helps)
+    {
+        service.spec = previous;
+        if let Some(version) = service.previous_spec_version.take() {
+            service.spec_version = version;
+        }
+        *status = UpdateStatus {
+            state: UpdateState::RollbackStarted,
+            started_at: Some(wall),
+            message: format!("update rolled back {due_to}"),
+            ..Default::default()
+        };
+    } else {
+        status.state = UpdateState::Paused;
+        status.message = format!("update paused {due_to}");
+    }
+}
