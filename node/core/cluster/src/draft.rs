@@ -29,6 +29,7 @@ pub(crate) struct Draft<'a> {
     /// For people.
     pub wall: Time,
     changed: BTreeSet<(Group, Kind, String)>,
+    appended: Vec<Write>,
 }
 
 impl<'a> Draft<'a> {
@@ -40,6 +41,7 @@ impl<'a> Draft<'a> {
             now: clock,
             wall,
             changed: BTreeSet::new(),
+            appended: Vec::new(),
         }
     }
 
@@ -137,6 +139,11 @@ impl<'a> Draft<'a> {
         );
     }
 
+    /// Writes that are based on the view and proposed as they are, after all others. The draft's state does not show them.
+    pub fn append(&mut self, writes: Vec<Write>) {
+        self.appended.extend(writes);
+    }
+
     pub fn changed_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.changed
             .iter()
@@ -172,6 +179,9 @@ impl<'a> Draft<'a> {
         }
         if !group.is_empty() {
             packer.add(group);
+        }
+        for write in self.appended {
+            packer.add(vec![write]);
         }
         packer.finish()
     }

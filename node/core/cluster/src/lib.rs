@@ -29,6 +29,7 @@ pub mod recovery;
 pub mod reports;
 pub mod roles;
 pub mod scheduler;
+pub mod secret_versions;
 mod step;
 mod task;
 pub mod validate;

@@ -3,8 +3,8 @@
 //! Nothing here is needed for correctness: a new leader starts with [`Memory::new`] and comes to the same decisions.
 
 use crate::allocator::{Quarantine, is_draining};
-use crate::liveness;
 use crate::scheduler::{Failures, Fleet};
+use crate::{liveness, secret_versions};
 use shoal_raft_objects::{
     Attachment, Event, NetworkId, NodeId, NodeState, Object, ServiceId, Task, TaskId, TaskState, Time,
     VirtualIp,
@@ -24,6 +24,8 @@ pub struct Memory {
     pub(crate) nodes: BTreeSet<NodeId>,
     /// When a service is to be looked at again though nothing changes.
     pub(crate) timers: BTreeMap<ServiceId, Time>,
+    /// When earlier versions of secrets and configs are looked at again; `None` while there are none.
+    pub(crate) versions_due: Option<Time>,
     /// Tasks that have no node yet.
     pub(crate) waiting: BTreeSet<TaskId>,
     pub(crate) fleet: Fleet,
@@ -50,6 +52,7 @@ impl Memory {
             services: BTreeSet::new(),
             nodes: BTreeSet::new(),
             timers: BTreeMap::new(),
+            versions_due: None,
             waiting: BTreeSet::new(),
             fleet: Fleet::default(),
             failures: Failures::default(),
@@ -83,7 +86,11 @@ impl Memory {
             Object::Cluster(_) => self.rescan(),
             // Services may have waited for it, or lose what they had on it.
             Object::Network(_) => self.rescan(),
-            Object::Secret(_) | Object::Config(_) => {}
+            object @ (Object::Secret(_) | Object::Config(_)) => {
+                if secret_versions::is_earlier(&object.name()) {
+                    self.versions_due = Some(now);
+                }
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::{allocator, liveness, orchestrator, scheduler};
+use crate::{allocator, liveness, orchestrator, scheduler, secret_versions};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{IdSource, Now, ServiceId, Time};
 use shoal_raft_store::State;
@@ -47,9 +47,14 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
     wake_at = earliest(wake_at, allocator::drain(&mut draft, memory));
     scheduler::place(&mut draft, memory);
     wake_at = earliest(wake_at, memory.timers.values().min().copied());
+    if full || memory.versions_due.is_some_and(|at| at <= draft.now) {
+        let (writes, due) = secret_versions::rollout::decide(view, draft.now);
+        draft.append(writes);
+        memory.versions_due = due;
+    }
     Decision {
         proposals: draft.finish(memory.writes_max()),
-        wake_at,
+        wake_at: earliest(wake_at, memory.versions_due),
     }
 }
 

@@ -4,12 +4,14 @@ mod choices;
 mod container;
 mod names;
 mod network;
+mod references;
 mod service;
 
 pub use choices::choices;
 pub use names::{object_name, service_name};
 pub use network::network;
 pub use service::{Fixed, change, service, task};
+pub use references::references;
 
 /// The request is wrong (400). The text is the whole message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -1,0 +1,109 @@
+//! The leader's part: services that the deploy did not update get the new versions, and unused versions are deleted.
+//!
+//! A version is kept while a spec, a previous spec or a task that has not ended refers to it. That bounds their number.
+
+use super::{STACK_LABEL, Versioned, is_earlier, successor};
+use crate::orchestrator::update;
+use crate::task::is_over;
+use shoal_raft_objects::{Config, Secret, Service, TaskSpec, Time, Write};
+use shoal_raft_store::State;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A deploy is many requests, and none says that it is the last. It counts as over once its stack was unchanged for so long.
+/// An earlier update would pair a new certificate with the old key, and make the deploy's own update "out of sequence".
+const DEPLOY_QUIET: Duration = Duration::from_secs(30);
+/// Between two looks, while earlier versions exist.
+const INTERVAL: Duration = Duration::from_secs(10);
+
+/// Writes that are independent of each other, and when to look again.
+pub(crate) fn decide(view: &State, now: Time) -> (Vec<Write>, Option<Time>) {
+    let (secrets, configs) = (all_earlier::<Secret>(view), all_earlier::<Config>(view));
+    if secrets.is_empty() && configs.is_empty() {
+        return (Vec::new(), None);
+    }
+    let updates = view
+        .services()
+        .iter()
+        .filter_map(|service| roll(view, service, now));
+    let writes = updates
+        .chain(delete_unused(view, secrets))
+        .chain(delete_unused(view, configs));
+    (writes.collect(), Some(now.after(INTERVAL)))
+}
+
+/// Points `template` at the versions that were deployed since the spec of `service` was last written. Answers when those
+/// deploys last changed something; `None` if there is no such version.
+///
+/// A rollback writes the spec too, so a service that went back stays there until the next deploy.
+pub fn adopt_new_versions(state: &State, service: &Service, template: &mut TaskSpec) -> Option<Time> {
+    adopt::<Secret>(state, service, template).max(adopt::<Config>(state, service, template))
+}
+
+fn adopt<T: Versioned>(state: &State, service: &Service, template: &mut TaskSpec) -> Option<Time> {
+    let mut deployed = None;
+    for id in T::referenced_ids_mut(template) {
+        if let Some(new) = successor::<T>(state, id).filter(|new| new.meta().version > service.meta.version) {
+            *id = T::id_str(new.id()).to_owned();
+            deployed = deployed.max(Some(last_change_of_stack(state, new)));
+        }
+    }
+    deployed
+}
+
+fn last_change_of_stack<T: Versioned>(state: &State, object: &T) -> Time {
+    let stack = object.annotations().labels.get(STACK_LABEL);
+    let services = state
+        .services()
+        .iter()
+        .filter(|service| service.spec.labels.get(STACK_LABEL) == stack);
+    services.fold(object.meta().changed, |at, service| at.max(service.meta.changed))
+}
+
+fn roll(view: &State, service: &Service, now: Time) -> Option<Write> {
+    // Another update would overwrite the spec that an unfinished one may have to go back to.
+    if update::is_under_way(service) || update::is_paused(service) {
+        return None;
+    }
+    let mut changed = service.clone();
+    let deployed = adopt_new_versions(view, service, &mut changed.spec.task_template)?;
+    (now.since(deployed) >= DEPLOY_QUIET).then(|| Write::Spec {
+        object: changed.into(),
+        version: service.meta.version,
+    })
+}
+
+/// By id.
+fn all_earlier<T: Versioned>(view: &State) -> BTreeMap<&str, &T> {
+    let earlier = T::table(view).iter().filter(|object| is_earlier(object.name()));
+    earlier
+        .map(|object| (T::id_str(object.id()), &**object))
+        .collect()
+}
+
+fn delete_unused<T: Versioned>(view: &State, mut earlier: BTreeMap<&str, &T>) -> Vec<Write> {
+    let specs = view
+        .services()
+        .iter()
+        .flat_map(|service| service.previous_spec.iter().chain([&service.spec]));
+    let tasks = view.tasks().iter().filter(|task| !is_over(task));
+    for template in specs
+        .map(|spec| &spec.task_template)
+        .chain(tasks.map(|task| &task.spec))
+    {
+        // Usually the services account for every version, and no task is visited.
+        if earlier.is_empty() {
+            break;
+        }
+        for (id, _) in T::references(template) {
+            earlier.remove(id);
+        }
+    }
+    let delete = |(id, object): (&str, &T)| Write::Delete {
+        kind: T::KIND,
+        id: id.to_owned(),
+        // A deploy may make it the current version meanwhile.
+        touched: Some(object.meta().touched),
+    };
+    earlier.into_iter().map(delete).collect()
+}
