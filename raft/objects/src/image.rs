@@ -21,7 +21,7 @@ pub fn held_image(name: &str) -> u64 {
 }
 
 /// FNV-1a. Nodes of any version must agree on it.
-fn hash(bytes: impl Iterator<Item = u8>) -> u64 {
+pub(crate) fn hash(bytes: impl Iterator<Item = u8>) -> u64 {
     bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
     })

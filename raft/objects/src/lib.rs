@@ -23,6 +23,7 @@ mod released;
 pub mod secret;
 pub mod service;
 pub mod task;
+pub mod volume;
 
 pub use cluster::{CaState, Cluster, ClusterSpec, JoinTokens, RootCa};
 pub use feature_level::{FeatureLevel, RequiredLevels};
@@ -42,3 +43,4 @@ pub use service::{
     TaskSpec, UpdateConfig, UpdateStatus, VirtualIp,
 };
 pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
+pub use volume::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};

@@ -94,6 +94,7 @@ pub struct NodeDescription {
     /// `host:port` where it serves its images to the other nodes; empty while it does not.
     pub images_addr: String,
     /// Images that it has, each as [`held_image`](crate::held_image) numbers it, in order; not all if they are many.
+    /// Its named volumes are among them, by [`held_volume`](crate::held_volume).
     pub images: Vec<u64>,
 }
 

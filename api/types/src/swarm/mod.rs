@@ -4,6 +4,7 @@ mod allow_list;
 mod cluster;
 mod common;
 mod container_spec;
+mod explanation;
 mod node;
 pub mod run_options;
 mod secret;
@@ -23,6 +24,7 @@ pub use container_spec::{
     AppArmorOpts, ConfigFile, ConfigReference, ContainerSpec, CredentialSpec, DnsConfig, Privileges,
     SeLinuxContext, SeccompOpts, SecretFile, SecretReference,
 };
+pub use explanation::{NodeVerdict, ServiceExplanation, WaitingReplica};
 pub use node::{
     EngineDescription, ManagerStatus, Node, NodeDescription, NodeResources, NodeSpec, NodeStatus, Platform,
     PluginDescription,

@@ -1,6 +1,7 @@
 //! `shoal service …`.
 
 mod converge;
+mod explain;
 mod ls;
 mod options;
 mod references;
@@ -20,6 +21,7 @@ pub fn leaves() -> Vec<Leaf> {
     let mut all = write::leaves();
     all.extend([
         ls::leaf(),
+        explain::leaf(),
         Leaf {
             path: &["service", "inspect"],
             also: &[],

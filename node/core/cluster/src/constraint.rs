@@ -60,6 +60,13 @@ pub fn satisfies(node: &Node, spec: &TaskSpec) -> bool {
     parse_all(constraints).is_ok_and(|all| all.iter().all(|c| c.matches(node)))
 }
 
+impl std::fmt::Display for Constraint {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let operator = if self.equal { "==" } else { "!=" };
+        write!(f, "{}{operator}{}", self.key, self.value)
+    }
+}
+
 impl Constraint {
     pub fn matches(&self, node: &Node) -> bool {
         let description = &node.description;

@@ -18,6 +18,7 @@ mod decision;
 pub mod defaults;
 mod draft;
 mod enforcer;
+mod explain;
 pub mod liveness;
 pub mod manager_count;
 mod memory;
@@ -35,6 +36,7 @@ mod task;
 pub mod validate;
 
 pub use decision::{Decision, PROPOSAL_BYTES_MAX, PROPOSAL_WRITES_MAX};
+pub use explain::explain;
 pub use memory::Memory;
 pub use step::step;
 pub use task::{is_over, is_wanted};

@@ -2,6 +2,7 @@
 
 use crate::draft::Draft;
 use crate::orchestrator;
+use crate::scheduler::volumes;
 use crate::task::{is_assigned, is_over, is_wanted};
 use shoal_raft_objects::{ServiceId, Task, TaskState};
 use std::sync::Arc;
@@ -10,6 +11,10 @@ use std::sync::Arc;
 /// that have ended, until the slot has `limit` tasks (a negative limit keeps everything).
 pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
     let tasks: Vec<Arc<Task>> = draft.state().tasks_of_service(service).cloned().collect();
+    let service = draft.state().service(service).cloned();
+    let specs = service
+        .iter()
+        .flat_map(|service| service.previous_spec.iter().chain([&service.spec]));
     for slot in orchestrator::slots(tasks) {
         let mut left = slot.tasks.len();
         let (removed, history): (Vec<_>, Vec<_>) = slot
@@ -27,12 +32,17 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
             continue;
         };
         // A replica that has ended and is meant to stay ended is known by its last task.
-        let rested = slot.rested().map(|task| task.id.clone());
+        let rested = slot.rested();
+        // These tell on which node the replica's volumes are, now and after a rollback.
+        let with_volumes = specs
+            .clone()
+            .filter_map(|spec| volumes::last_user(slot.tasks.iter(), &spec.task_template));
+        let needed = with_volumes.chain(rested);
         for task in history.into_iter().filter(|t| is_over(t) && !is_wanted(t)) {
             if left <= limit {
                 break;
             }
-            if rested.as_ref() == Some(&task.id) {
+            if needed.clone().any(|needed| needed.id == task.id) {
                 continue;
             }
             draft.delete_task(task);

@@ -61,11 +61,24 @@ fn keep(slots: Vec<Slot>, service: &Service, replicas: u64) -> (Vec<Slot>, Vec<S
     (slots, surplus)
 }
 
-/// New tasks in the lowest slots that are free.
+/// New tasks in free slots: first in those with a history, which may have volumes somewhere, then in the lowest.
 fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, kept: &[Slot], replicas: u64) {
     let taken: BTreeSet<u64> = kept.iter().map(|slot| slot.number).collect();
     let missing = replicas.saturating_sub(taken.len() as u64);
-    let free = (1..).filter(|number| !taken.contains(number));
+    if missing == 0 {
+        return;
+    }
+    let history = scene.draft.state().tasks_of_service(&service.id);
+    let known: BTreeSet<u64> = history
+        .filter(|task| task.desired < TaskState::Remove)
+        .map(|task| task.slot)
+        .collect();
+    let unknown = (1..).filter(|number| !known.contains(number));
+    let free = known
+        .iter()
+        .copied()
+        .chain(unknown)
+        .filter(|number| !taken.contains(number));
     for number in free.take(usize::try_from(missing).unwrap_or(usize::MAX)) {
         let mut new = task::new(service, number, NodeId::default(), scene.wall(), scene.ids);
         let all = scene.draft.state().tasks_of_slot(&service.id, number);

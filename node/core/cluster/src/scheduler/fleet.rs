@@ -96,7 +96,7 @@ impl Fleet {
 }
 
 /// A task that is bound to its node but not yet assigned does not count there: it is what is being placed.
-fn load_of(state: &State, node: &NodeId) -> Load {
+pub(crate) fn load_of(state: &State, node: &NodeId) -> Load {
     let mut load = Load::default();
     for task in state
         .tasks_of_node(node)

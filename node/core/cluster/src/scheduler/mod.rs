@@ -2,29 +2,32 @@
 //!
 //! Tasks of one service and spec are placed as a group: every node passes the [`filter`]s once, then the best node is
 //! taken again and again from a heap. Best means: no streak of recent failures of this service, then the fewest of its
-//! tasks, then the fewest tasks at all, then that it has the image; spread preferences come before that. Whatever is in the view is placed at
-//! once; nothing waits for more to come.
+//! tasks, then that it has the [`volumes`], then the fewest tasks at all, then that it has the image. Spread preferences come
+//! before that. Whatever is in the view is placed at once; nothing waits for more to come.
 
 mod failures;
 pub mod filter;
 mod fleet;
 mod spread;
+pub(crate) mod volumes;
 
 pub use failures::Failures;
+pub(crate) use fleet::load_of;
 pub use fleet::{Fleet, Load};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::task::is_wanted;
+use crate::task::{PENDING, is_wanted};
 use filter::Pipeline;
 use shoal_raft_objects::{Node, ServiceId, Task, TaskState};
+use shoal_raft_store::State;
 use spread::{Candidate, Tree};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// Gives a node to every task that waits for one; a task that cannot have one is told why.
 pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory) {
-    let groups = waiting(draft, memory);
+    let mut groups = waiting(draft, memory);
     if groups.is_empty() {
         return;
     }
@@ -32,6 +35,16 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory) {
     memory.failures.forget_older(draft.now);
     memory.fleet.refresh(draft.state(), &nodes);
     memory.fleet.overlay(draft);
+    // First the tasks that only one node will do for: others could take their room.
+    for tasks in groups.values_mut() {
+        tasks.retain(|task| match volumes::binding(draft.state(), task) {
+            Some(binding) => {
+                place_with_volume(draft, memory, task, &binding);
+                false
+            }
+            None => true,
+        });
+    }
     for ((service, _), tasks) in groups {
         let (bound, free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| !t.node_id.is_empty());
         place_bound(draft, memory, &bound);
@@ -75,8 +88,21 @@ fn place_bound(draft: &mut Draft<'_>, memory: &mut Memory, tasks: &[Arc<Task>]) 
         if pipeline.admits(&node, load) {
             assign(draft, memory, task, &node);
         } else {
-            refuse(draft, task, &pipeline.explain());
+            refuse(draft, task, &pipeline.explain(), &pipeline.explain_nodes());
         }
+    }
+}
+
+fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, binding: &volumes::Binding) {
+    let Some(node) = &binding.node else {
+        return refuse(draft, task, &binding.to_string(), "");
+    };
+    let mut pipeline = Pipeline::new(task);
+    if pipeline.admits(node, memory.fleet.load(&node.id)) {
+        assign(draft, memory, task, node);
+    } else {
+        let reason = pipeline.explain_nodes();
+        refuse(draft, task, &format!("{binding}; {reason}"), &reason);
     }
 }
 
@@ -95,7 +121,7 @@ fn place_free(
     for node in nodes {
         let load = memory.fleet.load(&node.id);
         if pipeline.admits(node, load) {
-            let candidate = candidate(memory, service, first, node);
+            let candidate = candidate(draft.state(), memory, service, first, node);
             tree.add(node, candidate);
         }
         tree.count(node, memory.fleet.load(&node.id).of_service(service));
@@ -112,18 +138,19 @@ fn place_free(
         match node {
             Some(node) => {
                 assign(draft, memory, task, &node);
-                tree.replace_best(candidate(memory, service, task, &node));
+                tree.replace_best(candidate(draft.state(), memory, service, task, &node));
             }
-            None => refuse(draft, task, &pipeline.explain()),
+            None => refuse(draft, task, &pipeline.explain(), &pipeline.explain_nodes()),
         }
     }
 }
 
-fn candidate(memory: &Memory, service: &ServiceId, task: &Task, node: &Node) -> Candidate {
+fn candidate(state: &State, memory: &Memory, service: &ServiceId, task: &Task, node: &Node) -> Candidate {
     let load = memory.fleet.load(&node.id);
     Candidate {
         failures: memory.failures.penalty(&node.id, service, task.spec_version),
         of_service: load.of_service(service),
+        missing_volumes: volumes::missing(state, task, node),
         total: load.total(),
         lacks_image: image(task).is_some_and(|image| !node.holds_image(image)),
     }
@@ -146,18 +173,20 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) 
     draft.update_task(task);
 }
 
-/// Says why the task has no node. Written only when the reason changes.
-fn refuse(draft: &mut Draft<'_>, task: &Task, explanation: &str) {
-    let err = if explanation.is_empty() {
-        "no suitable node".to_owned()
-    } else {
-        format!("no suitable node ({explanation})")
+/// Says why the task has no node: the summary in Docker's error text, which clients match on, and the reasons of single nodes
+/// in the message. Written only when either changes.
+fn refuse(draft: &mut Draft<'_>, task: &Task, summary: &str, by_node: &str) {
+    let with = |text: &str, detail: &str| match detail {
+        "" => text.to_owned(),
+        _ => format!("{text} ({detail})"),
     };
-    if task.status.err == err {
+    let (err, message) = (with("no suitable node", summary), with(PENDING, by_node));
+    if task.status.err == err && task.status.message == message {
         return;
     }
     let mut task = task.clone();
     task.status.err = err;
+    task.status.message = message;
     task.status.timestamp = draft.wall;
     draft.update_task(task);
 }

@@ -14,6 +14,8 @@ pub struct Candidate {
     /// Recent failures of this service here, if there are so many that the node is avoided.
     pub failures: usize,
     pub of_service: u64,
+    /// Volumes that would start empty here.
+    pub missing_volumes: usize,
     pub total: u64,
     /// The image would have to be brought to it.
     pub lacks_image: bool,

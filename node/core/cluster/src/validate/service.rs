@@ -6,6 +6,7 @@ use crate::orchestrator::update::progress_deadline;
 use crate::port_options;
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::{ModeKind, ResourceRequirements, run_options};
+use crate::scheduler::volumes::Affinity;
 use shoal_raft_objects::{EndpointSpec, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig};
 use std::collections::BTreeSet;
 
@@ -26,6 +27,7 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
         ));
     }
     progress_deadline(spec)?;
+    Affinity::parse(spec)?;
     mode(spec)?;
     for config in [&spec.update_config, &spec.rollback_config].into_iter().flatten() {
         update(config)?;

@@ -28,4 +28,16 @@ impl Filter for Constraints {
     fn explain(&self, nodes: u64) -> String {
         on_nodes("scheduling constraints not satisfied", nodes)
     }
+
+    fn reason(&self, node: &Node, _: &Load) -> String {
+        let Some(all) = &self.0 else {
+            return "a constraint is not understood".into();
+        };
+        let unmet: Vec<String> = all
+            .iter()
+            .filter(|c| !c.matches(node))
+            .map(Constraint::to_string)
+            .collect();
+        format!("does not meet {}", unmet.join(", "))
+    }
 }

@@ -30,4 +30,12 @@ impl Filter for HostPorts {
     fn explain(&self, nodes: u64) -> String {
         on_nodes("host-mode port already in use", nodes)
     }
+
+    fn reason(&self, _: &Node, load: &Load) -> String {
+        let taken = self.0.iter().filter(|port| load.ports.contains(port));
+        let taken: Vec<String> = taken
+            .map(|(protocol, port)| format!("{port}/{protocol}"))
+            .collect();
+        format!("another task has port {}", taken.join(", "))
+    }
 }

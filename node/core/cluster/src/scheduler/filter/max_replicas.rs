@@ -28,4 +28,8 @@ impl Filter for MaxReplicas {
     fn explain(&self, _: u64) -> String {
         "max replicas per node limit exceed".into()
     }
+
+    fn reason(&self, _: &Node, _: &Load) -> String {
+        format!("at the limit of {} per node", self.max)
+    }
 }

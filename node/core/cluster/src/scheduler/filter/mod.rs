@@ -6,10 +6,12 @@ pub mod host_ports;
 pub mod max_replicas;
 pub mod platform;
 pub mod ready;
+mod refusals;
 pub mod resources;
 pub mod volume_drivers;
 
 use super::fleet::Load;
+use refusals::Refusals;
 use shoal_raft_objects::{Node, Task};
 
 /// A question to one node about one kind of task. Made for the task once, asked for every node.
@@ -17,11 +19,15 @@ pub trait Filter {
     fn admits(&self, node: &Node, load: &Load) -> bool;
     /// Why `nodes` nodes were refused, in Docker's words.
     fn explain(&self, nodes: u64) -> String;
+    /// Why this node is refused. It is stored with pending tasks, so it names no amount that changes with the load.
+    fn reason(&self, _node: &Node, _load: &Load) -> String {
+        self.explain(1)
+    }
 }
 
 /// All filters that have something to say about a task, asked in order; the first refusal counts.
 pub struct Pipeline {
-    filters: Vec<(Box<dyn Filter>, u64)>,
+    filters: Vec<(Box<dyn Filter>, Refusals)>,
 }
 
 impl Pipeline {
@@ -37,7 +43,11 @@ impl Pipeline {
             max_replicas::filter(task),
         ];
         Self {
-            filters: filters.into_iter().flatten().map(|filter| (filter, 0)).collect(),
+            filters: filters
+                .into_iter()
+                .flatten()
+                .map(|filter| (filter, Refusals::default()))
+                .collect(),
         }
     }
 
@@ -45,7 +55,7 @@ impl Pipeline {
     pub fn admits(&mut self, node: &Node, load: &Load) -> bool {
         for (filter, refused) in &mut self.filters {
             if !filter.admits(node, load) {
-                *refused += 1;
+                refused.add(node, || filter.reason(node, load));
                 return false;
             }
         }
@@ -54,13 +64,38 @@ impl Pipeline {
 
     /// The reasons of all refusals so far, the commonest first; empty if there were none (or no nodes).
     pub fn explain(&self) -> String {
-        let mut refusals: Vec<_> = self.filters.iter().filter(|(_, refused)| *refused > 0).collect();
-        refusals.sort_by_key(|(_, refused)| std::cmp::Reverse(*refused));
+        let mut refusals: Vec<_> = self
+            .filters
+            .iter()
+            .filter(|(_, refused)| refused.count > 0)
+            .collect();
+        refusals.sort_by_key(|(_, refused)| std::cmp::Reverse(refused.count));
         let texts: Vec<_> = refusals
             .into_iter()
-            .map(|(filter, refused)| filter.explain(*refused))
+            .map(|(filter, refused)| filter.explain(refused.count))
             .collect();
         texts.join("; ")
+    }
+
+    /// The refusals so far node by node, for a few nodes of each filter.
+    pub fn explain_nodes(&self) -> String {
+        let refusals = self.filters.iter().map(|(_, refused)| refused);
+        let mut lines: Vec<String> = refusals.clone().flat_map(Refusals::lines).collect();
+        lines.sort();
+        let unnamed = refusals.map(|refused| refused.count).sum::<u64>() - lines.len() as u64;
+        if unnamed > 0 {
+            lines.push(format!("and {unnamed} more"));
+        }
+        lines.join("; ")
+    }
+
+    /// Every reason against the node, not only the first.
+    pub fn reasons(&self, node: &Node, load: &Load) -> impl Iterator<Item = String> {
+        let against = self
+            .filters
+            .iter()
+            .filter(|(filter, _)| !filter.admits(node, load));
+        against.map(|(filter, _)| filter.reason(node, load))
     }
 }
 

@@ -22,6 +22,14 @@ impl Filter for Platforms {
     fn explain(&self, nodes: u64) -> String {
         on_nodes("unsupported platform", nodes)
     }
+
+    fn reason(&self, node: &Node, _: &Load) -> String {
+        format!(
+            "the image is not for {}/{}",
+            node.description.os,
+            normal(&node.description.architecture)
+        )
+    }
 }
 
 /// Whether the node can run the spec's image, as far as the spec says what that is.

@@ -1,7 +1,7 @@
 //! Ready and active nodes only.
 
 use super::{Filter, Load};
-use shoal_raft_objects::Node;
+use shoal_raft_objects::{Availability, Node, NodeState};
 
 pub struct Ready;
 
@@ -15,5 +15,15 @@ impl Filter for Ready {
             1 => "1 node not available for new tasks".into(),
             n => format!("{n} nodes not available for new tasks"),
         }
+    }
+
+    fn reason(&self, node: &Node, _: &Load) -> String {
+        let reason = match (node.status.state, node.spec.availability) {
+            (NodeState::Down, _) => "node is down",
+            (_, Availability::Drain) => "node is drained",
+            (_, Availability::Pause) => "node is paused",
+            _ => "node is not ready",
+        };
+        reason.into()
     }
 }

@@ -154,6 +154,39 @@ impl Filter for Resources {
     fn explain(&self, nodes: u64) -> String {
         on_nodes("insufficient resources", nodes)
     }
+
+    fn reason(&self, node: &Node, load: &Load) -> String {
+        let Resources(claim) = self;
+        // Each part of the claim is tried alone.
+        let cpus = Claim {
+            nano_cpus: claim.nano_cpus,
+            ..Claim::default()
+        };
+        let memory = Claim {
+            memory_bytes: claim.memory_bytes,
+            ..Claim::default()
+        };
+        let generic = Claim {
+            nano_cpus: 0,
+            memory_bytes: 0,
+            ..claim.clone()
+        };
+        let counts: Vec<String> = claim
+            .counts
+            .iter()
+            .map(|(kind, n)| format!("{kind}={n}"))
+            .collect();
+        let parts = [
+            (cpus, format!("{} CPU", claim.nano_cpus as f64 / 1e9)),
+            (memory, format!("{} MiB of memory", claim.memory_bytes >> 20)),
+            (generic, counts.join(",")),
+        ];
+        let short = parts
+            .into_iter()
+            .filter(|(part, _)| !part.fits(node, &load.claimed));
+        let short: Vec<String> = short.map(|(_, text)| text).collect();
+        format!("cannot reserve {}", short.join(" and "))
+    }
 }
 
 fn owned(node: &Node, wanted: &str) -> i64 {

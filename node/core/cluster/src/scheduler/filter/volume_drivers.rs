@@ -37,6 +37,11 @@ impl Filter for VolumeDrivers {
     fn explain(&self, nodes: u64) -> String {
         on_nodes("missing plugin", nodes)
     }
+
+    fn reason(&self, _: &Node, _: &Load) -> String {
+        let drivers: Vec<&str> = self.0.iter().map(String::as_str).collect();
+        format!("lacks the volume driver {}", drivers.join(" or "))
+    }
 }
 
 #[cfg(test)]

@@ -1,0 +1,47 @@
+//! `GET /services/{id}/explain`, which Docker does not have.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ServiceExplanation {
+    pub name: String,
+    /// Replicas that have a running task.
+    pub running: u64,
+    /// The message of the last update; empty if there was none.
+    pub update: String,
+    pub waiting: Vec<WaitingReplica>,
+    /// Every node, by name.
+    pub nodes: Vec<NodeVerdict>,
+    /// Sentences about volumes that hold replicas, and about earlier versions of secrets and configs.
+    pub notes: Vec<String>,
+}
+
+/// A replica whose newest task neither runs nor is complete.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct WaitingReplica {
+    pub name: String,
+    #[serde(rename = "TaskID")]
+    pub task_id: String,
+    pub state: String,
+    pub reason: String,
+    /// Of the replica's last task that ended, if that failed.
+    pub last_error: String,
+}
+
+/// Whether a node could take one more task of the service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeVerdict {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub name: String,
+    /// Tasks of the service that it has.
+    pub tasks: u64,
+    #[serde(rename = "UnreservedNanoCPUs")]
+    pub unreserved_nano_cpus: i64,
+    pub unreserved_memory_bytes: i64,
+    /// Why it could not; empty if it could.
+    pub reasons: Vec<String>,
+}

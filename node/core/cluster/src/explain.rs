@@ -1,0 +1,104 @@
+//! Why a service runs as it does: what its replicas wait for, and what each node has against one more task.
+//!
+//! The answer comes from the scheduler's own filters, asked over the present state. Nothing of it is stored.
+
+use crate::orchestrator::{self, Slot};
+use crate::scheduler::filter::Pipeline;
+use crate::scheduler::load_of;
+use crate::scheduler::volumes::{self, Affinity};
+use crate::secret_versions::{Versioned, successor};
+use crate::{allocator, task};
+use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
+use shoal_raft_objects::{Config, Secret, Service, Task, TaskState};
+use shoal_raft_store::State;
+
+pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
+    let slots = orchestrator::slots(state.tasks_of_service(&service.id).cloned().collect());
+    let slots: Vec<Slot> = slots.into_iter().filter(|slot| slot.counts(service)).collect();
+    let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
+    notes.extend(version_notes::<Secret>(state, service));
+    notes.extend(version_notes::<Config>(state, service));
+    ServiceExplanation {
+        name: service.spec.name.clone(),
+        running: slots.iter().filter(|slot| slot.is_running()).count() as u64,
+        update: service
+            .update_status
+            .as_ref()
+            .map(|status| status.message.clone())
+            .unwrap_or_default(),
+        waiting: slots.iter().filter_map(|slot| waiting(state, slot)).collect(),
+        nodes: verdicts(state, service),
+        notes,
+    }
+}
+
+fn waiting(state: &State, slot: &Slot) -> Option<WaitingReplica> {
+    let task = slot.wanted().last().or(slot.newest())?;
+    let reason = match task.status.state {
+        TaskState::Running | TaskState::Complete => return None,
+        _ if task::is_wanted(task) => task::waits_for(state, task),
+        _ => "the restart policy allows no further attempt".into(),
+    };
+    let ended = slot.tasks.iter().rfind(|other| !task::is_wanted(other));
+    let failed = ended.filter(|ended| task::ended_by_itself(ended) && ended.status.err != reason);
+    Some(WaitingReplica {
+        name: replica_name(state, task),
+        task_id: task.id.to_string(),
+        state: task.status.state.name().into(),
+        reason,
+        last_error: failed.map(|failed| failed.status.err.clone()).unwrap_or_default(),
+    })
+}
+
+fn verdicts(state: &State, service: &Service) -> Vec<NodeVerdict> {
+    let mut next = Task {
+        service_id: service.id.clone(),
+        spec: service.spec.task_template.clone(),
+        ports: allocator::ports_of(service),
+        ..Task::default()
+    };
+    next.service.labels.clone_from(&service.spec.labels);
+    let pipeline = Pipeline::new(&next);
+    let verdicts = state.nodes().iter().map(|node| {
+        let (has, load) = (&node.description, load_of(state, &node.id));
+        NodeVerdict {
+            id: node.id.to_string(),
+            name: node.display_name().to_owned(),
+            tasks: load.of_service(&service.id),
+            unreserved_nano_cpus: has.nano_cpus.saturating_sub(load.claimed.nano_cpus).max(0),
+            unreserved_memory_bytes: has.memory_bytes.saturating_sub(load.claimed.memory_bytes).max(0),
+            reasons: pipeline.reasons(node, &load).collect(),
+        }
+    });
+    let mut verdicts: Vec<_> = verdicts.collect();
+    verdicts.sort_by(|a, b| a.name.cmp(&b.name));
+    verdicts
+}
+
+fn volume_note(state: &State, slot: &Slot) -> Option<String> {
+    let task = slot.wanted().last()?;
+    let binding = volumes::binding(state, task)?;
+    let note = format!("{} stays with its data: {binding}.", replica_name(state, task));
+    let drain = match Affinity::of(state, task) {
+        _ if task::is_assigned(task) => return Some(note),
+        Affinity::Sticky => "drain the node or ",
+        Affinity::Strict | Affinity::None => "",
+    };
+    Some(format!(
+        "{note} To start it elsewhere without the data, {drain}label the service {}=none.",
+        volumes::LABEL
+    ))
+}
+
+fn version_notes<T: Versioned>(state: &State, service: &Service) -> impl Iterator<Item = String> {
+    T::references(&service.spec.task_template)
+        .filter(|(id, _)| successor::<T>(state, id).is_some())
+        .map(|(_, name)| format!("The service uses an earlier version of {} {name}.", T::WORD))
+}
+
+fn replica_name(state: &State, task: &Task) -> String {
+    match state.node(&task.node_id).filter(|_| task.slot == 0) {
+        Some(node) => format!("{}.{}", task.service.name, node.display_name()),
+        None => format!("{}.{}", task.service.name, task.slot),
+    }
+}
