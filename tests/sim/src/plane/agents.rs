@@ -2,7 +2,7 @@
 //!
 //! What a task does is said by its image: `web` runs until it is stopped, `broken` cannot be prepared, `crash` fails
 //! as soon as it runs, `crash:SECONDS` fails after so long, `once` (and `once:SECONDS`) ends well after so long,
-//! `flaky` fails by chance, `slow` takes ten seconds to prepare.
+//! `flaky` fails by chance, `slow` takes ten seconds to prepare, `unhealthy` starts and never runs.
 
 use crate::plane::dice::Dice;
 use shoal_node_core_cluster::assignments::Change;
@@ -30,6 +30,7 @@ struct Held {
     lost: bool,
     /// Was told to stop and takes its time.
     stopping: bool,
+    has_run: bool,
 }
 
 impl Held {
@@ -73,6 +74,7 @@ impl Agent {
                         next_at: now,
                         listed: true,
                         stopping: false,
+                        has_run: false,
                     };
                     let held = self.held.entry(task.id.clone()).or_insert(fresh);
                     held.listed = true;
@@ -107,6 +109,7 @@ impl Agent {
                 held.next_at = now.after(after);
                 if state != held.state {
                     held.state = state;
+                    held.has_run |= state == TaskState::Running;
                     self.unsent.insert(id.clone(), status(held, now));
                 }
             }
@@ -132,6 +135,17 @@ impl Agent {
     pub fn say_everything(&mut self, now: Time) {
         for (id, held) in &self.held {
             self.unsent.insert(id.clone(), status(held, now));
+        }
+    }
+
+    pub fn crash(&mut self, service: &str, now: Time) {
+        let running = self
+            .held
+            .values_mut()
+            .filter(|held| held.state == TaskState::Running);
+        for held in running.filter(|held| held.task.service.name == service) {
+            held.lost = true;
+            held.next_at = now;
         }
     }
 
@@ -182,6 +196,7 @@ fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
         TaskState::Preparing => (TaskState::Ready, Duration::ZERO),
         TaskState::Ready if held.task.desired < TaskState::Running => return None,
         TaskState::Ready => (TaskState::Starting, soon(dice)),
+        TaskState::Starting if kind == "unhealthy" => return None,
         TaskState::Starting => {
             let after = match kind {
                 "crash" | "once" => seconds,
@@ -219,6 +234,7 @@ fn status(held: &Held, now: Time) -> TaskStatus {
         timestamp: now,
         message: message.into(),
         err: err.into(),
+        container: held.has_run.then(Default::default),
         ..Default::default()
     }
 }

@@ -4,6 +4,7 @@
 //! applied between a decision and its proposals (which then may be stale), when the leader changes.
 
 mod changes;
+mod secrets;
 
 use crate::plane::agents::Agent;
 use crate::plane::dice::Dice;

@@ -1,12 +1,17 @@
 //! What must never be seen, one file each. Every check looks at the state before and after one log entry.
 
 pub mod bounded_history;
+pub mod failure_by_stage;
 pub mod forward_only;
 pub mod immutable_task;
+pub mod legal_states;
 pub mod one_holder;
 pub mod one_per_slot;
+pub mod pending_has_reason;
 pub mod removed_after_stop;
 pub mod scheduler_obeys;
+pub mod secret_versions_kept;
+pub mod stays_with_volume;
 
 use shoal_raft_store::State;
 
@@ -16,14 +21,19 @@ pub type Verdict = Result<(), String>;
 type Check = fn(&State, &State) -> Verdict;
 
 /// All of them, with their names.
-pub const ALL: [(&str, Check); 7] = [
+pub const ALL: [(&str, Check); 12] = [
     ("bounded_history", bounded_history::check),
+    ("failure_by_stage", failure_by_stage::check),
     ("forward_only", forward_only::check),
     ("immutable_task", immutable_task::check),
+    ("legal_states", legal_states::check),
     ("one_holder", one_holder::check),
     ("one_per_slot", one_per_slot::check),
+    ("pending_has_reason", pending_has_reason::check),
     ("removed_after_stop", removed_after_stop::check),
     ("scheduler_obeys", scheduler_obeys::check),
+    ("secret_versions_kept", secret_versions_kept::check),
+    ("stays_with_volume", stays_with_volume::check),
 ];
 
 /// Panics with the name of the first invariant that the entry violates.

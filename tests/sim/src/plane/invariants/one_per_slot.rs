@@ -10,12 +10,13 @@ pub fn check(before: &State, after: &State) -> Verdict {
         let Some(service) = after.service(&task.service_id).filter(|_| counts(task)) else {
             continue;
         };
-        let others = after
-            .tasks_of_service(&task.service_id)
-            .filter(|other| other.slot == task.slot && (task.slot != 0 || other.node_id == task.node_id))
-            .filter(|other| counts(other))
-            .count();
-        if others > if may_overlap(service) { 2 } else { 1 } {
+        let others = slot_of(after, task).filter(|other| counts(other)).count();
+        // A pair outlives the spec that it began under.
+        let was_pair = slot_of(before, task)
+            .filter(|other| other.desired <= TaskState::Complete)
+            .count()
+            > 1;
+        if others > if was_pair || may_overlap(service) { 2 } else { 1 } {
             return Err(format!(
                 "{others} tasks are wanted running in slot {} of {} (node {})",
                 task.slot, task.service_id, task.node_id
@@ -23,6 +24,11 @@ pub fn check(before: &State, after: &State) -> Verdict {
         }
     }
     Ok(())
+}
+
+fn slot_of<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Task> {
+    let tasks = state.tasks_of_service(&task.service_id).map(|other| &**other);
+    tasks.filter(|other| other.slot == task.slot && (task.slot != 0 || other.node_id == task.node_id))
 }
 
 fn counts(task: &Task) -> bool {

@@ -7,8 +7,9 @@ use shoal_node_core_cluster::allocator::{SubnetRequest, networks};
 use shoal_node_core_cluster::concern::Touched;
 use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::node::Role;
+use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
-    Kind, NetworkSpec, Node, NodeState, Object, Service, ServiceId, ServiceSpec, Write,
+    Kind, NetworkSpec, Node, NodeState, Object, Service, ServiceId, ServiceSpec, UpdateStatus, Write,
 };
 
 impl World {
@@ -81,6 +82,29 @@ impl World {
                 object: Object::from(service),
                 version,
             }]);
+        }
+    }
+
+    /// `docker service rollback`; changes nothing without a previous spec.
+    pub fn roll_back(&mut self, name: &str) {
+        if let Some(previous) = self.service(name).and_then(|service| service.previous_spec) {
+            let started_at = Some(self.now);
+            self.change(name, |service| {
+                service.spec = previous;
+                service.update_status = Some(UpdateStatus {
+                    state: UpdateState::RollbackStarted,
+                    started_at,
+                    message: "manually requested rollback".into(),
+                    ..Default::default()
+                });
+            });
+        }
+    }
+
+    /// Every running container of the service dies.
+    pub fn crash(&mut self, service: &str) {
+        for host in self.hosts.values_mut() {
+            host.agent.crash(service, self.now);
         }
     }
 

@@ -1,8 +1,11 @@
 //! Clusters that live through everything at once, from a seed. The invariants are checked at every log entry; here
 //! stands what must be true once it is quiet again.
 
+use shoal_node_core_cluster::secret_versions::is_earlier;
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::{Availability, NodeState, ServiceSpec, TaskState};
+use shoal_tests_sim::plane::invariants::secret_versions_kept::is_needed;
+use shoal_tests_sim::plane::story;
 use shoal_tests_sim::plane::world::World;
 use std::time::Duration;
 
@@ -22,12 +25,30 @@ pub(super) fn service(name: &str, image: &str, replicas: u64) -> ServiceSpec {
     }))
 }
 
+/// Changes of a service, as stories write them.
+const OPTIONS: [&str; 10] = [
+    "volume=data",
+    "volume=data affinity=strict",
+    "volume=other affinity=sticky",
+    "affinity=none",
+    "image=unhealthy deadline=3s",
+    "image=slow deadline=6s",
+    "cpus=9 deadline=2s",
+    "cpus=0 ratio=0.4",
+    "cpus=1 ratio=0",
+    "rollback-order=start-first rollback-parallelism=2",
+];
+
+fn update(world: &mut World, service: &str, options: &str) {
+    story::command(world, &format!("update {service} {options}"), &mut String::new());
+}
+
 /// One random thing that users, hosts or managers do.
 pub(super) fn disturb(world: &mut World) {
     let nodes: Vec<String> = world.state.nodes().iter().map(|n| n.id.to_string()).collect();
     let node = world.dice.pick(&nodes).cloned().unwrap_or_default();
     let name = ["a", "b", "c", "g"][world.dice.below(4)];
-    match world.dice.below(15) {
+    match world.dice.below(22) {
         0 | 1 => {
             let replicas = world.dice.below(12) as u64;
             world.change(name, |s| {
@@ -61,6 +82,17 @@ pub(super) fn disturb(world: &mut World) {
         11 => world.connect(&node),
         12 => world.change_leader(),
         13 => world.remove(name),
+        14 => world.roll_back(name),
+        15 => world.crash(name),
+        16 => {
+            let content = world.dice.below(6).to_string();
+            world.deploy_secret("key", &content);
+            update(world, name, "secret=key");
+        }
+        17..=19 => {
+            let options = OPTIONS[world.dice.below(OPTIONS.len())];
+            update(world, name, options);
+        }
         _ => {
             if world.service(name).is_none() {
                 match name {
@@ -91,12 +123,10 @@ fn calm(world: &mut World) {
         world.connect(node);
         world.change_node(node, |n| n.spec.availability = Availability::Active);
     }
+    // Tasks that were lost with their hosts are reported now, and do not count against the last update.
+    world.run(Duration::from_secs(5));
     for name in ["a", "b", "c", "g"] {
-        world.change(name, |s| {
-            if let Some(container) = &mut s.spec.task_template.container_spec {
-                container.image = "web".into();
-            }
-        });
+        update(world, name, "image=web cpus=0 deadline=2m");
     }
     world.run(Duration::from_secs(240));
 }
@@ -136,6 +166,11 @@ fn converged(world: &World, seed: u64) {
             "seed {seed}: containers of {}",
             service.spec.name
         );
+        let update = service.update_status.as_ref();
+        assert!(
+            update.is_none_or(|update| update.completed_at.is_some()),
+            "seed {seed}: {update:?}"
+        );
         total += wanted;
     }
     let containers: usize = world.hosts.values().map(|h| h.agent.running().count()).sum();
@@ -150,6 +185,13 @@ fn converged(world: &World, seed: u64) {
         .filter(|t| world.state.service(&t.service_id).is_none())
         .count();
     assert_eq!(orphans, 0, "seed {seed}: tasks outlived their service");
+    for secret in world.state.secrets().iter() {
+        let name = &secret.spec.annotations.name;
+        assert!(
+            !is_earlier(name) || is_needed(&world.state, secret.id.as_str()),
+            "seed {seed}: {name} is kept for nothing"
+        );
+    }
 }
 
 /// Where there is a network, services are on it, and every other one is published on every node.
@@ -177,10 +219,14 @@ fn live(seed: u64, steps: usize, jumble: usize) -> World {
         join_mesh(&world, &mut spec);
         world.create(spec);
     }
-    for _ in 0..steps {
+    for step in 1..=steps {
         disturb(&mut world);
         let pause = world.dice.millis(0, 4_000);
         world.run(pause);
+        if step.is_multiple_of(500) {
+            calm(&mut world);
+            converged(&world, seed);
+        }
     }
     calm(&mut world);
     world
@@ -188,14 +234,22 @@ fn live(seed: u64, steps: usize, jumble: usize) -> World {
 
 /// How many seeds a test lives through; `SHOAL_SEEDS` asks for more in a long run.
 pub(super) fn seeds(usual: u64) -> std::ops::Range<u64> {
-    let asked = std::env::var("SHOAL_SEEDS").ok().and_then(|n| n.parse().ok());
-    0..asked.unwrap_or(usual)
+    0..asked("SHOAL_SEEDS", usual)
+}
+
+fn asked(variable: &str, usual: u64) -> u64 {
+    std::env::var(variable)
+        .ok()
+        .and_then(|n| n.parse().ok())
+        .unwrap_or(usual)
 }
 
 #[test]
 fn whatever_happens_the_cluster_comes_to_what_is_wanted() {
-    for seed in seeds(8) {
-        let world = live(seed, 60, if seed % 2 == 0 { 0 } else { 40 });
+    let steps = asked("SHOAL_STEPS", 120) as usize;
+    for seed in asked("SHOAL_FIRST_SEED", 0)..seeds(8).end {
+        println!("seed {seed}");
+        let world = live(seed, steps, if seed % 2 == 0 { 0 } else { 40 });
         converged(&world, seed);
     }
 }

@@ -1,0 +1,49 @@
+//! A replica with a volume is assigned to the node where it last ran, unless an operator has released it.
+
+use super::{Verdict, changed};
+use shoal_node_core_cluster::constraint;
+use shoal_raft_objects::{Availability, Node, Task, TaskState, VolumeStorage};
+use shoal_raft_store::State;
+
+pub fn check(before: &State, after: &State) -> Verdict {
+    for (old, new) in changed(before, after) {
+        let given = new.status.state == TaskState::Assigned && old.is_none_or(|old| old.node_id.is_empty());
+        let Some(volume) = new.spec.mounts().next().filter(|_| given) else {
+            continue;
+        };
+        let ran = before.tasks_of_slot(&new.service_id, new.slot).filter(|task| {
+            task.status.container.is_some()
+                && task.desired < TaskState::Remove
+                && task.spec.mounts().any(|m| m == volume)
+        });
+        // A report of this very instant may have come between the decision and its entry.
+        let last = ran
+            .max_by_key(|task| task.meta.version)
+            .filter(|last| last.status.state != TaskState::Running || last.meta.entered < after.clock());
+        if let Some(node) = last.and_then(|last| after.node(&last.node_id))
+            && node.id != new.node_id
+            && !node.holds_volume(&volume.source, VolumeStorage::External)
+            && !is_released(after, new, node)
+        {
+            return Err(format!(
+                "{} went to {}, and its volume is on {}",
+                new.name(),
+                new.node_id,
+                node.id
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn is_released(state: &State, task: &Task, node: &Node) -> bool {
+    let service = state.service(&task.service_id);
+    match service
+        .and_then(|s| s.spec.labels.get("shoal.volumes.affinity"))
+        .map(String::as_str)
+    {
+        Some("none") => true,
+        Some("strict") => false,
+        _ => node.spec.availability == Availability::Drain || !constraint::satisfies(node, &task.spec),
+    }
+}
