@@ -123,6 +123,8 @@ impl Executor for TaskRunner {
             .unwrap_or_default()
             .into_iter()
             .map(|n| ("Log".to_owned(), n));
+        let mut held = [image::held(&self.images), self.volume_drivers.held()].concat();
+        held.sort_unstable();
         let volumes = self.volume_drivers.names().await;
         let volumes = std::iter::once("local".to_owned()).chain(volumes);
         let volumes = volumes.map(|name| ("Volume".to_owned(), name));
@@ -141,7 +143,7 @@ impl Executor for TaskRunner {
                 .chain(self.allowed.as_plugins())
                 .collect(),
             lists_volume_drivers: true,
-            images: image::held(&self.images),
+            images: held,
             generic: self.generic.iter().cloned().chain(gpus).collect(),
             data_path_key: self.overlays.key(),
             ..NodeDescription::default()

@@ -1,6 +1,7 @@
-//! The volume plugins of this host, for who decides where tasks go. They are asked aside: one that is slow holds up nobody.
+//! The volume plugins and volumes of this host, for the scheduler. Plugins are asked aside: one that is slow holds up nobody.
 
 use shoal_node_engine::Volumes;
+use shoal_raft_objects::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -23,6 +24,25 @@ impl VolumeDrivers {
             found: Arc::new(watch::Sender::new(Vec::new())),
             looking: Arc::default(),
         }
+    }
+
+    /// The named volumes. Of too many, the external ones come first: one that is left out would hold its replica here.
+    pub fn held(&self) -> Vec<u64> {
+        let named = self.volumes.named().into_iter();
+        let mut named: Vec<_> = named
+            .map(|volume| {
+                (
+                    VolumeStorage::of(&volume.driver, volume.options.keys()),
+                    volume.name,
+                )
+            })
+            .collect();
+        named.sort();
+        named
+            .iter()
+            .take(HELD_VOLUMES_MAX)
+            .map(|(storage, name)| held_volume(name, *storage))
+            .collect()
     }
 
     /// As of now, or as of the last look if some plugin takes its time.

@@ -51,13 +51,12 @@ fn waiting(state: &State, slot: &Slot) -> Option<WaitingReplica> {
 }
 
 fn verdicts(state: &State, service: &Service) -> Vec<NodeVerdict> {
-    let mut next = Task {
+    let next = Task {
         service_id: service.id.clone(),
         spec: service.spec.task_template.clone(),
         ports: allocator::ports_of(service),
         ..Task::default()
     };
-    next.service.labels.clone_from(&service.spec.labels);
     let pipeline = Pipeline::new(&next);
     let verdicts = state.nodes().iter().map(|node| {
         let (has, load) = (&node.description, load_of(state, &node.id));

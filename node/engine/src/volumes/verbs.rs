@@ -28,6 +28,13 @@ impl Volumes {
         self.table.foreign().installed().await
     }
 
+    /// The volumes that are not anonymous, as far as they are known without asking a plugin.
+    pub fn named(&self) -> Vec<Volume> {
+        let all = self.table.list();
+        let named = all.iter().filter(|volume| !volume.labels.contains_key(ANONYMOUS));
+        named.map(|volume| self.show(volume)).collect()
+    }
+
     fn show(&self, volume: &table::Volume) -> Volume {
         let dict = |map: &BTreeMap<String, String>| match map.is_empty() {
             true => Dict::nil(),

@@ -98,12 +98,17 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
         return refuse(draft, task, &binding.to_string(), "");
     };
     let mut pipeline = Pipeline::new(task);
-    if pipeline.admits(node, memory.fleet.load(&node.id)) {
-        assign(draft, memory, task, node);
+    let reason = if !pipeline.admits(node, memory.fleet.load(&node.id)) {
+        pipeline.explain_nodes()
+    } else if volumes::still_in_use(draft.state(), task, node) {
+        format!(
+            "{}: the replica's last task has not stopped yet",
+            node.display_name()
+        )
     } else {
-        let reason = pipeline.explain_nodes();
-        refuse(draft, task, &format!("{binding}; {reason}"), &reason);
-    }
+        return assign(draft, memory, task, node);
+    };
+    refuse(draft, task, &format!("{binding}; {reason}"), &reason);
 }
 
 fn place_free(

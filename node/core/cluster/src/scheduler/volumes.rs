@@ -5,10 +5,10 @@
 
 use super::filter::platform;
 use crate::constraint;
-use crate::task::by_age;
+use crate::task::{by_age, is_wanted, occupies};
 use crate::validate::{Invalid, invalid};
 use shoal_api_types::mount::Mount;
-use shoal_raft_objects::{Availability, Node, ServiceSpec, Task, TaskSpec, VolumeStorage};
+use shoal_raft_objects::{Availability, Node, ServiceSpec, Task, TaskSpec, TaskState, VolumeStorage};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -89,6 +89,14 @@ pub(crate) fn last_user<'a>(
 ) -> Option<&'a Arc<Task>> {
     slot.filter(|task| task.status.container.is_some() && local(spec).any(|name| mounts(task, name)))
         .max_by(|a, b| by_age(a, b))
+}
+
+/// Whether `task` would start beside the task that it replaces. A node that was cut off returns with that one still running, and
+/// two databases must not open the same files. A task that is held back waits for the stop on its node.
+pub(super) fn still_in_use(state: &State, task: &Task, node: &Node) -> bool {
+    let mut slot = state.tasks_of_slot(&task.service_id, task.slot);
+    task.desired > TaskState::Ready
+        && slot.any(|old| old.node_id == node.id && !is_wanted(old) && occupies(old))
 }
 
 /// How many of the task's volumes the node would have to create.

@@ -5,6 +5,7 @@
 use super::{STACK_LABEL, Versioned, is_earlier, successor};
 use crate::orchestrator::update;
 use crate::task::is_over;
+use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Config, Secret, Service, TaskSpec, Time, Write};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
@@ -43,21 +44,30 @@ pub fn adopt_new_versions(state: &State, service: &Service, template: &mut TaskS
 fn adopt<T: Versioned>(state: &State, service: &Service, template: &mut TaskSpec) -> Option<Time> {
     let mut deployed = None;
     for id in T::referenced_ids_mut(template) {
-        if let Some(new) = successor::<T>(state, id).filter(|new| new.meta().version > service.meta.version) {
+        if let Some(new) = successor::<T>(state, id).filter(|new| new.meta().version > service.meta.version)
+            && let Some(at) = deploy_ended(state, new)
+        {
             *id = T::id_str(new.id()).to_owned();
-            deployed = deployed.max(Some(last_change_of_stack(state, new)));
+            deployed = deployed.max(Some(at));
         }
     }
     deployed
 }
 
-fn last_change_of_stack<T: Versioned>(state: &State, object: &T) -> Time {
-    let stack = object.annotations().labels.get(STACK_LABEL);
-    let services = state
-        .services()
-        .iter()
-        .filter(|service| service.spec.labels.get(STACK_LABEL) == stack);
-    services.fold(object.meta().changed, |at, service| at.max(service.meta.changed))
+/// When the stack of `new` last changed; the far future while it updates. `None` if one of its services has paused or gone back
+/// since `new` was deployed: the version may be to blame, so it spreads no further.
+fn deploy_ended<T: Versioned>(state: &State, new: &T) -> Option<Time> {
+    let stack = new.annotations().labels.get(STACK_LABEL);
+    let mut deployed = state.services().iter().filter(|service| {
+        service.meta.version > new.meta().version && service.spec.labels.get(STACK_LABEL) == stack
+    });
+    deployed.try_fold(new.meta().changed, |at, service| {
+        match service.update_status.as_ref().map(|status| status.state) {
+            None | Some(UpdateState::Completed) => Some(at.max(service.meta.changed)),
+            Some(UpdateState::Updating) => Some(Time(i64::MAX)),
+            Some(_) => None,
+        }
+    })
 }
 
 fn roll(view: &State, service: &Service, now: Time) -> Option<Write> {

@@ -10,8 +10,8 @@ mod service;
 pub use choices::choices;
 pub use names::{object_name, service_name};
 pub use network::network;
-pub use service::{Fixed, change, service, task};
 pub use references::references;
+pub use service::{Fixed, change, service, task};
 
 /// The request is wrong (400). The text is the whole message.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]

@@ -4,9 +4,9 @@ use super::{Invalid, container, invalid, service_name};
 use crate::constraint;
 use crate::orchestrator::update::progress_deadline;
 use crate::port_options;
+use crate::scheduler::volumes::Affinity;
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::{ModeKind, ResourceRequirements, run_options};
-use crate::scheduler::volumes::Affinity;
 use shoal_raft_objects::{EndpointSpec, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig};
 use std::collections::BTreeSet;
 

@@ -88,6 +88,7 @@ pub(super) fn options(state: &State, spec: &mut Value, options: &[&str]) {
                     json!([{"SecretID": current.id, "SecretName": value}]),
                 )
             }
+            "stack" => label("com.docker.stack.namespace"),
             "deadline" => label("shoal.update.progress-deadline"),
             "affinity" => label("shoal.volumes.affinity"),
             other => panic!("a story does not know the option {other:?}"),

@@ -61,7 +61,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     }
     let left = dirty.len() + progress.unfinished;
     // Each change by a user clears the status, also one that comes while the last slot is replaced.
-    if !dirty.is_empty() || (left > 0 && service.update_status.is_none()) {
+    if !dirty.is_empty() || (left > 0 && (service.update_status.is_none() || is_under_way(service))) {
         status::begin(scene, service, left as u64);
     } else if left == 0 && !progress.monitoring {
         status::complete(scene, service);

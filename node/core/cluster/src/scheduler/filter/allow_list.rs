@@ -30,12 +30,19 @@ impl Filter for Permissions {
     }
 
     fn explain(&self, nodes: u64) -> String {
+        on_nodes(&self.lack(), nodes)
+    }
+
+    fn reason(&self, _: &Node, _: &Load) -> String {
+        self.lack()
+    }
+}
+
+impl Permissions {
+    fn lack(&self) -> String {
         match self.0.as_deref() {
-            None | Some([]) => on_nodes("shoal.run labels need a newer shoald", nodes),
-            Some(needed) => on_nodes(
-                &format!("missing shoald --service-allow {}", needed.join(",")),
-                nodes,
-            ),
+            None | Some([]) => "shoal.run labels need a newer shoald".into(),
+            Some(needed) => format!("missing shoald --service-allow {}", needed.join(",")),
         }
     }
 }

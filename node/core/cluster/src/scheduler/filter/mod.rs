@@ -20,9 +20,7 @@ pub trait Filter {
     /// Why `nodes` nodes were refused, in Docker's words.
     fn explain(&self, nodes: u64) -> String;
     /// Why this node is refused. It is stored with pending tasks, so it names no amount that changes with the load.
-    fn reason(&self, _node: &Node, _load: &Load) -> String {
-        self.explain(1)
-    }
+    fn reason(&self, node: &Node, load: &Load) -> String;
 }
 
 /// All filters that have something to say about a task, asked in order; the first refusal counts.
