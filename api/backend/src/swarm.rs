@@ -85,6 +85,7 @@ pub trait Services: Send + Sync {
         options: UpdateService,
         spec: ServiceSpec,
     ) -> Result<ServiceUpdateResponse>;
+    async fn explain_service(&self, id: &str) -> Result<ServiceExplanation>;
     async fn remove_service(&self, id: &str) -> Result<()>;
 }
 

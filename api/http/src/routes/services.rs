@@ -20,6 +20,7 @@ pub(super) fn routes() -> Routes {
         .route("/services", get(list))
         .route("/services/create", post(create))
         .route("/services/{id}", get(inspect).delete(remove))
+        .route("/services/{id}/explain", get(explain))
         .route("/services/{id}/update", post(update))
         .route("/services/{id}/logs", get(logs))
         .route("/tasks", get(tasks))
@@ -42,6 +43,10 @@ async fn inspect(State(api): Api, Path(id): Path<String>, params: Params) -> Ans
             .service(&id, params.flag("insertDefaults"))
             .await?,
     ))
+}
+
+async fn explain(State(api): Api, Path(id): Path<String>) -> Answer {
+    Ok(reply::json(&api.swarm.control()?.explain_service(&id).await?))
 }
 
 async fn create(State(api): Api, Version(version): Version, headers: HeaderMap, body: Body) -> Answer {

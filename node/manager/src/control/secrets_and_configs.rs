@@ -1,23 +1,24 @@
-//! `/secrets` and `/configs`: what tasks are given besides their image. Only labels can be changed.
+//! `/secrets` and `/configs`: what tasks are given besides their image. Labels can be changed, and the content of a stack's.
 
+use super::convert::service::invalid_argument;
 use super::convert::{annotations_from, secrets_and_configs as convert};
 use super::{Control, known_filters, label, only};
 use crate::error;
 use crate::ids::Ids;
 use async_trait::async_trait;
-use shoal_api_backend::{Class, Configs, Result, Secrets};
+use shoal_api_backend::{Configs, Result, Secrets};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
+use shoal_node_core_cluster::secret_versions::{self, Versioned};
 use shoal_node_core_cluster::validate;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Annotations, Config, ConfigId, Kind, Secret, SecretId, Write};
-use std::sync::Arc;
+use shoal_raft_objects::{Annotations, Config, ConfigId, Refusal, Secret, SecretId, Write};
 
 const FILTERS: &[&str] = &["name", "names", "id", "label"];
 
 macro_rules! secrets_and_configs {
-    ($Trait:ident, $list:ident, $one:ident, $create:ident, $update:ident, $remove:ident, $find:ident,
-     $Object:ident, $Id:ident, $Spec:ident, $convert:ident, $from:ident, $table:ident, $ids:ident, $what:literal) => {
+    ($Trait:ident, $list:ident, $one:ident, $create:ident, $update:ident, $remove:ident,
+     $Object:ident, $Id:ident, $Spec:ident, $convert:ident, $from:ident, $table:ident) => {
         #[async_trait]
         impl $Trait for Control {
             async fn $list(&self, filters: Filters) -> Result<Vec<api::$Object>> {
@@ -32,13 +33,13 @@ macro_rules! secrets_and_configs {
 
             async fn $one(&self, id: &str) -> Result<api::$Object> {
                 let state = self.manager.ledger.current().await?;
-                Ok(convert::$convert(&*$find(&state, id)?))
+                Ok(convert::$convert(find(&state, id)?))
             }
 
             async fn $create(&self, spec: api::$Spec) -> Result<String> {
                 let spec = convert::$from(&spec)?;
                 validate::object_name(&spec.annotations.name)
-                    .map_err(|e| super::convert::service::invalid_argument(&e.to_string()))?;
+                    .map_err(|e| invalid_argument(&e.to_string()))?;
                 let id = $Id::draw(&mut Ids);
                 let object = $Object {
                     id: id.clone(),
@@ -54,75 +55,26 @@ macro_rules! secrets_and_configs {
 
             async fn $update(&self, id: &str, version: u64, spec: api::$Spec) -> Result<()> {
                 let state = self.manager.ledger.current().await?;
-                let known = $find(&state, id)?;
-                let given = annotations_from(&spec.annotations);
-                let data_changes = !spec.data.is_empty() && convert::$from(&spec)?.data != known.spec.data;
-                if given.name != known.spec.annotations.name || data_changes {
-                    return Err(super::convert::service::invalid_argument(
-                        "only updates to Labels are allowed",
-                    ));
+                let known: &$Object = find(&state, id)?;
+                let mut given = known.clone();
+                if spec.data.is_empty() {
+                    given.spec.annotations = annotations_from(&spec.annotations);
+                } else {
+                    given.spec = convert::$from(&spec)?;
                 }
-                let mut changed = $Object::clone(&known);
-                changed.spec.annotations.labels = given.labels;
-                let write = Write::Spec {
-                    object: changed.into(),
-                    version,
-                };
-                self.manager.ledger.write(vec![write]).await?;
+                given.id = $Id::draw(&mut Ids);
+                let same_data = given.spec.data == known.spec.data;
+                let writes = update(&state, known, version, given, same_data)?;
+                self.manager.ledger.write(writes).await?;
                 Ok(())
             }
 
             async fn $remove(&self, id: &str) -> Result<()> {
                 let state = self.manager.ledger.current().await?;
-                let known = $find(&state, id)?;
-                let users: Vec<&str> = state
-                    .services()
-                    .iter()
-                    .filter(|s| {
-                        s.spec
-                            .task_template
-                            .$ids()
-                            .any(|id| id == known.id.as_str())
-                    })
-                    .map(|s| s.spec.name.as_str())
-                    .collect();
-                if !users.is_empty() {
-                    let plural = if users.len() > 1 {
-                        "services"
-                    } else {
-                        "service"
-                    };
-                    let why = format!(
-                        "{} '{}' is in use by the following {plural}: {}",
-                        $what,
-                        known.spec.annotations.name,
-                        users.join(", ")
-                    );
-                    return Err(error::rpc(Class::InvalidParameter, "InvalidArgument", why));
-                }
-                let write = Write::Delete {
-                    kind: Kind::$Object,
-                    id: known.id.to_string(),
-                    touched: None,
-                };
-                self.manager.ledger.write(vec![write]).await?;
+                let writes = removal::<$Object>(&state, find(&state, id)?)?;
+                self.manager.ledger.write(writes).await?;
                 Ok(())
             }
-        }
-
-        fn $find(state: &State, asked: &str) -> Result<Arc<$Object>> {
-            if let Some(found) = state.$table().get(&$Id::from(asked)) {
-                return Ok(found.clone());
-            }
-            let named: Vec<_> = state.$table().named(asked).cloned().collect();
-            if !named.is_empty() {
-                return only($what, asked, named);
-            }
-            let prefixed = state
-                .$table()
-                .iter()
-                .filter(|o| !asked.is_empty() && o.id.as_str().starts_with(asked));
-            only($what, asked, prefixed.cloned().collect())
         }
     };
 }
@@ -134,15 +86,12 @@ secrets_and_configs!(
     create_secret,
     update_secret,
     remove_secret,
-    find_secret,
     Secret,
     SecretId,
     SecretSpec,
     secret,
     secret_from,
-    secrets,
-    secret_ids,
-    "secret"
+    secrets
 );
 secrets_and_configs!(
     Configs,
@@ -151,19 +100,82 @@ secrets_and_configs!(
     create_config,
     update_config,
     remove_config,
-    find_config,
     Config,
     ConfigId,
     ConfigSpec,
     config,
     config_from,
-    configs,
-    config_ids,
-    "config"
+    configs
 );
 
+/// `given` has a fresh id, in case it becomes a new version.
+fn update<T: Versioned>(
+    state: &State,
+    known: &T,
+    version: u64,
+    given: T,
+    same_data: bool,
+) -> Result<Vec<Write>> {
+    // Another deploy has replaced it since the client looked.
+    if secret_versions::is_earlier(known.name()) {
+        let id = T::id_str(known.id()).to_owned();
+        return Err(error::refusal(&Refusal::OutOfSequence { kind: T::KIND, id }));
+    }
+    let may_change = secret_versions::may_change(known.annotations(), given.annotations());
+    if given.name() != known.name() || !(same_data || may_change) {
+        return Err(invalid_argument("only updates to Labels are allowed"));
+    }
+    if may_change && !given.same_content(known) {
+        return Ok(secret_versions::replace(state, known, version, given));
+    }
+    let mut relabelled = known.clone();
+    relabelled.annotations_mut().clone_from(given.annotations());
+    Ok(vec![Write::Spec {
+        object: relabelled.into_object(),
+        version,
+    }])
+}
+
+/// Deletes the object with its earlier versions, unless a service uses one of them.
+fn removal<T: Versioned>(state: &State, known: &T) -> Result<Vec<Write>> {
+    let versions = secret_versions::earlier_versions(state, known).chain([known]);
+    let ids: Vec<&str> = versions.map(|version| T::id_str(version.id())).collect();
+    let specs = state.services().iter().map(|service| &service.spec);
+    let users = specs.filter(|spec| T::references(&spec.task_template).any(|(id, _)| ids.contains(&id)));
+    let users: Vec<&str> = users.map(|spec| spec.name.as_str()).collect();
+    if !users.is_empty() {
+        let services = if users.len() > 1 { "services" } else { "service" };
+        return Err(invalid_argument(&format!(
+            "{} '{}' is in use by the following {services}: {}",
+            T::WORD,
+            known.name(),
+            users.join(", ")
+        )));
+    }
+    let delete = |id: &str| Write::Delete {
+        kind: T::KIND,
+        id: id.to_owned(),
+        touched: None,
+    };
+    Ok(ids.into_iter().map(delete).collect())
+}
+
+/// By id, by name, or by an unambiguous prefix of the id.
+fn find<'a, T: Versioned>(state: &'a State, asked: &'a str) -> Result<&'a T> {
+    let table = T::table(state);
+    if let Some(found) = table
+        .get(&T::id_from(asked))
+        .or_else(|| table.named(asked).next())
+    {
+        return Ok(found);
+    }
+    let prefixed = table.with_prefix(asked).filter(|_| !asked.is_empty());
+    only(T::WORD, asked, prefixed.map(|found| &**found).collect())
+}
+
 fn wanted(id: &str, annotations: &Annotations, filters: &Filters) -> bool {
-    filters.matches_prefix("id", id)
+    !secret_versions::is_earlier(&annotations.name)
+        && filters.matches_prefix("id", id)
         && filters.matches_prefix("name", &annotations.name)
         && filters.matches("names", &annotations.name)
         && filters.matches_labels("label", label(&annotations.labels))

@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use shoal_api_backend::{Error, Result, Services, UpdateService};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
-use shoal_node_core_cluster::{allocator, defaults, validate};
+use shoal_node_core_cluster::{allocator, defaults, explain, secret_versions, validate};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
 use shoal_raft_objects::{
@@ -51,7 +51,7 @@ impl Services for Control {
         }
         let state = self.manager.ledger.current().await?;
         super::networks::resolve(&state, &mut spec)?;
-        check(&self.manager.ledger, &spec, None).await?;
+        check(&self.manager.ledger, &state, &spec, None).await?;
         let id = ServiceId::draw(&mut Ids);
         let endpoint = endpoint(&state, &id, &spec, &Default::default())?;
         let service = Service {
@@ -84,12 +84,14 @@ impl Services for Control {
                 let auth = convert::pull_auth(options.registry_auth, &options.registry_auth_from, &service)?;
                 let mut spec = convert::spec_from(spec, auth)?;
                 super::networks::resolve(&state, &mut spec)?;
-                check(&self.manager.ledger, &spec, Some(&service.spec)).await?;
+                check(&self.manager.ledger, &state, &spec, Some(&service.spec)).await?;
                 endpoint(&state, &service.id, &spec, &service.endpoint)?;
                 validate::change(&service, &spec)
                     .map_err(|e| error::rpc(shoal_api_backend::Class::NotImplemented, "Unimplemented", e))?;
                 convert::carry_over(&service.spec, &mut spec);
                 runs_anew(&service.spec, &mut spec);
+                // After this write the leader would take an earlier version for the user's choice.
+                secret_versions::adopt_new_versions(&state, &service, &mut spec.task_template);
                 changed.spec = spec;
             }
             // The specs are exchanged here, under the same version check; the client's own copy may be older.
@@ -101,7 +103,10 @@ impl Services for Control {
                         format!("service {} does not have a previous spec", service.id),
                     )
                 })?;
-                changed.update_status = Some(UpdateStatus {
+                validate::references(&state, &changed.spec.task_template)
+                    .map_err(|e| invalid_argument(&e.to_string()))?;
+                // A job has no rolling update that would ever complete the rollback.
+                changed.update_status = (!is_job(&changed.spec)).then(|| UpdateStatus {
                     state: UpdateState::RollbackStarted,
                     started_at: Some(crate::ids::now()),
                     message: "manually requested rollback".into(),
@@ -118,6 +123,11 @@ impl Services for Control {
         Ok(api::ServiceUpdateResponse {
             warnings: Slice::nil(),
         })
+    }
+
+    async fn explain_service(&self, id: &str) -> Result<api::ServiceExplanation> {
+        let state = self.manager.ledger.current().await?;
+        Ok(explain(&state, find_service(&state, id)?.as_ref()))
     }
 
     async fn remove_service(&self, id: &str) -> Result<()> {
@@ -151,12 +161,16 @@ impl Control {
     }
 }
 
+fn is_job(spec: &ServiceSpec) -> bool {
+    matches!(
+        spec.mode.kind(),
+        ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob
+    )
+}
+
 /// A job that is to do something else, or another number of times, does it: a run of a job is told by `force_update`.
 fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
-    if !matches!(
-        new.mode.kind(),
-        ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob
-    ) {
+    if !is_job(new) {
         return;
     }
     let mut old = old.clone();
@@ -173,7 +187,7 @@ fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
 }
 
-async fn check(ledger: &Ledger, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
+async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
     validate::service(spec).map_err(|e| invalid_argument(&e.to_string()))?;
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
@@ -182,6 +196,7 @@ async fn check(ledger: &Ledger, spec: &ServiceSpec, old: Option<&ServiceSpec>) -
     if !same_tasks {
         validate::task(&spec.task_template).map_err(|e| invalid_argument(&e.to_string()))?;
         shoal_node_core_host::task::check(spec).map_err(|why| invalid_argument(&why))?;
+        validate::references(state, &spec.task_template).map_err(|e| invalid_argument(&e.to_string()))?;
         if api::run_options::settings(&spec.task_template).is_ok_and(|all| !all.is_empty()) {
             feature_level::require(ledger, Scope::Managers, FeatureLevel::V1, "a shoal.run label").await?;
         }

@@ -97,6 +97,9 @@ impl Services for Fake {
             "rpc error: code = Unknown desc = update out of sequence",
         ))
     }
+    async fn explain_service(&self, _: &str) -> Result<swarm::ServiceExplanation> {
+        Ok(Default::default())
+    }
     async fn remove_service(&self, _: &str) -> Result<()> {
         Ok(())
     }

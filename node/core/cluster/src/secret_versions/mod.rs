@@ -27,7 +27,7 @@ pub fn is_earlier(name: &str) -> bool {
 /// Content may change only where a stack deploys its own object again. Other clients rely on Docker's refusal.
 pub fn may_change(stored: &Annotations, given: &Annotations) -> bool {
     let stack = stored.labels.get(STACK_LABEL);
-    stack.is_some() && stack == given.labels.get(STACK_LABEL) && !is_earlier(&stored.name)
+    stack.is_some() && stack == given.labels.get(STACK_LABEL)
 }
 
 /// The writes that put `new`, which has a fresh id, in the place of `current`. `version` is the client's.
