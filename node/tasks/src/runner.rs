@@ -209,7 +209,13 @@ impl Executor for TaskRunner {
         let mut container = self.inspect(task).await?;
         match health::is_checked(&container) {
             true => {
-                health::await_healthy(self.system.as_ref(), self.containers.as_ref(), &task.name()).await?;
+                let healthy =
+                    health::await_healthy(self.system.as_ref(), self.containers.as_ref(), &task.name()).await;
+                // Nothing stops a task that has failed, and its replacement needs its ports and volumes.
+                if let Err(TaskError::Fatal(_)) = healthy {
+                    self.shutdown(task).await?;
+                }
+                healthy?;
                 container = self.inspect(task).await?;
             }
             false => listening::await_listening(task, container.state.pid).await,
