@@ -2,8 +2,8 @@
 
 use std::time::SystemTime;
 
-use shoal_node_core_build::{BaseImage, ImageFile, ImageName};
-use shoal_node_drivers_images::{Digest, Image, Images, Platform, Progress as Pulled, Reference, Sink};
+use shoal_node_core_build::{BaseImage, ImageName};
+use shoal_node_drivers_images::{Digest, Image, Images, Progress as Pulled, Reference, Sink};
 use tokio::sync::mpsc;
 
 use crate::client::Client;
@@ -25,12 +25,8 @@ pub(crate) struct Search<'a> {
 impl Search<'_> {
     /// `vertex` is told of a pull.
     pub async fn find(&self, name: &ImageName, vertex: &str) -> Result<Image> {
-        let wanted = Platform {
-            os: name.platform.os.clone(),
-            architecture: name.platform.architecture.clone(),
-            variant: name.platform.variant.clone(),
-        };
-        let here = || match self.images.get_for(&name.name, Some(&wanted)) {
+        let wanted = &name.platform;
+        let here = || match self.images.get_for(&name.name, Some(wanted)) {
             Err(_) if !self.exact => self.images.get(&name.name),
             found => found,
         };
@@ -97,9 +93,7 @@ pub(crate) fn status(vertex: &str, line: Pulled) -> Status {
 }
 
 /// As the language wants it.
-pub(crate) fn described(name: &str, image: &Image) -> Result<BaseImage> {
-    let file = ImageFile::parse(&image.raw_config)
-        .map_err(|e| Error::failed(format!("read the configuration of {name}: {e}")))?;
+pub(crate) fn described(name: &str, image: &Image) -> BaseImage {
     let digest = match image.indexes.first() {
         Some(index) => &index.digest,
         None => &image.manifest.digest,
@@ -110,9 +104,9 @@ pub(crate) fn described(name: &str, image: &Image) -> Result<BaseImage> {
         Ok(reference) => format!("{}@{digest}", reference.or_latest()),
         Err(_) => name.to_owned(),
     };
-    Ok(BaseImage {
+    BaseImage {
         shown,
         digest: image.layers.last().map_or("none", Digest::as_str).to_owned(),
-        file,
-    })
+        file: (*image.config).clone(),
+    }
 }

@@ -101,7 +101,8 @@ impl Error {
 }
 
 /// The store's errors; the words are Docker's already.
-pub(crate) fn of_images(error: images::Error) -> Error {
+pub(crate) fn of_images(error: impl Into<images::Error>) -> Error {
+    let error = error.into();
     let kind = match &error {
         images::Error::NotFound(_) => Kind::NotFound,
         images::Error::InvalidReference(_) | images::Error::InvalidParameter(_) => Kind::Invalid,

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 
 use futures_util::future::try_join_all;
 use shoal_node_core_build::{
-    self as language, Dockerfile, Graph, GraphOutcome, ImageFile, ImageName, Op, Options, Patterns, Sandbox,
+    self as language, ConfigFile, Dockerfile, Graph, GraphOutcome, ImageName, Op, Options, Patterns, Sandbox,
     Step, StepId,
 };
 use shoal_node_drivers_images::{Digest, Image, Platform};
@@ -47,7 +47,7 @@ impl PreparedBuild {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Base {
     pub top: Option<Digest>,
-    pub file: ImageFile,
+    pub file: ConfigFile,
 }
 
 impl Builder {
@@ -160,7 +160,7 @@ impl Builder {
         let image = vertices
             .within(&loading, search.find(name, &vertices.id(&loading)))
             .await?;
-        let described = bases::described(&name.name, &image)?;
+        let described = bases::described(&name.name, &image);
         let base = of_image(&image, &described.file);
         Ok((name.clone(), described, base))
     }
@@ -181,7 +181,7 @@ fn allowed(job: &Job, step: &Step) -> Result<()> {
     Ok(())
 }
 
-fn of_image(image: &Image, file: &ImageFile) -> Base {
+fn of_image(image: &Image, file: &ConfigFile) -> Base {
     Base {
         top: image.layers.last().cloned(),
         file: file.clone(),
@@ -200,8 +200,7 @@ fn of_result(solved: &Solved, name: &ImageName) -> Result<(language::BaseImage, 
     let built = solved.results.iter().find(|built| fits(&built.platform));
     let built = built.or(solved.results.first());
     let built = built.ok_or_else(|| Error::not_found(format!("{} has no result", name.name)))?;
-    let text = serde_json::to_vec(&built.config).map_err(|e| Error::system(e.to_string()))?;
-    let file = ImageFile::parse(&text).map_err(|e| Error::system(e.to_string()))?;
+    let file = built.config.clone();
     let image = language::BaseImage {
         shown: name.name.trim_start_matches(RESULT).to_owned(),
         digest: built.top.as_ref().map_or("none", Digest::as_str).to_owned(),
@@ -255,7 +254,6 @@ pub(crate) fn read_file(files: &Files, path: &str, bytes_max: u64) -> Result<Opt
 }
 
 fn options(job: &Job, ignore: Option<Patterns>) -> Options {
-    let platform = |own: &Platform| language::Platform::new(&own.os, &own.architecture, &own.variant);
     let contexts = job.contexts.iter().map(|(name, context)| {
         let context = match context {
             Context::Image(reference) => language::Context::Image(reference.clone()),
@@ -273,8 +271,8 @@ fn options(job: &Job, ignore: Option<Patterns>) -> Options {
         target: job.target.clone(),
         args: job.build_args.clone(),
         labels: job.labels.clone(),
-        build_platform: platform(&Platform::host()),
-        platforms: job.platforms.iter().map(platform).collect(),
+        build_platform: Platform::host(),
+        platforms: job.platforms.iter().map(Platform::normalized).collect(),
         contexts: contexts.collect(),
         no_cache: match &job.no_cache {
             NoCache::None => language::NoCache::Cache,

@@ -12,7 +12,7 @@ use std::time::Instant;
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, Shared, try_join, try_join_all};
 use shoal_node_core_build::{Input, Layer, Op, Patterns, ResultImage, Source, Step, StepId, key};
-use shoal_node_drivers_images::{ConfigFile, Digest, Platform, Sealed};
+use shoal_node_drivers_images::{Digest, Sealed};
 
 use self::reuse::Reuse;
 use crate::builder::{Builder, Built, Inner, Solved};
@@ -115,24 +115,17 @@ impl Solving {
             .iter()
             .filter_map(|done| done.made.as_ref())
             .map(|made| Layer {
-                diff_id: made.layer.diff_id.to_string(),
+                diff_id: made.layer.diff_id.clone(),
                 created: made.created.clone(),
             })
             .collect();
-        let bad = |e: String| Error::system(format!("describe the image: {e}"));
-        let file = serde_json::to_vec(&result.finish(&layers)).map_err(|e| bad(e.to_string()))?;
         let below = result.finish(&[]).rootfs.diff_ids;
         let mut bases = self.prepared.bases.values();
         let base = bases.find(|base| !below.is_empty() && base.file.rootfs.diff_ids == below);
-        let base = base.and_then(|base| serde_json::to_vec(&base.file).ok());
         Ok(Built {
-            platform: Platform {
-                os: result.platform.os.clone(),
-                architecture: result.platform.architecture.clone(),
-                variant: result.platform.variant.clone(),
-            },
-            config: ConfigFile::parse(&file).map_err(|e| bad(e.to_string()))?,
-            base: base.and_then(|base| ConfigFile::parse(&base).ok()),
+            platform: result.platform.clone(),
+            config: result.finish(&layers),
+            base: base.map(|base| base.file.clone()),
             top: top.as_ref().and_then(|done| done.top.clone()),
             _layers: top.and_then(|done| self.inner.images.sealed(&done.top?)),
         })

@@ -12,7 +12,7 @@ pub(crate) fn histories(results: &[ResultImage]) -> HashMap<StepId, Vec<String>>
     let mut histories = HashMap::new();
     for result in results {
         let unknown = Layer {
-            diff_id: String::new(),
+            diff_id: Digest::of(b""),
             created: String::new(),
         };
         let file = result.finish(&vec![unknown; result.layers.len()]);

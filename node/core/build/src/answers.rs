@@ -3,13 +3,14 @@
 use crate::dockerfile::{Dockerfile, Kind};
 use crate::error::{Error, Lines};
 use crate::graph::{Graph, GraphOutcome, Stages, graph, stages};
-use crate::image::{BaseImage, ImageFile, ImageName};
+use crate::image::{BaseImage, ImageName};
 use crate::lint::Warning;
 use crate::options::Options;
 use crate::outline::description;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use shoal_node_core_image::ConfigFile;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
@@ -86,10 +87,10 @@ fn whole(stages: Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result<Grap
             GraphOutcome::Needs(more) => images.extend(more.into_keys().map(|name| {
                 let image = BaseImage {
                     shown: name.name.clone(),
-                    file: ImageFile {
+                    file: ConfigFile {
                         os: name.platform.os.clone(),
                         architecture: name.platform.architecture.clone(),
-                        ..ImageFile::default()
+                        ..ConfigFile::default()
                     },
                     ..BaseImage::default()
                 };

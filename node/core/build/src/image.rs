@@ -1,11 +1,8 @@
 //! Images as a build sees them: the configuration file of the base, and that of the result.
 
-use crate::platform::Platform;
 use crate::step::StepId;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use shoal_api_types::Timestamp;
-use shoal_api_types::image::ImageConfig;
+use shoal_node_core_image::{ConfigFile, Digest, Platform};
 
 /// A base image to look up: `name` as the Dockerfile has it, variables replaced (`busybox`), or the reference of a
 /// [`crate::Context::Image`].
@@ -22,85 +19,7 @@ pub struct BaseImage {
     pub shown: String,
     /// Stands for its content in keys: the same on every host and under every name.
     pub digest: String,
-    pub file: ImageFile,
-}
-
-/// An image's configuration file, the members that matter here.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct ImageFile {
-    pub architecture: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub variant: String,
-    pub os: String,
-    #[serde(rename = "os.version", skip_serializing_if = "String::is_empty")]
-    pub os_version: String,
-    /// RFC 3339.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub created: Option<String>,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub author: String,
-    pub config: ImageConfig,
-    pub rootfs: RootFs,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub history: Vec<History>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct RootFs {
-    #[serde(rename = "type")]
-    pub kind: String,
-    /// Digests of the uncompressed layers, lowest first.
-    pub diff_ids: Vec<String>,
-}
-
-impl Default for RootFs {
-    fn default() -> RootFs {
-        RootFs {
-            kind: "layers".into(),
-            diff_ids: Vec::new(),
-        }
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct History {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub created: Option<String>,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub created_by: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub author: String,
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub comment: String,
-    #[serde(skip_serializing_if = "std::ops::Not::not")]
-    pub empty_layer: bool,
-}
-
-impl ImageFile {
-    /// `null` means the same as nothing, as in Go.
-    pub fn parse(bytes: &[u8]) -> Result<ImageFile, serde_json::Error> {
-        let mut value: Value = serde_json::from_slice(bytes)?;
-        drop_nulls(&mut value);
-        serde_json::from_value(value)
-    }
-
-    pub fn platform(&self) -> Platform {
-        Platform::new(&self.os, &self.architecture, &self.variant)
-    }
-}
-
-fn drop_nulls(value: &mut Value) {
-    match value {
-        Value::Object(members) => {
-            members.retain(|_, member| !member.is_null());
-            members.values_mut().for_each(drop_nulls);
-        }
-        Value::Array(items) => items.iter_mut().for_each(drop_nulls),
-        _ => {}
-    }
+    pub file: ConfigFile,
 }
 
 /// What a build makes for one platform.
@@ -112,7 +31,7 @@ pub struct ResultImage {
     /// The steps that made layers on top of the base image, lowest first.
     pub layers: Vec<StepId>,
     /// Times and layers of this build are missing; [`ResultImage::finish`] adds them.
-    pub(crate) file: ImageFile,
+    pub(crate) file: ConfigFile,
     /// How much of the history is the base image's.
     pub(crate) inherited: usize,
     /// `SOURCE_DATE_EPOCH`: the time of all that was made here.
@@ -123,7 +42,7 @@ pub struct ResultImage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Layer {
     /// Digest of the uncompressed layer.
-    pub diff_id: String,
+    pub diff_id: Digest,
     /// RFC 3339: when the step was really run. A layer from the cache keeps its time.
     pub created: String,
 }
@@ -131,7 +50,7 @@ pub struct Layer {
 impl ResultImage {
     /// The configuration file, from one layer for each of `layers`. The same layers give the same file: its time is that of
     /// the newest of them, not of this build.
-    pub fn finish(&self, layers: &[Layer]) -> ImageFile {
+    pub fn finish(&self, layers: &[Layer]) -> ConfigFile {
         let mut file = self.file.clone();
         let diff_ids = layers.iter().map(|layer| layer.diff_id.clone());
         file.rootfs.diff_ids.extend(diff_ids);
@@ -165,6 +84,7 @@ impl ResultImage {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_node_core_image::History;
 
     #[test]
     fn the_same_layers_give_the_same_file() {
@@ -173,14 +93,14 @@ mod tests {
             empty_layer,
             ..History::default()
         };
-        let file = ImageFile {
+        let file = ConfigFile {
             history: vec![
                 entry(Some("2020"), false),
                 entry(None, true),
                 entry(None, false),
                 entry(None, true),
             ],
-            ..ImageFile::default()
+            ..ConfigFile::default()
         };
         let result = ResultImage {
             platform: Platform::default(),
@@ -191,7 +111,7 @@ mod tests {
             epoch: None,
         };
         let layer = Layer {
-            diff_id: "sha256:a".into(),
+            diff_id: Digest::of(b"a"),
             created: "2026-01-01T00:00:00Z".into(),
         };
         let file = result.finish(&[layer]);
@@ -205,9 +125,9 @@ mod tests {
         assert_eq!((times.len(), file.rootfs.diff_ids.len()), (4, 1));
         // Without a layer of its own it is as old as its base.
         let unchanged = ResultImage {
-            file: ImageFile {
+            file: ConfigFile {
                 history: vec![entry(Some("2020"), false), entry(None, true)],
-                ..ImageFile::default()
+                ..ConfigFile::default()
             },
             ..result
         };

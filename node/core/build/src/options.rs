@@ -1,6 +1,6 @@
 //! What a client asks of a build, besides its Dockerfile.
 
-use crate::platform::Platform;
+use shoal_node_core_image::Platform;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default)]

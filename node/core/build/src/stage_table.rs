@@ -1,5 +1,8 @@
 //! Stages for one platform: what each starts from, which the target needs, which images have to be known.
 
+mod global_args;
+mod image_names;
+
 use crate::dockerfile::{Dockerfile, Instruction, Kind, StageText, parse_statement, read_statements};
 use crate::environment::Environment;
 use crate::error::{Error, Lines};
@@ -7,8 +10,10 @@ use crate::expand::{Expanded, Style, expand};
 use crate::image::{BaseImage, ImageName};
 use crate::lint::Lint;
 use crate::mount;
-use crate::options::{Context, Options};
-use crate::platform::Platform;
+use crate::options::Options;
+use global_args::global_args;
+use image_names::{is_image_name, named, outside};
+use shoal_node_core_image::Platform;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -154,7 +159,7 @@ impl StageTable {
                         "empty platform value from expression {written}"
                     )));
                 }
-                let platform = Platform::parse(&found.text, &options.build_platform)
+                let platform = Platform::parse_on(&found.text, &options.build_platform)
                     .map_err(|why| Error::new(format!("failed to parse platform {written}: {why}")))?;
                 let comments = &text.from.comments;
                 if matches!(&**written, "$TARGETPLATFORM" | "${TARGETPLATFORM}") {
@@ -383,94 +388,4 @@ fn sources(instruction: &Instruction) -> Result<Vec<Option<String>>, Error> {
         Kind::Run { mounts, .. } => mounts.iter().map(|text| mount::from(text)).collect(),
         _ => Ok(Vec::new()),
     }
-}
-
-/// An image, or what a named context puts in its place.
-fn outside(name: &str, options: &Options, platform: &Platform) -> Base {
-    match name {
-        "scratch" => Base::Scratch,
-        _ => named(options, name, platform).unwrap_or_else(|| {
-            Base::Image(ImageName {
-                name: name.to_owned(),
-                platform: platform.clone(),
-            })
-        }),
-    }
-}
-
-/// A named context, under any name that Docker takes for the same.
-fn named(options: &Options, name: &str, platform: &Platform) -> Option<Base> {
-    if options.contexts.is_empty() || matches!(name, "scratch" | "context") {
-        return None;
-    }
-    let short = name.strip_prefix("docker.io/").unwrap_or(name);
-    let short = short.strip_prefix("library/").unwrap_or(short);
-    let untagged = short.strip_suffix(":latest").unwrap_or(short);
-    let names = [name, short, untagged].map(String::from);
-    let names = names
-        .into_iter()
-        .chain([format!("{untagged}:latest"), format!("docker.io/library/{short}")]);
-    let names = names.flat_map(|name| [format!("{name}::{platform}"), name]);
-    let (key, context) = names
-        .into_iter()
-        .find_map(|name| options.contexts.get_key_value(&name))?;
-    Some(match context {
-        Context::Files => Base::Files(key.clone()),
-        Context::Image(reference) => Base::Image(ImageName {
-            name: reference.clone(),
-            platform: platform.clone(),
-        }),
-    })
-}
-
-/// Roughly: exactly knows only who looks it up.
-fn is_image_name(name: &str) -> bool {
-    let repository = name.split('@').next().unwrap_or_default();
-    let valid = |c: char| c.is_ascii_alphanumeric() || "._-/:[]".contains(c);
-    repository.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '[')
-        && repository.chars().all(valid)
-        && !repository.ends_with([':', '/', '-', '.'])
-        && !repository.contains("//")
-}
-
-fn global_args(
-    dockerfile: &Dockerfile,
-    options: &Options,
-    platform: &Platform,
-    given: bool,
-) -> Result<Environment, Error> {
-    let mut args = Environment::default();
-    for (prefix, platform) in [("BUILD", &options.build_platform), ("TARGET", platform)] {
-        args.set(&format!("{prefix}PLATFORM"), &platform.to_string());
-        args.set(&format!("{prefix}OS"), &platform.os);
-        args.set(&format!("{prefix}ARCH"), &platform.architecture);
-        args.set(&format!("{prefix}VARIANT"), &platform.variant);
-    }
-    let target = if options.target.is_empty() {
-        "default"
-    } else {
-        &options.target
-    };
-    args.set("TARGETSTAGE", target);
-    for instruction in &dockerfile.args {
-        let Kind::Arg(list) = &instruction.kind else {
-            continue;
-        };
-        for (name, default) in list {
-            let own = options.args.get(name).filter(|_| given);
-            let value = match (own, default) {
-                (Some(value), _) => value.clone(),
-                (None, Some(default)) => {
-                    let word = expand(default, &args, dockerfile.directives.escape, Style::Word);
-                    word.map_err(|why| Error::new(why).at(instruction.lines))?.text
-                }
-                (None, None) => continue,
-            };
-            args.set(name, &value);
-            if args.size() > crate::expand::LENGTH_MAX {
-                return Err(Error::new("the ARGs have more than 1 MiB").at(instruction.lines));
-            }
-        }
-    }
-    Ok(args)
 }

@@ -2,8 +2,8 @@
 
 use crate::error::Lines;
 use crate::options::{Network, Sandbox};
-use crate::platform::Platform;
 use crate::remote::{Git, Url};
+use shoal_node_core_image::Platform;
 use std::sync::Arc;
 
 /// The place of a step in [`crate::Graph::steps`]. What a step needs stands before it.

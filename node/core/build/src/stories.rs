@@ -89,7 +89,7 @@ pub fn build(dockerfile: &[u8], options: &Options, known: &BTreeMap<String, Valu
                     let image = BaseImage {
                         shown: name.name.clone(),
                         digest: format!("digest of {}", name.name),
-                        file: ImageFile::parse(file.to_string().as_bytes()).expect("a configuration"),
+                        file: ConfigFile::parse(file.to_string().as_bytes()).expect("a configuration"),
                     };
                     images.insert(name, image);
                 }
@@ -102,7 +102,7 @@ pub fn known_images() -> BTreeMap<String, Value> {
     let image = |config: Value| {
         json!({
             "os": "linux", "architecture": "amd64", "created": "2020-01-01T00:00:00Z", "config": config,
-            "rootfs": {"type": "layers", "diff_ids": ["sha256:0"]},
+            "rootfs": {"type": "layers", "diff_ids": [Digest::of(b"base")]},
             "history": [{"created": "2020-01-01T00:00:00Z", "created_by": "base"}],
         })
     };
@@ -136,7 +136,7 @@ fn option(line: &str, options: &mut Options, images: &mut BTreeMap<String, Value
         "platform" => {
             let platforms = value
                 .split(',')
-                .map(|p| Platform::parse(p, &options.build_platform).expect("a platform"));
+                .map(|p| Platform::parse_on(p, &options.build_platform).expect("a platform"));
             options.platforms = platforms.collect();
         }
         "context" => {
@@ -242,7 +242,7 @@ fn shown(graph: &Graph) -> String {
     for result in &graph.results {
         let layers: Vec<Layer> = (0..result.layers.len())
             .map(|n| Layer {
-                diff_id: format!("sha256:{}", n + 1),
+                diff_id: Digest::of(&n.to_le_bytes()),
                 created: format!("2026-01-0{}T00:00:00Z", (n + 1) % 9),
             })
             .collect();

@@ -44,6 +44,16 @@ pub enum Error {
     },
 }
 
+impl From<shoal_node_core_image::Error> for Error {
+    fn from(error: shoal_node_core_image::Error) -> Error {
+        use shoal_node_core_image::Error::{Config, Digest, Platform};
+        match error {
+            Platform(_) => Error::InvalidParameter(error.to_string()),
+            Digest(_) | Config(_) => Error::Corrupt(error.to_string()),
+        }
+    }
+}
+
 impl Error {
     pub(crate) fn storage(attempt: &'static str, path: &Path, source: impl Into<io::Error>) -> Error {
         Error::Storage {

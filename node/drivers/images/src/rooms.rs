@@ -37,7 +37,7 @@ fn store_and_registry_know_no_images() {
         let mut files = Vec::new();
         let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src").join(room);
         sources(&directory, &mut files);
-        assert!(files.len() > 4, "{room} has moved");
+        assert!(files.len() > 3, "{room} has moved");
         for file in files {
             let text = fs::read_to_string(&file).expect("source");
             let named: Vec<_> = never.iter().filter(|name| text.contains(**name)).collect();

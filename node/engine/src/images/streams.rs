@@ -103,7 +103,9 @@ impl ImagesService {
         }
         let name = match request.tag.as_str() {
             "" => name,
-            digest if digest.contains(':') => name.with_digest(driver::Digest::parse(digest).map_err(error)?),
+            digest if digest.contains(':') => {
+                name.with_digest(driver::Digest::parse(digest).map_err(|e| error(e.into()))?)
+            }
             tag => name.with_tag(tag).map_err(error)?,
         };
         let platform = request.platform.map(platform);

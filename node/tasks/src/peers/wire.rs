@@ -4,7 +4,7 @@ use shoal_api_wire::images as wire;
 use shoal_node_drivers_images::{Ask, Descriptor, Digest, Error, Meeting, Offer, Platform, Result};
 
 pub fn digest(text: &str) -> Result<Digest> {
-    Digest::parse(text)
+    Ok(Digest::parse(text)?)
 }
 
 pub fn digests(texts: &[String]) -> Result<Vec<Digest>> {

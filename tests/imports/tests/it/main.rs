@@ -115,7 +115,13 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-drivers-cgroup", &["node-os", "node-core-host"]),
     (
         "node-drivers-images",
-        &["node-os", "node-core-host", "api-tls", "api-types"],
+        &[
+            "node-os",
+            "node-core-host",
+            "node-core-image",
+            "api-tls",
+            "api-types",
+        ],
     ),
     ("node-drivers-network", &["node-os", "node-core-host"]),
     ("node-drivers-volumes", &["node-os", "node-core-host"]),
@@ -129,7 +135,11 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("node-drivers-archive", &["node-os", "node-core-host"]),
     ("node-drivers-certs", &["node-os", "api-tls", "raft-objects"]),
-    ("node-core-build", &["node-core-host", "api-types"]),
+    (
+        "node-core-build",
+        &["node-core-host", "node-core-image", "api-types"],
+    ),
+    ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
     ("node-remote", &["api-backend", "api-http", "api-types"]),
     (
@@ -194,6 +204,11 @@ const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         "node-core-host",
         &["tokio", "rand", "openraft", "rocksdb", "nix", "rustix", "libc"],
         "it decides and never acts",
+    ),
+    (
+        "node-core-image",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is only text and values",
     ),
     (
         "node-core-build",

@@ -10,9 +10,9 @@ use crate::image::{BaseImage, ImageName, ResultImage};
 use crate::lint::{Lint, Warning};
 use crate::options::Options;
 use crate::outline::Outline;
-use crate::platform::Platform;
 use crate::stage_table::StageTable;
 use crate::step::{Source, Step, StepId};
+use shoal_node_core_image::Platform;
 use stage::Builder;
 use std::collections::{BTreeMap, BTreeSet};
 

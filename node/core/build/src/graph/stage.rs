@@ -1,22 +1,23 @@
 //! One stage after the other: what it starts from, and what each instruction does to it.
 
 mod args;
+mod base;
 mod steps;
 
 use super::{Graph, run};
 use crate::config;
 use crate::dockerfile::{Dockerfile, Instruction, Kind};
 use crate::environment::Environment;
-use crate::error::{Error, Lines};
+use crate::error::Error;
 use crate::expand::{LENGTH_MAX, Style, expand};
-use crate::image::{BaseImage, History, ImageFile, ImageName, ResultImage};
+use crate::image::{BaseImage, ImageName, ResultImage};
 use crate::lint::Lint;
 use crate::options::{NoCache, Options};
 use crate::outline::Outline;
-use crate::platform::Platform;
 use crate::stage_table::{Base, ResolvedInstruction, Stage, StageTable};
-use crate::step::{Copy, Input, Op, Source, Step, StepId, Workdir};
+use crate::step::{Op, Step, StepId, Workdir};
 use shoal_api_types::Timestamp;
+use shoal_node_core_image::{ConfigFile, Platform};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -39,7 +40,7 @@ pub struct Builder<'a> {
 pub struct State {
     pub top: Option<StepId>,
     layers: Vec<StepId>,
-    pub file: ImageFile,
+    pub file: ConfigFile,
     /// Entries of the history that are the base image's.
     inherited: usize,
     pub platform: Platform,
@@ -130,7 +131,7 @@ impl<'a> Builder<'a> {
             self.classic(text, None, table.target);
         }
         ResultImage {
-            platform: file.platform(),
+            platform: file.platform().normalized(),
             top: state.top,
             layers: state.layers,
             file,
@@ -215,117 +216,6 @@ impl<'a> Builder<'a> {
         }
         state.file.config.env = state.env.list().into();
         Ok(state)
-    }
-
-    /// What a stage starts from, if that is no other stage.
-    fn base(&mut self, base: &Base, cursor: &mut StageCursor) -> Result<State, Error> {
-        let wanted = cursor
-            .stage
-            .platform
-            .clone()
-            .unwrap_or_else(|| cursor.table.platform.clone());
-        let lines = cursor.stage.from.lines;
-        let mut state = State {
-            top: None,
-            layers: Vec::new(),
-            file: ImageFile {
-                os: wanted.os.clone(),
-                architecture: wanted.architecture.clone(),
-                variant: wanted.variant.clone(),
-                ..ImageFile::default()
-            },
-            inherited: 0,
-            platform: wanted.clone(),
-            scope: Environment::default(),
-            list: None,
-            env: Environment::default(),
-            declared: Vec::new(),
-            rooted: false,
-        };
-        state.file.config.working_dir = "/".into();
-        match base {
-            Base::Image(name) => {
-                let image = self.image(name)?;
-                self.spend(image.file.history.len() * 200)?;
-                state.file = image.file.clone();
-                state.file.config.on_build = Default::default();
-                let actual = image.file.platform();
-                if !actual.os.is_empty()
-                    && (&actual.os, &actual.architecture) != (&wanted.os, &wanted.architecture)
-                {
-                    let message = format!("{} is for {actual}, and the build is for {wanted}", name.name);
-                    let comments = &cursor.stage.from.comments;
-                    self.lint
-                        .warn("InvalidBaseImagePlatform", message, lines, comments);
-                    state.platform = actual;
-                }
-                whole_history(&mut state.file);
-                state.inherited = state.file.history.len();
-                state.env = Environment::new(&image.file.config.env);
-                state.scope = state.env.clone();
-                let shown = self.name(cursor, &format!("FROM {}", image.shown));
-                state.top = self.image_step(name, shown, lines)?;
-            }
-            Base::Files(name) => {
-                let history = format!("FROM {name}");
-                let step = Step {
-                    name: self.name(cursor, &history),
-                    inputs: vec![Input {
-                        from: Source::Named(name.clone()),
-                        path: "/".into(),
-                        kept: None,
-                        unpack: false,
-                    }],
-                    op: Op::Copy(Copy {
-                        destination: "/".into(),
-                        into: true,
-                        ..Copy::default()
-                    }),
-                    ..self.step(&state, cursor, lines)
-                };
-                self.add(&mut state, step, history)?;
-            }
-            Base::Scratch | Base::Stage(_) => {}
-        }
-        Ok(state)
-    }
-
-    pub fn image(&self, name: &ImageName) -> Result<&'a BaseImage, Error> {
-        let unknown = || Error::new(format!("the image {} is not known", name.name));
-        self.images.get(name).ok_or_else(unknown)
-    }
-
-    /// The step of a base image. None for one without layers.
-    pub fn image_step(
-        &mut self,
-        name: &ImageName,
-        shown: String,
-        lines: Lines,
-    ) -> Result<Option<StepId>, Error> {
-        let image = self.image(name)?;
-        if image.file.rootfs.diff_ids.is_empty() {
-            return Ok(None);
-        }
-        if let Some(id) = self.known.get(name) {
-            return Ok(Some(*id));
-        }
-        let id = self.graph.steps.len();
-        self.graph.steps.push(Step {
-            id,
-            name: shown,
-            lines,
-            platform: name.platform.clone(),
-            parent: None,
-            inputs: Vec::new(),
-            op: Op::Image {
-                name: name.clone(),
-                digest: image.digest.clone(),
-            },
-            no_cache: false,
-            place: format!("FROM {}", name.name),
-        });
-        self.known.insert(name.clone(), id);
-        Ok(Some(id))
     }
 
     fn instruction(
@@ -426,22 +316,4 @@ fn bounded(scope: &Environment) -> Result<(), Error> {
         true => Err(Error::new("the environment grows to more than 1 MiB")),
         false => Ok(()),
     }
-}
-
-/// One entry for each layer: images of other builders have fewer, and tools count them.
-fn whole_history(file: &mut ImageFile) {
-    let layers = file.rootfs.diff_ids.len();
-    let told = file.history.iter().filter(|entry| !entry.empty_layer).count();
-    if told == layers {
-        return;
-    }
-    if told > layers {
-        file.history.clear();
-    }
-    let missing = if told > layers { layers } else { layers - told };
-    file.history.extend((0..missing).map(|_| History {
-        created: file.created.clone(),
-        comment: "base image".into(),
-        ..History::default()
-    }));
 }

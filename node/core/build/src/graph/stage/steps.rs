@@ -4,9 +4,9 @@ use super::{Builder, StageCursor, State};
 use crate::error::{Error, Lines};
 use crate::expand::{Style, expand};
 use crate::graph::ClassicStep;
-use crate::image::History;
 use crate::stage_table::shown;
 use crate::step::{Op, Step, StepId, Workdir};
+use shoal_node_core_image::History;
 
 const COMMENT: &str = "buildkit.dockerfile.v0";
 /// Bytes of text in all steps, histories and environments together. Real builds have some hundred KiB.

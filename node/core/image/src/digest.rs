@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use crate::error::{Error, Result};
+use crate::{Error, Result};
 
 /// A SHA-256 digest. Holding one means that its text is well formed, so that it may name a file.
 #[derive(Clone, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ impl Digest {
         let valid = hex.len() == 64 && hex.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
         match valid {
             true => Ok(Digest(text.to_owned())),
-            false => Err(Error::Corrupt(format!("invalid or unsupported digest {text:?}"))),
+            false => Err(Error::Digest(text.to_owned())),
         }
     }
 
@@ -26,7 +26,7 @@ impl Digest {
         Digest::finish(Sha256::new_with_prefix(bytes))
     }
 
-    pub(crate) fn finish(hash: Sha256) -> Digest {
+    pub fn finish(hash: Sha256) -> Digest {
         Digest(format!("sha256:{}", hex::encode(hash.finalize())))
     }
 

@@ -5,10 +5,10 @@ use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Error, Result};
+use crate::{Error, Result};
 
 /// A platform in Go's words, as OCI descriptors carry it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Platform {
     pub os: String,
@@ -18,14 +18,19 @@ pub struct Platform {
 }
 
 impl Platform {
-    /// This machine.
-    pub fn host() -> Platform {
-        let (architecture, variant) = normal(std::env::consts::ARCH, "");
+    /// In Go's names. `variant` is empty where it goes without saying (`linux/arm64`).
+    pub fn new(os: &str, architecture: &str, variant: &str) -> Platform {
+        let (architecture, variant) = normal(architecture, variant);
         Platform {
-            os: "linux".into(),
+            os: os.to_owned(),
             architecture,
             variant,
         }
+    }
+
+    /// This machine.
+    pub fn host() -> Platform {
+        Platform::new("linux", std::env::consts::ARCH, "")
     }
 
     /// The same with what its processor can do, to choose images by: `linux/amd64/v3`.
@@ -39,7 +44,7 @@ impl Platform {
     }
 
     /// Whether it names neither system nor processor.
-    pub(crate) fn is_unsaid(&self) -> bool {
+    pub fn is_unsaid(&self) -> bool {
         self.os.is_empty() && self.architecture.is_empty()
     }
 
@@ -59,9 +64,7 @@ impl Platform {
             _ => ("", "", ""),
         };
         if !valid(os) || !valid(architecture) {
-            return Err(Error::InvalidParameter(format!(
-                "{text:?} is an invalid platform specifier"
-            )));
+            return Err(Error::Platform(text.to_owned()));
         }
         let (architecture, variant) =
             normal(&architecture.to_ascii_lowercase(), &variant.to_ascii_lowercase());
@@ -72,14 +75,19 @@ impl Platform {
         })
     }
 
+    /// The same, or an operating system alone: `host` says the rest then.
+    pub fn parse_on(text: &str, host: &Platform) -> Result<Platform> {
+        match text.to_ascii_lowercase().as_str() {
+            os @ ("linux" | "windows" | "darwin" | "freebsd") => {
+                Ok(Platform::new(os, &host.architecture, &host.variant))
+            }
+            _ => Platform::parse(text),
+        }
+    }
+
     /// In Go's names.
     pub fn normalized(&self) -> Platform {
-        let (architecture, variant) = normal(&self.architecture, &self.variant);
-        Platform {
-            os: self.os.clone(),
-            architecture,
-            variant,
-        }
+        Platform::new(&self.os, &self.architecture, &self.variant)
     }
 
     /// Whether an image for `other` runs where this one was asked for.
@@ -188,6 +196,23 @@ impl fmt::Display for Platform {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn platforms_are_read_as_docker_reads_them() {
+        let host = Platform::new("linux", "amd64", "");
+        for (text, want) in [
+            ("linux/arm64/v8", "linux/arm64"),
+            ("aarch64", "linux/arm64"),
+            ("linux", "linux/amd64"),
+            ("Linux/ARM/v7", "linux/arm/v7"),
+            ("armhf", "linux/arm/v7"),
+        ] {
+            assert_eq!(Platform::parse_on(text, &host).expect(text).to_string(), want);
+        }
+        for bad in ["", "linux/", "a/b/c/d", "a b"] {
+            assert!(Platform::parse_on(bad, &host).is_err(), "{bad}");
+        }
+    }
 
     #[test]
     fn reads_and_compares() {
