@@ -95,6 +95,24 @@ pub struct ClientSession {
     pub methods: Vec<String>,
 }
 
+impl ClientSession {
+    /// From the headers of `POST /session`, or of the call that carries a session. Their names are in lower case.
+    pub fn from_headers<'a>(headers: impl IntoIterator<Item = (&'a str, &'a [u8])>) -> ClientSession {
+        let mut session = ClientSession::default();
+        for (name, value) in headers {
+            // The key holds the name of a directory, which need not be ASCII.
+            let value = || String::from_utf8_lossy(value).into_owned();
+            match name.strip_prefix("x-docker-expose-session-") {
+                Some("uuid") => session.id = value(),
+                Some("sharedkey") => session.shared_key = value(),
+                Some("grpc-method") => session.methods.push(value()),
+                _ => {}
+            }
+        }
+        session
+    }
+}
+
 /// BuildKit's two connections, both HTTP/2 without TLS. Each call lasts as long as the connection.
 #[async_trait]
 pub trait BuildKit: Send + Sync + 'static {

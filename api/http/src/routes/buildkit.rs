@@ -5,11 +5,9 @@ use crate::hijack::Takeover;
 use crate::reply::{Answer, Failure};
 use axum::extract::{Request, State};
 use axum::routing::post;
-use http::HeaderMap;
 use shoal_api_backend::{ClientSession, Error};
 
 const PROTOCOL: &str = "h2c";
-const OFFER: &str = "x-docker-expose-session-";
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -27,7 +25,8 @@ async fn control(State(api): Api, mut request: Request) -> Answer {
 }
 
 async fn session(State(api): Api, mut request: Request) -> Answer {
-    let offer = offered(request.headers());
+    let headers = request.headers().iter();
+    let offer = ClientSession::from_headers(headers.map(|(name, value)| (name.as_str(), value.as_bytes())));
     let takeover = http2(&mut request)?;
     Ok(takeover.serve(async move |connection| {
         if let Err(reason) = api.buildkit.session(offer, Box::new(connection)).await {
@@ -41,21 +40,5 @@ fn http2(request: &mut Request) -> Result<Takeover, Failure> {
     match takeover.protocol().eq_ignore_ascii_case(PROTOCOL) {
         true => Ok(takeover),
         false => Err(Error::invalid(format!("no upgrade proposal in request, or not to {PROTOCOL}")).into()),
-    }
-}
-
-fn offered(headers: &HeaderMap) -> ClientSession {
-    let all = |name: &str| {
-        let values = headers.get_all(format!("{OFFER}{name}"));
-        let values = values
-            .iter()
-            .filter_map(|value| value.to_str().ok().map(str::to_owned));
-        values.collect::<Vec<String>>()
-    };
-    let one = |name| all(name).into_iter().next().unwrap_or_default();
-    ClientSession {
-        id: one("uuid"),
-        shared_key: one("sharedkey"),
-        methods: all("grpc-method"),
     }
 }

@@ -6,7 +6,6 @@ use shoal_api_buildkit::control::BytesMessage;
 use tokio::io::AsyncWriteExt;
 use tokio_util::io::ReaderStream;
 use tonic::codegen::BoxStream;
-use tonic::metadata::MetadataMap;
 use tonic::{Request, Streaming};
 
 const BYTES: usize = 256 << 10;
@@ -15,7 +14,8 @@ const BYTES: usize = 256 << 10;
 pub(crate) fn tunnel(
     request: Request<Streaming<BytesMessage>>,
 ) -> (ClientSession, Box<dyn Duplex>, BoxStream<BytesMessage>) {
-    let offer = offered(request.metadata());
+    let headers = request.metadata().as_ref().iter();
+    let offer = ClientSession::from_headers(headers.map(|(name, value)| (name.as_str(), value.as_bytes())));
     let (near, far) = tokio::io::duplex(BYTES);
     let (from_us, mut to_us) = tokio::io::split(far);
     let mut messages = request.into_inner();
@@ -33,21 +33,4 @@ pub(crate) fn tunnel(
         Err(error) => Err(error.into()),
     });
     (offer, Box::new(near), Box::pin(answers))
-}
-
-/// The same headers as those of `POST /session`.
-fn offered(metadata: &MetadataMap) -> ClientSession {
-    let all = |name: &str| {
-        let values = metadata.get_all(format!("x-docker-expose-session-{name}"));
-        let values = values
-            .iter()
-            .filter_map(|value| value.to_str().ok().map(str::to_owned));
-        values.collect::<Vec<String>>()
-    };
-    let one = |name| all(name).into_iter().next().unwrap_or_default();
-    ClientSession {
-        id: one("uuid"),
-        shared_key: one("sharedkey"),
-        methods: all("grpc-method"),
-    }
 }
