@@ -92,12 +92,14 @@ pub(crate) fn status(vertex: &str, line: Pulled) -> Status {
     }
 }
 
+/// What the image's name stands for.
+pub(crate) fn digest(image: &Image) -> &Digest {
+    &image.indexes.first().unwrap_or(&image.manifest).digest
+}
+
 /// As the language wants it.
 pub(crate) fn described(name: &str, image: &Image) -> BaseImage {
-    let digest = match image.indexes.first() {
-        Some(index) => &index.digest,
-        None => &image.manifest.digest,
-    };
+    let digest = digest(image);
     let shown = match Reference::parse(name) {
         Ok(_) if is_id(name, image) => name.to_owned(),
         Ok(reference) if reference.digest().is_some() => reference.to_string(),

@@ -16,6 +16,7 @@ use crate::error::{Error, Result, of_images};
 use crate::files::{Folders, Hashes};
 use crate::flights::Flights;
 use crate::job::Job;
+use crate::origin::Origin;
 use crate::runner::Runner;
 use crate::snapshot::PREFIX;
 use crate::space::Space;
@@ -117,5 +118,6 @@ pub struct Built {
     pub base: Option<ConfigFile>,
     /// Chain id of the topmost layer; None without layers.
     pub top: Option<Digest>,
+    pub origin: Origin,
     pub(crate) _layers: Option<Sealed>,
 }

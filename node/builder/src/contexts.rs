@@ -1,7 +1,6 @@
 //! The files that a build reads from outside: fetched once, and only what steps name.
 
 use std::collections::{BTreeMap, HashMap};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -16,8 +15,9 @@ use tokio::sync::OnceCell;
 use crate::builder::Inner;
 use crate::client::{Client, Wanted};
 use crate::error::{Error, Result};
-use crate::files::{self, Files, Folder, join};
+use crate::files::{self, Fetched, Files, join};
 use crate::job::{Context, Job};
+use crate::origin::Material;
 use crate::prepare::read_file;
 use crate::vertices::Vertices;
 
@@ -38,7 +38,7 @@ pub(crate) struct Contexts {
     /// By source.
     files: Mutex<HashMap<String, Once<Arc<Files>>>>,
     /// By URL.
-    fetched: Mutex<HashMap<String, Once<Arc<(Folder, PathBuf)>>>>,
+    fetched: Mutex<HashMap<String, Once<Arc<Fetched>>>>,
 }
 
 impl Contexts {
@@ -71,7 +71,7 @@ impl Contexts {
                     Ok::<_, Error>(Arc::new(fetched))
                 };
                 let fetched = once.get_or_try_init(fetch).await?;
-                Files::directory(&fetched.1, fetched.clone())
+                Files::directory(&fetched.root, fetched.clone())
             }
             Context::Solved(solved) => {
                 let top = solved.results.first().and_then(|built| built.top.as_ref());
@@ -119,6 +119,30 @@ impl Contexts {
         let once = self.files.lock().entry(name(source)).or_default().clone();
         let files = once.get_or_try_init(|| async { self.load(source).await.map(Arc::new) });
         files.await.cloned()
+    }
+
+    /// The URL and digest of a source that was fetched.
+    pub fn material(&self, source: &Source) -> Option<Material> {
+        let added = |uri: String| {
+            let digest = self.files.lock().get(&name(source))?.get()?.identity.clone()?;
+            Some(Material { uri, digest })
+        };
+        let context = match source {
+            Source::Context => &self.context,
+            Source::Named(name) => self.named.get(name)?,
+            Source::Url(url) => return added(url.url.clone()),
+            Source::Git(git) if git.reference.is_empty() => return added(git.remote.clone()),
+            Source::Git(git) => return added(format!("{}#{}", git.remote, git.reference)),
+            Source::Step(_) | Source::Empty => return None,
+        };
+        let Context::Remote(url) = context else {
+            return None;
+        };
+        let digest = self.fetched.lock().get(url)?.get()?.digest.clone();
+        Some(Material {
+            uri: url.clone(),
+            digest,
+        })
     }
 
     async fn load(&self, source: &Source) -> Result<Files> {

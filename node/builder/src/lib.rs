@@ -29,6 +29,7 @@ mod classic;
 mod client;
 mod clock;
 mod contexts;
+mod emulation;
 mod error;
 mod export;
 mod files;
@@ -37,6 +38,7 @@ mod glob;
 mod job;
 #[cfg(test)]
 mod mutated;
+mod origin;
 mod prepare;
 mod progress;
 mod runner;
@@ -51,9 +53,14 @@ pub use builder::{Builder, Built, Config, Solved};
 pub use cache::peers::{Peers, StepOffer};
 pub use classic::Builds;
 pub use client::{BlobStore, Client, Connection, Secret, Tree, Wanted};
+pub use emulation::emulated_platforms;
 pub use error::{Error, Kind, Location, Result};
-pub use export::{ExportResult, Image, Output};
-pub use job::{CacheExport, CacheImport, CacheTarget, Context, Job, NoCache};
+pub use export::{
+    Annotation, AnnotationLevel, Destination, Directory, ExportResult, FileOptions, Image, ImageOptions,
+    Output,
+};
+pub use job::{CacheExport, CacheTarget, CacheImport, Context, Job, NoCache};
+pub use origin::{Material, Origin};
 pub use progress::{Event, Log, Progress, Status, Stream, Vertex, Warning};
 pub use runner::{Limits, Mount, Network, Run, Runner, Source};
 pub use space::Space;

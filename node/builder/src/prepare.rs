@@ -8,16 +8,17 @@ use shoal_node_core_build::{
     self as language, ConfigFile, Dockerfile, Graph, GraphOutcome, ImageName, Op, Options, Patterns, Sandbox,
     Step, StepId,
 };
-use shoal_node_drivers_images::{Digest, Image, Platform};
+use shoal_node_drivers_images::{Digest, Platform};
 use shoal_node_os::root;
 
 use crate::bases::{self, Search};
-use crate::builder::{Builder, Solved};
+use crate::builder::{Builder, Built, Solved};
 use crate::client::Wanted;
 use crate::contexts::Contexts;
 use crate::error::{Error, Location, Result};
 use crate::files::Files;
 use crate::job::{Context, Job, NoCache};
+use crate::origin::Material;
 use crate::progress::{Event, Warning};
 use crate::runner::Network;
 use crate::vertices::Vertices;
@@ -48,6 +49,8 @@ impl PreparedBuild {
 pub(crate) struct Base {
     pub top: Option<Digest>,
     pub file: ConfigFile,
+    /// The image itself, or what another build made it from.
+    pub materials: Vec<Material>,
 }
 
 impl Builder {
@@ -152,16 +155,23 @@ impl Builder {
             client: &*job.client,
             progress: &*job.progress,
             pull: job.pull,
-            exact: !job.platforms.is_empty(),
+            exact: !job.platforms.is_empty() || name.platform != Platform::host(),
         };
         let shown = shoal_node_drivers_images::Reference::parse(&name.name);
         let shown = shown.map_or(name.name.clone(), |reference| reference.or_latest().to_string());
-        let loading = format!("[internal] load metadata for {shown}");
+        let loading = match job.platforms.len() {
+            0 | 1 => format!("[internal] load metadata for {shown}"),
+            _ => format!("[{} internal] load metadata for {shown}", name.platform),
+        };
         let image = vertices
             .within(&loading, search.find(name, &vertices.id(&loading)))
             .await?;
         let described = bases::described(&name.name, &image);
-        let base = of_image(&image, &described.file);
+        let base = Base {
+            top: image.layers.last().cloned(),
+            file: described.file.clone(),
+            materials: vec![Material::image(&name.name, &name.platform, bases::digest(&image))],
+        };
         Ok((name.clone(), described, base))
     }
 }
@@ -181,13 +191,6 @@ fn allowed(job: &Job, step: &Step) -> Result<()> {
     Ok(())
 }
 
-fn of_image(image: &Image, file: &ConfigFile) -> Base {
-    Base {
-        top: image.layers.last().cloned(),
-        file: file.clone(),
-    }
-}
-
 fn result<'a>(job: &'a Job, name: &str) -> Option<&'a Solved> {
     match job.contexts.get(name.strip_prefix(RESULT)?)? {
         Context::Solved(solved) => Some(solved),
@@ -196,9 +199,8 @@ fn result<'a>(job: &'a Job, name: &str) -> Option<&'a Solved> {
 }
 
 fn of_result(solved: &Solved, name: &ImageName) -> Result<(language::BaseImage, Base)> {
-    let fits = |platform: &Platform| platform.architecture == name.platform.architecture;
-    let built = solved.results.iter().find(|built| fits(&built.platform));
-    let built = built.or(solved.results.first());
+    let rank = |built: &&Built| name.platform.rank(&built.platform).unwrap_or(u32::MAX);
+    let built = solved.results.iter().min_by_key(rank);
     let built = built.ok_or_else(|| Error::not_found(format!("{} has no result", name.name)))?;
     let file = built.config.clone();
     let image = language::BaseImage {
@@ -209,6 +211,7 @@ fn of_result(solved: &Solved, name: &ImageName) -> Result<(language::BaseImage, 
     let base = Base {
         top: built.top.clone(),
         file,
+        materials: built.origin.materials.iter().cloned().collect(),
     };
     Ok((image, base))
 }

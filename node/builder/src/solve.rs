@@ -126,6 +126,7 @@ impl Solving {
             platform: result.platform.clone(),
             config: result.finish(&layers),
             base: base.map(|base| base.file.clone()),
+            origin: self.prepared.origin(result),
             top: top.as_ref().and_then(|done| done.top.clone()),
             _layers: top.and_then(|done| self.inner.images.sealed(&done.top?)),
         })

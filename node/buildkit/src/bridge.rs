@@ -5,6 +5,7 @@ mod look;
 use crate::door::Shared;
 use crate::job::Job;
 use crate::options::{self, Given};
+use crate::provenance::Provenance;
 use crate::references::{Lease, Reference, definition};
 use crate::session::SessionClient;
 use crate::{cache_options, questions, status, workers};
@@ -19,7 +20,7 @@ use shoal_api_buildkit::frontend::{
     ReadFileRequest, ReadFileResponse, Ref, RefMap, Result as Returned, ReturnRequest, ReturnResponse,
     SolveRequest, SolveResponse, StatFileRequest, StatFileResponse,
 };
-use shoal_node_builder::{Error, Job as BuilderJob, Solved};
+use shoal_node_builder::{Error, Job as BuilderJob};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -71,7 +72,7 @@ impl LlbBridge for Bridge {
             // One of our own results, as it was given out.
             Some(definition) if !definition.operations.is_empty() => {
                 match self.shared.references.meant(definition) {
-                    Some(meant) => result(&self.lease, &meant.job, &meant.solved)?,
+                    Some(meant) => result(&self.lease, meant)?,
                     None => look::fetch(&self.shared, &self.lease, &job, definition).await?,
                 }
             }
@@ -150,7 +151,7 @@ pub(crate) async fn solve(
             metadata: questions::answer(question, &order).await?,
         });
     }
-    run(shared, lease, job, order).await
+    run(shared, lease, job, order, wanted.options).await
 }
 
 async fn run(
@@ -158,14 +159,17 @@ async fn run(
     lease: &Lease,
     job: &Arc<Job>,
     order: BuilderJob,
+    options: &options::Options,
 ) -> Result<Returned, Status> {
+    let provenance = Provenance::new(&job.request.r#ref, job.created, options);
+    let provenance = provenance.map_err(|error| status::of(&error))?;
     let dropped = order.cancel.clone().drop_guard();
     let (solver, own) = (shared.solver.clone(), order.clone());
     let solved = job.tasks.spawn(async move { solver.solve(own).await }).await;
     dropped.disarm();
     let solved = solved.unwrap_or_else(|error| Err(Error::system(format!("the builder failed: {error}"))));
     let solved = solved.map_err(|error| status::of(&error))?;
-    result(lease, &order, &Arc::new(solved))
+    result(lease, Reference::new(solved, order, provenance))
 }
 
 fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<BuilderJob, Error> {
@@ -192,16 +196,23 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Bu
     order.cache_from = cache_options::imports(wanted.options, wanted.cache)?;
     order.cache_to = cache_options::exports(&job.request)?;
     order.push_to = cache_options::pushed_names(&job.request.exporters);
+    for exporter in &job.request.exporters {
+        if let Some(seconds) = exporter.attributes.get("source-date-epoch") {
+            order
+                .build_args
+                .entry("SOURCE_DATE_EPOCH".into())
+                .or_insert(seconds.clone());
+        }
+        // A wrong output is refused before any step runs.
+        crate::export::output(exporter, &order)?;
+    }
     Ok(order)
 }
 
 /// A result as clients carry it. With several platforms, each has a reference of its own to the whole.
-fn result(lease: &Lease, order: &BuilderJob, solved: &Arc<Solved>) -> Result<Returned, Status> {
-    let id = lease.add(Reference {
-        solved: solved.clone(),
-        job: order.clone(),
-        root: Default::default(),
-    });
+fn result(lease: &Lease, reference: Arc<Reference>) -> Result<Returned, Status> {
+    let solved = reference.solved.clone();
+    let id = lease.add(reference);
     let named = || Ref {
         id: id.clone(),
         definition: Some(definition(&id)),

@@ -124,6 +124,10 @@ impl Control for Controller {
         request: Request<BuildHistoryRequest>,
     ) -> Result<Response<BoxStream<BuildHistoryEvent>>, Status> {
         let request = request.into_inner();
+        if !request.active_only {
+            // For its metadata file a client asks for the build that has just ended.
+            self.shared.history.writes.wait().await;
+        }
         let (finished, news) = self.shared.history.list(&request);
         let mut active = self.shared.jobs.active();
         active.retain(|job| request.r#ref.is_empty() || job.request.r#ref == request.r#ref);
@@ -203,6 +207,7 @@ impl Controller {
         };
         let reference = self.shared.references.get(id);
         let reference = reference.ok_or_else(|| Status::not_found(format!("no such ref: {id}")))?;
+        *job.exported.lock() = Some(reference.clone());
         let (shared, task) = (self.shared.clone(), job.clone());
         let exported = job.tasks.spawn(async move {
             let mut order = reference.job.clone();
@@ -213,6 +218,7 @@ impl Controller {
                 session: &task.request.session,
                 job: &order,
                 solved: &reference.solved,
+                provenance: &reference.provenance,
             };
             tokio::select! {
                 done = exports.run(&task.request.exporters) => done,
@@ -275,6 +281,7 @@ impl Drop for Opened {
 /// The client does not wait for this.
 fn remember(shared: &Arc<Shared>, job: &Arc<Job>, ended: &Result<BTreeMap<String, String>, Status>) {
     shared.jobs.close(job);
+    let exported = job.exported.lock().take();
     if job.request.internal {
         return;
     }
@@ -285,7 +292,12 @@ fn remember(shared: &Arc<Shared>, job: &Arc<Job>, ended: &Result<BTreeMap<String
         Err(status) => record.error = Some(status::kept(status)),
     }
     let history = shared.history.clone();
-    tokio::task::spawn_blocking(move || history.finished(record));
+    shared.history.writes.spawn_blocking(move || {
+        if let Some(result) = exported {
+            history.attach(&mut record, result.provenance.recorded(&result.solved));
+        }
+        history.finished(record);
+    });
 }
 
 fn described(job: &Job) -> BuildHistoryRecord {

@@ -1,8 +1,13 @@
 //! What a client wants of a finished build, and what it is told of it.
 
+mod attributes;
+
+pub(crate) use attributes::{boolean, output};
+
 use crate::files::receive::outgoing;
-use crate::files::send::{Part, send};
-use crate::session::{PATIENCE, Session, Sessions, describe};
+use crate::files::send::send;
+use crate::provenance::Provenance;
+use crate::session::{ContentStore, PATIENCE, Session, Sessions, describe};
 use crate::solver::Solver;
 use crate::status::from_client;
 use base64::Engine;
@@ -10,11 +15,15 @@ use base64::engine::general_purpose::STANDARD;
 use futures_util::{StreamExt, TryStreamExt};
 use shoal_api_buildkit::control::Exporter;
 use shoal_api_buildkit::filesync::BytesMessage;
-use shoal_node_builder::{Error, ExportResult, Image, Job, Output, Result, Solved};
+use shoal_node_builder::{
+    BlobStore, Destination, Directory, Error, ExportResult, Image, Job, Output, Result, Solved,
+};
+use shoal_node_drivers_images::Assembled;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::io::ReaderStream;
 use tonic::Request;
 
 /// A piece of an archive. Clients write each as it comes.
@@ -27,6 +36,7 @@ pub(crate) struct Exports<'a> {
     pub session: &'a str,
     pub job: &'a Job,
     pub solved: &'a Solved,
+    pub provenance: &'a Provenance,
 }
 
 impl Exports<'_> {
@@ -34,23 +44,20 @@ impl Exports<'_> {
     pub async fn run(&self, exporters: &[Exporter]) -> Result<BTreeMap<String, String>> {
         let mut response = BTreeMap::new();
         for (index, exporter) in exporters.iter().enumerate() {
-            let output = output(exporter)?;
-            match self.solver.export(self.job, self.solved, output).await? {
-                ExportResult::Image(image) => response.extend(told(&image, is_pushed(exporter))?),
-                ExportResult::Files(roots) => {
-                    let several = roots.len() > 1;
-                    let part = |(platform, root): (shoal_node_drivers_images::Platform, _)| Part {
-                        prefix: match several {
-                            true => platform.to_string().replace('/', "_"),
-                            false => String::new(),
-                        },
-                        root,
-                    };
-                    let mut parts: Vec<Part> = roots.into_iter().map(part).collect();
-                    parts.sort_by(|a, b| a.prefix.cmp(&b.prefix));
-                    self.send_files(index, parts).await?;
+            let mut output = output(exporter, self.job)?;
+            self.provenance.attach(&mut output, self.solved);
+            let stays_here =
+                matches!(&output, Output::Image(image) if image.destination == Destination::Store);
+            let image = match self.solver.export(self.job, self.solved, output).await? {
+                ExportResult::Image(image) => Some(image),
+                ExportResult::Layout(image, blobs) => self.send_blobs(&blobs).await.map(|()| Some(image))?,
+                ExportResult::Files(directory) => self.send_files(index, directory).await.map(|()| None)?,
+                ExportResult::Archive(image, pieces) => {
+                    self.send_archive(index, pieces).await.map(|()| image)?
                 }
-                ExportResult::Archive(pieces) => self.send_archive(index, pieces).await?,
+            };
+            if let Some(image) = image {
+                response.extend(told(&image, stays_here)?);
             }
         }
         Ok(response)
@@ -63,13 +70,28 @@ impl Exports<'_> {
             .ok_or_else(Error::canceled)
     }
 
-    async fn send_files(&self, index: usize, parts: Vec<Part>) -> Result<()> {
+    /// The client writes `index.json` itself, from the descriptor that it is told.
+    async fn send_blobs(&self, image: &Assembled) -> Result<()> {
+        let layout = ContentStore::new(self.session().await?, "export".into());
+        for blob in &image.blobs {
+            if layout.has(&blob.digest).await? {
+                continue;
+            }
+            let file = image.open(blob).map_err(|e| Error::system(e.to_string()))?;
+            let bytes = ReaderStream::with_capacity(tokio::fs::File::from_std(file), PIECE);
+            let failed = |e| Error::system(format!("read a blob of the image: {e}"));
+            layout.write(blob, bytes.map_err(failed).boxed()).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_files(&self, index: usize, directory: Directory) -> Result<()> {
         let session = self.session().await?;
         let (out, packets) = outgoing();
         let mut request = Request::new(packets);
         describe(&mut request, EXPORTER, &[index.to_string()]);
         tokio::select! {
-            sent = send(parts, session.send_tree(request), out) => sent,
+            sent = send(directory, session.send_tree(request), out) => sent,
             () = session.gone() => Err(Error::canceled()),
         }
     }
@@ -119,50 +141,14 @@ impl Exports<'_> {
 
 const EXPORTER: &str = "buildkit-attachable-exporter-id";
 
-fn is_true(exporter: &Exporter, name: &str) -> bool {
-    exporter
-        .attributes
-        .get(name)
-        .is_some_and(|value| ["true", "1", ""].contains(&value.as_str()))
-}
-
-fn is_pushed(exporter: &Exporter) -> bool {
-    is_true(exporter, "push")
-}
-
-fn output(exporter: &Exporter) -> Result<Output> {
-    let given = exporter.attributes.get("name").map_or("", String::as_str);
-    let names = given
-        .split(',')
-        .filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .collect();
-    let as_directory = exporter.attributes.get("tar").is_some_and(|tar| tar == "false");
-    Ok(match exporter.r#type.as_str() {
-        "moby" | "image" => Output::Image {
-            names,
-            push: is_pushed(exporter),
-        },
-        "local" => Output::Files,
-        "tar" => Output::Tar,
-        "oci" | "docker" if as_directory => {
-            return Err(Error::invalid(
-                "an image can be written to a file, and not to a directory yet: leave tar=false out",
-            ));
-        }
-        "oci" => Output::Oci { names },
-        "docker" => Output::Docker { names },
-        other => return Err(Error::invalid(format!("exporter {other:?} could not be found"))),
-    })
-}
-
-/// The digest is the id by which this engine knows the image, and of one that was pushed the digest at the registry.
-fn told(image: &Image, pushed: bool) -> Result<BTreeMap<String, String>> {
+/// Compose compares the digest with the id by which this engine knows the image. Of one that left the node it is the
+/// digest there.
+fn told(image: &Image, stays_here: bool) -> Result<BTreeMap<String, String>> {
     let descriptor = serde_json::to_vec(&image.descriptor)
         .map_err(|error| Error::system(format!("describing an image: {error}")))?;
-    let digest = match pushed {
-        true => image.descriptor.digest.to_string(),
-        false => image.id.clone(),
+    let digest = match stays_here {
+        false => image.descriptor.digest.to_string(),
+        true => image.id.clone(),
     };
     let mut told = BTreeMap::from([
         ("containerimage.digest".to_owned(), digest),
@@ -176,29 +162,4 @@ fn told(image: &Image, pushed: bool) -> Result<BTreeMap<String, String>> {
         told.insert("image.name".to_owned(), image.names.join(","));
     }
     Ok(told)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn exporter(kind: &str, attributes: &[(&str, &str)]) -> Exporter {
-        Exporter {
-            r#type: kind.into(),
-            attributes: attributes
-                .iter()
-                .map(|(key, value)| ((*key).into(), (*value).into()))
-                .collect(),
-        }
-    }
-
-    #[test]
-    fn exporters_are_outputs() {
-        let image = output(&exporter("moby", &[("name", "a:1,b:2"), ("push", "true")])).expect("image");
-        let names = vec!["a:1".to_owned(), "b:2".to_owned()];
-        assert_eq!(image, Output::Image { names, push: true });
-        assert_eq!(output(&exporter("tar", &[])).expect("tar"), Output::Tar);
-        assert!(output(&exporter("oci", &[("tar", "false")])).is_err());
-        assert!(output(&exporter("floppy", &[])).is_err());
-    }
 }

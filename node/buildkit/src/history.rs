@@ -7,6 +7,7 @@ use sha2::{Digest, Sha256};
 use shoal_api_buildkit::control::{
     BuildHistoryEvent, BuildHistoryEventType, BuildHistoryRecord, BuildHistoryRequest, Descriptor,
 };
+use shoal_node_drivers_images::{IN_TOTO, PREDICATE_TYPE, Predicate};
 use shoal_node_os::file;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::broadcast;
+use tokio_util::task::TaskTracker;
 
 const RECORDS_MAX: usize = 50;
 const AGE_MAX: Duration = Duration::from_secs(48 * 3600);
@@ -23,6 +25,8 @@ const LOG_TYPE: &str = "application/vnd.buildkit.status.v0";
 const EVENTS: usize = 256;
 
 pub(crate) struct History {
+    /// Records on their way here. Closed, so that a wait ends when there are none.
+    pub writes: TaskTracker,
     dir: PathBuf,
     records: Mutex<BTreeMap<String, BuildHistoryRecord>>,
     events: broadcast::Sender<BuildHistoryEvent>,
@@ -43,18 +47,21 @@ impl History {
             };
             match record {
                 Some(record) => drop(records.insert(record.r#ref.clone(), record)),
-                None if kind == Some("log") => logs.push(path),
+                None if matches!(kind, Some("log" | "blob")) => logs.push(path),
                 None => fs::remove_file(path)?,
             }
         }
         // Of builds that a killed daemon was at.
         for path in logs {
-            let build = path.file_stem().and_then(|name| name.to_str());
+            let build = path.file_stem().and_then(|name| name.to_str()?.split('.').next());
             if !build.is_some_and(|build| records.contains_key(build)) {
                 fs::remove_file(path)?;
             }
         }
+        let writes = TaskTracker::new();
+        writes.close();
         Ok(Arc::new(History {
+            writes,
             dir: dir.to_owned(),
             records: Mutex::new(records),
             events: broadcast::Sender::new(EVENTS),
@@ -113,7 +120,8 @@ impl History {
         let Some(record) = self.records.lock().remove(build) else {
             return false;
         };
-        for path in [self.dir.join(format!("{build}.record")), self.log(build)] {
+        let blobs = self.blobs(&record).into_iter().map(|(_, path)| path);
+        for path in std::iter::once(self.dir.join(format!("{build}.record"))).chain(blobs) {
             if let Err(error) = fs::remove_file(&path)
                 && error.kind() != io::ErrorKind::NotFound
             {
@@ -164,11 +172,48 @@ impl History {
     /// The file that holds a blob, and its size.
     pub fn blob(&self, digest: &str) -> Option<(PathBuf, u64)> {
         let records = self.records.lock();
-        let holds =
-            |record: &&BuildHistoryRecord| record.logs.as_ref().is_some_and(|logs| logs.digest == digest);
-        let record = records.values().find(holds)?;
-        let size = record.logs.as_ref().map_or(0, |logs| logs.size);
-        Some((self.log(&record.r#ref), u64::try_from(size).unwrap_or_default()))
+        let mut blobs = records.values().flat_map(|record| self.blobs(record));
+        let (blob, path) = blobs.find(|(blob, _)| blob.digest == digest)?;
+        Some((path, u64::try_from(blob.size).unwrap_or_default()))
+    }
+
+    fn blobs<'a>(&self, record: &'a BuildHistoryRecord) -> Vec<(&'a Descriptor, PathBuf)> {
+        let results = record.result.iter().chain(record.results.values());
+        let attached = results.flat_map(|result| &result.attestations);
+        let attached = attached.map(|blob| (blob, self.attachment(&record.r#ref, blob)));
+        let log = record.logs.iter().map(|blob| (blob, self.log(&record.r#ref)));
+        log.chain(attached).collect()
+    }
+
+    fn attachment(&self, build: &str, blob: &Descriptor) -> PathBuf {
+        self.dir.join(format!(
+            "{build}.{}.blob",
+            blob.digest.trim_start_matches("sha256:")
+        ))
+    }
+
+    /// Keeps the provenance of each platform, and names it in the record. Blocks.
+    pub fn attach(&self, record: &mut BuildHistoryRecord, provenance: Vec<(String, Predicate)>) {
+        let several = provenance.len() > 1;
+        for (platform, predicate) in provenance {
+            let text = predicate.body.to_string();
+            let blob = Descriptor {
+                media_type: IN_TOTO.to_owned(),
+                digest: format!("sha256:{}", hex::encode(Sha256::digest(&text))),
+                size: i64::try_from(text.len()).unwrap_or(i64::MAX),
+                annotations: BTreeMap::from([(PREDICATE_TYPE.to_owned(), predicate.kind)]),
+            };
+            let path = self.attachment(&record.r#ref, &blob);
+            if let Err(error) = file::replace_unsynced(&path, text.as_bytes(), 0o600) {
+                tracing::warn!(path = %path.display(), %error, "could not keep the provenance of a build");
+                continue;
+            }
+            let result = match several {
+                true => record.results.entry(platform).or_default(),
+                false => record.result.get_or_insert_default(),
+            };
+            result.attestations.push(blob);
+        }
     }
 }
 

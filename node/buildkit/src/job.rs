@@ -1,7 +1,9 @@
 //! One build, from `Control.Solve` to its answer.
 
 use crate::progress::Record;
+use crate::references::Reference;
 use crate::table::Table;
+use parking_lot::Mutex;
 use shoal_api_buildkit::control::SolveRequest;
 use shoal_api_buildkit::frontend::Result as Returned;
 use shoal_api_buildkit::rpc;
@@ -35,6 +37,8 @@ pub(crate) struct Job {
     pub tasks: TaskTracker,
     /// Of the cache that was written to a directory of the client.
     pub cache_manifest: Arc<OnceLock<Descriptor>>,
+    /// The result that the client gave back, until the history has its provenance.
+    pub exported: Mutex<Option<Arc<Reference>>>,
     returned: watch::Sender<Option<Result<Returned, rpc::Status>>>,
 }
 
@@ -48,6 +52,7 @@ impl Jobs {
             cancel: CancellationToken::new(),
             tasks: TaskTracker::new(),
             cache_manifest: Arc::default(),
+            exported: Mutex::default(),
             returned: watch::Sender::default(),
         });
         match self.table.insert(&id, job.clone(), JOBS_MAX) {

@@ -24,6 +24,7 @@ mod history;
 mod job;
 mod options;
 mod progress;
+mod provenance;
 mod questions;
 mod references;
 mod remote;

@@ -5,7 +5,7 @@ use crate::status;
 use shoal_api_types::container::Ulimit;
 use shoal_node_builder::{Context, Error, Job, Network, NoCache, Solved};
 use shoal_node_drivers_images::Platform;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
 
@@ -75,6 +75,8 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
             "platform" => {
                 let parsed = list(value).map(Platform::parse).collect::<Result<_, _>>();
                 job.platforms = parsed.map_err(|error| invalid(&error.to_string()))?;
+                let mut seen = BTreeSet::new();
+                job.platforms.retain(|platform| seen.insert(platform.clone()));
             }
             "no-cache" => {
                 job.no_cache = match value.is_empty() {

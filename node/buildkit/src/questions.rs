@@ -5,7 +5,6 @@ use crate::status;
 use bytes::Bytes;
 use shoal_node_builder::{Context, Error, Job, Location, Wanted};
 use shoal_node_core_build::{self as language, Answer, Dockerfile, Options, Platform};
-use shoal_node_drivers_images::Platform as Own;
 use std::collections::BTreeMap;
 use tonic::Status;
 
@@ -91,7 +90,6 @@ async fn dockerfile(job: &Job) -> Result<Vec<u8>, Error> {
 }
 
 fn options(job: &Job) -> Options {
-    let converted = |own: &Own| Platform::new(&own.os, &own.architecture, &own.variant);
     let context = |context: &Context| match context {
         Context::Image(name) => language::Context::Image(name.clone()),
         Context::Solved(_) => language::Context::Image(String::new()),
@@ -105,8 +103,8 @@ fn options(job: &Job) -> Options {
         target: job.target.clone(),
         args: job.build_args.clone(),
         labels: job.labels.clone(),
-        build_platform: converted(&Own::host()),
-        platforms: job.platforms.iter().map(converted).collect(),
+        build_platform: Platform::host(),
+        platforms: job.platforms.iter().map(Platform::normalized).collect(),
         contexts: contexts.collect(),
         ..Options::default()
     }

@@ -3,13 +3,13 @@
 //! A client hands a result on to its next build as a definition: a graph that it carries and never reads. Ours has one source,
 //! which names the result.
 
+use crate::provenance::Provenance;
 use parking_lot::Mutex;
 use prost::Message;
 use sha2::{Digest, Sha256};
 use shoal_api_buildkit::definition::{Definition, Input, Metadata, Op, Source};
-use shoal_node_builder::{Job, Solved};
+use shoal_node_builder::{Directory, Job, Solved};
 use std::collections::{BTreeMap, HashMap};
-use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
@@ -24,8 +24,20 @@ const GRACE: Duration = Duration::from_secs(10);
 pub(crate) struct Reference {
     pub solved: Arc<Solved>,
     pub job: Job,
+    pub provenance: Provenance,
     /// The root directory, once somebody has looked into it.
-    pub root: OnceCell<OwnedFd>,
+    pub root: OnceCell<Directory>,
+}
+
+impl Reference {
+    pub fn new(solved: Solved, job: Job, provenance: Provenance) -> Arc<Reference> {
+        Arc::new(Reference {
+            solved: Arc::new(solved),
+            job,
+            provenance,
+            root: OnceCell::new(),
+        })
+    }
 }
 
 #[derive(Default)]
@@ -58,14 +70,14 @@ impl Lease {
         }
     }
 
-    pub fn add(&self, reference: Reference) -> String {
+    pub fn add(&self, reference: Arc<Reference>) -> String {
         let id = format!("{:032x}", rand::random::<u128>());
         let mut table = self.references.table.lock();
         let mut held = self.held.lock();
         if held.len() >= RESULTS_MAX {
             table.remove(&held.remove(0));
         }
-        table.insert(id.clone(), Arc::new(reference));
+        table.insert(id.clone(), reference);
         held.push(id.clone());
         id
     }

@@ -4,6 +4,7 @@ use crate::door::Settings;
 use shoal_api_buildkit::capabilities::ApiCap;
 use shoal_api_buildkit::definition::Platform;
 use shoal_api_buildkit::workers::{BuildkitVersion, WorkerRecord};
+use shoal_node_builder::emulated_platforms;
 use shoal_node_drivers_images::Platform as Own;
 use std::collections::BTreeMap;
 
@@ -27,7 +28,11 @@ const FRONTEND: &[&str] = &[
     "readfile",
     "statfile",
 ];
-const DEFINITION: &[&str] = &["exporter.multiple", "gc.freespacefilter"];
+const DEFINITION: &[&str] = &[
+    "exporter.image.attestations",
+    "exporter.multiple",
+    "gc.freespacefilter",
+];
 
 pub(crate) fn version() -> BuildkitVersion {
     BuildkitVersion {
@@ -65,7 +70,7 @@ pub(crate) fn worker(settings: &Settings) -> WorkerRecord {
     }
 }
 
-/// The host's own first, then what its processor can do besides.
+/// The host's own first, then what its processor and its emulators can do besides.
 fn platforms() -> Vec<Platform> {
     let converted = |own: &Own| Platform {
         architecture: own.architecture.clone(),
@@ -84,6 +89,12 @@ fn platforms() -> Vec<Platform> {
             });
         }
     }
+    all.extend(
+        emulated_platforms()
+            .iter()
+            .filter(|own| **own != host)
+            .map(converted),
+    );
     all
 }
 

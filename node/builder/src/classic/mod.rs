@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::builder::Builder;
 use crate::error::{Error, Kind};
-use crate::export::{ExportResult, Output};
+use crate::export::{ExportResult, ImageOptions, Output};
 use text::Text;
 use trace::Trace;
 
@@ -92,10 +92,10 @@ impl Builds {
         }
         let unused = prepared.graph.unused_args.clone();
         let solved = self.builder.run(&job, prepared).await?;
-        let output = Output::Image {
+        let output = Output::Image(ImageOptions {
             names: tags,
-            push: false,
-        };
+            ..ImageOptions::default()
+        });
         let ExportResult::Image(image) = self.builder.export(&job, &solved, output).await? else {
             return Err(Error::system("the build made no image"));
         };
@@ -191,7 +191,7 @@ fn failure(error: &Error) -> JsonMessage {
         error
             .message
             .strip_prefix("process \"")?
-            .split_once("\" did not complete")
+            .split_once("\" did not complete successfully: exit code: ")
     };
     let message = match (error.missing_path(), error.exit_code, command()) {
         (Some(path), ..) => {
@@ -200,7 +200,7 @@ fn failure(error: &Error) -> JsonMessage {
                 "COPY failed: file not found in build context or excluded by .dockerignore: stat {path}: file does not exist"
             )
         }
-        (_, Some(code), Some((command, _))) => {
+        (_, Some(_), Some((command, code))) => {
             let command = command.replace("\\\"", "\"").replace("\\\\", "\\");
             format!("The command '{command}' returned a non-zero code: {code}")
         }

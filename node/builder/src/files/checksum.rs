@@ -11,15 +11,13 @@ use rustix::fs::{FileType, Stat, fstat};
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 use shoal_node_core_build::{Input, Patterns};
-use shoal_node_os::descriptor::{directory, entry, kind, link_target, regular_file};
-use shoal_node_os::listing::Listing;
+use shoal_node_os::descriptor::{entry, kind, link_target, regular_file};
 use shoal_node_os::xattrs;
 
 use super::select::{Object, resolve, select, split};
-use super::{Files, join};
+use super::{Files, walk};
 use crate::error::{Error, Result};
 
-const DEPTH_MAX: usize = 512;
 const ENTRIES_MAX: usize = 1 << 18;
 /// A file that was changed so recently may change again without another time.
 const SETTLED: Duration = Duration::from_millis(50);
@@ -71,31 +69,15 @@ impl Sum<'_> {
     }
 
     fn tree(&mut self, top: &OwnedFd) -> Result<(), Errno> {
-        let mut levels = vec![(Listing::open(directory(top)?)?, Vec::new())];
-        while let Some((level, above)) = levels.last_mut() {
-            let Some(name) = level.next()? else {
-                levels.pop();
-                continue;
-            };
-            let path = join(above, name.to_bytes());
-            let shown = String::from_utf8_lossy(&path);
-            let excluded = self.exclude.exclude(&shown);
-            let fd = entry(&level.fd, name.to_bytes())?;
-            let stat = fstat(&fd)?;
-            let is_directory = kind(&stat) == FileType::Directory;
-            if excluded && (!is_directory || self.exclude.exclude_all_below(&shown)) {
-                continue;
+        walk(top, |path, fd, stat| {
+            let shown = String::from_utf8_lossy(path);
+            let is_directory = kind(stat) == FileType::Directory;
+            if self.exclude.exclude(&shown) && (!is_directory || self.exclude.exclude_all_below(&shown)) {
+                return Ok(false);
             }
-            self.text(&path);
-            self.one(&fd, &stat)?;
-            if is_directory {
-                if levels.len() >= DEPTH_MAX {
-                    return Err(Errno::NAMETOOLONG);
-                }
-                levels.push((Listing::open(directory(&fd)?)?, path));
-            }
-        }
-        Ok(())
+            self.text(path);
+            self.one(fd, stat).map(|()| true)
+        })
     }
 
     fn one(&mut self, fd: &OwnedFd, stat: &Stat) -> Result<(), Errno> {
@@ -127,7 +109,7 @@ impl Sum<'_> {
 }
 
 impl Hashes {
-    fn of(&self, fd: &OwnedFd, stat: &Stat) -> Result<[u8; 32], Errno> {
+    pub fn of(&self, fd: &OwnedFd, stat: &Stat) -> Result<[u8; 32], Errno> {
         let inode = (stat.st_dev, stat.st_ino);
         let state = [
             stat.st_size,
@@ -142,7 +124,10 @@ impl Hashes {
             return Ok(*hash);
         }
         let mut file = regular_file(fd.as_fd())?;
-        let (mut hash, mut buffer) = (Sha256::new(), vec![0; 128 << 10]);
+        let (mut hash, mut buffer) = (
+            Sha256::new(),
+            vec![0; stat.st_size.clamp(512, 128 << 10) as usize],
+        );
         loop {
             match file.read(&mut buffer) {
                 Ok(0) => break,

@@ -4,6 +4,7 @@ mod checksum;
 mod receive;
 mod remote;
 mod select;
+mod walk;
 
 use std::any::Any;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -17,8 +18,9 @@ use crate::snapshot::Snapshot;
 
 pub(crate) use checksum::{Hashes, checksum};
 pub(crate) use receive::{Folder, Folders, receive, receive_with, unpacked};
-pub(crate) use remote::{checkout, clone, download, fetch, is_archive};
+pub(crate) use remote::{Fetched, checkout, clone, download, fetch, is_archive};
 pub(crate) use select::{Object, join, names, resolve, select, split};
+pub(crate) use walk::walk;
 
 /// One directory to read from. It stays as it is for as long as this lives.
 pub(crate) struct Files {

@@ -71,18 +71,29 @@ pub(crate) fn is_archive(file: File) -> bool {
     source.is_ok_and(|source| matches!(Tar::new(source).next_member(), Ok(Some(_))))
 }
 
-/// A whole context from elsewhere, and where in the folder it begins.
-pub(crate) async fn fetch(images: &Images, folders: &Folders, text: &str) -> Result<(Folder, PathBuf)> {
+/// A whole context from elsewhere.
+pub(crate) struct Fetched {
+    pub root: PathBuf,
+    /// Of the download, or the commit.
+    pub digest: String,
+    _folder: Folder,
+}
+
+pub(crate) async fn fetch(images: &Images, folders: &Folders, text: &str) -> Result<Fetched> {
     let remote = Remote::parse(text).map_err(Error::invalid)?;
     match remote {
         Some(Remote::Git(git)) => {
-            let (folder, _) = clone(folders, &git).await?;
+            let (folder, digest) = clone(folders, &git).await?;
             let root = checkout(&folder, &git.directory)?;
-            Ok((folder, root))
+            Ok(Fetched {
+                root,
+                digest,
+                _folder: folder,
+            })
         }
         Some(Remote::Url(url)) => {
             let name = "downloaded".to_owned();
-            let (downloaded, _) = download(images, folders, &Url { name, ..url }).await?;
+            let (downloaded, digest) = download(images, folders, &Url { name, ..url }).await?;
             let folder = folders.make()?;
             let root = folder.path().to_owned();
             crate::blocking(move || {
@@ -94,7 +105,11 @@ pub(crate) async fn fetch(images: &Images, folders: &Folders, text: &str) -> Res
                     // A Dockerfile by itself.
                     false => drop(fs::copy(&path, root.join("Dockerfile")).map_err(failed)?),
                 }
-                Ok((folder, root))
+                Ok(Fetched {
+                    root,
+                    digest,
+                    _folder: folder,
+                })
             })
             .await
         }

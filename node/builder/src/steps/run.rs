@@ -12,6 +12,7 @@ use super::mounts::{self, Supplies};
 use super::seal;
 use crate::builder::Inner;
 use crate::client::Client;
+use crate::emulation;
 use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::runner::{Limits, Network, Run};
@@ -20,6 +21,8 @@ use crate::transcript::Transcript;
 use shoal_api_types::container::Ulimit;
 
 const HOSTNAME: &str = "buildkitsandbox";
+/// The exit code of a first process whose program the kernel refused.
+const EXEC_FAILED: i32 = 255;
 /// Pieces of output between a process and its log.
 const OUTPUT_MAX: usize = 32;
 /// Of a failed step with more files than this nothing is kept.
@@ -112,7 +115,10 @@ pub(super) async fn run(
         code => {
             keep_failed(inner, instruction, snapshot, transcript).await;
             let command = instruction.args.join(" ");
-            let text = format!("process {command:?} did not complete successfully: exit code: {code}");
+            let mut text = format!("process {command:?} did not complete successfully: exit code: {code}");
+            if code == EXEC_FAILED {
+                text += &emulation::hint(&step.platform);
+            }
             let mut error = Error::failed(text);
             error.exit_code = Some(code);
             Err(error)

@@ -42,14 +42,14 @@ pub(super) async fn fetch(
     };
     let mut order = BuilderJob::new(Arc::new(client), job.record.clone());
     order.cancel = job.cancel.child_token();
-    run(shared, lease, job, order).await
+    run(shared, lease, job, order, &Default::default()).await
 }
 
 pub(super) async fn read(shared: &Shared, request: ReadFileRequest) -> Result<Bytes, Status> {
     let reference = found(shared, &request.r#ref).await?;
     let range = request.range.unwrap_or_default();
     within(reference, request.path, move |reference, path| {
-        let directory = reference.root.get().ok_or(io::ErrorKind::NotFound)?;
+        let directory = &reference.root.get().ok_or(io::ErrorKind::NotFound)?.root;
         let mut file: File = root::open(directory, path, OFlags::RDONLY | OFlags::NONBLOCK)?.into();
         file.seek(SeekFrom::Start(u64::try_from(range.offset).unwrap_or_default()))?;
         let length = match u64::try_from(range.length) {
@@ -66,7 +66,7 @@ pub(super) async fn read(shared: &Shared, request: ReadFileRequest) -> Result<By
 pub(super) async fn stat(shared: &Shared, request: StatFileRequest) -> Result<Stat, Status> {
     let reference = found(shared, &request.r#ref).await?;
     within(reference, request.path, |reference, path| {
-        let directory = reference.root.get().ok_or(io::ErrorKind::NotFound)?;
+        let directory = &reference.root.get().ok_or(io::ErrorKind::NotFound)?.root;
         let stat = fstat(root::open_itself(directory, path)?)?;
         Ok(Stat {
             path: path.rsplit('/').next().unwrap_or_default().to_owned().into(),
@@ -100,10 +100,14 @@ async fn found(shared: &Shared, id: &str) -> Result<Arc<Reference>, Status> {
     let open = || async {
         let files = shared
             .solver
-            .export(&reference.job, &reference.solved, Output::Files)
+            .export(
+                &reference.job,
+                &reference.solved,
+                Output::Files(Default::default()),
+            )
             .await;
         match files.map_err(|error| status::of(&error))? {
-            ExportResult::Files(mut roots) if !roots.is_empty() => Ok(roots.swap_remove(0).1),
+            ExportResult::Files(directory) => Ok(directory),
             _ => Err(Status::not_found(format!("{id} has no files"))),
         }
     };

@@ -6,11 +6,11 @@ use crate::status::from_client;
 use bytes::Bytes;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, openat, readlinkat, statat};
 use shoal_api_buildkit::files::{Packet, Stat, packet::Type};
-use shoal_node_builder::{Error, Result};
+use shoal_node_builder::{Directory, Error, Result};
 use shoal_node_os::root::open_with;
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tonic::{Response, Status, Streaming};
@@ -18,24 +18,18 @@ use tonic::{Response, Status, Streaming};
 const PIECE: usize = 32 << 10;
 const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC).union(OFlags::NOFOLLOW);
 
-/// A directory to send, below `prefix` (empty, or a name without `/`).
-pub(crate) struct Part {
-    pub prefix: String,
-    pub root: OwnedFd,
-}
-
-/// Where the bytes of a listed entry are: part and path; none for what has no bytes.
-type FileSources = Vec<Option<(usize, Vec<u8>)>>;
+/// The path of each listed entry; none for what has no bytes.
+type FileSources = Vec<Option<Vec<u8>>>;
 
 /// `call` answers the client's packets; ours go to `out`. The client answers nothing before it has heard of a file, so the
 /// listing goes out beside the call.
 pub(crate) async fn send(
-    parts: Vec<Part>,
+    directory: Directory,
     call: impl Future<Output = Result<Response<Streaming<Packet>>, Status>>,
     out: mpsc::Sender<Packet>,
 ) -> Result<()> {
-    let parts: Arc<Vec<Part>> = Arc::new(parts);
-    let (listed, lister) = (parts.clone(), out.clone());
+    let directory = Arc::new(directory);
+    let (listed, lister) = (directory.clone(), out.clone());
     let listing = tokio::task::spawn_blocking(move || list(&listed, &lister));
     let mut packets = call.await.map_err(|status| from_client(&status))?.into_inner();
     let sources = listing.await.map_err(|error| Error::system(error.to_string()))?;
@@ -47,8 +41,9 @@ pub(crate) async fn send(
         };
         match packet.r#type() {
             Type::Req => {
-                let (parts, sources, out) = (parts.clone(), sources.clone(), out.clone());
-                let sending = tokio::task::spawn_blocking(move || file(&parts, &sources, packet.id, &out));
+                let (directory, sources, out) = (directory.clone(), sources.clone(), out.clone());
+                let sending =
+                    tokio::task::spawn_blocking(move || file(&directory, &sources, packet.id, &out));
                 sending
                     .await
                     .map_err(|error| Error::system(error.to_string()))?
@@ -73,38 +68,15 @@ fn failed(error: io::Error) -> Error {
 }
 
 /// Lists everything, in the order that the other side insists on.
-fn list(parts: &[Part], out: &mpsc::Sender<Packet>) -> io::Result<FileSources> {
+fn list(directory: &Directory, out: &mpsc::Sender<Packet>) -> io::Result<FileSources> {
     let mut sources = FileSources::new();
-    let mut tell = |stat: Stat, source| {
-        sources.push(source);
-        say(out, Type::Stat, 0, Some(stat), Bytes::new())
-    };
-    for (number, part) in parts.iter().enumerate() {
-        if !part.prefix.is_empty() {
-            let top = Stat {
-                path: part.prefix.clone().into(),
-                mode: mode::of(0o040_755),
-                ..Stat::default()
-            };
-            tell(top, None)?;
-        }
-        let root = openat(&part.root, ".", DIRECTORY, Mode::empty())?;
-        walk(root.as_fd(), &[], &mut |path, stat| {
-            let bytes = stat.mode & (1 << 31 | 1 << 27 | 1 << 26 | 1 << 25 | 1 << 24) == 0;
-            let source = bytes.then(|| (number, path.to_vec()));
-            let shown = match part.prefix.is_empty() {
-                true => path.to_vec(),
-                false => [part.prefix.as_bytes(), b"/", path].concat(),
-            };
-            tell(
-                Stat {
-                    path: shown.into(),
-                    ..stat
-                },
-                source,
-            )
-        })?;
-    }
+    let root = openat(&directory.root, ".", DIRECTORY, Mode::empty())?;
+    walk(root.as_fd(), &[], &mut |path, stat| {
+        let bytes = stat.mode & (1 << 31 | 1 << 27 | 1 << 26 | 1 << 25 | 1 << 24) == 0;
+        sources.push(bytes.then(|| path.to_vec()));
+        let path = path.to_vec().into();
+        say(out, Type::Stat, 0, Some(Stat { path, ..stat }), Bytes::new())
+    })?;
     say(out, Type::Stat, 0, None, Bytes::new())?;
     Ok(sources)
 }
@@ -163,15 +135,15 @@ fn walk(
 }
 
 /// Sends one file whole.
-fn file(parts: &[Part], sources: &FileSources, id: u32, out: &mpsc::Sender<Packet>) -> io::Result<()> {
-    let Some(Some((part, path))) = sources.get(id as usize) else {
+fn file(directory: &Directory, sources: &FileSources, id: u32, out: &mpsc::Sender<Packet>) -> io::Result<()> {
+    let Some(Some(path)) = sources.get(id as usize) else {
         return Err(io::Error::other(
             "the client asked for a file that was not offered",
         ));
     };
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
     let inside = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS;
-    let mut file: File = open_with(&parts[*part].root, &path[..], flags, inside)?.into();
+    let mut file: File = open_with(&directory.root, &path[..], flags, inside)?.into();
     loop {
         let mut piece = vec![0; PIECE];
         let count = file.read(&mut piece)?;

@@ -3,11 +3,11 @@
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_node_builder::{
-    Context, Error, Event, ExportResult, Image, Job, Kind, Location, Log, Output, Result, Solved, Stream,
-    Vertex, Wanted,
+    Context, Destination, Directory, Error, Event, ExportResult, Image, Job, Kind, Location, Log, Output,
+    Result, Solved, Stream, Vertex, Wanted,
 };
 use shoal_node_buildkit::Solver;
-use shoal_node_drivers_images::{Descriptor, Digest, Platform};
+use shoal_node_drivers_images::{Descriptor, Digest};
 use std::time::SystemTime;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -79,7 +79,7 @@ impl Solver for Player {
     async fn export(&self, _: &Job, _: &Solved, output: Output) -> Result<ExportResult> {
         self.hear(format!("export {output:?}"));
         Ok(match output {
-            Output::Image { names, .. } => ExportResult::Image(Image {
+            Output::Image(image) if image.destination != Destination::Archive => ExportResult::Image(Image {
                 id: IMAGE.into(),
                 descriptor: Descriptor {
                     media_type: "application/vnd.oci.image.manifest.v1+json".into(),
@@ -88,19 +88,19 @@ impl Solver for Player {
                     platform: None,
                     annotations: Default::default(),
                 },
-                names,
+                names: image.names,
             }),
-            Output::Files => {
+            Output::Files(_) => {
                 let dir = tempfile::tempdir().expect("directory");
                 std::fs::create_dir(dir.path().join("bin")).expect("directory");
                 std::fs::write(dir.path().join("bin/app"), "program").expect("write");
                 std::os::unix::fs::symlink("app", dir.path().join("bin/link")).expect("link");
-                let root = std::fs::File::open(dir.keep()).expect("open");
-                ExportResult::Files(vec![(Platform::host(), root.into())])
+                let root = std::fs::File::open(dir.path()).expect("open");
+                ExportResult::Files(Directory::new(root.into(), dir))
             }
             _ => {
                 let pieces = (0..3).map(|_| Ok(bytes::Bytes::from(vec![b'x'; 2 << 20])));
-                ExportResult::Archive(Box::pin(futures_util::stream::iter(pieces)))
+                ExportResult::Archive(None, Box::pin(futures_util::stream::iter(pieces)))
             }
         })
     }

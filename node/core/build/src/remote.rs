@@ -71,6 +71,21 @@ impl Remote {
     }
 }
 
+/// A text with the users and passwords of its HTTP URLs hidden. A user alone is often a token.
+pub fn without_passwords(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for part in text.split_inclusive("://") {
+        let end = part.find(|c: char| "/?#".contains(c) || c.is_whitespace());
+        match part[..end.unwrap_or(part.len())].rfind('@') {
+            Some(at) if shown.ends_with("http://") || shown.ends_with("https://") => {
+                shown.extend(["xxxxx", &part[at..]])
+            }
+            _ => shown.push_str(part),
+        }
+    }
+    shown
+}
+
 /// `git@host:path`.
 fn by_ssh(text: &str) -> bool {
     let word = |text: &str, more: &str| {
@@ -157,6 +172,16 @@ fn decoded(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn passwords_in_urls_are_hidden() {
+        let kept = "a@b ssh://git@h/r https://h/@scope http://h a@b";
+        assert_eq!(without_passwords(kept), kept);
+        assert_eq!(
+            without_passwords("ADD https://u:p@w@h/f http://token@h"),
+            "ADD https://xxxxx@h/f http://xxxxx@h"
+        );
+    }
 
     #[test]
     fn remotes_are_told_from_paths() {

@@ -27,7 +27,7 @@ impl Digest {
     }
 
     pub fn finish(hash: Sha256) -> Digest {
-        Digest(format!("sha256:{}", hex::encode(hash.finalize())))
+        Digest::from(<[u8; 32]>::from(hash.finalize()))
     }
 
     /// With `sha256:`.
@@ -79,6 +79,12 @@ impl TryFrom<String> for Digest {
     type Error = Error;
     fn try_from(text: String) -> Result<Digest> {
         Digest::parse(&text)
+    }
+}
+
+impl From<[u8; 32]> for Digest {
+    fn from(sum: [u8; 32]) -> Digest {
+        Digest(format!("sha256:{}", hex::encode(sum)))
     }
 }
 

@@ -29,6 +29,7 @@ mod store;
 
 pub use error::{Error, Result};
 pub use images::Images;
+pub use images::assemble::{Assembled, Assembly, Codec, LayerCompression, PlatformImage};
 pub use images::commit::Child;
 pub use images::compose::Composition;
 pub use images::distribution::Distribution;
@@ -46,7 +47,8 @@ pub use shoal_api_types::auth::AuthConfig;
 pub use shoal_api_types::image::ImageConfig;
 pub use spec::config::{ConfigFile, History, RootFs};
 pub use spec::digest::{Digest, chain_id, chain_ids};
-pub use spec::manifest::{Descriptor, Index, Manifest, OCI_MANIFEST};
+pub use spec::documents::{Annotations, IN_TOTO, MediaTypes, PREDICATE_TYPE, Predicate};
+pub use spec::manifest::{Descriptor, Document, Index, Manifest, OCI_MANIFEST};
 pub use spec::platform::Platform;
 pub use spec::reference::Reference;
 pub use store::FaultHook;

@@ -4,6 +4,8 @@ mod copy;
 mod run;
 mod stage;
 
+pub use run::is_proxy;
+
 use crate::dockerfile::{Dockerfile, Kind};
 use crate::error::{Error, Lines};
 use crate::image::{BaseImage, ImageName, ResultImage};

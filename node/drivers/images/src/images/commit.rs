@@ -94,7 +94,7 @@ fn configuration(parent: &Image, child: &Child) -> ConfigFile {
 }
 
 /// Stores a layer as it is written, if there is anything to write. Not compressed, its digest is the layer's DiffID.
-fn spool(
+pub(super) fn spool(
     store: &ImageStore,
     lease: &mut Lease,
     layer: impl FnOnce(&mut dyn Write) -> Result<bool>,
@@ -110,7 +110,7 @@ fn spool(
 }
 
 /// Unpacks a layer on top of others: the container goes on with its own directory. Returns its chain id.
-fn add(
+pub(super) fn add(
     store: &Arc<ImageStore>,
     lease: &mut Lease,
     blob: &Descriptor,

@@ -4,10 +4,10 @@ use crate::error::{Error, Result};
 use crate::images::Images;
 use crate::images::image_store::records::ImageRecord;
 use crate::images::image_store::{ImageStore, Names};
-use crate::images::install::manifest_of;
 use crate::spec::config::{self, ConfigFile};
 use crate::spec::digest::Digest;
-use crate::spec::manifest::{Descriptor, OCI_MANIFEST};
+use crate::spec::documents::{Annotations, MediaTypes};
+use crate::spec::manifest::Descriptor;
 use crate::spec::reference::Reference;
 use crate::store::Lease;
 use crate::store::records::{FORMAT, LayerRecord};
@@ -39,48 +39,68 @@ impl Images {
 }
 
 pub(crate) fn compose(store: &ImageStore, lease: &mut Lease, made: Composition) -> Result<Digest> {
-    let mut config = made.config;
-    let layers: Vec<LayerRecord> = match &made.top {
-        Some(top) => {
-            lease.pin(top);
-            let state = store.view();
-            let layers = state
-                .content
-                .stack(Some(top))
-                .into_iter()
-                .rev()
-                .cloned()
-                .collect();
-            if !state.content.layers.contains_key(top) {
-                return Err(Error::no_such_layer(top));
-            }
-            layers
-        }
-        None => Vec::new(),
-    };
-    config.rootfs.diff_ids = layers.iter().map(|layer| layer.diff_id.clone()).collect();
-    let raw = serde_json::to_vec(&config).map_err(|e| Error::InvalidParameter(e.to_string()))?;
-    let id = Digest::of(&raw);
-    lease.pin(&id);
-    store.put_blob(&raw)?;
+    let layers = pin_layers(store, lease, made.top.as_ref())?;
+    let raw = keep_config(store, lease, made.config, &layers)?;
     let blobs: Vec<Descriptor> = layers.iter().map(|layer| layer.blob.clone()).collect();
-    let (_, text) = manifest_of(&id, &raw, &blobs)?;
-    let manifest = Descriptor::new(OCI_MANIFEST, Digest::of(&text), text.len() as u64);
-    lease.pin(&manifest.digest);
-    store.put_blob(&text)?;
+    let (manifest, text) = MediaTypes::Oci.manifest(&raw, &blobs, &Annotations::new())?;
+    store.keep_blob(lease, &text)?;
     let record = ImageRecord {
-        format: FORMAT,
-        id: id.clone(),
-        manifest,
-        layers: layers.into_iter().map(|layer| layer.chain).collect(),
-        packed: Vec::new(),
         parent: made.parent,
-        added: config::now(),
+        ..record(&raw, manifest, &layers)
     };
     let names = Names {
         names: made.names.into_iter().map(Reference::or_latest).collect(),
         index: None,
     };
+    let id = record.id.clone();
     store.commit(record, raw, &names)?;
     Ok(id)
+}
+
+/// The layers up to `top`, bottom first.
+pub(super) fn pin_layers(
+    store: &ImageStore,
+    lease: &mut Lease,
+    top: Option<&Digest>,
+) -> Result<Vec<LayerRecord>> {
+    let Some(top) = top else {
+        return Ok(Vec::new());
+    };
+    lease.pin(top);
+    let state = store.view();
+    if !state.content.layers.contains_key(top) {
+        return Err(Error::no_such_layer(top));
+    }
+    Ok(state
+        .content
+        .stack(Some(top))
+        .into_iter()
+        .rev()
+        .cloned()
+        .collect())
+}
+
+/// Stores the configuration of an image with these layers, and returns its text.
+pub(super) fn keep_config(
+    store: &ImageStore,
+    lease: &mut Lease,
+    mut config: ConfigFile,
+    layers: &[LayerRecord],
+) -> Result<Vec<u8>> {
+    config.rootfs.diff_ids = layers.iter().map(|layer| layer.diff_id.clone()).collect();
+    let raw = serde_json::to_vec(&config).map_err(|e| Error::InvalidParameter(e.to_string()))?;
+    store.keep_blob(lease, &raw)?;
+    Ok(raw)
+}
+
+pub(super) fn record(config: &[u8], manifest: Descriptor, layers: &[LayerRecord]) -> ImageRecord {
+    ImageRecord {
+        format: FORMAT,
+        id: Digest::of(config),
+        manifest,
+        layers: layers.iter().map(|layer| layer.chain.clone()).collect(),
+        packed: Vec::new(),
+        parent: None,
+        added: config::now(),
+    }
 }

@@ -9,11 +9,10 @@ use crate::images::image_store::indexes::{Kind, Member};
 use crate::images::image_store::view::View;
 use crate::images::lookup::{find, for_platform};
 use crate::spec::digest::Digest;
+use crate::spec::documents::PREDICATE_TYPE;
 use crate::spec::manifest::Descriptor;
 use crate::spec::platform::Platform;
 
-/// How BuildKit says what a statement is about.
-const PREDICATE_TYPE: &str = "in-toto.io/predicate-type";
 const ATTESTATION_MAX: u64 = 64 << 20;
 
 /// One manifest of an image.

@@ -1,5 +1,7 @@
 //! Images: names, pull, push, load, save, commit and their exchange with other nodes; and the handle that everybody holds.
 
+pub(crate) mod assemble;
+mod clamp_times;
 pub(crate) mod commit;
 pub(crate) mod compose;
 mod digest_locks;

@@ -1,15 +1,16 @@
 //! Images as an archive that `docker load` of any age reads: an OCI layout with Docker's tables beside it.
 
-use std::collections::{BTreeMap, HashSet};
-use std::fs::File;
-use std::io::{self, Write};
-use std::sync::Arc;
+mod layout;
+
+pub(super) use layout::{ArchiveEntry, archive};
+
+use std::collections::BTreeMap;
+use std::io;
 
 use bytes::Bytes;
 use futures_util::Stream;
 use serde_json::json;
 
-use crate::bridge::{self, BridgeWriter};
 use crate::error::{Error, Result};
 use crate::images::Images;
 use crate::images::image_store::ImageStore;
@@ -17,15 +18,10 @@ use crate::images::image_store::indexes::{Kind, Member};
 use crate::images::install::manifest_of;
 use crate::images::lookup::{Found, find, for_platform, is_name};
 use crate::spec::digest::Digest;
-use crate::spec::manifest::{
-    Descriptor, Document, MANIFEST_MAX, OCI_CONFIG, OCI_INDEX, OCI_LAYER, OCI_MANIFEST,
-};
+use crate::spec::manifest::{Descriptor, Document, MANIFEST_MAX, OCI_CONFIG, OCI_LAYER, OCI_MANIFEST};
 use crate::spec::platform::Platform;
 use crate::spec::reference::Reference;
 use crate::store::Lease;
-
-/// Of a tar.
-const BLOCK: usize = 512;
 
 /// What is to be written as one entry, and the names it was asked by.
 struct Wanted {
@@ -56,18 +52,23 @@ impl Images {
                 self.store.pin_index(&mut lease, index);
             }
         }
-        let (writer, reader) = bridge::writer();
-        let store = self.store.clone();
-        tokio::task::spawn_blocking(move || {
-            let mut writer = writer;
-            let done = write(&store, &mut writer, &wanted);
-            drop(lease);
-            match done.and_then(|()| writer.flush().map_err(broken)) {
-                Ok(()) => {}
-                Err(error) => writer.fail(io::Error::other(error.to_string())),
-            }
-        });
-        Ok(reader)
+        Ok(archive(self.store.clone(), lease, move |store| {
+            wanted.into_iter().map(|image| image.gather(store)).collect()
+        }))
+    }
+}
+
+impl Wanted {
+    fn gather(self, store: &ImageStore) -> Result<ArchiveEntry> {
+        let index = self
+            .index
+            .map(|index| indexed(store, &index, self.only.as_deref()));
+        Ok(ArchiveEntry {
+            index: index.transpose()?.flatten(),
+            content: ImageContent::gather(store, &self.id, self.manifest.as_ref())?,
+            id: self.id,
+            names: self.names,
+        })
     }
 }
 
@@ -133,89 +134,6 @@ fn wanted(store: &ImageStore, names: &[String], platforms: &[Platform]) -> Resul
     Ok(wanted)
 }
 
-fn write(store: &Arc<ImageStore>, archive: &mut BridgeWriter, wanted: &[Wanted]) -> Result<()> {
-    let (mut items, mut entries, mut written) = (Vec::new(), Vec::new(), HashSet::new());
-    let mut repositories: BTreeMap<String, BTreeMap<String, String>> = BTreeMap::new();
-    for directory in ["blobs/", "blobs/sha256/"] {
-        header(archive, directory, tar::EntryType::Directory, 0)?;
-    }
-    for image in wanted {
-        let index = image
-            .index
-            .as_ref()
-            .map(|index| indexed(store, index, image.only.as_deref()));
-        let index = index.transpose()?.flatten();
-        for found in index.iter().flat_map(|(_, blobs)| blobs) {
-            if written.insert(found.digest.clone()) {
-                blob(archive, found, store.open_blob(&found.digest)?)?;
-            }
-        }
-        let content = ImageContent::gather(store, &image.id, image.manifest.as_ref())?;
-        for layer in &content.layers {
-            if written.insert(layer.digest.clone()) {
-                blob(archive, layer, store.open_blob(&layer.digest)?)?;
-            }
-        }
-        for text in [&content.config, &content.text] {
-            let digest = Digest::of(text);
-            if written.insert(digest.clone()) {
-                file(archive, &path(&digest), text)?;
-            }
-        }
-        let entry = match index {
-            Some((index, _)) => index,
-            None => Descriptor {
-                platform: Some(content.platform.clone()),
-                ..content.manifest.clone()
-            },
-        };
-        if image.names.is_empty() {
-            entries.push(entry.clone());
-        }
-        for name in &image.names {
-            let tag = name.tag().unwrap_or_default().to_owned();
-            let mut named = entry.clone();
-            named
-                .annotations
-                .insert("io.containerd.image.name".into(), name.to_string());
-            named
-                .annotations
-                .insert("org.opencontainers.image.ref.name".into(), tag.clone());
-            entries.push(named);
-            let top = content
-                .layers
-                .last()
-                .map_or(image.id.hex(), |layer| layer.digest.hex());
-            repositories
-                .entry(name.familiar_name())
-                .or_default()
-                .insert(tag, top.to_owned());
-        }
-        let tags: Vec<_> = image.names.iter().map(Reference::familiar).collect();
-        let mut item = json!({
-            "Config": path(&image.id),
-            "RepoTags": if tags.is_empty() { serde_json::Value::Null } else { json!(tags) },
-            "Layers": content.layers.iter().map(|layer| path(&layer.digest)).collect::<Vec<_>>(),
-        });
-        let sources = content.sources();
-        if !sources.is_empty() {
-            item["LayerSources"] = json!(sources);
-        }
-        items.push(item);
-    }
-    table(
-        archive,
-        "index.json",
-        &json!({"schemaVersion": 2, "mediaType": OCI_INDEX, "manifests": entries}),
-    )?;
-    table(archive, "manifest.json", &json!(items))?;
-    table(archive, "oci-layout", &json!({"imageLayoutVersion": "1.0.0"}))?;
-    if !repositories.is_empty() {
-        table(archive, "repositories", &json!(repositories))?;
-    }
-    archive.write_all(&[0; 2 * BLOCK]).map_err(broken)
-}
-
 /// An index and the blobs of it that are here, or of its images those asked for; `None` if of none all is here: another
 /// image may have brought a layer packed differently.
 fn indexed(
@@ -255,6 +173,7 @@ fn indexed(
 }
 
 /// Everything that makes up an image.
+#[derive(Clone)]
 pub(crate) struct ImageContent {
     pub config: Vec<u8>,
     pub manifest: Descriptor,
@@ -324,52 +243,4 @@ impl ImageContent {
             platform,
         })
     }
-}
-
-fn path(digest: &Digest) -> String {
-    format!("blobs/sha256/{}", digest.hex())
-}
-
-fn blob(archive: &mut BridgeWriter, blob: &Descriptor, mut source: File) -> Result<()> {
-    header(archive, &path(&blob.digest), tar::EntryType::Regular, blob.size)?;
-    archive.copy(&mut source, blob.size).map_err(broken)?;
-    pad(archive, blob.size)
-}
-
-fn table(archive: &mut BridgeWriter, name: &str, value: &serde_json::Value) -> Result<()> {
-    file(archive, name, value.to_string().as_bytes())
-}
-
-fn file(archive: &mut BridgeWriter, path: &str, text: &[u8]) -> Result<()> {
-    header(archive, path, tar::EntryType::Regular, text.len() as u64)?;
-    archive.write_all(text).map_err(broken)?;
-    pad(archive, text.len() as u64)
-}
-
-fn header(archive: &mut BridgeWriter, path: &str, kind: tar::EntryType, size: u64) -> Result<()> {
-    let mut header = tar::Header::new_gnu();
-    header.set_entry_type(kind);
-    header.set_path(path).map_err(broken)?;
-    header.set_size(size);
-    header.set_mode(if kind == tar::EntryType::Directory {
-        0o755
-    } else {
-        0o644
-    });
-    header.set_uid(0);
-    header.set_gid(0);
-    header.set_mtime(0);
-    header.set_cksum();
-    archive.write_all(header.as_bytes()).map_err(broken)
-}
-
-/// An entry's data ends at a whole block.
-fn pad(archive: &mut BridgeWriter, size: u64) -> Result<()> {
-    let rest = (size % BLOCK as u64) as usize;
-    let missing = (BLOCK - rest) % BLOCK;
-    archive.write_all(&[0; BLOCK][..missing]).map_err(broken)
-}
-
-fn broken(error: io::Error) -> Error {
-    Error::Unreachable(format!("cannot write the archive: {error}"))
 }

@@ -17,7 +17,7 @@ pub const OCI_CONFIG: &str = "application/vnd.oci.image.config.v1+json";
 pub const OCI_LAYER: &str = "application/vnd.oci.image.layer.v1.tar";
 pub const DOCKER_MANIFEST: &str = "application/vnd.docker.distribution.manifest.v2+json";
 pub const DOCKER_INDEX: &str = "application/vnd.docker.distribution.manifest.list.v2+json";
-const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
+pub const DOCKER_CONFIG: &str = "application/vnd.docker.container.image.v1+json";
 /// What configurations are called. The last ones come from registries that once lost the type, and from the clients that
 /// then pushed what they had pulled; Docker takes them too.
 const CONFIGS: [&str; 6] = [
@@ -30,7 +30,7 @@ const CONFIGS: [&str; 6] = [
 ];
 /// Types that say nothing: the document itself has to.
 const VAGUE: [&str; 4] = ["", "application/json", "text/plain", "application/octet-stream"];
-const DOCKER_LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar";
+pub const DOCKER_LAYER: &str = "application/vnd.docker.image.rootfs.diff.tar";
 
 /// No honest manifest or index is larger (4 MiB is also what registries refuse beyond).
 pub const MANIFEST_MAX: u64 = 4 << 20;
@@ -52,15 +52,16 @@ pub struct Descriptor {
 }
 
 /// What BuildKit says of a manifest that is no image: what it is, and of which image manifest it speaks.
-const REFERENCE_TYPE: &str = "vnd.docker.reference.type";
-const REFERENCE_DIGEST: &str = "vnd.docker.reference.digest";
+pub const REFERENCE_TYPE: &str = "vnd.docker.reference.type";
+pub const REFERENCE_DIGEST: &str = "vnd.docker.reference.digest";
+pub const ATTESTATION: &str = "attestation-manifest";
 
 impl Descriptor {
     /// Whether it is listed as statements about an image, not as an image; and about which, by manifest.
     pub(crate) fn attests(&self) -> Option<Option<Digest>> {
         let kind = self.annotations.get(REFERENCE_TYPE).map(String::as_str);
         let about = || Digest::parse(self.annotations.get(REFERENCE_DIGEST)?).ok();
-        (kind == Some("attestation-manifest")).then(about)
+        (kind == Some(ATTESTATION)).then(about)
     }
 
     /// Whether it names no platform that anything could run on.
@@ -239,31 +240,6 @@ impl Document {
         let said = [served, inside].into_iter().find(|kind| !VAGUE.contains(kind));
         said.unwrap_or(usual).to_owned()
     }
-}
-
-/// The same image in Docker's own words, for registries that know no others.
-pub(crate) fn docker_manifest_of(
-    id: &Digest,
-    config: &[u8],
-    layers: &[Descriptor],
-) -> Result<(Descriptor, Vec<u8>)> {
-    let translated = layers.iter().map(|layer| {
-        let packed = layer.media_type.strip_prefix(OCI_LAYER).unwrap_or_default();
-        let kind = format!("{DOCKER_LAYER}{}", packed.replace('+', "."));
-        Descriptor::new(&kind, layer.digest.clone(), layer.size)
-    });
-    let manifest = Manifest {
-        schema_version: 2,
-        media_type: DOCKER_MANIFEST.to_owned(),
-        config: Descriptor::new(DOCKER_CONFIG, id.clone(), config.len() as u64),
-        layers: translated.collect(),
-    };
-    let text =
-        serde_json::to_vec(&manifest).map_err(|e| Error::Corrupt(format!("cannot encode manifest: {e}")))?;
-    Ok((
-        Descriptor::new(DOCKER_MANIFEST, Digest::of(&text), text.len() as u64),
-        text,
-    ))
 }
 
 impl Index {

@@ -141,6 +141,20 @@ impl Reference {
 }
 
 /// The full form, defaults spelled out; parses back to the same reference.
+impl Reference {
+    /// As attestations name an image: `pkg:docker/alpine@3?platform=linux%2Famd64`.
+    pub fn package_url(&self, platform: &super::platform::Platform) -> String {
+        let name = self.familiar_name().replace(':', "%3A");
+        let version = self.tag().map(|tag| format!("@{tag}")).unwrap_or_default();
+        let digest = self
+            .digest()
+            .map(|digest| format!("digest={digest}&"))
+            .unwrap_or_default();
+        let platform = platform.to_string().replace('/', "%2F");
+        format!("pkg:docker/{name}{version}?{digest}platform={platform}")
+    }
+}
+
 impl fmt::Display for Reference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.suffixed(self.repository()))

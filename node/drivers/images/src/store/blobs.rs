@@ -10,11 +10,11 @@ use sha2::{Digest as _, Sha256};
 use crate::error::{Error, Result};
 use crate::spec::digest::Digest;
 use crate::spec::manifest::Descriptor;
-use crate::store::Store;
 use crate::store::block::{Block, DirectWriter};
 use crate::store::files::{sync_directory, unique};
 use crate::store::partial_download::PartialDownload;
 use crate::store::writeback::{self, Writeback};
+use crate::store::{Lease, Store};
 
 /// A blob of at least so many bytes goes past the page cache: it is read again only by who wants to have it elsewhere.
 pub(super) const LARGE: u64 = 32 << 20;
@@ -52,6 +52,16 @@ impl Store {
         written.map_err(|e| Error::storage("write blob", writer.path(), e))?;
         let (digest, _) = writer.store(self, None)?;
         Ok(digest)
+    }
+
+    /// The same under a lease. Nothing is written if the blob is here.
+    pub fn keep_blob(&self, lease: &mut Lease, bytes: &[u8]) -> Result<()> {
+        let digest = Digest::of(bytes);
+        lease.pin(&digest);
+        match self.has_blob(&digest) {
+            true => Ok(()),
+            false => self.put_blob(bytes).map(drop),
+        }
     }
 
     /// Makes the blobs stored so far durable.

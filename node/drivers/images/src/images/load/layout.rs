@@ -13,7 +13,7 @@ use crate::spec::platform::Platform;
 use crate::spec::reference::Reference;
 use crate::store::Lease;
 
-use super::{DEPTH_MAX, Found, blob_path, keep, missing, text_of};
+use super::{DEPTH_MAX, Found, blob_path, missing, text_of};
 
 /// Whether an `index.json` leads to images for several platforms.
 pub(super) fn has_indexes(text: &[u8]) -> bool {
@@ -46,7 +46,7 @@ pub(super) fn entry(
         let text = text_of(archive, &descriptor, MANIFEST_MAX)?;
         match Document::parse(&text, &descriptor.media_type)? {
             Document::Manifest(manifest) => {
-                keep(store, lease, &text)?;
+                store.keep_blob(lease, &text)?;
                 let found = Found {
                     images: vec![image(store, archive, lease, &descriptor, manifest)?],
                     names: Names { names, index: None },
@@ -61,7 +61,7 @@ pub(super) fn entry(
                     .ok_or_else(|| Error::InvalidParameter(format!("{} is empty", descriptor.digest)))?;
             }
             Document::Index(index) => {
-                keep(store, lease, &text)?;
+                store.keep_blob(lease, &text)?;
                 let mut descriptor = descriptor.plain();
                 if descriptor.media_type.is_empty() {
                     descriptor.media_type = index.kind().to_owned();
@@ -127,7 +127,7 @@ fn images(
         if !whole && platforms.is_empty() && index.manifests.len() > 1 {
             continue;
         }
-        keep(store, lease, &text)?;
+        store.keep_blob(lease, &text)?;
         images.push(image(store, archive, lease, own, manifest)?);
         for listed in index.attestations(&own.digest) {
             attestation(store, archive, lease, listed)?;
@@ -148,7 +148,7 @@ fn image(
     manifest: Manifest,
 ) -> Result<Incoming> {
     let raw = text_of(archive, &manifest.config, CONFIG_MAX)?;
-    keep(store, lease, &raw)?;
+    store.keep_blob(lease, &raw)?;
     for layer in &manifest.layers {
         blob(store, archive, lease, layer)?;
     }
@@ -177,7 +177,7 @@ fn attestation(
         for own in blobs(&manifest) {
             blob(store, archive, lease, own)?;
         }
-        keep(store, lease, &text)?;
+        store.keep_blob(lease, &text)?;
     }
     Ok(())
 }

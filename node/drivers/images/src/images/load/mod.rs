@@ -260,8 +260,8 @@ fn docker(
             )
         }
     };
-    keep(store, lease, &raw)?;
-    keep(store, lease, &text)?;
+    store.keep_blob(lease, &raw)?;
+    store.keep_blob(lease, &text)?;
     let names = item.repo_tags.unwrap_or_default();
     let names = names
         .iter()
@@ -306,15 +306,6 @@ fn text_of(archive: &mut Archive, descriptor: &Descriptor, limit: u64) -> Result
     match Digest::of(&text) == descriptor.digest {
         true => Ok(text),
         false => Err(Error::Corrupt(format!("{path} does not match its digest"))),
-    }
-}
-
-fn keep(store: &Arc<ImageStore>, lease: &mut Lease, text: &[u8]) -> Result<()> {
-    let digest = Digest::of(text);
-    lease.pin(&digest);
-    match store.has_blob(&digest) {
-        true => Ok(()),
-        false => store.put_blob(text).map(drop),
     }
 }
 

@@ -4,7 +4,7 @@
 //! next push knows what came of it and asks the registry first.
 
 pub(super) mod blob;
-mod pack;
+pub(super) mod pack;
 pub(super) mod plan;
 
 use std::sync::Arc;
@@ -16,11 +16,10 @@ use tokio::task::JoinSet;
 use crate::error::{Error, Result};
 use crate::images::Images;
 use crate::images::image_store::Names;
-use crate::images::install::manifest_of;
 use crate::progress::Sink;
 use crate::registry::{Access, Session};
-use crate::spec::digest::Digest;
-use crate::spec::manifest::{Descriptor, OCI_MANIFEST, docker_manifest_of};
+use crate::spec::documents::{Annotations, MediaTypes};
+use crate::spec::manifest::Descriptor;
 use crate::spec::platform::Platform;
 use crate::spec::reference::Reference;
 use crate::store::Lease;
@@ -130,13 +129,18 @@ impl Images {
                 session.put_manifest(tag, &top.0, &top.1).await?;
                 top.0
             }
-            Text::Made { id, config } => {
+            Text::Made {
+                id,
+                config,
+                annotations,
+            } => {
                 let layers: Vec<Descriptor> = sent
                     .into_iter()
                     .flatten()
                     .filter(|blob| blob.digest != id)
                     .collect();
-                self.push_made(session, name, &id, &config, &layers).await?
+                self.push_made(session, name, &config, &layers, &annotations)
+                    .await?
             }
         };
         let id = plan.id;
@@ -163,18 +167,17 @@ impl Images {
         &self,
         session: &Session,
         name: &Reference,
-        id: &Digest,
         config: &[u8],
         layers: &[Descriptor],
+        annotations: &Annotations,
     ) -> Result<Descriptor> {
-        let (_, text) = manifest_of(id, config, layers)?;
-        let descriptor = Descriptor::new(OCI_MANIFEST, Digest::of(&text), text.len() as u64);
+        let (descriptor, text) = MediaTypes::Oci.manifest(config, layers, annotations)?;
         let tag = name.tag().unwrap_or_default();
         match session.put_manifest(tag, &descriptor, &text).await {
             Ok(()) => Ok(descriptor),
             Err(Error::Refused(why)) => {
                 tracing::debug!("the registry of {name} takes no OCI manifest: {why}");
-                let (descriptor, text) = docker_manifest_of(id, config, layers)?;
+                let (descriptor, text) = MediaTypes::Docker.manifest(config, layers, &Annotations::new())?;
                 session.put_manifest(tag, &descriptor, &text).await?;
                 Ok(descriptor)
             }

@@ -19,7 +19,7 @@ const STORED_MAX: usize = 0xffff;
 const LEVEL: u32 = 5;
 
 /// Compresses `source` into `target`. The same bytes always give the same result, on however many processors.
-pub(super) fn gzip(source: &mut impl Read, target: &mut impl Write, threads: usize) -> io::Result<()> {
+pub(crate) fn gzip(source: &mut impl Read, target: &mut impl Write, threads: usize) -> io::Result<()> {
     // No name, no time: the digest is to depend on the content alone.
     target.write_all(&[0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff])?;
     let mut crc = Crc::new();

@@ -8,6 +8,7 @@ use crate::images::image_store::indexes::{Kind, best};
 use crate::images::lookup::{find, for_platform};
 use crate::images::save::ImageContent;
 use crate::spec::digest::Digest;
+use crate::spec::documents::{Annotations, annotations_of};
 use crate::spec::manifest::{Descriptor, MANIFEST_MAX, OCI_LAYER};
 use crate::spec::platform::Platform;
 use crate::spec::reference::Reference;
@@ -32,7 +33,11 @@ pub(super) enum Text {
         top: (Descriptor, Vec<u8>),
     },
     /// Made when the layers are packed.
-    Made { id: Digest, config: Vec<u8> },
+    Made {
+        id: Digest,
+        config: Vec<u8>,
+        annotations: Annotations,
+    },
 }
 
 pub(super) struct Plan {
@@ -180,6 +185,7 @@ impl Plan {
             Text::Made {
                 id: id.clone(),
                 config: content.config,
+                annotations: annotations_of(&content.text),
             }
         } else {
             Text::Ready {

@@ -1,0 +1,157 @@
+//! What `--output type=…,key=value` and `--annotation` mean.
+
+use shoal_api_buildkit::control::Exporter;
+use shoal_node_builder::{
+    Annotation, AnnotationLevel, Destination, Error, FileOptions, ImageOptions, Job, Output, Result,
+};
+use shoal_node_drivers_images::{Codec, LayerCompression, MediaTypes, Platform};
+
+/// Attributes of BuildKit that would change the result and are not built here.
+const UNSUPPORTED: [&str; 2] = ["push-by-digest", "oci-artifact"];
+
+pub(crate) fn output(exporter: &Exporter, job: &Job) -> Result<Output> {
+    let flag = |name: &str| {
+        exporter
+            .attributes
+            .get(name)
+            .map(|value| boolean(name, value))
+            .transpose()
+    };
+    let files = FileOptions {
+        split: flag("platform-split")?,
+        ..FileOptions::default()
+    };
+    let destination = match exporter.r#type.as_str() {
+        "local" => return Ok(Output::Files(files)),
+        "tar" => return Ok(Output::Tar(files)),
+        "moby" | "image" if flag("push")? == Some(true) => Destination::Registry,
+        "moby" | "image" => Destination::Store,
+        "oci" | "docker" if flag("tar")? == Some(false) => Destination::Layout,
+        "oci" | "docker" => Destination::Archive,
+        other => return Err(Error::invalid(format!("exporter {other:?} could not be found"))),
+    };
+    for name in UNSUPPORTED {
+        if flag(name)? == Some(true) {
+            return Err(Error::invalid(format!(
+                "the output's attribute {name} is not supported"
+            )));
+        }
+    }
+    let names = exporter.attributes.get("name").map_or("", String::as_str);
+    let annotations = exporter
+        .attributes
+        .iter()
+        .filter_map(|(key, value)| Some(annotation(key.strip_prefix("annotation")?, value)));
+    let index = job.build_args.get_key_value("BUILDKIT_MULTI_PLATFORM");
+    let image = ImageOptions {
+        destination,
+        names: crate::options::list(names).map(str::to_owned).collect(),
+        annotations: annotations.collect::<Result<_>>()?,
+        attestations: Vec::new(),
+        index: index.map_or(Ok(false), |(name, value)| boolean(name, value))?,
+        compression: compression(exporter, flag("force-compression")? == Some(true))?,
+        media_types: MediaTypes::Oci,
+        clamp_times: (flag("rewrite-timestamp")? == Some(true))
+            .then(|| epoch(job))
+            .transpose()?,
+    };
+    // Docker's manifests have no annotations.
+    Ok(Output::Image(match flag("oci-mediatypes")? {
+        Some(false) if image.annotations.is_empty() => ImageOptions {
+            media_types: MediaTypes::Docker,
+            ..image
+        },
+        _ => image,
+    }))
+}
+
+/// As Go reads it; a key without a value is true.
+pub(crate) fn boolean(name: &str, value: &str) -> Result<bool> {
+    match value.to_ascii_lowercase().as_str() {
+        "" | "1" | "t" | "true" => Ok(true),
+        "0" | "f" | "false" => Ok(false),
+        _ => Err(Error::invalid(format!(
+            "invalid {name} {value:?}: it is neither true nor false"
+        ))),
+    }
+}
+
+/// `name` is what follows `annotation`: `.KEY`, `-index.KEY`, `-manifest[linux/arm64].KEY`.
+fn annotation(name: &str, value: &str) -> Result<Annotation> {
+    let invalid = || Error::invalid(format!("invalid attribute \"annotation{name}\""));
+    let (level, rest) = name.split_at(name.find(['.', '[']).ok_or_else(invalid)?);
+    let (platform, rest) = match rest.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
+        Some((platform, rest)) => (Some(Platform::parse(platform).map_err(|_| invalid())?), rest),
+        None => (None, rest),
+    };
+    let key = rest.strip_prefix('.').filter(|key| !key.is_empty());
+    Ok(Annotation {
+        level: match (level, &platform) {
+            ("" | "-manifest", _) => AnnotationLevel::Manifest,
+            ("-manifest-descriptor", _) => AnnotationLevel::ManifestDescriptor,
+            ("-index", None) => AnnotationLevel::Index,
+            ("-index-descriptor", None) => AnnotationLevel::IndexDescriptor,
+            _ => return Err(invalid()),
+        },
+        platform,
+        key: key.ok_or_else(invalid)?.to_owned(),
+        value: value.to_owned(),
+    })
+}
+
+fn compression(exporter: &Exporter, force: bool) -> Result<Option<LayerCompression>> {
+    let level = exporter.attributes.get("compression-level").map(|level| {
+        let number = level.parse().ok().filter(|number| *number <= 22u8);
+        number.ok_or_else(|| {
+            Error::invalid(format!(
+                "invalid compression-level {level:?}: it goes from 0 to 22"
+            ))
+        })
+    });
+    let level = level.transpose()?;
+    let codec = match exporter.attributes.get("compression").map(String::as_str) {
+        None if level.is_none() && !force => return Ok(None),
+        None | Some("gzip") => Codec::Gzip,
+        Some("zstd") => Codec::Zstd,
+        Some("uncompressed") => Codec::Uncompressed,
+        Some(other) => {
+            return Err(Error::invalid(format!(
+                "unsupported compression type {other}: use gzip, zstd or uncompressed"
+            )));
+        }
+    };
+    Ok(Some(LayerCompression { codec, level, force }))
+}
+
+fn epoch(job: &Job) -> Result<u64> {
+    let seconds = job
+        .build_args
+        .get("SOURCE_DATE_EPOCH")
+        .and_then(|seconds| seconds.parse().ok());
+    seconds.ok_or_else(|| Error::invalid("rewrite-timestamp needs --build-arg SOURCE_DATE_EPOCH=SECONDS"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn annotations_have_a_level_and_a_platform() {
+        let read = annotation("-manifest-descriptor[linux/arm64/v8.2].a.b[0]", "v").expect("annotation");
+        assert_eq!(
+            (read.level, &read.key[..]),
+            (AnnotationLevel::ManifestDescriptor, "a.b[0]")
+        );
+        assert_eq!(read.platform, Some(Platform::new("linux", "arm64", "v8.2")));
+        for wrong in [
+            "",
+            ".",
+            "-layer.k",
+            "-index[linux/amd64].k",
+            "[linux/amd64.k",
+            "[].k",
+        ] {
+            assert!(annotation(wrong, "v").is_err(), "{wrong}");
+        }
+    }
+}
