@@ -3,6 +3,7 @@
 //! A step's key is made of its instruction, of what it reads, and of the layers below it. So a step that was run again and came
 //! to the same layer leads to the same keys after it.
 
+mod link;
 mod publish;
 mod reuse;
 
@@ -186,14 +187,15 @@ impl Solving {
             .iter()
             .zip(inputs)
             .map(|(input, running)| self.files(input, running));
-        let (parent, files) = try_join(parent, try_join_all(files)).await?;
-        let made = self.made(&step, &vertex, parent, files).await.map_err(|error| {
-            let location = Location {
+        let at_its_line = |error: Error| {
+            error.at(Location {
                 lines: vec![(step.lines.first, step.lines.last)],
                 ..self.prepared.dockerfile.clone()
-            };
-            error.at(location).in_vertex(&vertex.id)
-        });
+            })
+        };
+        let (parent, files) = try_join(parent, try_join_all(files)).await.map_err(at_its_line)?;
+        let made = self.linked_or_made(&step, &vertex, parent, files).await;
+        let made = made.map_err(|error| at_its_line(error).in_vertex(&vertex.id));
         if let Err(error) = &made {
             self.prepared.vertices.complete(vertex, false, Some(error)).await;
         }
