@@ -10,6 +10,7 @@ pub(crate) struct Exchange(Arc<Flags>);
 struct Flags {
     taken_over: AtomicBool,
     upgrade_added: AtomicBool,
+    http2: AtomicBool,
     request_unfinished: AtomicBool,
 }
 
@@ -30,6 +31,15 @@ impl Exchange {
 
     pub(super) fn has_upgrade_added(&self) -> bool {
         self.0.upgrade_added.load(Ordering::Relaxed)
+    }
+
+    /// The client speaks HTTP/2 without an upgrade, and takes no answer in HTTP/1.1.
+    pub(super) fn set_http2(&self) {
+        self.0.http2.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn is_http2(&self) -> bool {
+        self.0.http2.load(Ordering::Relaxed)
     }
 
     /// Whether the client has more of the present request to send, as far as its framing says.

@@ -1,5 +1,5 @@
 //! Answers attach and exec as clients without `Upgrade` expect it: hyper's `101` becomes `200 OK` and a raw stream without
-//! a length.
+//! a length. A client that began with HTTP/2 gets no head at all.
 
 use super::exchange::Exchange;
 use super::head::{end_of_reply, without_upgrade};
@@ -54,7 +54,9 @@ impl<IO: AsyncWrite + Unpin> AsyncWrite for Replies<IO> {
         }
         this.head.extend_from_slice(bytes);
         if let Some(end) = end_of_reply(&this.head) {
-            this.out = without_upgrade(&this.head[..end]);
+            if !this.exchange.is_http2() {
+                this.out = without_upgrade(&this.head[..end]);
+            }
             this.out.extend_from_slice(&this.head[end..]);
             this.head = Vec::new();
             this.exchange.set_upgrade_added(false);

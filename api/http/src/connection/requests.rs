@@ -18,6 +18,9 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 /// The most that a request's head may hold; hyper answers 431 beyond its own, smaller bound.
 const HEAD_BYTES_MAX: usize = 512 << 10;
 const READ_BYTES: usize = 16 << 10;
+/// Since API 1.53 gRPC clients may speak HTTP/2 on the socket at once. That counts as `POST /grpc`, for authorization plugins too.
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\n";
+const GRPC_UPGRADE: &[u8] = b"POST /grpc HTTP/1.1\r\nHost: \r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n";
 
 pub(super) struct Requests<IO> {
     io: IO,
@@ -62,7 +65,15 @@ impl<IO> Requests<IO> {
         };
         self.searched = 0;
         self.idle.works();
-        let mut head = self.ahead.split_to(end);
+        // Once only: the preface stays in `ahead`, and after a refusal hyper ends the connection at it.
+        let is_http2 = self.ahead.starts_with(HTTP2_PREFACE) && !self.exchange.is_http2();
+        let mut head = match is_http2 {
+            true => {
+                self.exchange.set_http2();
+                BytesMut::from(GRPC_UPGRADE)
+            }
+            false => self.ahead.split_to(end),
+        };
         if let Some(escaped) = with_escaped_target(&head) {
             head = BytesMut::from(&escaped[..]);
         }
@@ -71,7 +82,7 @@ impl<IO> Requests<IO> {
         if adds_upgrade {
             head = BytesMut::from(&with_upgrade(&head)[..]);
         }
-        self.exchange.set_upgrade_added(adds_upgrade);
+        self.exchange.set_upgrade_added(adds_upgrade || is_http2);
         self.framing.head(&facts);
         self.head = head;
         true
