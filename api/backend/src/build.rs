@@ -52,12 +52,22 @@ pub struct BuildImage {
     pub buildkit: bool,
     /// Of an open `/session` that has the context; with `buildkit` only.
     pub session: String,
+    /// What becomes of the result instead of an image; with `session` only.
+    pub outputs: Vec<BuildOutput>,
     /// By which the build can be cancelled.
     pub build_id: String,
     /// By registry, as clients name them.
     pub registries: BTreeMap<String, AuthConfig>,
     /// A tar of the context, plain or packed.
     pub body: BoxStream<Result<Bytes>>,
+}
+
+/// One `--output`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct BuildOutput {
+    /// `local`, `tar`, `oci`, …
+    pub kind: String,
+    pub attributes: BTreeMap<String, String>,
 }
 
 /// What may go of the build cache. Without any of it, what no image needs.

@@ -92,6 +92,11 @@ impl Builder {
         })
     }
 
+    /// What the build cache may have of the disk.
+    pub fn space(&self) -> Option<Space> {
+        self.inner.config.space
+    }
+
     /// Runs what is not in the cache. Returns when all steps are done.
     pub async fn solve(&self, job: Job) -> Result<Solved> {
         let prepared = tokio::select! {

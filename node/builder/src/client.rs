@@ -36,6 +36,13 @@ pub trait Client: Send + Sync + 'static {
         Err(crate::Error::not_found(format!("unset ssh forward key {id}")))
     }
 
+    /// A directory in OCI's layout, by the name that the client gave it.
+    async fn layout(&self, store: &str) -> Result<Arc<dyn BlobStore>> {
+        Err(crate::Error::not_found(format!(
+            "the client offers no OCI layout {store}"
+        )))
+    }
+
     /// Credentials for a registry, by its host; `docker.io` for Docker Hub.
     async fn login(&self, host: &str) -> Result<Option<AuthConfig>> {
         let _ = host;

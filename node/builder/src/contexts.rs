@@ -32,6 +32,7 @@ pub(crate) struct Contexts {
     context: Context,
     named: BTreeMap<String, Context>,
     vertices: Vertices,
+    keep_git_dir: bool,
     /// What steps read, by source.
     wanted: Mutex<HashMap<String, Wanted>>,
     ignore: Mutex<Option<Patterns>>,
@@ -49,6 +50,10 @@ impl Contexts {
             context: job.context.clone(),
             named: job.contexts.clone(),
             vertices,
+            keep_git_dir: job
+                .build_args
+                .get("BUILDKIT_CONTEXT_KEEP_GIT_DIR")
+                .is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true")),
             wanted: Mutex::default(),
             ignore: Mutex::default(),
             files: Mutex::default(),
@@ -67,7 +72,14 @@ impl Contexts {
             Context::Remote(url) => {
                 let once = self.fetched.lock().entry(url.clone()).or_default().clone();
                 let fetch = || async {
-                    let fetched = files::fetch(&self.inner.images, &self.inner.folders, url).await?;
+                    let fetched = files::fetch(
+                        &self.inner.images,
+                        &self.inner.folders,
+                        &self.client,
+                        url,
+                        self.keep_git_dir,
+                    )
+                    .await?;
                     Ok::<_, Error>(Arc::new(fetched))
                 };
                 let fetched = once.get_or_try_init(fetch).await?;
@@ -77,22 +89,22 @@ impl Contexts {
                 let top = solved.results.first().and_then(|built| built.top.as_ref());
                 Files::layers(&self.inner.images, top).await
             }
-            Context::Image(name) => Err(Error::invalid(format!(
+            Context::Image(name) | Context::Layout { store: name, .. } => Err(Error::invalid(format!(
                 "the image {name} cannot be the build context"
             ))),
         }
     }
 
-    /// The text of the context's `.dockerignore`.
-    pub async fn ignore_file(&self) -> Result<Option<Vec<u8>>> {
-        if !matches!(self.context, Context::Client(_) | Context::Remote(_)) {
+    /// The text of a context's `.dockerignore`.
+    pub async fn ignore_file(&self, context: &Context) -> Result<Option<Vec<u8>>> {
+        if !matches!(context, Context::Client(_) | Context::Remote(_)) {
             return Ok(None);
         }
         let wanted = Wanted {
             follow: vec![IGNORE_FILE.to_owned()],
             exclude: Vec::new(),
         };
-        let files = self.open(&self.context, &wanted).await?;
+        let files = self.open(context, &wanted).await?;
         read_file(&files, IGNORE_FILE, IGNORE_BYTES_MAX)
     }
 
@@ -160,12 +172,12 @@ impl Contexts {
                 self.context(&shown, context, source).await
             }
             Source::Url(url) => {
-                let (folder, digest) = files::download(images, folders, url).await?;
+                let (folder, digest) = files::download(images, folders, &self.client, url).await?;
                 let path = folder.path().to_owned();
                 Ok(Files::directory(&path, folder)?.with_identity(digest))
             }
             Source::Git(git) => {
-                let (folder, commit) = files::clone(folders, git).await?;
+                let (folder, commit) = files::clone(folders, &self.client, git).await?;
                 let path = files::checkout(&folder, &git.directory)?;
                 Ok(Files::directory(&path, folder)?.with_identity(commit))
             }
@@ -175,7 +187,14 @@ impl Contexts {
     }
 
     async fn context(&self, shown: &str, context: &Context, source: &Source) -> Result<Files> {
-        let wanted = self.wanted.lock().get(&name(source)).cloned().unwrap_or_default();
+        let mut wanted = self.wanted.lock().get(&name(source)).cloned().unwrap_or_default();
+        if let (Context::Client(_), Source::Named(name)) = (context, source)
+            && let Some(text) = self.ignore_file(context).await?
+        {
+            let own = Patterns::parse(&text)
+                .map_err(|e| Error::invalid(format!("error from {IGNORE_FILE} of {name}: {e}")))?;
+            wanted.exclude = own.lines().to_vec();
+        }
         let files = self.vertices.within(shown, self.open(context, &wanted)).await?;
         let ignore = self.ignore.lock().clone();
         // A client leaves out by itself what is to be ignored.

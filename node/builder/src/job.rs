@@ -41,6 +41,8 @@ pub struct Job {
     pub network: Network,
     /// Steps that ask for it run on the host's network. With `network` that is what all of them do.
     pub host_network_allowed: bool,
+    /// `RUN --security=insecure` may run.
+    pub insecure_allowed: bool,
     /// Name, address or `host-gateway`.
     pub hosts: Vec<(String, String)>,
     pub hostname: String,
@@ -72,6 +74,7 @@ impl Job {
             push_to: Vec::new(),
             network: Network::Default,
             host_network_allowed: false,
+            insecure_allowed: false,
             hosts: Vec::new(),
             hostname: String::new(),
             limits: Limits::default(),
@@ -92,6 +95,8 @@ pub enum Context {
     Remote(String),
     /// An image by its reference.
     Image(String),
+    /// An image in an OCI layout of the client, by the digest of its manifest or index.
+    Layout { store: String, digest: Digest },
     /// The result of another build.
     Solved(Arc<Solved>),
 }

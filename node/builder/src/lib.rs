@@ -38,6 +38,7 @@ mod glob;
 mod job;
 #[cfg(test)]
 mod mutated;
+mod oci_layout;
 mod origin;
 mod prepare;
 mod progress;
@@ -45,13 +46,14 @@ mod runner;
 mod snapshot;
 mod solve;
 mod space;
+mod ssh_agent;
 mod steps;
 mod transcript;
 mod vertices;
 
 pub use builder::{Builder, Built, Config, Solved};
 pub use cache::peers::{Peers, StepOffer};
-pub use classic::Builds;
+pub use classic::{Builds, Sessions};
 pub use client::{BlobStore, Client, Connection, Secret, Tree, Wanted};
 pub use emulation::emulated_platforms;
 pub use error::{Error, Kind, Location, Result};
@@ -59,7 +61,8 @@ pub use export::{
     Annotation, AnnotationLevel, Destination, Directory, ExportResult, FileOptions, Image, ImageOptions,
     Output,
 };
-pub use job::{CacheExport, CacheTarget, CacheImport, Context, Job, NoCache};
+pub use files::FreeSpace;
+pub use job::{CacheExport, CacheImport, CacheTarget, Context, Job, NoCache};
 pub use origin::{Material, Origin};
 pub use progress::{Event, Log, Progress, Status, Stream, Vertex, Warning};
 pub use runner::{Limits, Mount, Network, Run, Runner, Source};

@@ -8,16 +8,17 @@ use shoal_node_core_build::{
     self as language, ConfigFile, Dockerfile, Graph, GraphOutcome, ImageName, Op, Options, Patterns, Sandbox,
     Step, StepId,
 };
-use shoal_node_drivers_images::{Digest, Platform};
+use shoal_node_drivers_images::{Digest, Platform, Sealed};
 use shoal_node_os::root;
 
 use crate::bases::{self, Search};
-use crate::builder::{Builder, Built, Solved};
+use crate::builder::{Builder, Built};
 use crate::client::Wanted;
 use crate::contexts::Contexts;
 use crate::error::{Error, Location, Result};
 use crate::files::Files;
 use crate::job::{Context, Job, NoCache};
+use crate::oci_layout;
 use crate::origin::Material;
 use crate::progress::{Event, Warning};
 use crate::runner::Network;
@@ -25,7 +26,7 @@ use crate::vertices::Vertices;
 
 const DOCKERFILE_BYTES_MAX: u64 = 16 << 20;
 const IGNORE_BYTES_MAX: u64 = 1 << 20;
-/// Names the result of another build where an image is expected.
+/// Names the result of another build, or an OCI layout, where an image is expected.
 const RESULT: &str = "build-result://";
 
 /// What a build consists of.
@@ -51,6 +52,7 @@ pub(crate) struct Base {
     pub file: ConfigFile,
     /// The image itself, or what another build made it from.
     pub materials: Vec<Material>,
+    _layers: Option<Sealed>,
 }
 
 impl Builder {
@@ -59,7 +61,13 @@ impl Builder {
         let contexts = Contexts::new(self.inner.clone(), job, vertices.clone());
         let shown = job.dockerfile.rsplit('/').next().unwrap_or_default();
         let loading = format!("[internal] load build definition from {shown}");
-        let (name, text, own) = vertices.within(&loading, read(&contexts, job)).await?;
+        // Side by side: each costs round trips to the client.
+        let (dockerfile, ignore) = tokio::join!(
+            biased;
+            vertices.within(&loading, read(&contexts, job)),
+            vertices.within("[internal] load .dockerignore", contexts.ignore_file(&job.context)),
+        );
+        let (name, text, own) = dockerfile?;
         let dockerfile = Location {
             file: name.rsplit('/').next().unwrap_or_default().to_owned(),
             text: text.clone().into(),
@@ -79,10 +87,7 @@ impl Builder {
         let parsed = Dockerfile::parse(&dockerfile.file, &text).map_err(&fault)?;
         let ignore = match own {
             Some(own) => Some(own),
-            None => {
-                let loading = "[internal] load .dockerignore";
-                vertices.within(loading, contexts.ignore_file()).await?
-            }
+            None => ignore?,
         };
         let ignore = ignore.map(|text| Patterns::parse(&text)).transpose();
         let ignore = ignore.map_err(|e| Error::invalid(format!("error from .dockerignore: {e}")))?;
@@ -146,8 +151,14 @@ impl Builder {
         vertices: &Vertices,
         name: &ImageName,
     ) -> Result<(ImageName, language::BaseImage, Base)> {
-        if let Some(solved) = result(job, &name.name) {
-            let (image, base) = of_result(solved, name)?;
+        let given = name.name.strip_prefix(RESULT);
+        if let Some((shown, context)) = given.and_then(|given| job.contexts.get_key_value(given)) {
+            let base = self.base_of_context(job, context, shown, &name.platform).await?;
+            let image = language::BaseImage {
+                shown: shown.clone(),
+                digest: base.top.as_ref().map_or("none", Digest::as_str).to_owned(),
+                file: base.file.clone(),
+            };
             return Ok((name.clone(), image, base));
         }
         let search = Search {
@@ -169,10 +180,53 @@ impl Builder {
         let described = bases::described(&name.name, &image);
         let base = Base {
             top: image.layers.last().cloned(),
+            _layers: image.layers.last().and_then(|top| self.inner.images.sealed(top)),
             file: described.file.clone(),
             materials: vec![Material::image(&name.name, &name.platform, bases::digest(&image))],
         };
         Ok((name.clone(), described, base))
+    }
+
+    async fn base_of_context(
+        &self,
+        job: &Job,
+        context: &Context,
+        name: &str,
+        platform: &Platform,
+    ) -> Result<Base> {
+        let missing = || Error::not_found(format!("the context {name} has no image"));
+        let (file, layers, materials) = match context {
+            Context::Solved(solved) => {
+                let rank = |built: &&Built| platform.rank(&built.platform).unwrap_or(u32::MAX);
+                let built = solved
+                    .results
+                    .iter()
+                    .min_by_key(rank)
+                    .ok_or_else(missing)?
+                    .clone();
+                (
+                    built.config,
+                    built._layers,
+                    Vec::from_iter(built.origin.materials),
+                )
+            }
+            Context::Layout { store, digest } => {
+                let layout = job.client.layout(store).await?;
+                let (file, layers) = oci_layout::read(&self.inner.images, &*layout, digest, platform).await?;
+                let material = Material {
+                    uri: format!("pkg:oci/{name}"),
+                    digest: digest.to_string(),
+                };
+                (file, layers, vec![material])
+            }
+            _ => return Err(missing()),
+        };
+        Ok(Base {
+            top: layers.as_ref().map(|top| top.chain.clone()),
+            file,
+            materials,
+            _layers: layers,
+        })
     }
 }
 
@@ -182,38 +236,13 @@ fn allowed(job: &Job, step: &Step) -> Result<()> {
         return Ok(());
     };
     let host_network = job.host_network_allowed || job.network == Network::Host;
-    if run.insecure {
+    if run.insecure && !job.insecure_allowed {
         return Err(Error::invalid("security.insecure is not allowed"));
     }
     if run.network == language::Network::Host && !host_network {
         return Err(Error::invalid("network.host is not allowed"));
     }
     Ok(())
-}
-
-fn result<'a>(job: &'a Job, name: &str) -> Option<&'a Solved> {
-    match job.contexts.get(name.strip_prefix(RESULT)?)? {
-        Context::Solved(solved) => Some(solved),
-        _ => None,
-    }
-}
-
-fn of_result(solved: &Solved, name: &ImageName) -> Result<(language::BaseImage, Base)> {
-    let rank = |built: &&Built| name.platform.rank(&built.platform).unwrap_or(u32::MAX);
-    let built = solved.results.iter().min_by_key(rank);
-    let built = built.ok_or_else(|| Error::not_found(format!("{} has no result", name.name)))?;
-    let file = built.config.clone();
-    let image = language::BaseImage {
-        shown: name.name.trim_start_matches(RESULT).to_owned(),
-        digest: built.top.as_ref().map_or("none", Digest::as_str).to_owned(),
-        file: file.clone(),
-    };
-    let base = Base {
-        top: built.top.clone(),
-        file,
-        materials: built.origin.materials.iter().cloned().collect(),
-    };
-    Ok((image, base))
 }
 
 /// The Dockerfile's path and text, and the `.dockerignore` that is its own.
@@ -260,7 +289,9 @@ fn options(job: &Job, ignore: Option<Patterns>) -> Options {
     let contexts = job.contexts.iter().map(|(name, context)| {
         let context = match context {
             Context::Image(reference) => language::Context::Image(reference.clone()),
-            Context::Solved(_) => language::Context::Image(format!("{RESULT}{name}")),
+            Context::Solved(_) | Context::Layout { .. } => {
+                language::Context::Image(format!("{RESULT}{name}"))
+            }
             Context::Client(_) | Context::Remote(_) => language::Context::Files,
         };
         (name.clone(), context)

@@ -174,13 +174,9 @@ async fn run(
 
 fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<BuilderJob, Error> {
     let client = SessionClient {
-        sessions: shared.sessions.clone(),
-        contexts: shared.contexts.clone(),
-        record: job.record.clone(),
-        session: job.request.session.clone(),
         elsewhere: options::elsewhere(wanted.options),
         cache_manifest: job.cache_manifest.clone(),
-        uploaded: Default::default(),
+        ..SessionClient::new(shared, &job.request.session, job.record.clone())
     };
     let mut order = BuilderJob::new(Arc::new(client), job.record.clone());
     order.cancel = job.cancel.child_token();
@@ -188,6 +184,22 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Bu
         let meant = shared.references.meant(wanted.inputs.get(key)?)?;
         Some(meant.solved.clone())
     };
+    let mut entitlements = job.request.entitlements.iter();
+    if let Some(name) = entitlements.find(|name| !shared.settings.entitlements.contains(&name.as_str())) {
+        return Err(Error::invalid(format!(
+            "granting entitlement {name} is not allowed by build daemon configuration"
+        )));
+    }
+    if job
+        .request
+        .source_policy
+        .as_ref()
+        .is_some_and(|policy| !policy.rules.is_empty())
+    {
+        return Err(Error::invalid(
+            "source policies are not supported: replace images with --build-context instead",
+        ));
+    }
     let given = Given {
         entitlements: &job.request.entitlements,
         input: &input,

@@ -20,6 +20,7 @@ use shoal_api_buildkit::control::{
     UpdateBuildHistoryResponse, UsageRecord,
 };
 use shoal_api_buildkit::frontend::Result as Returned;
+use shoal_node_core_build::without_passwords;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -301,11 +302,16 @@ fn remember(shared: &Arc<Shared>, job: &Arc<Job>, ended: &Result<BTreeMap<String
 }
 
 fn described(job: &Job) -> BuildHistoryRecord {
+    let attributes = job
+        .request
+        .frontend_attributes
+        .iter()
+        .map(|(key, value)| (key.clone(), without_passwords(value)));
     let counts = job.record.counts();
     BuildHistoryRecord {
         r#ref: job.request.r#ref.clone(),
         frontend: "dockerfile.v0".into(),
-        frontend_attributes: job.request.frontend_attributes.clone(),
+        frontend_attributes: attributes.collect(),
         exporters: job.request.exporters.clone(),
         created_at: Some(job.created.into()),
         total_steps: counts.total,

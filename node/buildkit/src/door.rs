@@ -17,6 +17,7 @@ use shoal_api_buildkit::MESSAGE_BYTES_MAX;
 use shoal_api_buildkit::content::content_server::ContentServer;
 use shoal_api_buildkit::control::control_server::ControlServer;
 use shoal_api_buildkit::frontend::llb_bridge_server::LlbBridgeServer;
+use shoal_node_builder::Space;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -29,6 +30,10 @@ pub struct Settings {
     /// The engine's id: clients tell builders apart by it.
     pub id: String,
     pub hostname: String,
+    /// What a client may grant with `--allow`: `network.host`, `security.insecure`.
+    pub entitlements: Vec<&'static str>,
+    /// The bounds of the build cache, for `buildx inspect`.
+    pub space: Option<Space>,
     /// What `--add-host NAME:host-gateway` means; clients put it in themselves.
     pub host_gateway: Box<dyn Fn() -> Option<IpAddr> + Send + Sync>,
 }
@@ -36,7 +41,7 @@ pub struct Settings {
 /// The builder as stock clients speak to it. Cheap to clone.
 #[derive(Clone)]
 pub struct BuildKit {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
 }
 
 pub(crate) struct Shared {

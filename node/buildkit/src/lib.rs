@@ -15,6 +15,7 @@
 
 mod bridge;
 mod cache_options;
+mod classic;
 mod content;
 mod control;
 mod door;

@@ -4,7 +4,7 @@ use crate::session::UPLOAD;
 use crate::status;
 use shoal_api_types::container::Ulimit;
 use shoal_node_builder::{Context, Error, Job, Network, NoCache, Solved};
-use shoal_node_drivers_images::Platform;
+use shoal_node_drivers_images::{Digest, Platform};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tonic::Status;
@@ -114,6 +114,17 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
         }
     }
     job.host_network_allowed = given.entitlements.iter().any(|given| given == HOST_NETWORK);
+    job.insecure_allowed = given
+        .entitlements
+        .iter()
+        .any(|given| given == "security.insecure");
+    // A bake whose file is in a repository gives that as the context.
+    if let Some(solved) = (given.input)("context") {
+        job.context = Context::Solved(solved);
+    }
+    if let Some(solved) = (given.input)("dockerfile") {
+        job.dockerfile_context = Context::Solved(solved);
+    }
     let option = |key| options.get(key).filter(|value: &&String| !value.is_empty());
     if let Some(hostname) = option("build-arg:BUILDKIT_SANDBOX_HOSTNAME") {
         job.hostname.clone_from(hostname);
@@ -150,9 +161,12 @@ fn context(value: &str, given: &Given<'_>) -> Result<Context, Error> {
             )
         }
         "oci-layout" => {
-            return Err(Error::invalid(
-                "a directory with an OCI layout cannot be a build context yet",
-            ));
+            let (name, digest) = path.split_once('@').unwrap_or((path, ""));
+            Context::Layout {
+                store: name.split(':').next().unwrap_or(name).to_owned(),
+                digest: Digest::parse(digest)
+                    .map_err(|e| Error::invalid(format!("invalid context {value}: {e}")))?,
+            }
         }
         "http" if path.starts_with("buildkit-session/") => Context::Client(format!(
             "{UPLOAD}{}",

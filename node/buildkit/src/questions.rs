@@ -92,7 +92,7 @@ async fn dockerfile(job: &Job) -> Result<Vec<u8>, Error> {
 fn options(job: &Job) -> Options {
     let context = |context: &Context| match context {
         Context::Image(name) => language::Context::Image(name.clone()),
-        Context::Solved(_) => language::Context::Image(String::new()),
+        Context::Solved(_) | Context::Layout { .. } => language::Context::Image(String::new()),
         Context::Client(_) | Context::Remote(_) => language::Context::Files,
     };
     let contexts = job

@@ -3,8 +3,8 @@
 use crate::door::Settings;
 use shoal_api_buildkit::capabilities::ApiCap;
 use shoal_api_buildkit::definition::Platform;
-use shoal_api_buildkit::workers::{BuildkitVersion, WorkerRecord};
-use shoal_node_builder::emulated_platforms;
+use shoal_api_buildkit::workers::{BuildkitVersion, GcPolicy, WorkerRecord};
+use shoal_node_builder::{Space, emulated_platforms};
 use shoal_node_drivers_images::Platform as Own;
 use std::collections::BTreeMap;
 
@@ -65,8 +65,18 @@ pub(crate) fn worker(settings: &Settings) -> WorkerRecord {
         id: settings.id.clone(),
         labels,
         platforms: platforms(),
-        gc_policy: Vec::new(),
+        gc_policy: settings.space.iter().map(policy).collect(),
         buildkit_version: Some(version()),
+    }
+}
+
+fn policy(space: &Space) -> GcPolicy {
+    let signed = |bytes: u64| i64::try_from(bytes).unwrap_or(i64::MAX);
+    GcPolicy {
+        reserved_space: signed(space.reserved),
+        max_used_space: signed(space.max_used),
+        min_free_space: signed(space.min_free),
+        ..GcPolicy::default()
     }
 }
 

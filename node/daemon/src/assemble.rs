@@ -115,7 +115,7 @@ async fn serve_with(
         containers: Arc::new(engine.containers.clone()),
         execs: Arc::new(engine.execs.clone()),
         images: Arc::new(engine.images.clone()),
-        builds: cache.clone(),
+        builds: Arc::new(cache.with_sessions(Arc::new(buildkit.clone()))),
         buildkit: Arc::new(buildkit),
         networks: Arc::new(AllNetworks::new(
             Arc::new(engine.networks.clone()),

@@ -173,6 +173,8 @@ pub fn buildkit(builder: Builder, cache: Arc<Builds>, engine: &Engine, daemon: &
         directory: daemon.data_root.join("buildkit"),
         id: engine.id().to_owned(),
         hostname: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+        entitlements: daemon.builder.entitlements.granted(),
+        space: builder.space(),
         host_gateway: Box::new(move || networks.host_gateways().into_iter().next()),
     };
     BuildKit::open(Arc::new(builder), cache, settings).context("opening the history of builds")

@@ -12,7 +12,7 @@ use axum::extract::State;
 use axum::routing::post;
 use http::HeaderMap;
 use serde::de::DeserializeOwned;
-use shoal_api_backend::{ApiVersion, BuildImage, Error, PruneBuildCache};
+use shoal_api_backend::{ApiVersion, BuildImage, BuildOutput, Error, PruneBuildCache};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -101,10 +101,26 @@ fn request(
         squash: params.flag("squash"),
         buildkit,
         session: params.get("session").to_owned(),
+        outputs: outputs(params)?,
         build_id: params.get("buildid").to_owned(),
         registries: body::registry_config(headers),
         body: body::upload(body),
     })
+}
+
+fn outputs(params: &Params) -> Result<Vec<BuildOutput>, Failure> {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Output {
+        r#type: String,
+        attrs: Option<std::collections::BTreeMap<String, String>>,
+    }
+    let outputs: Vec<Output> = json(params, "outputs", "outputs")?;
+    let output = |output: Output| BuildOutput {
+        kind: output.r#type,
+        attributes: output.attrs.unwrap_or_default(),
+    };
+    Ok(outputs.into_iter().map(output).collect())
 }
 
 /// A parameter that holds JSON; absent, empty and `null` are the same.

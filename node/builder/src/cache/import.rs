@@ -144,7 +144,7 @@ async fn directory(job: &Job, path: &str, manifest: &Digest) -> Result<(Index, O
     Ok((index, Origin::Directory(store)))
 }
 
-async fn document(store: &dyn BlobStore, digest: &Digest) -> Result<Vec<u8>> {
+pub(crate) async fn document(store: &dyn BlobStore, digest: &Digest) -> Result<Vec<u8>> {
     let (mut chunks, mut text) = (store.read(digest), Vec::new());
     while let Some(chunk) = chunks.try_next().await? {
         if text.len() + chunk.len() > DOCUMENT_BYTES_MAX {

@@ -11,15 +11,17 @@ use async_trait::async_trait;
 use futures_util::stream;
 use parking_lot::Mutex;
 use shoal_api_backend as api;
-use shoal_api_backend::{BoxStream, BuildImage, Class, PruneBuildCache};
+use shoal_api_backend::{BoxStream, BuildImage, BuildOutput, Class, PruneBuildCache};
 use shoal_api_types::build::{BuildCache, BuildCachePruneReport};
 use shoal_api_types::message::{ErrorDetail, JsonMessage};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::builder::Builder;
+use crate::builder::{Builder, Solved};
+use crate::client::Client;
 use crate::error::{Error, Kind};
 use crate::export::{ExportResult, ImageOptions, Output};
+use crate::job::Job;
 use text::Text;
 use trace::Trace;
 
@@ -28,10 +30,25 @@ const MESSAGES_MAX: usize = 64;
 
 type Messages = mpsc::Sender<api::Result<JsonMessage>>;
 
+/// The connections of `POST /session`, which a build with `version=2` may name.
+#[async_trait]
+pub trait Sessions: Send + Sync + 'static {
+    fn client(&self, session: &str) -> Arc<dyn Client>;
+    /// Returns the image's id, if one was made.
+    async fn export(
+        &self,
+        session: &str,
+        job: &Job,
+        solved: &Solved,
+        outputs: Vec<BuildOutput>,
+    ) -> crate::Result<Option<String>>;
+}
+
 /// The builder as `api/http` calls it. Cheap to clone.
 #[derive(Clone)]
 pub struct Builds {
     builder: Builder,
+    sessions: Option<Arc<dyn Sessions>>,
     /// Builds that can be cancelled by an id of the client's.
     running: Arc<Mutex<HashMap<String, CancellationToken>>>,
 }
@@ -40,7 +57,15 @@ impl Builds {
     pub fn new(builder: Builder) -> Builds {
         Builds {
             builder,
+            sessions: None,
             running: Arc::default(),
+        }
+    }
+
+    pub fn with_sessions(&self, sessions: Arc<dyn Sessions>) -> Builds {
+        Builds {
+            sessions: Some(sessions),
+            ..self.clone()
         }
     }
 
@@ -52,8 +77,8 @@ impl Builds {
         };
         let done = self.build(request, &told, cancel).await;
         let last = match done {
-            Ok(id) if buildkit => vec![Ok(trace::image(&id))],
-            Ok(id) if quiet => vec![Ok(text::line(format!("{id}\n")))],
+            Ok(Some(id)) if buildkit => vec![Ok(trace::image(&id))],
+            Ok(Some(id)) if quiet => vec![Ok(text::line(format!("{id}\n")))],
             Ok(_) => Vec::new(),
             // Nothing was said yet: the answer's status says it.
             Err(error) if !told.has_begun() && error.kind == Kind::Invalid => vec![Err(refusal(error))],
@@ -75,8 +100,13 @@ impl Builds {
         request: BuildImage,
         told: &Told,
         cancel: CancellationToken,
-    ) -> crate::Result<String> {
-        let (job, tags) = request::job(&self.builder, request, told.progress(), cancel).await?;
+    ) -> crate::Result<Option<String>> {
+        let (session, mut outputs) = (request.session.clone(), request.outputs.clone());
+        let sessions = self.sessions.as_ref();
+        let client = sessions
+            .filter(|_| !session.is_empty())
+            .map(|sessions| sessions.client(&session));
+        let (job, tags) = request::job(&self.builder, request, client, told.progress(), cancel).await?;
         let prepared = tokio::select! {
             prepared = self.builder.prepare(&job) => prepared?,
             () = job.cancel.cancelled() => return Err(Error::canceled()),
@@ -92,6 +122,13 @@ impl Builds {
         }
         let unused = prepared.graph.unused_args.clone();
         let solved = self.builder.run(&job, prepared).await?;
+        if let Some(sessions) = sessions.filter(|_| !outputs.is_empty()) {
+            outputs.retain(|output| output.kind != "cacheonly");
+            for output in &mut outputs {
+                output.attributes.entry("name".into()).or_insert(tags.join(","));
+            }
+            return sessions.export(&session, &job, &solved, outputs).await;
+        }
         let output = Output::Image(ImageOptions {
             names: tags,
             ..ImageOptions::default()
@@ -102,7 +139,7 @@ impl Builds {
         if let Told::Text(text) = told {
             text.end(&image, &unused).await;
         }
-        Ok(image.id)
+        Ok(Some(image.id))
     }
 }
 

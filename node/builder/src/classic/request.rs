@@ -12,7 +12,7 @@ use shoal_node_os::tree;
 use tokio_util::sync::CancellationToken;
 
 use crate::builder::Builder;
-use crate::client::{Client, Tree, Wanted};
+use crate::client::{Client, Connection, Secret, Tree, Wanted};
 use crate::error::{Error, Result};
 use crate::files::{Files, Folder, receive};
 use crate::job::{CacheImport, Context, Job, NoCache};
@@ -21,12 +21,15 @@ use crate::progress::Progress;
 use crate::runner::{Limits, Network};
 
 const IGNORE_BYTES_MAX: u64 = 1 << 20;
+/// As `remote`: the Dockerfile and the context are directories of the session.
+const IN_SESSION: &str = "client-session";
 const HUB: &str = "https://index.docker.io/v1/";
 
 /// The job, and names for its image. The whole body is read before.
 pub(super) async fn job(
     builder: &Builder,
     request: BuildImage,
+    session: Option<Arc<dyn Client>>,
     progress: Arc<dyn Progress>,
     cancel: CancellationToken,
 ) -> Result<(Job, Vec<String>)> {
@@ -45,16 +48,19 @@ pub(super) async fn job(
         };
         prepare(&received, &dockerfile)?;
         folder = Some(Arc::new(received));
-    } else {
-        context = Context::Remote(request.remote);
+    } else if request.remote != IN_SESSION {
+        context = Context::Remote(request.remote.clone());
     }
     let client = Uploaded {
         folder,
+        session,
         registries: request.registries,
     };
     let mut job = Job::new(Arc::new(client), progress);
     job.cancel = cancel;
-    job.dockerfile_context = context.clone();
+    if request.remote != IN_SESSION {
+        job.dockerfile_context = context.clone();
+    }
     job.context = context;
     job.dockerfile = dockerfile;
     job.target = request.target;
@@ -114,10 +120,11 @@ fn check(request: &BuildImage) -> Result<()> {
     if request.squash {
         return Err(Error::invalid("squash is only supported with experimental mode"));
     }
-    if !request.session.is_empty() || request.remote == "client-session" {
-        return Err(Error::invalid(
-            "a session cannot be used with /build: send the context as the body, or use BuildKit's /grpc",
-        ));
+    if request.remote == IN_SESSION && request.session.is_empty() {
+        return Err(Error::invalid("remote=client-session needs the id of a session"));
+    }
+    if !request.outputs.is_empty() && !request.buildkit {
+        return Err(Error::invalid("outputs need version=2"));
     }
     hosts(&request.extra_hosts).map(drop)
 }
@@ -148,15 +155,19 @@ fn prepare(folder: &Folder, dockerfile: &str) -> Result<()> {
     Ok(())
 }
 
-/// A client that has sent everything in one request.
+/// A client that has sent a request, and serves in a session what that lacks.
 struct Uploaded {
+    session: Option<Arc<dyn Client>>,
     folder: Option<Arc<Folder>>,
     registries: BTreeMap<String, AuthConfig>,
 }
 
 #[async_trait]
 impl Client for Uploaded {
-    async fn directory(&self, _: &str, wanted: &Wanted) -> Result<Tree> {
+    async fn directory(&self, name: &str, wanted: &Wanted) -> Result<Tree> {
+        if let (None, Some(session)) = (&self.folder, &self.session) {
+            return session.directory(name, wanted).await;
+        }
         let folder = self.folder.clone();
         let folder = folder.ok_or_else(|| Error::invalid("the request has no build context"))?;
         if !wanted.exclude.is_empty() {
@@ -180,7 +191,28 @@ impl Client for Uploaded {
             host => self.registries.get(host),
         };
         let alike = || self.registries.iter().find(|(name, _)| bare(name) == host);
-        Ok(found.or_else(|| alike().map(|(_, login)| login)).cloned())
+        match (found.or_else(|| alike().map(|(_, login)| login)), &self.session) {
+            (None, Some(session)) => session.login(host).await,
+            (found, _) => Ok(found.cloned()),
+        }
+    }
+
+    async fn secret(&self, id: &str) -> Result<Option<Secret>> {
+        match &self.session {
+            Some(session) => session.secret(id).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn has_ssh(&self, id: &str) -> Result<bool> {
+        match &self.session {
+            Some(session) => session.has_ssh(id).await,
+            None => Ok(false),
+        }
+    }
+
+    async fn ssh(&self, id: &str) -> Result<Connection> {
+        self.session.as_ref().ok_or_else(Error::canceled)?.ssh(id).await
     }
 }
 
@@ -209,6 +241,7 @@ mod tests {
         };
         let client = Uploaded {
             folder: None,
+            session: None,
             registries: BTreeMap::from([
                 (HUB.to_owned(), login("hub")),
                 ("https://r.test/v2/".to_owned(), login("full")),

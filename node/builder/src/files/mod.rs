@@ -1,6 +1,8 @@
 //! Files that steps read: the context, layers of other steps, what was fetched.
 
 mod checksum;
+mod credentials;
+mod free_space;
 mod receive;
 mod remote;
 mod select;
@@ -17,6 +19,7 @@ use crate::error::{Error, Result};
 use crate::snapshot::Snapshot;
 
 pub(crate) use checksum::{Hashes, checksum};
+pub use free_space::FreeSpace;
 pub(crate) use receive::{Folder, Folders, receive, receive_with, unpacked};
 pub(crate) use remote::{Fetched, checkout, clone, download, fetch, is_archive};
 pub(crate) use select::{Object, join, names, resolve, select, split};

@@ -11,14 +11,11 @@ use shoal_api_backend::BoxStream;
 use shoal_node_drivers_archive::{ClientPath, Options, unpack};
 use tokio::sync::mpsc;
 
+use super::FreeSpace;
 use crate::error::{Error, Result};
 
 /// Pieces between the client and the disk.
 const PIECES_MAX: usize = 16;
-/// A context ends where less than this would be left of the disk.
-const FREE_BYTES_MIN: u64 = 256 << 20;
-/// How often that is looked at.
-const LOOK_EVERY: u64 = 64 << 20;
 
 /// Where contexts lie while they are used.
 pub(crate) struct Folders(PathBuf);
@@ -85,8 +82,7 @@ pub(crate) async fn receive_with(
         let mut source = BodyReader {
             pieces,
             rest: Bytes::new(),
-            directory: path.clone(),
-            until_look: 0,
+            space: FreeSpace::of(&path),
         };
         fill(&mut source, &path)
     });
@@ -129,8 +125,7 @@ pub(crate) fn unpacked(source: impl Read + Send, path: &Path) -> Result<()> {
 struct BodyReader {
     pieces: mpsc::Receiver<io::Result<Bytes>>,
     rest: Bytes,
-    directory: PathBuf,
-    until_look: u64,
+    space: FreeSpace,
 }
 
 impl Read for BodyReader {
@@ -140,24 +135,11 @@ impl Read for BodyReader {
                 Some(piece) => self.rest = piece?,
                 None => return Ok(0),
             }
-            let length = self.rest.len() as u64;
-            if self.until_look < length {
-                check_room(&self.directory)?;
-                self.until_look = LOOK_EVERY;
-            }
-            self.until_look -= length.min(self.until_look);
         }
+        self.space.check()?;
         let count = buffer.len().min(self.rest.len());
         self.rest.copy_to_slice(&mut buffer[..count]);
         Ok(count)
-    }
-}
-
-pub(super) fn check_room(directory: &Path) -> io::Result<()> {
-    let disk = rustix::fs::statvfs(directory)?;
-    match disk.f_bavail.saturating_mul(disk.f_frsize) < FREE_BYTES_MIN {
-        true => Err(io::Error::other("no space left on device")),
-        false => Ok(()),
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::{BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 
 use futures_util::{StreamExt, pin_mut};
 use sha2::{Digest as _, Sha256};
@@ -14,41 +15,43 @@ use shoal_node_drivers_images::{Images, Sink};
 use shoal_node_os::decompress::decompress;
 use tokio::process::Command;
 
-use super::receive::check_room;
-use super::{Folder, Folders, unpacked};
+use super::credentials::Access;
+use super::{Folder, Folders, FreeSpace, unpacked};
+use crate::client::Client;
 use crate::error::{Error, Result, of_images};
+use crate::ssh_agent::ForwardedAgent;
 
-/// Bytes between two looks at the disk's room.
-const LOOK_EVERY: usize = 64 << 20;
 /// Nothing on this host can be reached as a repository.
 const GIT_PROTOCOLS: &str = "git:http:https:ssh";
 
 /// Downloads a file into a folder of its own, with its name. Returns the digest too, `sha256:…`.
-pub(crate) async fn download(images: &Images, folders: &Folders, url: &Url) -> Result<(Folder, String)> {
+pub(crate) async fn download(
+    images: &Images,
+    folders: &Folders,
+    client: &Arc<dyn Client>,
+    url: &Url,
+) -> Result<(Folder, String)> {
+    let access = Access::to_file(&**client, &url.url).await?;
     if matches!(url.name.as_str(), "" | "." | "..") || url.name.contains(['/', '\0']) {
         return Err(Error::invalid(format!(
             "cannot determine filename for source {}",
-            url.url
+            access.url
         )));
     }
     let folder = folders.make()?;
     let path = folder.path().join(&url.name);
-    let failed = |e: std::io::Error| Error::failed(format!("failed to load {}: {e}", url.url));
+    let failed = |e: std::io::Error| Error::failed(format!("failed to load {}: {e}", access.url));
     let body = images
-        .remote(&url.url)
+        .remote_as(&access.url, access.authorization.as_deref().map(String::as_str))
         .await
         .map_err(of_images)?
         .stream(Sink::none());
     pin_mut!(body);
     let mut file = File::create(&path).map_err(failed)?;
-    let (mut hash, mut until_look) = (Sha256::new(), 0);
+    let (mut hash, mut space) = (Sha256::new(), FreeSpace::of(folder.path()));
     while let Some(piece) = body.next().await {
         let piece = piece.map_err(failed)?;
-        if until_look < piece.len() {
-            check_room(folder.path()).map_err(failed)?;
-            until_look = LOOK_EVERY;
-        }
-        until_look -= piece.len().min(until_look);
+        space.check().map_err(failed)?;
         hash.update(&piece);
         file.write_all(&piece).map_err(failed)?;
     }
@@ -79,11 +82,18 @@ pub(crate) struct Fetched {
     _folder: Folder,
 }
 
-pub(crate) async fn fetch(images: &Images, folders: &Folders, text: &str) -> Result<Fetched> {
-    let remote = Remote::parse(text).map_err(Error::invalid)?;
+pub(crate) async fn fetch(
+    images: &Images,
+    folders: &Folders,
+    client: &Arc<dyn Client>,
+    text: &str,
+    keep_git_dir: bool,
+) -> Result<Fetched> {
+    let remote = Remote::context(text).map_err(Error::invalid)?;
     match remote {
-        Some(Remote::Git(git)) => {
-            let (folder, digest) = clone(folders, &git).await?;
+        Some(Remote::Git(mut git)) => {
+            git.keep_git_dir |= keep_git_dir;
+            let (folder, digest) = clone(folders, client, &git).await?;
             let root = checkout(&folder, &git.directory)?;
             Ok(Fetched {
                 root,
@@ -93,7 +103,7 @@ pub(crate) async fn fetch(images: &Images, folders: &Folders, text: &str) -> Res
         }
         Some(Remote::Url(url)) => {
             let name = "downloaded".to_owned();
-            let (downloaded, digest) = download(images, folders, &Url { name, ..url }).await?;
+            let (downloaded, digest) = download(images, folders, client, &Url { name, ..url }).await?;
             let folder = folders.make()?;
             let root = folder.path().to_owned();
             crate::blocking(move || {
@@ -138,14 +148,38 @@ pub(crate) fn checkout(folder: &Folder, directory: &str) -> Result<PathBuf> {
 const CHECKOUT: &str = "checkout";
 
 /// Checks out one commit, with its submodules. Returns the commit too.
-pub(crate) async fn clone(folders: &Folders, git: &Git) -> Result<(Folder, String)> {
+pub(crate) async fn clone(
+    folders: &Folders,
+    client: &Arc<dyn Client>,
+    git: &Git,
+) -> Result<(Folder, String)> {
     let folder = folders.make()?;
     let checkout = folder.path().join(CHECKOUT);
     fs::create_dir(&checkout).map_err(|e| Error::system(format!("create {}: {e}", checkout.display())))?;
-    let run =
-        |args: &'static [&'static str], more: Vec<String>| program(&checkout, folder.path(), args, more);
+    let (mut remote, mut env) = (
+        git.remote.clone(),
+        vec![("HOME", folder.path().display().to_string())],
+    );
+    let mut _agent = None;
+    if remote.starts_with("http://") || remote.starts_with("https://") {
+        let access = Access::to_repository(&**client, &remote).await?;
+        remote = access.url;
+        // Not in arguments, which all users see; and for this server only, since submodules may be elsewhere.
+        if let Some(authorization) = access.authorization {
+            env.extend([
+                ("GIT_CONFIG_COUNT", "1".to_owned()),
+                ("GIT_CONFIG_KEY_0", format!("http.{}/.extraHeader", access.origin)),
+                ("GIT_CONFIG_VALUE_0", format!("Authorization: {}", *authorization)),
+            ]);
+        }
+    } else if client.has_ssh("default").await? {
+        let agent = ForwardedAgent::listen(folders, client, "default")?;
+        env.push(("SSH_AUTH_SOCK", agent.socket.display().to_string()));
+        _agent = Some(agent);
+    }
+    let run = |args: &'static [&'static str], more: Vec<String>| program(&checkout, &env, args, more);
     run(&["init", "--quiet"], Vec::new()).await?;
-    run(&["remote", "add", "--", "origin"], vec![git.remote.clone()]).await?;
+    run(&["remote", "add", "--", "origin"], vec![remote]).await?;
     let reference = match git.reference.as_str() {
         "" => "HEAD".to_owned(),
         reference => reference.to_owned(),
@@ -202,7 +236,12 @@ fn is_commit(reference: &str) -> bool {
     (7..=64).contains(&reference.len()) && reference.bytes().all(|b| b.is_ascii_hexdigit())
 }
 
-async fn program(directory: &Path, home: &Path, args: &[&str], more: Vec<String>) -> Result<String> {
+async fn program(
+    directory: &Path,
+    env: &[(&str, String)],
+    args: &[&str],
+    more: Vec<String>,
+) -> Result<String> {
     let mut git = Command::new("git");
     git.current_dir(directory)
         .args(["-c", "core.hooksPath=/dev/null"])
@@ -212,7 +251,7 @@ async fn program(directory: &Path, home: &Path, args: &[&str], more: Vec<String>
         .env("GIT_TERMINAL_PROMPT", "0")
         .env("GIT_CONFIG_NOSYSTEM", "1")
         .env("GIT_SSH_COMMAND", "ssh -oBatchMode=yes")
-        .env("HOME", home)
+        .envs(env.iter().cloned())
         .env_remove("GIT_DIR")
         .stdin(Stdio::null())
         .kill_on_drop(true);

@@ -13,9 +13,7 @@ use shoal_node_core_build::{Input, MountKind, Run};
 use shoal_node_drivers_images::Rootfs;
 use shoal_node_os::copy::{self, Options};
 use shoal_node_os::root;
-use tokio::net::UnixListener;
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::AbortOnDropHandle;
 use zeroize::Zeroizing;
 
 use crate::builder::Inner;
@@ -25,6 +23,7 @@ use crate::error::{Error, Result};
 use crate::files::Files;
 use crate::runner::{Mount, Source};
 use crate::snapshot::Snapshot;
+use crate::ssh_agent::ForwardedAgent;
 use crate::transcript::Transcript;
 
 const SCRIPT_MODE: u32 = 0o755;
@@ -222,28 +221,13 @@ fn seeded(files: &Files, path: &str, empty: &File) -> Result<()> {
     copy::contents(&source, empty, &options).map_err(|e| failed(e.to_string()))
 }
 
-/// A socket whose connections go to the client's agent.
+/// The client's agent, as a socket that belongs to `owner`.
 fn agent(supplies: &Supplies<'_>, id: &str, owner: Owner, prepared: &mut Prepared) -> Result<PathBuf> {
-    let failed = |e: std::io::Error| Error::system(format!("forward the ssh agent: {e}"));
-    let folder = supplies.inner.folders.make()?;
-    let path = folder.path().join("agent");
-    let listener = UnixListener::bind(&path).map_err(failed)?;
-    chown(&path, Some(owner.uid), Some(owner.gid)).map_err(failed)?;
-    fs::set_permissions(&path, Permissions::from_mode(owner.mode)).map_err(failed)?;
-    let (client, id) = (supplies.client.clone(), id.to_owned());
-    let serving = tokio::spawn(async move {
-        while let Ok((mut step, _)) = listener.accept().await {
-            let (client, id) = (client.clone(), id.clone());
-            tokio::spawn(async move {
-                match client.ssh(&id).await {
-                    Ok(mut agent) => drop(tokio::io::copy_bidirectional(&mut step, &mut agent).await),
-                    Err(error) => tracing::warn!(%error, "could not reach the ssh agent of a build's client"),
-                }
-            });
-        }
-    });
-    prepared
-        .keepers
-        .push(Box::new((folder, AbortOnDropHandle::new(serving))));
+    let agent = ForwardedAgent::listen(&supplies.inner.folders, supplies.client, id)?;
+    let path = agent.socket.clone();
+    let owned = chown(&path, Some(owner.uid), Some(owner.gid))
+        .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(owner.mode)));
+    owned.map_err(|e| Error::system(format!("give the ssh agent to its user: {e}")))?;
+    prepared.keepers.push(Box::new(agent));
     Ok(path)
 }

@@ -11,6 +11,8 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use shoal_api_buildkit::files::Stat;
+use shoal_node_builder::FreeSpace;
+use shoal_node_os::descriptor::proc_path;
 use shoal_node_os::{root, xattrs};
 use std::collections::HashMap;
 use std::fs::File;
@@ -117,7 +119,9 @@ impl Tree {
         let mut left = difference.fetch.len();
         let mut waiting: HashMap<usize, Option<Incoming>> =
             difference.fetch.iter().map(|at| (*at, None)).collect();
+        let mut space = FreeSpace::of(proc_path(&self.incoming).as_ref());
         while left > 0 {
+            space.check()?;
             let Some((at, data)) = next() else {
                 return Err(io::Error::new(
                     io::ErrorKind::UnexpectedEof,

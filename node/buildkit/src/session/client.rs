@@ -2,6 +2,7 @@
 
 use super::upload;
 use super::{ContentStore, PATIENCE, Session, Sessions, describe, ssh};
+use crate::door::Shared;
 use crate::files::contexts::{Contexts, Lease};
 use crate::files::receive::{outgoing, receive};
 use crate::files::tree::read_file;
@@ -45,6 +46,18 @@ pub(crate) struct SessionClient {
 }
 
 impl SessionClient {
+    pub fn new(shared: &Shared, session: &str, record: Arc<Record>) -> SessionClient {
+        SessionClient {
+            sessions: shared.sessions.clone(),
+            contexts: shared.contexts.clone(),
+            record,
+            session: session.to_owned(),
+            elsewhere: BTreeMap::new(),
+            cache_manifest: Arc::default(),
+            uploaded: OnceCell::new(),
+        }
+    }
+
     async fn session(&self, id: &str) -> Result<Arc<Session>> {
         let session = self.sessions.wait(id, PATIENCE).await;
         let missing = || format!("no active session for {id}: context canceled");
@@ -152,6 +165,11 @@ impl Client for SessionClient {
     async fn ssh(&self, id: &str) -> Result<Connection> {
         let session = self.session(&self.session).await?;
         Ok(Box::new(ssh::connect(session, id)))
+    }
+
+    async fn layout(&self, store: &str) -> Result<Arc<dyn BlobStore>> {
+        let session = self.session(&self.session).await?;
+        Ok(Arc::new(ContentStore::new(session, format!("oci:{store}"))))
     }
 
     async fn login(&self, host: &str) -> Result<Option<AuthConfig>> {

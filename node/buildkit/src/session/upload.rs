@@ -4,7 +4,7 @@ use super::Session;
 use crate::files::contexts::{Contexts, Lease};
 use bytes::{Buf, Bytes};
 use shoal_api_buildkit::upload::BytesMessage;
-use shoal_node_builder::{Error, Result};
+use shoal_node_builder::{Error, FreeSpace, Result};
 use shoal_node_drivers_archive::{ClientPath, Options, unpack};
 use std::fs::File;
 use std::io::{self, Read};
@@ -53,6 +53,7 @@ fn unpacked(contexts: &Arc<Contexts>, pieces: mpsc::Receiver<Bytes>) -> Result<L
     let source = UploadReader {
         pieces,
         rest: Bytes::new(),
+        space: FreeSpace::of(&lease.root()),
     };
     let options = Options {
         owner: Some((0, 0)),
@@ -66,6 +67,7 @@ fn unpacked(contexts: &Arc<Contexts>, pieces: mpsc::Receiver<Bytes>) -> Result<L
 struct UploadReader {
     pieces: mpsc::Receiver<Bytes>,
     rest: Bytes,
+    space: FreeSpace,
 }
 
 impl Read for UploadReader {
@@ -76,6 +78,7 @@ impl Read for UploadReader {
                 None => return Ok(0),
             }
         }
+        self.space.check()?;
         let count = buffer.len().min(self.rest.len());
         self.rest.copy_to_slice(&mut buffer[..count]);
         Ok(count)

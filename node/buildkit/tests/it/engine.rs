@@ -58,6 +58,8 @@ impl Engine {
         let dir = tempfile::tempdir().expect("directory");
         let player = Arc::new(Player::default());
         let settings = Settings {
+            entitlements: Vec::new(),
+            space: None,
             directory: dir.path().join("data"),
             id: "engine".into(),
             hostname: "host".into(),

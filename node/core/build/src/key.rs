@@ -1,6 +1,7 @@
 //! What a step's result depends on, as one digest, and why it differs from an earlier one.
 
 use crate::options::Network;
+use crate::remote::without_passwords;
 use crate::step::{Copy, Input, MountKind, Op, Run, Source, Step};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -50,7 +51,7 @@ pub fn key(step: &Step, parent: Option<&str>, inputs: &[String]) -> Key {
         }
     }
     for (input, digest) in step.inputs.iter().zip(inputs) {
-        mix.add(&named(input), digest);
+        mix.add(&without_passwords(&named(input)), digest);
     }
     Key {
         digest: format!("sha256:{}", hex::encode(mix.hash.finalize())),

@@ -53,6 +53,6 @@ pub use image::{BaseImage, ImageName, Layer, ResultImage};
 pub use key::{Ingredient, Key, explain, key};
 pub use lint::Warning;
 pub use options::{Context, Network, NoCache, Options, Sandbox, Ulimit};
-pub use remote::{Git, Remote, Url, without_passwords};
+pub use remote::{Git, Remote, Url, percent_decoded, without_passwords};
 pub use shoal_node_core_image::{ConfigFile, Digest, History, Platform};
 pub use step::{Copy, Input, Mode, Mount, MountKind, Op, Run, Sharing, Source, Step, StepId, Text, Workdir};

@@ -116,7 +116,7 @@ fn repository(text: &str) -> Result<Git, String> {
         .filter(|pair| !pair.is_empty())
         .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
     {
-        let value = decoded(value);
+        let value = percent_decoded(value);
         match key {
             "ref" => git.reference = value,
             "branch" => git.reference = format!("refs/heads/{value}"),
@@ -139,7 +139,7 @@ fn repository(text: &str) -> Result<Git, String> {
 
 fn name(url: &str) -> String {
     let path = url.split_once("://").and_then(|(_, rest)| rest.split_once('/'));
-    let path = decoded(path.map_or("", |(_, path)| path));
+    let path = percent_decoded(path.map_or("", |(_, path)| path));
     let name = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
     match name {
         "" | "." | ".." => "__unnamed__".to_owned(),
@@ -148,7 +148,7 @@ fn name(url: &str) -> String {
 }
 
 /// With `%20` and its like replaced.
-fn decoded(text: &str) -> String {
+pub fn percent_decoded(text: &str) -> String {
     let (mut out, mut rest) = (Vec::new(), text.as_bytes());
     while let [first, tail @ ..] = rest {
         let digits = tail

@@ -8,6 +8,7 @@ use shoal_node_builder::Space;
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Builder {
+    pub entitlements: Entitlements,
     pub gc: Collection,
     #[serde(rename = "clusterCache")]
     pub cluster_cache: ClusterCache,
@@ -44,6 +45,25 @@ pub struct Rule {
     pub reserved_space: Value,
     pub max_used_space: Value,
     pub min_free_space: Value,
+}
+
+/// What a client of buildx may give its steps with `--allow`.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "kebab-case", default)]
+pub struct Entitlements {
+    network_host: Option<bool>,
+    security_insecure: Option<bool>,
+}
+
+impl Entitlements {
+    pub fn granted(&self) -> Vec<&'static str> {
+        let network = self.network_host.unwrap_or(true).then_some("network.host");
+        let insecure = self
+            .security_insecure
+            .unwrap_or(false)
+            .then_some("security.insecure");
+        network.into_iter().chain(insecure).collect()
+    }
 }
 
 impl Default for Collection {

@@ -6,7 +6,7 @@ use crate::dockerfile::{Files, Instruction};
 use crate::error::Error;
 use crate::expand::{Style, expand};
 use crate::ignore::Patterns;
-use crate::remote::{Git, Remote, Url};
+use crate::remote::{Git, Remote, Url, without_passwords};
 use crate::stage_table::ResolvedInstruction;
 use crate::step::{Copy, Input, Mode, Op, Source, Step, Text};
 use shoal_node_core_host::binds::clean;
@@ -97,7 +97,7 @@ pub fn copy(
         }
     }
     for source in &sources {
-        history = history + " " + source;
+        history = history + " " + &without_passwords(source);
     }
     for text in &texts {
         history = history + " <<" + &text.name;
@@ -107,7 +107,7 @@ pub fn copy(
 
     let ends = ["/", "/.", "/.."].iter().any(|end| destination.ends_with(end));
     let step = Step {
-        name: builder.expanded_name(state, cursor, &instruction.text),
+        name: without_passwords(&builder.expanded_name(state, cursor, &instruction.text)),
         inputs,
         op: Op::Copy(Copy {
             texts,

@@ -24,7 +24,12 @@ use shoal_api_types::image::ImageConfig;
 impl Images {
     /// A file to import, from its URL: when this returns its server has answered.
     pub async fn remote(&self, source: &str) -> Result<Remote> {
-        Remote::open(source, &self.registries()).await
+        self.remote_as(source, None).await
+    }
+
+    /// The same with the value of a header `Authorization`.
+    pub async fn remote_as(&self, source: &str, authorization: Option<&str>) -> Result<Remote> {
+        Remote::open(source, authorization, &self.registries()).await
     }
 
     /// Makes an image of one layer from a tar (plain or packed with gzip, zstd, bzip2 or xz). `configure` may change its configuration

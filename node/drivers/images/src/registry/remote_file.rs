@@ -36,13 +36,18 @@ pub struct Remote {
 
 impl Remote {
     /// Asks for a URL (`http` if it names no scheme), with the proxies and certificates that registries are asked with.
-    pub(crate) async fn open(source: &str, config: &RegistryConfig) -> Result<Remote> {
+    pub(crate) async fn open(
+        source: &str,
+        authorization: Option<&str>,
+        config: &RegistryConfig,
+    ) -> Result<Remote> {
         let url = match source.contains("://") {
             true => source.to_owned(),
             false => format!("http://{source}"),
         };
         let invalid = || Error::InvalidParameter(format!("{source:?} is no URL to import from"));
         let mut uri: Uri = url.parse().map_err(|_| invalid())?;
+        let first = uri.clone();
         for _ in 0..=REDIRECTS_MAX {
             let scheme = uri.scheme_str().unwrap_or_default();
             if !matches!(scheme, "http" | "https") {
@@ -54,6 +59,14 @@ impl Remote {
             let http = Http::open(config, host).await?;
             let mut request = Request::new(full(Bytes::new()));
             *request.uri_mut() = uri.clone();
+            // A redirect to another server does not take the login along.
+            let same_origin = (uri.scheme(), uri.authority()) == (first.scheme(), first.authority());
+            if let Some(value) = authorization.filter(|_| same_origin) {
+                let value = value.parse().map_err(|_| {
+                    Error::InvalidParameter(format!("the login for {url} is no valid header"))
+                })?;
+                request.headers_mut().insert(http::header::AUTHORIZATION, value);
+            }
             let response = http.send(request).await?;
             let status = response.status();
             let header = response.headers().get(http::header::LOCATION);

@@ -1,0 +1,46 @@
+//! A socket on this host whose connections go to an ssh agent of the client.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tokio::net::UnixListener;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::client::Client;
+use crate::error::{Error, Result};
+use crate::files::{Folder, Folders};
+
+/// Listens until it is dropped.
+pub(crate) struct ForwardedAgent {
+    pub socket: PathBuf,
+    _serving: AbortOnDropHandle<()>,
+    _folder: Folder,
+}
+
+impl ForwardedAgent {
+    pub fn listen(folders: &Folders, client: &Arc<dyn Client>, id: &str) -> Result<ForwardedAgent> {
+        let folder = folders.make()?;
+        let socket = folder.path().join("agent");
+        let listener =
+            UnixListener::bind(&socket).map_err(|e| Error::system(format!("forward the ssh agent: {e}")))?;
+        let (client, id) = (client.clone(), id.to_owned());
+        let serving = tokio::spawn(async move {
+            while let Ok((mut user, _)) = listener.accept().await {
+                let (client, id) = (client.clone(), id.clone());
+                tokio::spawn(async move {
+                    match client.ssh(&id).await {
+                        Ok(mut agent) => drop(tokio::io::copy_bidirectional(&mut user, &mut agent).await),
+                        Err(error) => {
+                            tracing::warn!(%error, "could not reach the ssh agent of a build's client")
+                        }
+                    }
+                });
+            }
+        });
+        Ok(ForwardedAgent {
+            socket,
+            _serving: AbortOnDropHandle::new(serving),
+            _folder: folder,
+        })
+    }
+}
