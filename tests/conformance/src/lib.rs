@@ -164,7 +164,8 @@ impl Engine {
         self.server(handler, &folder.display().to_string())
     }
 
-    fn server(&self, handler: &str, argument: &str) -> Web {
+    /// `handler` is Python: a class `H` for `http.server`, which finds `argument` in `sys.argv[1]`.
+    pub fn server(&self, handler: &str, argument: &str) -> Web {
         let script = format!(
             "import http.server,sys\n{handler} def log_message(s,*a): pass\n\
             w=http.server.HTTPServer(('127.0.0.1',0),H)\nprint(w.server_port,flush=True)\nw.serve_forever()\n"

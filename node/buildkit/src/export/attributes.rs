@@ -136,6 +136,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn damaged_annotations_get_an_answer() {
+        shoal_tests_mutate::mutations(&["-manifest[linux/arm64].a.b", ".ü"], 2000, |input| {
+            let _ = annotation(&String::from_utf8_lossy(input), "v");
+        });
+    }
+
+    #[test]
     fn annotations_have_a_level_and_a_platform() {
         let read = annotation("-manifest-descriptor[linux/arm64/v8.2].a.b[0]", "v").expect("annotation");
         assert_eq!(

@@ -181,6 +181,10 @@ mod tests {
             without_passwords("ADD https://u:p@w@h/f http://token@h"),
             "ADD https://xxxxx@h/f http://xxxxx@h"
         );
+        shoal_tests_mutate::mutations(&[kept, "https://ü:p@h/f"], 2000, |input| {
+            let once = without_passwords(&String::from_utf8_lossy(input));
+            assert_eq!(without_passwords(&once), once);
+        });
     }
 
     #[test]

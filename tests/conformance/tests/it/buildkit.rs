@@ -1,6 +1,8 @@
 //! `docker build` as it comes, with buildx; bake, and Compose's `up --build`.
 
 mod cache;
+mod contexts;
+mod outputs;
 
 use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{Guests, docker, run};
@@ -71,6 +73,16 @@ impl Client<'_> {
         let text = [out.stdout, out.stderr].concat();
         let text = String::from_utf8_lossy(&text).into_owned();
         (out.status.code().unwrap_or(-1), text)
+    }
+
+    /// A command whose words have no blanks.
+    fn typed(&self, line: &str) -> String {
+        self.ok(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    fn refuses(&self, line: &str, reason: &str) {
+        let (code, said) = self.run(&line.split(' ').collect::<Vec<_>>());
+        assert!(code != 0 && said.contains(reason), "docker {line}: {said}");
     }
 
     fn ok(&self, args: &[&str]) -> String {
