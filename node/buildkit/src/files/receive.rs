@@ -107,14 +107,13 @@ pub(crate) async fn receive(
         r#type: Type::Fin.into(),
         ..Packet::default()
     };
-    // A client that has gone by now has sent all the same.
-    if out.send(end).await.is_ok() {
-        while incoming
-            .next()
-            .await
-            .is_ok_and(|packet| packet.r#type() != Type::Fin)
-        {}
-    }
+    // All files are here: the build does not wait for the client's answer.
+    let mut client = incoming.client;
+    tokio::spawn(async move {
+        if out.send(end).await.is_ok() {
+            let _ = client.message().await;
+        }
+    });
     Ok(lease)
 }
 
