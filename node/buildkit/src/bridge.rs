@@ -20,7 +20,7 @@ use shoal_api_buildkit::frontend::{
     ReadFileRequest, ReadFileResponse, Ref, RefMap, Result as Returned, ReturnRequest, ReturnResponse,
     SolveRequest, SolveResponse, StatFileRequest, StatFileResponse,
 };
-use shoal_node_builder::{Error, Job as BuilderJob};
+use shoal_node_builder::{Context, Error, Job as BuilderJob};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
@@ -181,8 +181,11 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Bu
     let mut order = BuilderJob::new(Arc::new(client), job.record.clone());
     order.cancel = job.cancel.child_token();
     let input = |key: &str| {
-        let meant = shared.references.meant(wanted.inputs.get(key)?)?;
-        Some(meant.solved.clone())
+        let definition = wanted.inputs.get(key)?;
+        match shared.references.meant(definition) {
+            Some(meant) => Some(Context::Solved(meant.solved.clone())),
+            None => crate::remote::subdirectory(definition).map(Context::Remote),
+        }
     };
     let mut entitlements = job.request.entitlements.iter();
     if let Some(name) = entitlements.find(|name| !shared.settings.entitlements.contains(&name.as_str())) {

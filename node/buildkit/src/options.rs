@@ -3,10 +3,9 @@
 use crate::session::UPLOAD;
 use crate::status;
 use shoal_api_types::container::Ulimit;
-use shoal_node_builder::{Context, Error, Job, Network, NoCache, Solved};
+use shoal_node_builder::{Context, Error, Job, Network, NoCache};
 use shoal_node_drivers_images::{Digest, Platform};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 use tonic::Status;
 
 pub(crate) type Options = BTreeMap<String, String>;
@@ -26,8 +25,8 @@ const BUILT_IN: &[&str] = &["docker/dockerfile", "docker/dockerfile-upstream"];
 /// What options can refer to.
 pub(crate) struct Given<'a> {
     pub entitlements: &'a [String],
-    /// The result behind `input:KEY`.
-    pub input: &'a dyn Fn(&str) -> Option<Arc<Solved>>,
+    /// What is behind `input:KEY`.
+    pub input: &'a dyn Fn(&str) -> Option<Context>,
 }
 
 /// Refuses a frontend that is an image, unless it is Docker's own.
@@ -119,11 +118,11 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
         .iter()
         .any(|given| given == "security.insecure");
     // A bake whose file is in a repository gives that as the context.
-    if let Some(solved) = (given.input)("context") {
-        job.context = Context::Solved(solved);
+    if let Some(input) = (given.input)("context") {
+        job.context = input;
     }
-    if let Some(solved) = (given.input)("dockerfile") {
-        job.dockerfile_context = Context::Solved(solved);
+    if let Some(input) = (given.input)("dockerfile") {
+        job.dockerfile_context = input;
     }
     let option = |key| options.get(key).filter(|value: &&String| !value.is_empty());
     if let Some(hostname) = option("build-arg:BUILDKIT_SANDBOX_HOSTNAME") {
@@ -155,10 +154,7 @@ fn context(value: &str, given: &Given<'_>) -> Result<Context, Error> {
         "input" => {
             // One platform of several is named behind the key.
             let found = (given.input)(rest).or_else(|| (given.input)(rest.split("::").next()?));
-            Context::Solved(
-                found
-                    .ok_or_else(|| Error::not_found(format!("the result {rest} is gone, build it again")))?,
-            )
+            found.ok_or_else(|| Error::not_found(format!("the result {rest} is gone, build it again")))?
         }
         "oci-layout" => {
             let (name, digest) = path.split_once('@').unwrap_or((path, ""));
@@ -211,7 +207,8 @@ fn ulimits(text: &str) -> Option<Vec<Ulimit>> {
 mod tests {
     use super::*;
     use async_trait::async_trait;
-    use shoal_node_builder::{Client, Event, Progress, Tree, Wanted};
+    use shoal_node_builder::{Client, Event, Progress, Solved, Tree, Wanted};
+    use std::sync::Arc;
 
     struct Nobody;
 
@@ -234,7 +231,7 @@ mod tests {
             .map(|(key, value)| ((*key).into(), (*value).into()))
             .collect();
         let solved = Arc::new(Solved { results: Vec::new() });
-        let input = |key: &str| (key == "0-a").then(|| solved.clone());
+        let input = |key: &str| (key == "0-a").then(|| Context::Solved(solved.clone()));
         let given = Given {
             entitlements,
             input: &input,

@@ -1,31 +1,17 @@
 //! A remote file or repository that a client looks into before it builds: `-f https://…`, `buildx bake https://….git`. It is
 //! fetched as ADD would do it, into an image without anything else.
 
-use crate::files::contexts::Contexts;
+use crate::session::SessionClient;
 use async_trait::async_trait;
-use shoal_api_buildkit::definition::Source;
-use shoal_node_builder::{Client, Error, Result, Tree, Wanted};
-use std::sync::Arc;
+use prost::Message;
+use shoal_api_buildkit::definition::{Definition, Op, Source};
+use shoal_node_builder::{Client, Connection, Error, Result, Secret, Tree, Wanted};
 
 /// The Dockerfile that fetches a source; None for one that is neither a file nor a repository.
 pub(crate) fn dockerfile(source: &Source) -> Option<String> {
     let attribute = |name: &str| source.attributes.get(name).filter(|value| !value.is_empty());
     let (from, to) = match source.identifier.split_once("://")? {
-        ("git", _) => {
-            let (plain, place) = source
-                .identifier
-                .split_once('#')
-                .unwrap_or((&source.identifier, ""));
-            let url = attribute("git.fullurl").map_or(plain, String::as_str);
-            let url = url.split('#').next().unwrap_or_default();
-            // ADD takes a URL for a repository by its end.
-            let end = if url.ends_with(".git") || url.starts_with("git") {
-                ""
-            } else {
-                ".git"
-            };
-            (format!("{url}{end}#{place}"), String::new())
-        }
+        ("git", _) => (repository(source), String::new()),
         ("http" | "https", rest) => {
             let last = rest.split(['?', '#']).next()?.rsplit('/').next()?;
             let name = attribute("http.filename").map_or(last, String::as_str);
@@ -41,16 +27,53 @@ pub(crate) fn dockerfile(source: &Source) -> Option<String> {
     Some(format!("FROM scratch\nADD {words}\n"))
 }
 
-/// A client that has a Dockerfile and nothing else.
+/// `URL#REFERENCE:DIRECTORY` of a git source; what follows `#` may be missing.
+fn repository(source: &Source) -> String {
+    let (plain, fragment) = source
+        .identifier
+        .split_once('#')
+        .unwrap_or((&source.identifier, ""));
+    let full = source.attributes.get("git.fullurl").filter(|url| !url.is_empty());
+    let url = full.and_then(|url| url.split('#').next()).unwrap_or(plain);
+    // An HTTP URL is taken for a repository by its end.
+    let end = if url.starts_with("http") && !url.ends_with(".git") {
+        ".git"
+    } else {
+        ""
+    };
+    format!("{url}{end}#{fragment}")
+}
+
+/// The URL of a repository's directory. A bake file in a repository gives its contexts so: as the source, and a copy from it.
+pub(crate) fn subdirectory(definition: &Definition) -> Option<String> {
+    let [source, copy, _end] = &definition.operations[..] else {
+        return None;
+    };
+    let source = Op::decode(&source[..]).ok()?.source?;
+    let [action] = <[_; 1]>::try_from(Op::decode(&copy[..]).ok()?.file?.actions).ok()?;
+    let copy = action.copy.filter(|copy| copy.destination == "/")?;
+    let url = source
+        .identifier
+        .starts_with("git://")
+        .then(|| repository(&source))?;
+    let separator = if url.split_once('#')?.1.contains(':') {
+        '/'
+    } else {
+        ':'
+    };
+    Some(format!("{url}{separator}{}", copy.source))
+}
+
+/// A client that has a Dockerfile, and the logins of a session.
 pub(crate) struct Text {
-    pub contexts: Arc<Contexts>,
+    pub session: SessionClient,
     pub dockerfile: String,
 }
 
 #[async_trait]
 impl Client for Text {
     async fn directory(&self, _: &str, _: &Wanted) -> Result<Tree> {
-        let (contexts, text) = (self.contexts.clone(), self.dockerfile.clone());
+        let (contexts, text) = (self.session.contexts.clone(), self.dockerfile.clone());
         let write = move || {
             let lease = contexts.change("", Vec::new())?.complete(|| None)?;
             std::fs::write(lease.root().join("Dockerfile"), text)?;
@@ -62,6 +85,18 @@ impl Client for Text {
         let lease = written.and_then(|written| written);
         let lease = lease.map_err(|error| Error::system(format!("writing a Dockerfile: {error}")))?;
         Ok(Tree::new(lease.root(), lease))
+    }
+
+    async fn secret(&self, id: &str) -> Result<Option<Secret>> {
+        self.session.secret(id).await
+    }
+
+    async fn has_ssh(&self, id: &str) -> Result<bool> {
+        self.session.has_ssh(id).await
+    }
+
+    async fn ssh(&self, id: &str) -> Result<Connection> {
+        self.session.ssh(id).await
     }
 }
 

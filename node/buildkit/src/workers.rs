@@ -32,6 +32,17 @@ const DEFINITION: &[&str] = &[
     "exporter.image.attestations",
     "exporter.multiple",
     "gc.freespacefilter",
+    // For a Dockerfile or bake file behind a URL.
+    "constraints",
+    "meta.description",
+    "platform",
+    "source.git",
+    "source.git.fullurl",
+    "source.git.httpauth",
+    "source.git.knownsshhosts",
+    "source.git.mountsshsock",
+    "source.git.subdir",
+    "source.http",
 ];
 
 pub(crate) fn version() -> BuildkitVersion {

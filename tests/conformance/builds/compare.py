@@ -211,6 +211,7 @@ def case(engine: Engine, door: str, path: Path, below: dict[str, str]) -> list[s
         except RuntimeError as error:
             last = str(error).strip().splitlines()[-1]
             message = last.split("failed to solve: ")[-1].removeprefix("Error response from daemon: ")
+            message = re.sub(r" \(\S+:\d+\)$", "", message)  # our classic door names the line
             return [f"error {re.sub(r'ref [^ ]+:|/var/lib[^ ]*/merged', '…', message)}"]
     lines = list(configuration(engine, name))
     own = tree(engine, name)

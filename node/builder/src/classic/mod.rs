@@ -219,7 +219,14 @@ fn refusal(error: Error) -> api::Error {
         Kind::NotFound => Class::NotFound,
         Kind::Failed | Kind::Canceled | Kind::System => Class::System,
     };
-    api::Error::new(class, error.message)
+    // No `Step` line has said where it is.
+    let line = error
+        .location
+        .and_then(|at| Some(format!(" ({}:{})", at.file, at.lines.first()?.0)));
+    let line = line
+        .filter(|_| !error.message.contains(" on line "))
+        .unwrap_or_default();
+    api::Error::new(class, error.message + &line)
 }
 
 /// The last line of a build that failed, in the words of the classic builder.

@@ -123,6 +123,11 @@ fn check(request: &BuildImage) -> Result<()> {
     if request.remote == IN_SESSION && request.session.is_empty() {
         return Err(Error::invalid("remote=client-session needs the id of a session"));
     }
+    if request.remote == "upload-request" {
+        return Err(Error::invalid(
+            "remote=upload-request is not supported: send the context as the body, or name a directory",
+        ));
+    }
     if !request.outputs.is_empty() && !request.buildkit {
         return Err(Error::invalid("outputs need version=2"));
     }

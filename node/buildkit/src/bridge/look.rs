@@ -6,6 +6,7 @@ use crate::files::send::described;
 use crate::job::Job;
 use crate::references::{Lease, Reference, source};
 use crate::remote::{Text, dockerfile};
+use crate::session::SessionClient;
 use crate::status;
 use bytes::Bytes;
 use rustix::fs::{OFlags, fstat};
@@ -37,7 +38,7 @@ pub(super) async fn fetch(
             )
         })?;
     let client = Text {
-        contexts: shared.contexts.clone(),
+        session: SessionClient::new(shared, &job.request.session, job.record.clone()),
         dockerfile,
     };
     let mut order = BuilderJob::new(Arc::new(client), job.record.clone());

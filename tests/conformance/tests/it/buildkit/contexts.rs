@@ -26,6 +26,8 @@ fn private_sources_take_logins_that_are_left_nowhere() {
     let files = [
         ("r.git/Dockerfile", "FROM scratch\nCOPY . /\n"),
         ("r.git/word", "cloned"),
+        ("r.git/docker-bake.hcl", "target default { context = \"sub\" }"),
+        ("r.git/sub/Dockerfile", "FROM scratch\nCOPY Dockerfile /copied\n"),
         ("token", "sesame\n"),
     ];
     let Some(client) = Client::new(&engine, &files) else {
@@ -49,6 +51,15 @@ fn private_sources_take_logins_that_are_left_nowhere() {
         "build --build-arg BUILDKIT_CONTEXT_KEEP_GIT_DIR=1 -o kept http://user:sesame@{repository}"
     ));
     assert!(client.read("kept/.git/config").contains(&repository));
+    let bake = [
+        "buildx",
+        "bake",
+        "--set",
+        "*.output=baked",
+        &format!("http://{repository}"),
+    ];
+    run_ok(client.command(&bake).env("BUILDX_BAKE_GIT_AUTH_TOKEN", "sesame"));
+    assert!(client.read("baked/copied").contains("COPY Dockerfile"));
 
     client.write(
         "Dockerfile",
@@ -57,6 +68,20 @@ fn private_sources_take_logins_that_are_left_nowhere() {
     client.refuses("build .", "Dockerfile:2");
     client.typed("build --secret id=HTTP_AUTH_TOKEN_127.0.0.1,src=token .");
     assert!(!holds(&data, b"sesame"), "the login is on the disk");
+}
+
+#[test]
+fn a_dockerfile_may_be_behind_a_url() {
+    let engine = Engine::start();
+    let Some(client) = Client::new(&engine, &[("a", "local")]) else {
+        return;
+    };
+    let server = engine.web("FROM scratch\nCOPY a /\n");
+    client.typed(&format!(
+        "build -f http://127.0.0.1:{}/file -o out .",
+        server.port
+    ));
+    assert_eq!(client.read("out/a"), "local");
 }
 
 #[test]
@@ -94,7 +119,7 @@ fn a_client_may_begin_with_http2() {
 
 #[test]
 fn an_insecure_step_needs_the_daemons_consent() {
-    let engine = Engine::ours();
+    let engine = Engine::start();
     let Some(client) = Client::new(
         &engine,
         &[("Dockerfile", "FROM IMAGE\nRUN --security=insecure true\n")],

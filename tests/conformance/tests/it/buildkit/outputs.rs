@@ -14,6 +14,11 @@ const CROSS: [(&str, &str); 1] = [(
          FROM scratch\nCOPY --from=all /arch /\n",
 )];
 
+/// None for the reference engine, whose classic image store has no indexes and no attestations.
+fn client_of_ours<'a>(engine: &'a Engine, files: &[(&str, &str)]) -> Option<Client<'a>> {
+    Client::new(engine, files).filter(|_| !engine.is_reference())
+}
+
 fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
@@ -37,9 +42,11 @@ impl Client<'_> {
 
 #[test]
 fn two_platforms_are_stored_saved_and_pushed_as_one() {
-    let engine = Engine::ours();
-    let (Some(client), Some(registry)) = (Client::new(&engine, &CROSS), engine.registry(Guests::Everybody))
-    else {
+    let engine = Engine::start();
+    let (Some(client), Some(registry)) = (
+        client_of_ours(&engine, &CROSS),
+        engine.registry(Guests::Everybody),
+    ) else {
         return;
     };
     let name = registry.name("both:1");
@@ -55,7 +62,7 @@ fn two_platforms_are_stored_saved_and_pushed_as_one() {
     };
     let before = client.typed("images -aq");
     client.typed(&format!(
-        "build {BOTH} --target all -t {name} --metadata-file told --annotation index:a=b ."
+        "build {BOTH} --target all -t {name} --metadata-file told -o type=image --annotation index:a=b ."
     ));
     assert_eq!(
         client.typed("images -aq").lines().count(),
@@ -85,9 +92,11 @@ fn two_platforms_are_stored_saved_and_pushed_as_one() {
 
 #[test]
 fn a_push_reports_the_digest_that_the_registry_has() {
-    let engine = Engine::ours();
-    let (Some(client), Some(registry)) = (Client::new(&engine, &CROSS), engine.registry(Guests::Everybody))
-    else {
+    let engine = Engine::start();
+    let (Some(client), Some(registry)) = (
+        client_of_ours(&engine, &CROSS),
+        engine.registry(Guests::Everybody),
+    ) else {
         return;
     };
     let name = registry.name("one");
@@ -102,8 +111,8 @@ fn a_push_reports_the_digest_that_the_registry_has() {
 
 #[test]
 fn each_platform_has_its_own_folder_and_manifest() {
-    let engine = Engine::ours();
-    let Some(client) = Client::new(&engine, &CROSS) else {
+    let engine = Engine::start();
+    let Some(client) = client_of_ours(&engine, &CROSS) else {
         return;
     };
     client.typed(&format!(
@@ -140,8 +149,8 @@ fn each_platform_has_its_own_folder_and_manifest() {
 
 #[test]
 fn provenance_shows_arguments_only_in_mode_max() {
-    let engine = Engine::ours();
-    let Some(client) = Client::new(&engine, &CROSS) else {
+    let engine = Engine::start();
+    let Some(client) = client_of_ours(&engine, &CROSS) else {
         return;
     };
     let arguments = "--build-arg WORD=telltale --build-arg NO_PROXY=private";
@@ -176,12 +185,12 @@ fn provenance_shows_arguments_only_in_mode_max() {
 
 #[test]
 fn a_foreign_program_is_told_to_need_an_emulator() {
-    let engine = Engine::ours();
+    let engine = Engine::start();
     let files = [(
         "Dockerfile",
         "FROM scratch\nCOPY --chmod=755 Dockerfile /program\nRUN [\"/program\"]\n",
     )];
-    let Some(client) = Client::new(&engine, &files) else {
+    let Some(client) = client_of_ours(&engine, &files) else {
         return;
     };
     client.refuses(
@@ -192,9 +201,9 @@ fn a_foreign_program_is_told_to_need_an_emulator() {
 
 #[test]
 fn rewritten_timestamps_make_the_same_image_again() {
-    let engine = Engine::ours();
+    let engine = Engine::start();
     let files = [("Dockerfile", "FROM IMAGE\nRUN touch /new && touch -d @5 /old\n")];
-    let Some(client) = Client::new(&engine, &files) else {
+    let Some(client) = client_of_ours(&engine, &files) else {
         return;
     };
     let build =
@@ -205,10 +214,10 @@ fn rewritten_timestamps_make_the_same_image_again() {
 
 #[test]
 fn a_linked_layer_outlasts_a_change_below_it() {
-    let engine = Engine::ours();
+    let engine = Engine::start();
     let dockerfile = "FROM IMAGE\nARG WORD\nRUN echo $WORD > /word && mkdir -m 1777 /open && ln -s open /link\n\
         COPY --link a /new/\nCOPY --link a /open/\nCOPY --link a /link/b\n";
-    let Some(client) = Client::new(&engine, &[("Dockerfile", dockerfile), ("a", "a\n")]) else {
+    let Some(client) = client_of_ours(&engine, &[("Dockerfile", dockerfile), ("a", "a\n")]) else {
         return;
     };
     client.typed("build --build-arg WORD=one .");

@@ -92,10 +92,12 @@ impl Builder<'_> {
         cursor.done += 1;
         let platform = match self.options.platforms.len() {
             0 | 1 => String::new(),
-            _ => format!(
-                "{} ",
-                cursor.stage.platform.as_ref().unwrap_or(&cursor.table.platform)
-            ),
+            _ => match (&cursor.stage.platform, &cursor.table.platform) {
+                (Some(own), target) if own != target => {
+                    format!("{own}->{} ", target.to_string().trim_start_matches("linux/"))
+                }
+                (_, target) => format!("{target} "),
+            },
         };
         let stage = match cursor.table.stages.len() {
             1 => String::new(),
