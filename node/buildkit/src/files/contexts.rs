@@ -9,13 +9,13 @@
 //! directory is exactly the same reads it too; another one gets a copy of its own. A copy without an index, or from before the
 //! host last started, is removed: nothing is synced to disk here.
 
+mod change;
+
 use super::difference::{Difference, difference, is_same};
 use super::tree::Tree;
-use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use shoal_api_buildkit::files::Stat;
-use shoal_node_os::file;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -300,55 +300,7 @@ impl Contexts {
             self.prune(|copy| gone.contains(&copy.id));
         }
     }
-}
 
-impl Change {
-    /// Writes the files that are asked for, as their pieces come; see [`Tree::write`]. Blocks.
-    pub fn complete(mut self, next: impl FnMut() -> Option<(usize, Bytes)>) -> io::Result<Lease> {
-        if !self.difference.is_empty() || self.is_new() {
-            self.tree.write(&self.new, &self.difference, next)?;
-            self.tree.finish(&self.new, &self.difference)?;
-            let index = Index {
-                boot: self.contexts.boot.clone(),
-                key: self.key.clone(),
-                entries: std::mem::take(&mut self.new),
-            };
-            let dir = self.contexts.path(self.number);
-            if !self.key.is_empty() {
-                file::replace_unsynced(&dir.join("index"), &index.encode_to_vec(), 0o644)?;
-            }
-            self.new = index.entries;
-        }
-        let mut table = self.contexts.table.lock();
-        if let Some(copy) = table.copies.iter_mut().find(|copy| copy.number == self.number) {
-            copy.bytes = size(&self.new);
-            copy.used = SystemTime::now();
-            if copy.state == State::Changing {
-                copy.state = State::Whole(1);
-            }
-        }
-        drop(table);
-        self.whole = true;
-        Ok(Lease {
-            contexts: self.contexts.clone(),
-            number: self.number,
-        })
-    }
-
-    fn is_new(&self) -> bool {
-        !self.contexts.path(self.number).join("index").exists()
-    }
-}
-
-impl Drop for Change {
-    fn drop(&mut self) {
-        if !self.whole {
-            self.contexts.abandon(self.number);
-        }
-    }
-}
-
-impl Contexts {
     /// Whether the copy is to go now.
     fn release(&self, number: u64) -> bool {
         let mut table = self.table.lock();
@@ -398,84 +350,4 @@ fn size(entries: &[Stat]) -> u64 {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::super::listing::tests::stat;
-    use super::*;
-
-    fn file(path: &str, modified: i64) -> Stat {
-        Stat {
-            modified,
-            size: 1,
-            ..stat(path, 0o644, "")
-        }
-    }
-
-    /// Each file holds its time as text.
-    fn synced(contexts: &Arc<Contexts>, key: &str, new: &[Stat]) -> (Lease, usize) {
-        let change = contexts.change(key, new.to_vec()).expect("change");
-        let fetched = change.difference.fetch.clone();
-        let pieces = fetched.iter().flat_map(|at| {
-            let text = new[*at].modified.to_string();
-            [(*at, Bytes::from(text)), (*at, Bytes::new())]
-        });
-        let mut pieces: std::collections::VecDeque<_> = pieces.collect();
-        let lease = change.complete(|| pieces.pop_front()).expect("complete");
-        (lease, fetched.len())
-    }
-
-    fn text(lease: &Lease, path: &str) -> String {
-        fs::read_to_string(lease.root().join(path)).unwrap_or_else(|_| "none".into())
-    }
-
-    #[test]
-    fn the_next_build_gets_what_changed() {
-        let dir = tempfile::tempdir().expect("directory");
-        let contexts = Contexts::open(dir.path()).expect("open");
-        let first = [
-            stat("d", 1 << 31 | 0o700, ""),
-            file("d/a", 1),
-            file("d/b", 1),
-            stat("l", 1 << 27 | 0o777, "/etc"),
-        ];
-        let (lease, fetched) = synced(&contexts, "k", &first);
-        assert_eq!((fetched, text(&lease, "d/a")), (2, "1".into()));
-        drop(lease);
-        // Also after the daemon was killed.
-        let contexts = Contexts::open(dir.path()).expect("open again");
-        let second = [stat("d", 1 << 31 | 0o700, ""), file("d/a", 2), file("d/b", 1)];
-        let (lease, fetched) = synced(&contexts, "k", &second);
-        assert_eq!(
-            (fetched, text(&lease, "d/a"), text(&lease, "d/b")),
-            (1, "2".into(), "1".into())
-        );
-        assert!(!lease.root().join("l").is_symlink());
-    }
-
-    #[test]
-    fn a_copy_that_is_read_does_not_change() {
-        let dir = tempfile::tempdir().expect("directory");
-        let contexts = Contexts::open(dir.path()).expect("open");
-        let (one, _) = synced(&contexts, "k", &[file("a", 1)]);
-        let (same, fetched) = synced(&contexts, "k", &[file("a", 1)]);
-        assert_eq!((fetched, same.root()), (0, one.root()));
-        let (other, _) = synced(&contexts, "k", &[file("a", 2)]);
-        assert_eq!((text(&one, "a"), text(&other, "a")), ("1".into(), "2".into()));
-        drop((one, same, other));
-        assert_eq!(contexts.prune(|_| true).len(), 2);
-        assert_eq!(fs::read_dir(dir.path()).expect("read").count(), 0);
-    }
-
-    #[test]
-    fn a_broken_transfer_leaves_nothing() {
-        let dir = tempfile::tempdir().expect("directory");
-        let contexts = Contexts::open(dir.path()).expect("open");
-        let change = contexts.change("k", vec![file("a", 1)]).expect("change");
-        assert!(change.complete(|| None).is_err());
-        assert_eq!(fs::read_dir(dir.path()).expect("read").count(), 0);
-        let stray = contexts.change("k", vec![file("a", 1)]).expect("change");
-        assert!(
-            stray.complete(|| Some((7, Bytes::new()))).is_err(),
-            "not asked for"
-        );
-    }
-}
+mod tests;
