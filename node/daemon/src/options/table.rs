@@ -419,7 +419,7 @@ pub const KNOWN: &[Known] = &[
     file_works(
         "builder",
         Map,
-        "Space for the build cache (`gc`; default at most 60% of the disk, with 20% of it free), and whose cache this node uses (`clusterCache`: all, managers or off; default all)",
+        "Space for the build cache (`gc`; default at most 60% of the disk, with 20% of it free), what `--allow` may grant (`entitlements`), and whose cache this node uses (`clusterCache`: all, managers or off; default all)",
     ),
     file("containerd-plugin-namespace", Text),
     file("nri-opts", Map),
