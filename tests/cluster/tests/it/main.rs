@@ -34,6 +34,7 @@ mod same_port;
 mod service;
 mod service_options;
 mod service_references;
+mod settings;
 mod six;
 mod stacks;
 mod strangers;
