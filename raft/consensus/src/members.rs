@@ -235,6 +235,10 @@ async fn change<RT: AsyncRuntime>(
     metrics: &Metrics<RT>,
     members: ChangeMembers<u64, types::Member>,
 ) -> Result<(), MembershipError> {
+    // A leader that finished its own removal leads for a moment longer, and openraft would take the change from it.
+    if metrics.membership_config.get_node(&metrics.id).is_none() {
+        return Err(MembershipError::NotLeader { leader: None });
+    }
     let unchanged = Precondition::LastMembershipLogId {
         last_membership_log_id: *metrics.membership_config.log_id(),
     };
