@@ -53,7 +53,7 @@ pub fn advertise(
 }
 
 /// The address to advertise instead of `current`, where this host does not have that one any more and would choose another today.
-/// The arguments are those of [`advertise`] when `current` was chosen; an address that a user gave stays.
+/// The arguments are those of [`advertise`] when `current` was chosen. The answer is always an address that this host has.
 pub fn moved(
     current: &str,
     given: &str,
@@ -62,11 +62,13 @@ pub fn moved(
     towards: Option<&str>,
 ) -> Option<String> {
     let (current, listen): (SocketAddr, SocketAddr) = (current.parse().ok()?, listen.parse().ok()?);
-    if interfaces().ok()?.iter().any(|(_, ip)| *ip == current.ip()) {
+    let own = interfaces().ok()?;
+    let is_own = |addr: SocketAddr| own.iter().any(|(_, ip)| *ip == addr.ip());
+    if is_own(current) {
         return None;
     }
     let chosen = advertise(given, default, listen, towards).ok()?;
-    (chosen != current).then(|| chosen.to_string())
+    is_own(chosen).then(|| chosen.to_string())
 }
 
 /// How this host reaches itself where it listens on `listen`. Its advertised address may be somebody else's, who passes
@@ -326,6 +328,7 @@ mod tests {
         assert_eq!(moved("192.0.2.1:99", "").as_deref(), Some("127.0.0.1:99"));
         assert_eq!(moved("192.0.2.1:99", "lo").as_deref(), Some("127.0.0.1:99"));
         assert_eq!(moved("192.0.2.1:99", "192.0.2.1"), None, "a user gave it");
+        assert_eq!(moved("192.0.2.2:99", "192.0.2.1"), None, "it is gone too");
         assert_eq!(moved("127.0.0.1:99", ""), None, "it is there");
         for default in ["lo", "127.0.0.1"] {
             let chosen = advertise("", default, SocketAddr::from(([10, 0, 0, 9], 99)), None);
