@@ -2,7 +2,9 @@
 
 use crate::containers::{LogStream, Logs};
 use crate::error::Result;
+use crate::stream::BoxStream;
 use async_trait::async_trait;
+use bytes::Bytes;
 use shoal_api_types::Filters;
 use shoal_api_types::network::{Examined, Network, NetworkCreateRequest, NetworkCreateResponse};
 use shoal_api_types::swarm::*;
@@ -30,6 +32,20 @@ pub struct UpdateService {
     pub query_registry: bool,
 }
 
+pub struct RestoreSwarm {
+    /// This node's addresses and availability; the backup has the other settings.
+    pub init: InitRequest,
+    /// 32 bytes in base64.
+    pub key: String,
+    pub backup: BoxStream<Result<Bytes>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Restored {
+    pub node_id: String,
+    pub warnings: Vec<String>,
+}
+
 /// This node's membership in a cluster. These calls concern the daemon itself and are never forwarded.
 #[async_trait]
 pub trait Swarm: Send + Sync + 'static {
@@ -40,6 +56,10 @@ pub trait Swarm: Send + Sync + 'static {
     async fn join(&self, request: JoinRequest) -> Result<()>;
     async fn leave(&self, force: bool) -> Result<()>;
     async fn unlock(&self, request: UnlockRequest) -> Result<()>;
+    /// This manager's state, encrypted with `key` (32 bytes in base64). A `stale` one needs no quorum.
+    async fn backup(&self, key: &str, stale: bool) -> Result<BoxStream<Result<Bytes>>>;
+    /// Like `init`, with the objects of a backup.
+    async fn restore(&self, request: RestoreSwarm) -> Result<Restored>;
     /// The manager that runs on this node. Other nodes refuse; they forward a call before it gets here.
     fn control(&self) -> Result<Arc<dyn ControlPlane>>;
 }

@@ -126,7 +126,12 @@ fn is_json(headers: &HeaderMap) -> bool {
 }
 
 fn headers(headers: &HeaderMap) -> BTreeMap<String, String> {
-    let hidden = ["authorization", "x-registry-auth", "x-registry-config"];
+    let hidden = [
+        "authorization",
+        "x-registry-auth",
+        "x-registry-config",
+        "x-shoal-backup-key",
+    ];
     headers
         .iter()
         .filter(|(name, _)| !hidden.contains(&name.as_str()))

@@ -10,7 +10,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::routing::{get, post};
 use http::HeaderMap;
-use shoal_api_backend::UpdateSwarm;
+use shoal_api_backend::{RestoreSwarm, UpdateSwarm};
 use shoal_api_types::swarm::{InitRequest, JoinRequest, Spec, UnlockRequest};
 
 pub(super) fn routes() -> Routes {
@@ -23,6 +23,8 @@ pub(super) fn routes() -> Routes {
         .route("/swarm/join-token", post(join_token))
         .route("/swarm/unlockkey", get(unlock_key))
         .route("/swarm/unlock", post(unlock))
+        .route("/shoal/swarm/backup", post(backup))
+        .route("/shoal/swarm/restore", post(restore))
 }
 
 async fn inspect(State(api): Api) -> Answer {
@@ -72,4 +74,34 @@ async fn unlock(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     let request: UnlockRequest = body::json(&headers, body).await?;
     api.swarm.unlock(request).await?;
     Ok(reply::ok())
+}
+
+async fn backup(State(api): Api, params: Params, headers: HeaderMap) -> Answer {
+    let bytes = api
+        .swarm
+        .backup(backup_key(&headers), params.flag("stale"))
+        .await?;
+    Ok(reply::bytes("application/octet-stream", bytes))
+}
+
+async fn restore(State(api): Api, params: Params, headers: HeaderMap, body: Body) -> Answer {
+    let request = RestoreSwarm {
+        init: InitRequest {
+            listen_addr: params.get("listen-addr").to_owned(),
+            advertise_addr: params.get("advertise-addr").to_owned(),
+            data_path_addr: params.get("data-path-addr").to_owned(),
+            availability: params.get("availability").to_owned(),
+            ..Default::default()
+        },
+        key: backup_key(&headers).to_owned(),
+        backup: body::upload(body),
+    };
+    let restored = api.swarm.restore(request).await?;
+    let answer = serde_json::json!({"NodeID": restored.node_id, "Warnings": restored.warnings});
+    Ok(reply::json(&answer))
+}
+
+fn backup_key(headers: &HeaderMap) -> &str {
+    let key = headers.get("x-shoal-backup-key");
+    key.and_then(|key| key.to_str().ok()).unwrap_or_default()
 }

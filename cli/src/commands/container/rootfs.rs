@@ -1,17 +1,15 @@
 //! `export`, `diff` and `commit`: a container's files as an archive, as a list, as an image.
 
 use crate::app::Leaf;
-use crate::commands::image::archive::whole_file;
+use crate::commands::image::archive::file_or_stdout;
 use crate::commands::parse::*;
 use anyhow::bail;
 use clap::Arg;
-use futures_util::StreamExt;
 use http::{HeaderMap, Method};
 use shoal_api_client::{Body, query};
 use shoal_api_types::container::{ChangeKind, FilesystemChange};
 use shoal_api_types::message::IdResponse;
 use std::io::IsTerminal;
-use tokio::io::AsyncWriteExt;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![export(), diff(), commit()]
@@ -33,20 +31,11 @@ fn export() -> Leaf {
                     bail!("cowardly refusing to save to a terminal. Use the -o flag or redirect");
                 }
                 let path = format!("/containers/{}/export", required(m, "container")?);
-                let (_, mut tar) = s
+                let (_, tar) = s
                     .client
                     .stream(Method::GET, &path, Body::Empty, HeaderMap::new())
                     .await?;
-                match output {
-                    Some(file) => whole_file(file, tar).await?,
-                    None => {
-                        let mut out = tokio::io::stdout();
-                        while let Some(chunk) = tar.next().await {
-                            out.write_all(&chunk?).await?;
-                        }
-                        out.flush().await?;
-                    }
-                }
+                file_or_stdout(output, tar).await?;
                 Ok(0)
             })
         },

@@ -63,20 +63,11 @@ pub fn save() -> Leaf {
                     .map(|name| ("names".to_owned(), name));
                 let wanted: Vec<_> = names.chain(platforms(m, "platform")?).collect();
                 let path = with_query("/images/get", &wanted);
-                let (_, mut tar) = s
+                let (_, tar) = s
                     .client
                     .stream(Method::GET, &path, Body::Empty, HeaderMap::new())
                     .await?;
-                match output {
-                    None => {
-                        let mut out = tokio::io::stdout();
-                        while let Some(chunk) = tar.next().await {
-                            out.write_all(&chunk?).await?;
-                        }
-                        out.flush().await?;
-                    }
-                    Some(file) => whole_file(file, tar).await?,
-                }
+                file_or_stdout(output, tar).await?;
                 Ok(0)
             })
         },
@@ -129,8 +120,22 @@ pub fn import() -> Leaf {
     }
 }
 
+pub async fn file_or_stdout(
+    file: Option<&str>,
+    mut bytes: impl Stream<Item = shoal_api_client::Result<Bytes>> + Unpin,
+) -> Result<()> {
+    if let Some(file) = file {
+        return whole_file(file, bytes).await;
+    }
+    let mut out = tokio::io::stdout();
+    while let Some(chunk) = bytes.next().await {
+        out.write_all(&chunk?).await?;
+    }
+    Ok(out.flush().await?)
+}
+
 /// Writes a stream to a file, whole or not at all: an interrupted one leaves no half file under the name.
-pub async fn whole_file(
+async fn whole_file(
     file: &str,
     mut tar: impl Stream<Item = shoal_api_client::Result<Bytes>> + Unpin,
 ) -> Result<()> {
@@ -155,7 +160,7 @@ pub async fn whole_file(
 }
 
 /// A file, or standard input for `-`.
-async fn source(name: &str) -> Result<Body> {
+pub async fn source(name: &str) -> Result<Body> {
     if name != "-" {
         let file = tokio::fs::File::open(name)
             .await

@@ -1,5 +1,6 @@
 //! `shoal swarm …`.
 
+mod backup;
 mod ca;
 mod join_token;
 mod lock;
@@ -84,6 +85,8 @@ pub fn leaves() -> Vec<Leaf> {
         lock::unlock_leaf(),
         lock::key_leaf(),
         ca::leaf(),
+        backup::backup(),
+        backup::restore(),
     ]
 }
 

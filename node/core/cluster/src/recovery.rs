@@ -1,8 +1,9 @@
 //! What becomes of a cluster's objects when one manager starts over with them.
 
+use crate::task::is_over;
 use shoal_raft_objects::node::ManagerStatus;
-use shoal_raft_objects::{Node, NodeId, NodeState, Role};
-use shoal_raft_store::State;
+use shoal_raft_objects::{Cluster, Kind, Node, NodeId, NodeState, Proposal, Role, Task, Write};
+use shoal_raft_store::{Outcome, State};
 use std::time::Duration;
 
 /// Added to the heartbeat grace after a recovery. An agent waits 3 s for each dead manager before it asks the survivor, and
@@ -25,4 +26,99 @@ pub fn nodes_with_one_manager(state: &State, survivor: &NodeId, manager: &Manage
         node
     });
     changed.collect()
+}
+
+/// What a backup holds: nothing that lets its reader into the running cluster. `None` for a state without a cluster.
+pub fn without_credentials(mut state: State) -> Option<State> {
+    let cluster = Cluster {
+        ca: Default::default(),
+        tokens: Default::default(),
+        unlock_key: None,
+        ..Cluster::clone(state.cluster()?)
+    };
+    let proposal = Proposal {
+        at: cluster.meta.updated_at,
+        clock: state.clock(),
+        writes: vec![Write::Update {
+            touched: cluster.meta.touched,
+            object: cluster.into(),
+        }],
+    };
+    matches!(state.apply(state.applied(), &proposal), Outcome::Applied(_)).then_some(state)
+}
+
+/// Deletes what a restore leaves behind: the cluster object, the nodes and their tasks. An empty slot gets a new task whatever
+/// its restart policy says. A slot whose tasks have all ended keeps them, so that a finished job does not run again.
+pub fn left_behind(state: &State) -> Vec<Write> {
+    let delete = |kind, id: &str| Write::Delete {
+        kind,
+        id: id.to_owned(),
+        touched: None,
+    };
+    let has_ended = |task: &Task| {
+        task.slot != 0
+            && state
+                .tasks_of_slot(&task.service_id, task.slot)
+                .all(|t| is_over(t))
+    };
+    let tasks = state.tasks().iter().filter(|task| !has_ended(task));
+    tasks
+        .map(|task| delete(Kind::Task, task.id.as_str()))
+        .chain(
+            state
+                .nodes()
+                .iter()
+                .map(|node| delete(Kind::Node, node.id.as_str())),
+        )
+        .chain(
+            state
+                .cluster()
+                .map(|cluster| delete(Kind::Cluster, cluster.id.as_str())),
+        )
+        .collect()
+}
+
+/// A warning for each node with labels: constraints may need them on the nodes that replace it.
+pub fn lost_labels(state: &State) -> Vec<String> {
+    let labelled = state.nodes().iter().filter(|node| !node.spec.labels.is_empty());
+    let warnings = labelled.map(|node| {
+        let labels: Vec<_> = node
+            .spec
+            .labels
+            .iter()
+            .map(|(key, value)| format!("{key}={value}"))
+            .collect();
+        let (name, labels) = (&node.description.hostname, labels.join(", "));
+        format!("add the labels of the former node {name} to the node that replaces it: {labels}")
+    });
+    warnings.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_raft_objects::cluster::UnlockKeyText;
+
+    #[test]
+    fn a_backup_holds_no_credentials_of_the_cluster() {
+        let mut cluster = Cluster {
+            id: "c".into(),
+            unlock_key: Some(UnlockKeyText("canary".into())),
+            ..Default::default()
+        };
+        cluster.ca.root.key_pem = "canary".into();
+        cluster.tokens.manager = "canary".into();
+        let writes = vec![Write::Create(cluster.into())];
+        let mut state = State::default();
+        state.apply(
+            5,
+            &Proposal {
+                writes,
+                ..Default::default()
+            },
+        );
+        let state = without_credentials(state).unwrap();
+        let bytes = shoal_raft_objects::codec::encode(&**state.cluster().unwrap()).unwrap();
+        assert!(!bytes.windows(6).any(|window| window == b"canary"));
+    }
 }

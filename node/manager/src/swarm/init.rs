@@ -18,7 +18,7 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm::InitRequest;
 use shoal_node_core_cluster::allocator::networks;
 use shoal_node_drivers_certs::{Credentials, Files, Issued, Request};
-use shoal_raft_consensus::{FIRST, State};
+use shoal_raft_consensus::{FIRST, State, epoch};
 use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::node::{ManagerStatus, NodeStatus};
 use shoal_raft_objects::{
@@ -33,7 +33,8 @@ const SUBNET_SIZE: u32 = 24;
 const DATA_PATH_PORT: u32 = 4789;
 
 impl Swarm {
-    pub(super) async fn start_cluster(&self, request: InitRequest) -> Result<String> {
+    /// With the settings and objects of `backup`, if there is one.
+    pub(super) async fn start_cluster(&self, request: InitRequest, backup: Option<State>) -> Result<String> {
         let _alone = self.inner.changing.lock().await;
         match self.check_free() {
             Err(_) if request.force_new_cluster => return self.recover(&request).await,
@@ -55,17 +56,19 @@ impl Swarm {
         };
         let spec = spec_from(&request.spec, &ClusterSpec::default())?;
         let listener = Server::listen(&listen.to_string()).await?;
-        let new = NewCluster::new(spec, pool, &request)?;
+        let new = match backup.as_ref().and_then(State::cluster) {
+            Some(original) => NewCluster::like(original)?,
+            None => NewCluster::new(spec, pool, &request)?,
+        };
         let saved = Saved {
             listen_addr: listen.to_string(),
             advertise_addr: advertise.to_string(),
             advertise_asked: Some(request.advertise_addr.clone()),
             data_path_addr: data_path,
-            raft_id: Some(FIRST),
             ..Default::default()
         };
         let node = new.certificate.identity.node.clone();
-        match self.create(new, node_spec, saved, listener).await {
+        match self.create(new, node_spec, saved, listener, backup).await {
             Ok(membership) => {
                 *self.inner.membership.write() = Some(membership);
                 Ok(node.to_string())
@@ -84,6 +87,7 @@ impl Swarm {
         node_spec: NodeSpec,
         saved: Saved,
         listener: tokio::net::TcpListener,
+        backup: Option<State>,
     ) -> std::result::Result<Arc<Membership>, SwarmError> {
         let parts = &self.inner;
         let home = parts.home.clone();
@@ -104,9 +108,10 @@ impl Swarm {
             })?;
             Ok(files.save(&issued)?)
         });
+        let raft_id = backup.as_ref().map_or(FIRST, epoch::after);
         let (certificates, consensus, description) = tokio::join!(
             certificates,
-            raft::open(&membership, parts, FIRST),
+            raft::create(&membership, parts, raft_id, backup),
             parts.description()
         );
         let (consensus, ()) = match (consensus, certificates) {
@@ -116,6 +121,10 @@ impl Swarm {
                 return Err(error);
             }
         };
+        // A restored swarm's clock goes on from the backup's.
+        let clock = Some(consensus.state().clock())
+            .filter(|clock| !clock.is_zero())
+            .unwrap_or_else(now);
         let addr = membership.saved().advertise_addr;
         let mut node = Node {
             id: new.certificate.identity.node.clone(),
@@ -129,30 +138,31 @@ impl Swarm {
                     .rsplit_once(':')
                     .map_or(addr.as_str(), |(ip, _)| ip)
                     .to_owned(),
-                since: now(),
+                since: clock,
                 ..Default::default()
             },
-            manager: Some(ManagerStatus { raft_id: FIRST, addr }),
+            manager: Some(ManagerStatus { raft_id, addr }),
             ..Default::default()
         };
         new.certificate.record(&mut node);
         let mut proposal = Proposal {
             at: now(),
             writes: vec![Write::Create(new.cluster.into()), Write::Create(node.into())],
-            ..Default::default()
+            clock,
         };
-        // A pool with no room for it leaves the cluster without: publishing says so then.
-        match ingress(&proposal) {
-            Ok(network) => proposal.writes.push(Write::Create(network.into())),
-            Err(error) => tracing::warn!(%error, "the swarm has no ingress network"),
+        if raft_id == FIRST {
+            // A pool with no room for it leaves the cluster without: publishing says so then.
+            match ingress(&proposal) {
+                Ok(network) => proposal.writes.push(Write::Create(network.into())),
+                Err(error) => tracing::warn!(%error, "the swarm has no ingress network"),
+            }
         }
-        consensus.bootstrap().await?;
         consensus
             .propose(&proposal)
             .await
             .map_err(|e| SwarmError::Refused(error::propose(&e)))?;
         // The membership counts from here on.
-        membership.save(|_| {}).await?;
+        membership.save(|saved| saved.raft_id = Some(raft_id)).await?;
         membership.manages(RunningManager::start(&membership, server, consensus, parts));
         membership.start_agent(parts, Vec::new()).await?;
         membership.follow();
@@ -176,6 +186,29 @@ struct NewCluster {
 }
 
 impl NewCluster {
+    /// With the settings of a backup's cluster.
+    fn like(original: &Cluster) -> Result<Self> {
+        if original.required_levels.of(Role::Manager) > FeatureLevel::CURRENT {
+            return Err(Error::invalid(
+                "cannot restore the swarm: it uses features of a newer version",
+            ));
+        }
+        let mut spec = original.spec.clone();
+        // They sign for the original's root.
+        spec.external_cas.clear();
+        let asked = InitRequest {
+            data_path_port: original.data_path_port,
+            ..Default::default()
+        };
+        let mut new = Self::new(
+            spec,
+            (original.default_addr_pool.clone(), original.subnet_size),
+            &asked,
+        )?;
+        new.cluster.required_levels = original.required_levels;
+        Ok(new)
+    }
+
     fn new(spec: ClusterSpec, (pool, subnet_size): (Vec<String>, u32), asked: &InitRequest) -> Result<Self> {
         let data_path_port = asked.data_path_port;
         let root = rotation::desired_root(&asked.spec.ca_config)?;

@@ -1,5 +1,6 @@
 //! This node's membership in a cluster: joining, leaving, and answering for it.
 
+mod backup;
 mod discovery;
 mod engines;
 mod follow;
@@ -25,9 +26,10 @@ use crate::forward;
 use crate::host::{Agents, Events, Http, Images};
 use crate::state_file::Home;
 use async_trait::async_trait;
+use bytes::Bytes;
 use membership::Membership;
 use parking_lot::{Mutex, RwLock};
-use shoal_api_backend::{ControlPlane, Error, Forwarding, Result, Route};
+use shoal_api_backend::{BoxStream, ControlPlane, Error, Forwarding, RestoreSwarm, Restored, Result, Route};
 use shoal_api_types::swarm::{Info, InitRequest, JoinRequest, UnlockRequest};
 use shoal_node_drivers_certs::UnlockKey;
 use shoal_raft_consensus::Timing;
@@ -183,7 +185,10 @@ impl shoal_api_backend::Swarm for Swarm {
     async fn init(&self, request: InitRequest) -> Result<String> {
         // Goes on when the client hangs up: half a membership would be worse.
         let swarm = self.clone();
-        finish(tokio::spawn(async move { swarm.start_cluster(request).await })).await
+        finish(tokio::spawn(
+            async move { swarm.start_cluster(request, None).await },
+        ))
+        .await
     }
 
     async fn join(&self, request: JoinRequest) -> Result<()> {
@@ -202,6 +207,15 @@ impl shoal_api_backend::Swarm for Swarm {
             swarm.unlock_manager(&request.unlock_key).await
         }))
         .await
+    }
+
+    async fn backup(&self, key: &str, stale: bool) -> Result<BoxStream<Result<Bytes>>> {
+        self.stream_backup(key, stale).await
+    }
+
+    async fn restore(&self, request: RestoreSwarm) -> Result<Restored> {
+        let swarm = self.clone();
+        finish(tokio::spawn(async move { swarm.restore_cluster(request).await })).await
     }
 
     fn control(&self) -> Result<Arc<dyn ControlPlane>> {

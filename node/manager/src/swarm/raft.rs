@@ -1,6 +1,7 @@
 //! How a manager takes part in Raft: it opens its log, or asks the leader to be let in.
 
 use super::membership::Membership;
+use super::recover::begin_epoch;
 use super::server::Server;
 use crate::SwarmError;
 use crate::autolock::{self, Autolock};
@@ -14,8 +15,9 @@ use crate::state_file::blocking;
 use async_trait::async_trait;
 use shoal_api_backend::Error;
 use shoal_api_wire::membership::JoinRequest;
+use shoal_node_core_cluster::recovery;
 use shoal_node_drivers_certs::{Credentials, Identity};
-use shoal_raft_consensus::{Config, Consensus, Dial, Peer, Stream};
+use shoal_raft_consensus::{Config, Consensus, Dial, Peer, State, Stream};
 use shoal_raft_objects::{NodeId, RaftId};
 use std::io;
 use std::sync::Arc;
@@ -100,6 +102,26 @@ impl RunningManager {
             tracing::warn!("a call is still open; the log is closed when it ends");
         }
     }
+}
+
+/// Starts the log of a new cluster, empty or with the objects of a backup. This manager leads on return.
+pub(super) async fn create(
+    membership: &Membership,
+    parts: &super::Inner,
+    id: RaftId,
+    backup: Option<State>,
+) -> Result<Consensus, SwarmError> {
+    let Some(state) = backup else {
+        let consensus = open(membership, parts, id).await?;
+        consensus.bootstrap().await?;
+        return Ok(consensus);
+    };
+    let writes = recovery::left_behind(&state);
+    begin_epoch(config(membership, parts, id), state, writes).await?;
+    let consensus = open(membership, parts, id).await?;
+    // If Raft stops instead, the first proposal says why.
+    let _ = consensus.leadership().wait_for(|l| l.is_self).await;
+    Ok(consensus)
 }
 
 /// Takes part again with the log on this disk.

@@ -3,6 +3,7 @@
 mod acked;
 mod across_nodes;
 mod attached;
+mod backup;
 mod build_cache;
 mod chaos;
 mod churn;

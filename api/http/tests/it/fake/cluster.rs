@@ -19,6 +19,12 @@ impl Swarm for Fake {
     async fn init(&self, _: swarm::InitRequest) -> Result<String> {
         Ok("node-id".into())
     }
+    async fn backup(&self, _: &str, _: bool) -> Result<BoxStream<Result<bytes::Bytes>>> {
+        Ok(Box::pin(futures_util::stream::empty()))
+    }
+    async fn restore(&self, _: RestoreSwarm) -> Result<Restored> {
+        Ok(Restored::default())
+    }
     async fn join(&self, _: swarm::JoinRequest) -> Result<()> {
         Ok(())
     }

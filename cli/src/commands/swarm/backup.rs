@@ -1,0 +1,145 @@
+//! `shoal swarm backup` and `shoal swarm restore`.
+
+use super::{addresses, advise, join_token, lock};
+use crate::app::{Leaf, Session};
+use crate::commands::image::archive::{file_or_stdout, source};
+use crate::commands::parse::*;
+use anyhow::{Context, Result, bail};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use clap::ArgMatches;
+use http::{HeaderMap, HeaderValue, Method};
+use rustix::rand::{GetRandomFlags, getrandom};
+use serde_json::Value as Json;
+use shoal_api_client::{Body, query};
+use shoal_node_os::file;
+use std::io::IsTerminal;
+use std::path::Path;
+
+const KEY_FILE_BYTES_MAX: u64 = 1024;
+
+pub fn backup() -> Leaf {
+    Leaf {
+        path: &["swarm", "backup"],
+        also: &[],
+        about: "Save the swarm's services, networks, secrets and configs, encrypted",
+        args: |c| {
+            c.arg(
+                one(
+                    "key-file",
+                    "string",
+                    "File with the backup's key; created if it is missing",
+                )
+                .required(true),
+            )
+            .arg(one("output", "string", "Write to a file, instead of STDOUT").short('o'))
+            .arg(switch(
+                "stale",
+                "Save what this manager has, also without a quorum",
+            ))
+            .after_help(
+                "Run it on a manager; the swarm goes on working. Images and volumes are not included.\n\n  \
+                     shoal swarm backup --key-file backup.key -o swarm.backup",
+            )
+        },
+        run: |s, m| Box::pin(save(s, m)),
+    }
+}
+
+pub fn restore() -> Leaf {
+    Leaf {
+        path: &["swarm", "restore"],
+        also: &[],
+        about: "Initialize a swarm from a backup",
+        args: |c| {
+            addresses(c)
+                .arg(one("key-file", "string", "File with the backup's key").required(true))
+                .arg(one("input", "string", "Read from a file, instead of STDIN").short('i'))
+                .arg(one("availability", "string", "Availability of the node (active, pause, drain)"))
+                .after_help(
+                    "Run it on a host that is in no swarm, then let other hosts join. Services start at once,\n\
+                     unless the availability is pause or drain.\n\n  \
+                     shoal swarm restore --key-file backup.key -i swarm.backup",
+                )
+        },
+        run: |s, m| Box::pin(load(s, m)),
+    }
+}
+
+async fn save(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let (key_file, output) = (required(m, "key-file")?, text(m, "output"));
+    if output.is_none() && std::io::stdout().is_terminal() {
+        bail!("refusing to write a backup to a terminal. Use the -o flag or redirect");
+    }
+    if !Path::new(key_file).try_exists()? {
+        create_key(key_file).with_context(|| format!("creating {key_file}"))?;
+        eprintln!(
+            "Created the key {key_file}. Keep a copy apart from the backups: they cannot be restored without it."
+        );
+    }
+    let resolved = |name| std::fs::canonicalize(name).ok();
+    if output
+        .and_then(resolved)
+        .is_some_and(|output| Some(output) == resolved(key_file))
+    {
+        bail!("refusing to overwrite the key {key_file} with the backup");
+    }
+    let path = query(
+        "/shoal/swarm/backup",
+        &[("stale", if on(m, "stale") { "1" } else { "" })],
+    );
+    let (_, bytes) = s
+        .client
+        .stream(Method::POST, &path, Body::Empty, key_header(key_file)?)
+        .await?;
+    file_or_stdout(output, bytes).await?;
+    Ok(0)
+}
+
+async fn load(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let key = key_header(required(m, "key-file")?)?;
+    let body = source(text(m, "input").unwrap_or("-")).await?;
+    let options = ["listen-addr", "advertise-addr", "data-path-addr", "availability"];
+    let path = query(
+        "/shoal/swarm/restore",
+        &options.map(|name| (name, text(m, name).unwrap_or_default())),
+    );
+    let restored: Json = s
+        .client
+        .json_with(Method::POST, &path, body, key)
+        .await
+        .map_err(advise)?;
+    let id = restored["NodeID"].as_str().unwrap_or_default();
+    println!("Swarm restored: current node ({id}) is now a manager.\n");
+    let swarm: Json = s.client.get("/swarm").await?;
+    for role in ["worker", "manager"] {
+        join_token::how_to_join(s, role, join_token::of(&swarm, role)).await?;
+    }
+    if swarm["Spec"]["EncryptionConfig"]["AutoLockManagers"] == true {
+        lock::how_to_unlock(s).await?;
+    }
+    for warning in restored["Warnings"].as_array().into_iter().flatten() {
+        eprintln!("WARNING: {}", warning.as_str().unwrap_or_default());
+    }
+    Ok(0)
+}
+
+fn create_key(name: &str) -> std::io::Result<()> {
+    let mut key = [0; 32];
+    // The kernel fills up to 256 bytes in one call.
+    getrandom(&mut key, GetRandomFlags::empty())?;
+    let text = STANDARD.encode(key) + "\n";
+    file::create(&std::path::absolute(name)?, text.as_bytes(), 0o600)
+}
+
+/// A header, because URLs end up in logs.
+fn key_header(name: &str) -> Result<HeaderMap> {
+    let key =
+        file::read(Path::new(name), KEY_FILE_BYTES_MAX).with_context(|| format!("reading the key {name}"))?;
+    let key = key.with_context(|| format!("reading the key {name}: no such file"))?;
+    let key =
+        HeaderValue::from_bytes(key.trim_ascii()).with_context(|| format!("{name} holds no backup key"))?;
+    let mut headers = HeaderMap::new();
+    headers.insert("x-shoal-backup-key", key);
+    Ok(headers)
+}
