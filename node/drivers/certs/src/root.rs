@@ -5,7 +5,7 @@ use crate::{Error, identity};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType, DnValue,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType, SerialNumber,
 };
 use rustls::pki_types::CertificateDer;
@@ -46,7 +46,9 @@ impl Root {
         };
         let key = KeyPair::generate().map_err(make)?;
         let mut name = DistinguishedName::new();
-        name.push(DnType::CommonName, "swarm-ca");
+        // cfssl writes the name as a printable string when it cross-signs, and names in a chain are compared byte by byte.
+        let common_name = "swarm-ca".try_into().map_err(make)?;
+        name.push(DnType::CommonName, DnValue::PrintableString(common_name));
         let mut params = CertificateParams::default();
         params.not_before = OffsetDateTime::from(now - BACKDATE);
         params.not_after = OffsetDateTime::from(now + ROOT_VALIDITY);
