@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Makes v1.55.json out of docker-v1.55.yaml: the container, exec, volume and system operations with what they refer to,
+"""Makes v1.55.json out of docker-v1.55.yaml: the container, exec, volume, system and swarm operations with what they refer to,
 without texts and examples. `reduce.py > v1.55.json` (needs PyYAML)."""
 import json, os, sys
 import yaml
@@ -38,7 +38,7 @@ def mark(part):
 paths = {}
 for path, methods in whole["paths"].items():
     for method, operation in methods.items():
-        if operation["tags"][0] in ("Container", "Exec", "Volume", "System"):
+        if operation["tags"][0] in ("Container", "Exec", "Volume", "System", "Swarm", "Node", "Service", "Task", "Secret", "Config"):
             paths.setdefault(path, {})[method] = reduced(operation)
 definitions = {}
 while len(definitions) < len(needed):

@@ -33,7 +33,9 @@ const EVERYWHERE: [&str; 12] = [
 ];
 
 /// Members that hold another number each time.
-const NUMBERS: [&str; 19] = [
+const NUMBERS: [&str; 21] = [
+    "Index",
+    "PID",
     "PublicPort",
     "Pid",
     "pid",
@@ -131,6 +133,8 @@ static RULES: LazyLock<Vec<(Regex, &'static str)>> = LazyLock::new(|| {
             "<time>",
         ),
         (r"^Up (Less than a second|1 second|\d seconds)\b", "Up <a moment>"),
+        (r"SWMTKN-1-[0-9a-z-]+", "<token>"),
+        (r"\b[0-9a-z]{25}\b", "<swarm id>"),
         (r"\b[0-9a-f]{64}\b", "<id>"),
         (r"\b[0-9a-f]{12}\b", "<short>"),
         (r"\b([0-9a-f]{2}:){5}[0-9a-f]{2}\b", "<mac>"),
@@ -161,6 +165,9 @@ fn plain(value: &mut Value, key: &str, prefix: &str) {
     match value {
         Value::String(text) if key == "HostPort" && text.len() == 5 => *text = "<port>".into(),
         Value::String(text) if key == "execDuration" && text.len() == 1 => *text = "<seconds>".into(),
+        Value::String(text) if key == "TrustRoot" || key.starts_with("CertIssuer") => {
+            *text = "<of the CA>".into()
+        }
         Value::String(text) => *text = word(text, prefix),
         // None and "not counted" are told apart; the rest differs each time.
         Value::Number(number) if NUMBERS.contains(&key) && number.as_i64().is_none_or(|n| n > 0) => {

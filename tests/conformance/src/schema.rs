@@ -1,4 +1,4 @@
-//! The definition of the API, version 1.55, reduced to the groups that one node answers alone, and a check of answers by it.
+//! The definition of the API, version 1.55, reduced to the groups that stories cover, and a check of answers by it.
 
 use serde_json::{Map, Value};
 use std::sync::LazyLock;

@@ -4,9 +4,11 @@
 //! a JSON body, `tar NAME=TEXT` for an archive as body, `@Header: value`, `>name=Member` to keep a member of the answer for
 //! `{name}` in later lines, `shape` where only members and kinds of values can be compared, `since V` and `until V` for
 //! versions. `! pause MS` waits. `{p}` is the prefix of everything that the story makes, `{now}` the time in seconds.
+//! A member to keep may be a path (`0/Version/Index`). `await TEXT` repeats a request until its answer contains the text.
+//! `{large}` is 1,200,000 bytes in base64.
 
 use crate::answers::Told;
-use shoal_tests_harness::{Answer, request_raw};
+use shoal_tests_harness::{Answer, eventually, request_raw};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -23,6 +25,7 @@ pub struct Step {
     since: u32,
     until: u32,
     pause: u64,
+    awaited: String,
 }
 
 pub struct Story {
@@ -99,6 +102,8 @@ impl Story {
                 step.tar.push((path.to_owned(), text.to_owned()));
             } else if let Some((name, member)) = more.strip_prefix('>').and_then(|m| m.split_once('=')) {
                 step.keep.push((name.to_owned(), member.to_owned()));
+            } else if let Some(text) = more.strip_prefix("await ") {
+                step.awaited = text.to_owned();
             } else if more == "shape" {
                 step.shape = true;
             } else if let Some(version) = more.strip_prefix("since ") {
@@ -124,6 +129,7 @@ impl Story {
         mut seen: impl FnMut(&Step, &Answer),
     ) -> Vec<Told> {
         let mut names = BTreeMap::from([("p".to_owned(), prefix.to_owned())]);
+        names.insert("large".into(), "QUFB".repeat(400_000));
         let mut told = Vec::new();
         let age = minor(version);
         for step in self.steps.iter().filter(|s| (s.since..=s.until).contains(&age)) {
@@ -149,12 +155,21 @@ impl Story {
             } else {
                 tar(&step.tar)
             };
-            let answer = request_raw(socket, &step.method, &path, &headers, &body)
-                .unwrap_or_else(|e| panic!("{} v{version}: {} {path}: {e}", self.name, step.method));
+            let ask = || {
+                request_raw(socket, &step.method, &path, &headers, &body)
+                    .unwrap_or_else(|e| panic!("{} v{version}: {} {path}: {e}", self.name, step.method))
+            };
+            let answer = eventually(&step.title(), std::time::Duration::from_secs(60), || {
+                Some(ask()).filter(|answer| answer.text().contains(&step.awaited))
+            });
             seen(step, &answer);
             for (name, member) in &step.keep {
                 let value = serde_json::from_slice::<serde_json::Value>(&answer.body).unwrap_or_default();
-                let value = value[member].as_str().unwrap_or("nothing-kept").to_owned();
+                let value = match value.pointer(&format!("/{member}")) {
+                    Some(serde_json::Value::String(text)) => text.clone(),
+                    Some(serde_json::Value::Number(number)) => number.to_string(),
+                    _ => "nothing-kept".to_owned(),
+                };
                 names.insert(name.clone(), value);
             }
             told.push(Told::of(step, &answer, prefix));

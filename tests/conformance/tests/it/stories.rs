@@ -11,6 +11,10 @@ const VERSIONS: [&str; 4] = ["1.24", "1.41", "1.44", "1.51"];
 
 fn play(name: &str) {
     let e = Engine::start();
+    // These stories make a swarm and end it.
+    if name.starts_with("swarm") && e.ok(&["info", "-f", "{{.Swarm.LocalNodeState}}"]) != "inactive" {
+        return eprintln!("left out: the reference engine is in a swarm already");
+    }
     let story = Story::read(name);
     let known = Differences::of(name);
     let mut wrong = BTreeSet::new();
@@ -86,6 +90,11 @@ fn the_daemon_tells_of_itself() {
     play("system");
 }
 
+#[test]
+fn a_swarm_and_its_objects_come_and_go() {
+    play("swarm");
+}
+
 /// What 1.52 to 1.55 are: no engine to record is there, so every answer is checked by the definition.
 #[test]
 fn the_newest_answers_are_the_definitions() {
@@ -159,8 +168,8 @@ fn every_operation_and_parameter_is_in_a_story() {
     let operations = schema::operations();
     assert_eq!(
         operations.len(),
-        42,
-        "the definition has 25 + 4 + 6 + 7 operations"
+        72,
+        "the definition has 25 + 4 + 6 + 7 operations for a node and 30 for a swarm"
     );
     for operation in operations {
         let name = format!("{} {}", operation.method, operation.path);
