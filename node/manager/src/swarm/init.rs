@@ -55,6 +55,11 @@ impl Swarm {
             ..Default::default()
         };
         let spec = spec_from(&request.spec, &ClusterSpec::default())?;
+        if let port @ (1..1024 | 49152..) = request.data_path_port {
+            return Err(Error::invalid(format!(
+                "Datapath port number is not in valid range (1024-49151) : {port}"
+            )));
+        }
         let listener = Server::listen(&listen.to_string()).await?;
         let new = match backup.as_ref().and_then(State::cluster) {
             Some(original) => NewCluster::like(original)?,

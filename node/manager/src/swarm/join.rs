@@ -33,7 +33,6 @@ impl Swarm {
     pub(super) async fn join_cluster(&self, request: JoinRequest) -> Result<()> {
         let _alone = self.inner.changing.lock().await;
         self.check_free()?;
-        let token = Token::parse(&request.join_token).map_err(|e| Error::invalid(e.to_string()))?;
         let availability = request.availability.clone();
         availability_from(&availability)?;
         let mut remotes = Vec::new();
@@ -43,6 +42,7 @@ impl Swarm {
         if remotes.is_empty() {
             return Err(Error::invalid("at least 1 RemoteAddr is required to join"));
         }
+        let token = Token::parse(&request.join_token).map_err(|e| Error::invalid(e.to_string()))?;
         let listen = address::listen(&request.listen_addr)?;
         let advertise = address::advertise(
             &request.advertise_addr,
