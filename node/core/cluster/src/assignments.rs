@@ -96,7 +96,8 @@ fn tasks_of_node(view: &State, node: &NodeId) -> Set {
                 set.configs.extend(view.config(&id).map(|c| (id, c.clone())));
             }
         }
-        set.tasks.insert(task.id.clone(), held_back(task));
+        set.tasks
+            .insert(task.id.clone(), with_log_driver(view, held_back(task)));
     }
     set
 }
@@ -109,6 +110,17 @@ fn held_back(task: &Arc<Task>) -> Arc<Task> {
     let mut held = Task::clone(task);
     held.desired = TaskState::Running;
     Arc::new(held)
+}
+
+/// A task without a log driver gets the cluster's default. Only the node's copy has it, so a new default replaces no task.
+fn with_log_driver(view: &State, mut task: Arc<Task>) -> Arc<Task> {
+    let default = view
+        .cluster()
+        .and_then(|cluster| cluster.spec.task_log_driver.as_ref());
+    if task.spec.log_driver.is_none() && default.is_some() {
+        Arc::make_mut(&mut task).spec.log_driver = default.cloned();
+    }
+    task
 }
 
 impl Set {

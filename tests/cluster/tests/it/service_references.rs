@@ -48,12 +48,16 @@ fn images_are_pinned_and_new_credentials_replace_no_task() {
 }
 
 #[test]
-fn tasks_get_templated_mounts_secrets_and_swap() {
+fn tasks_get_templates_secrets_swap_and_default_log_driver() {
     let c = Cluster::form(1, 0);
     let host = &c.hosts[0];
     let file = host.dir().join("secret").display().to_string();
     std::fs::write(&file, r#"{{env "SLOT"}} of {{.Service.Name}}"#).expect("a file");
     host.docker_ok(&["secret", "create", "--template-driver=golang", "who", &file]);
+    let mut swarm = host.api("GET", "/swarm", None).json();
+    swarm["Spec"]["TaskDefaults"]["LogDriver"]["Name"] = "none".into();
+    let update = format!("/swarm/update?version={}", swarm["Version"]["Index"]);
+    assert_eq!(host.api("POST", &update, Some(&swarm["Spec"])).status, 200);
     let mount = "src=v{{.Task.Slot}},dst=/{{.Service.Name}},volume-label=slot={{.Task.Slot}}";
     create(
         host,
@@ -63,6 +67,10 @@ fn tasks_get_templated_mounts_secrets_and_swap() {
     let more = "--secret-add who,target=/who,uid=7,mode=0400 --limit-memory 32m --memory-swap 16m";
     shoal(host, &format!("service update -d --replicas 1 {more} db"));
     let task = await_containers(host, "db", 1).remove(0);
+    assert_eq!(
+        host.docker_ok(&["inspect", "-f", "{{.HostConfig.LogConfig.Type}}", &task]),
+        "none"
+    );
     let seen = host.docker_ok(&["exec", "-u7", &task, "sh", "-c", "test -d /db && cat /who"]);
     assert_eq!(seen, "1 of db");
     assert_eq!(
