@@ -22,6 +22,7 @@ use hyper::ext::ReasonPhrase;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
 use shoal_api_backend::{ApiVersion, Attached, Duplex, Error};
+use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 const RAW: &str = "application/vnd.docker.raw-stream";
@@ -30,6 +31,8 @@ const MULTIPLEXED: &str = "application/vnd.docker.multiplexed-stream";
 /// Bytes of one piece on its way between client and process: at first, and where there are many.
 const COPY_BYTES: usize = 16 << 10;
 const COPY_BYTES_MAX: usize = 128 << 10;
+/// How long input is discarded after the output has ended.
+const DRAIN_MAX: Duration = Duration::from_secs(2);
 
 /// Docker's two kinds of byte streams; clients before API 1.42 know only one name for both.
 pub(crate) fn content_type(tty: bool, version: ApiVersion) -> &'static str {
@@ -170,6 +173,9 @@ pub(crate) async fn pump(client: Connection, origin: &Origin, process: impl Dupl
         () = input => {}
         () = output => {}
     }
+    drop((from_process, to_process));
+    // A close with unread input is a reset, which the client would report instead of the process's exit code.
+    let _ = tokio::time::timeout(DRAIN_MAX, copy(&mut from_client, &mut tokio::io::sink())).await;
 }
 
 /// Copies and flushes what it has whenever it would have to wait; ends at the end or at the first error.

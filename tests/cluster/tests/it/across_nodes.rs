@@ -120,6 +120,15 @@ fn a_task_is_reached_through_a_worker() {
         .stdout(File::create(&back).unwrap());
     assert!(exec.status().unwrap().success());
     run_ok(Command::new("cmp").arg(sent).arg(back));
+
+    // A process may end before its input does.
+    let mut exec = near.docker_command(&words("exec -i web.1 true"));
+    assert!(
+        exec.stdin(File::open("/dev/zero").unwrap())
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 #[test]
