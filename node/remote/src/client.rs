@@ -68,7 +68,14 @@ impl Client {
         let connection = self.engines.connect(&self.node).await?;
         let broken = |why| Error::unavailable(format!("the call broke off: {why}"));
         match shoal_api_http::call(connection, request, broken).await {
-            Ok(response) => Ok(response.into_body()),
+            Ok(response) => {
+                // The body may become an upload to another node, which is not to blame.
+                let node = self.node.name.clone();
+                let ended = move |e| format!("node {node} stopped sending: {e}");
+                Ok(Body::from_stream(
+                    response.into_body().into_data_stream().map_err(ended),
+                ))
+            }
             // Clients match on the beginning of Docker's texts.
             Err(e) => Err(Error::new(e.class, format!("{e} (on node {})", self.node.name))),
         }

@@ -39,7 +39,8 @@ pub(crate) async fn provide(source: &Client, target: &Client, id: &str, name: &s
     }
     let hex = id.trim_start_matches("sha256:");
     let is_tag = !name.contains('@') && !hex.starts_with(name.trim_start_matches("sha256:"));
-    if named.is_some() || !is_tag {
+    // The tag may have moved on since a container was created.
+    if named.is_some() || !is_tag || id_of(source, name).await?.as_deref() != Some(id) {
         return Ok(id.to_owned());
     }
     target
