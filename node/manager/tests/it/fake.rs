@@ -9,7 +9,7 @@ use shoal_api_wire::pipe::Pipe;
 use shoal_node_agent::{Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, Started, TaskError};
 use shoal_node_manager::host;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{NodeDescription, NodeId, Task, TaskId, Time};
+use shoal_raft_objects::{NodeDescription, NodeId, Task, TaskId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -82,7 +82,7 @@ async fn networks_have_their_own_subnets_and_services_their_addresses() {
     .await;
     let service = node.control().service(&id, false).await.unwrap();
     assert_eq!(service.endpoint.virtual_ips.len(), 3);
-    let port = service.endpoint.ports.iter().next().unwrap().published_port;
+    let port = service.endpoint.ports.first().unwrap().published_port;
     assert_eq!(port, 30_000);
 
     let used = node.control().remove_network("front").await.unwrap_err();
