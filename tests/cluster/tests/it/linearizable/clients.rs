@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 const CLIENTS: usize = 8;
 const PATH: &str = "/v1.44/services/register";
 /// Between two rounds of a client, so that the daemons are not starved.
-const PAUSE: Duration = Duration::from_millis(40);
+const PAUSE: Duration = Duration::from_millis(15);
 
 pub struct Clients {
     register: Arc<Register>,
