@@ -82,7 +82,7 @@ impl Runner {
             let state = self.status.lock().state;
             match self.act(&wanted, step.act).await {
                 Ok((outcome, container, ports)) => {
-                    if let Some(report) = taskstep::settle(state, step.act, &outcome) {
+                    if let Some(report) = taskstep::report_after(state, step.act, &outcome) {
                         self.say(&wanted.task, report, container, ports);
                     }
                     if step.act == Act::Remove {

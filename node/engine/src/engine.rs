@@ -68,7 +68,7 @@ impl Engine {
         let services = engine.containers.actors.clone();
         services.volumes().sweep().await;
         blocking(move || {
-            networks::settle(services.networks())?;
+            networks::finish_recovery(services.networks())?;
             networks::tend(services.networks())?;
             // Last of what can fail: a start that is refused leaves no control group behind.
             services.groups.prepare()

@@ -7,7 +7,7 @@ use shoal_api_types::network::{ConfigReference, NetworkCreateRequest};
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_node_core_host::task::TaskNetworks;
-use shoal_node_engine::{GATEWAY_BRIDGE, Laid, OverlayNetworks};
+use shoal_node_engine::{GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks};
 use shoal_raft_objects::{NodeNetwork, Task};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -25,7 +25,7 @@ pub async fn apply(overlays: &OverlayNetworks, update: NetworkUpdate) -> Result<
     let overlays = overlays.clone();
     let leaves = matches!(&update, NetworkUpdate::Whole(node, _) if node.is_empty());
     let apply = move || {
-        overlays.lay(update)?;
+        overlays.apply(update)?;
         if leaves { overlays.forget_key() } else { Ok(()) }
     };
     let done = tokio::task::spawn_blocking(apply).await;
@@ -59,10 +59,10 @@ pub async fn of_task(runner: &TaskRunner, task: &Task) -> Result<TaskNetworks, T
 }
 
 /// Returns once containers can be put on the network.
-pub async fn wait(overlays: &OverlayNetworks, network: &str) -> Result<Laid, TaskError> {
+pub async fn wait(overlays: &OverlayNetworks, network: &str) -> Result<OverlayNetwork, TaskError> {
     let since = Instant::now();
     loop {
-        match overlays.laid(network) {
+        match overlays.applied(network) {
             Ok(Some(network)) => return Ok(network),
             Err(error) if since.elapsed() >= DOUBT => return Err(fatal(error)),
             Ok(None) if since.elapsed() >= PATIENCE => {

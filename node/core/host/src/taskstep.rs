@@ -113,7 +113,7 @@ pub fn step(state: TaskState, desired: TaskState, assigned: bool) -> Step {
 }
 
 /// What to report after `act`, done in `state`, ended. Nothing for a removal: there is nobody left to report on.
-pub fn settle(state: TaskState, act: Act, outcome: &Outcome) -> Option<Report> {
+pub fn report_after(state: TaskState, act: Act, outcome: &Outcome) -> Option<Report> {
     match (act, outcome) {
         (Act::Rest | Act::Remove, _) => None,
         (Act::Shutdown, _) => Some(Report::new(TaskState::Shutdown, "shutdown")),
@@ -173,7 +173,7 @@ mod tests {
                 act => {
                     trace.push(format!("{act:?}"));
                     let outcome = answer(act);
-                    match settle(state, act, &outcome) {
+                    match report_after(state, act, &outcome) {
                         Some(report) => {
                             assert!(report.state > state, "states move forward");
                             state = report.state;

@@ -1,6 +1,6 @@
 //! What the mesh costs with few services and with many: a connection by a service's address and by a published port beside
-//! one to the same server without either, and one service more: planned and laid as a change (`hear`, `lay`, `inside` a
-//! container), and laid as a whole, as now and then and after a fault. All sizes stand side by side, each on a host (a network
+//! one to the same server without either, and one service more: planned and applied as a change (`hear`, `apply`, `inside` a
+//! container), and applied as a whole, as now and then and after a fault. All sizes stand side by side, each on a host (a network
 //! namespace) of its own, and are asked in turn, so that whatever else the machine does meets all of them. Prints tables and
 //! how far the figures are from flat; needs root.
 //!
@@ -185,7 +185,7 @@ struct Mesh {
     layout: Layout,
     connects: [Vec<f64>; WAYS.len()],
     hears: Vec<f64>,
-    lays: Vec<f64>,
+    applies: Vec<f64>,
     insides: Vec<f64>,
     wholes: Vec<f64>,
 }
@@ -219,11 +219,11 @@ impl Mesh {
             container,
             connects: Default::default(),
             hears: Vec::new(),
-            lays: Vec::new(),
+            applies: Vec::new(),
             insides: Vec::new(),
             wholes: Vec::new(),
         };
-        mesh.lay_whole();
+        mesh.apply_whole();
         let mut balance = mesh.layout.plan().segments["ing"].balance.clone();
         let server = Target {
             address: SERVER.into(),
@@ -234,10 +234,10 @@ impl Mesh {
         mesh
     }
 
-    fn lay_whole(&self) {
+    fn apply_whole(&self) {
         let plan = with_server(self.layout.plan());
-        let lay = || self.overlays.converge(&plan, true).1;
-        self.host.run(lay).expect("a host").expect("it is laid");
+        let apply = || self.overlays.converge(&plan, true).1;
+        self.host.run(apply).expect("a host").expect("it is applied");
     }
 
     fn connect(&mut self, way: usize) {
@@ -262,20 +262,20 @@ impl Mesh {
         let vips = changes.addresses["ing"].iter();
         let vips: Vec<_> = vips.map(|vip| (*vip, segment.balance.get(vip))).collect();
         let both = self.host.run(|| {
-            let lay = ms(|| overlays.change(plan, &changes).1.expect("one more"));
+            let apply = ms(|| overlays.change(plan, &changes).1.expect("one more"));
             (
-                lay,
+                apply,
                 ms(|| assert!(inside.change(&vips).expect("one more inside"))),
             )
         });
-        let (lay, inside) = both.expect("a host");
-        self.lays.push(lay);
+        let (apply, inside) = both.expect("a host");
+        self.applies.push(apply);
         self.insides.push(inside);
     }
 
     /// Milliseconds from hearing of one service more to where the kernel has it, in the host and in a container.
     fn one_more(&self) -> f64 {
-        middle(&self.hears) + middle(&self.lays) + middle(&self.insides)
+        middle(&self.hears) + middle(&self.applies) + middle(&self.insides)
     }
 }
 
@@ -306,7 +306,7 @@ fn main() {
     }
     for _ in 0..WHOLES {
         for mesh in &mut meshes {
-            let whole = ms(|| mesh.lay_whole());
+            let whole = ms(|| mesh.apply_whole());
             mesh.wholes.push(whole);
         }
     }
@@ -346,14 +346,14 @@ fn print_connects(meshes: &[Mesh]) {
 fn print_changes(meshes: &[Mesh]) {
     println!(
         "\n{:>8} {:>10} {:>10} {:>10} {:>12} {:>10}",
-        "services", "hear ms", "lay ms", "inside ms", "one more ms", "whole ms"
+        "services", "hear ms", "apply ms", "inside ms", "one more ms", "whole ms"
     );
     for mesh in meshes {
         println!(
             "{:>8} {:>10.3} {:>10.3} {:>10.3} {:>12.3} {:>10.1}",
             mesh.size,
             middle(&mesh.hears),
-            middle(&mesh.lays),
+            middle(&mesh.applies),
             middle(&mesh.insides),
             mesh.one_more(),
             middle(&mesh.wholes)

@@ -142,7 +142,7 @@ impl NetworkTable {
                 .map_err(driver)
                 .map_err(undo)?;
         }
-        self.settle_names(container, &after, None).map_err(undo)?;
+        self.sync_names(container, &after, None).map_err(undo)?;
         Ok(after)
     }
 }

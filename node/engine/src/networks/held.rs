@@ -326,7 +326,7 @@ impl NetworkTable {
         if let Err(error) = netns.and_then(|netns| {
             let netns = Arc::new(netns);
             self.enter_overlays(id, &netns, endpoints)?;
-            self.settle_names(container, endpoints, Some(netns))
+            self.sync_names(container, endpoints, Some(netns))
         }) {
             tracing::warn!(id, %error, "a container's names are not answered");
         }

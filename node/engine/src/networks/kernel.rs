@@ -40,7 +40,7 @@ impl NetworkTable {
             let _ = self.inner.cleaning.send(Cleanup::Published(endpoints.to_vec()));
         }
         self.enter_overlays(&container.id, &netns, endpoints)?;
-        self.settle_names(container, endpoints, Some(netns))
+        self.sync_names(container, endpoints, Some(netns))
     }
 
     /// One interface; `ways` says for which families it has the default route.
@@ -103,7 +103,7 @@ impl NetworkTable {
     }
 
     /// Starts the resolver that these networks call for, or ends it, and lets it see them. `netns` is given once.
-    pub(super) fn settle_names(
+    pub(super) fn sync_names(
         &self,
         container: &Container,
         endpoints: &[Endpoint],
@@ -231,15 +231,15 @@ impl NetworkTable {
                 "a container was cut off from its bridge and is attached again"
             );
         }
-        self.lay_again(&held)?;
+        self.recreate_veths(&held)?;
         self.converge(true).map(drop)
     }
 
     /// Veths that somebody deleted.
-    fn lay_again(&self, held: &[(Arc<Netns>, Vec<Endpoint>)]) -> Result<()> {
+    fn recreate_veths(&self, held: &[(Arc<Netns>, Vec<Endpoint>)]) -> Result<()> {
         let prefix = netplan::link_prefix(&self.inner.sid);
         let there = self.inner.links.list_ours(&prefix).map_err(driver)?;
-        let mut laid = false;
+        let mut created = false;
         for (netns, endpoints) in held {
             let ways = default_routes(endpoints);
             for (at, endpoint) in endpoints.iter().enumerate() {
@@ -251,10 +251,10 @@ impl NetworkTable {
                 }
                 match self.attach_one(netns, endpoint, (ways.0 == Some(at), ways.1 == Some(at))) {
                     Ok(()) => {
-                        laid = true;
+                        created = true;
                         tracing::warn!(
                             link = endpoint.host_link(),
-                            "a container's veth was deleted and is laid again"
+                            "a container's veth was deleted and was created again"
                         )
                     }
                     Err(error) => tracing::warn!(%error, "a container's veth was deleted"),
@@ -262,7 +262,7 @@ impl NetworkTable {
             }
         }
         // It has another number now.
-        if laid {
+        if created {
             self.bypass_again();
         }
         Ok(())

@@ -131,7 +131,7 @@ pub(super) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
 }
 
 /// After all containers were found again: rules as they should be, and no veth that nobody holds.
-pub fn settle(table: &NetworkTable) -> Result<()> {
+pub fn finish_recovery(table: &NetworkTable) -> Result<()> {
     table.mend()?;
     let plan = table.plan()?;
     let shown = table

@@ -20,7 +20,7 @@ impl NetworkTable {
         let _turn = self.inner.converging.lock();
         self.inner.ended.store(true, Ordering::Relaxed);
         let nft = &self.inner.nft;
-        let others = || nft.has_neighbours().unwrap_or(true);
+        let others = || nft.has_other_daemons().unwrap_or(true);
         // Another daemon may use a bridge of the same name.
         if !others() {
             self.remove_links();

@@ -34,7 +34,7 @@ impl NetworkTable {
         if let Some(link) = rules.linked.first() {
             self.inner
                 .links
-                .lead_neighbours_here(&link.bridge)
+                .route_through_host(&link.bridge)
                 .map_err(driver)?;
         }
         Ok(changed)

@@ -81,7 +81,7 @@ fn faults_of_a_nodes_network_are_repaired_within_seconds() {
 
     // Somebody's hand in the kernel. `1000` is the ingress network's identifier.
     let host = &cluster.hosts[2];
-    let cable = {
+    let veth = {
         let filter = "label=com.docker.swarm.service.name=web";
         let id = host.docker_ok(&["ps", "-q", "--filter", filter]);
         let index = host.docker_ok(&["exec", &id, "cat", "/sys/class/net/eth0/iflink"]);
@@ -89,7 +89,7 @@ fn faults_of_a_nodes_network_are_repaired_within_seconds() {
         let links = String::from_utf8_lossy(&out.stdout).into_owned();
         let line = links.lines().find(|l| l.starts_with(&format!("{index}: ")));
         let name = line.and_then(|l| l.split([' ', '@']).nth(1)).map(str::to_owned);
-        name.unwrap_or_else(|| panic!("no cable {index} in {links}"))
+        name.unwrap_or_else(|| panic!("no veth {index} in {links}"))
     };
     let faults = [
         "nft flush ruleset".to_owned(),
@@ -101,7 +101,7 @@ fn faults_of_a_nodes_network_are_repaired_within_seconds() {
         format!("ip link del {}", link(host, "ov", "1000")),
         format!("ip link del ob{}1000", &host.short_id().expect("an id")[..6]),
         format!("ip link set {} down", link(host, "ov", "1000")),
-        format!("ip link del {cable}"),
+        format!("ip link del {veth}"),
     ];
     for fault in faults {
         on(&cluster.hosts[2], &fault);

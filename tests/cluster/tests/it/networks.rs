@@ -243,6 +243,6 @@ fn a_daemon_that_starts_again_disturbs_no_connection() {
     assert_eq!(
         names(&kernel(&cluster.hosts[2])),
         names(&links),
-        "the cables are the same"
+        "the veths are the same"
     );
 }

@@ -123,7 +123,7 @@ impl Layout {
             return None;
         };
         let mut changes = Changes::default();
-        if !self.settle(before, after, &mut changes) {
+        if !self.replace_entries(before, after, &mut changes) {
             self.remake();
             return None;
         }
@@ -145,7 +145,7 @@ impl Layout {
         self.crowded = false;
         for group in &groups {
             let entries = self.entries_of(group);
-            let alone = self.settle(Entries::default(), entries, &mut Changes::default());
+            let alone = self.replace_entries(Entries::default(), entries, &mut Changes::default());
             self.crowded |= !alone;
         }
     }
@@ -187,21 +187,21 @@ impl Layout {
     }
 
     /// Brings plan and names from what groups added before to what they add now. False when two want the same.
-    fn settle(&mut self, before: Entries, after: Entries, changes: &mut Changes) -> bool {
+    fn replace_entries(&mut self, before: Entries, after: Entries, changes: &mut Changes) -> bool {
         let plan = &mut self.plan;
-        let mut alone = settle_map(plan, before.forwarding, after.forwarding, forwarding, |key| {
+        let mut alone = replace_in_map(plan, before.forwarding, after.forwarding, forwarding, |key| {
             changes.forwarding.insert(key);
         });
-        alone &= settle_map(plan, before.neighbours, after.neighbours, neighbours, |key| {
+        alone &= replace_in_map(plan, before.neighbours, after.neighbours, neighbours, |key| {
             changes.neighbours.insert(key);
         });
-        alone &= settle_map(plan, before.routes, after.routes, routes, |key| {
+        alone &= replace_in_map(plan, before.routes, after.routes, routes, |key| {
             changes.routes.insert(key);
         });
-        alone &= settle_map(plan, before.near, after.near, near, |key| {
+        alone &= replace_in_map(plan, before.near, after.near, near, |key| {
             changes.near.insert(key);
         });
-        alone &= settle_map(
+        alone &= replace_in_map(
             plan,
             before.addresses,
             after.addresses,
@@ -210,7 +210,7 @@ impl Layout {
                 changes.addresses.entry(network).or_default().insert(vip);
             },
         );
-        alone &= settle_map(plan, before.relayed, after.relayed, relayed, |_| {
+        alone &= replace_in_map(plan, before.relayed, after.relayed, relayed, |_| {
             changes.special = true
         });
         let differs = |target: &Target| {
@@ -225,7 +225,7 @@ impl Layout {
             of.retain(|target| !before.associations.contains_key(target));
             of.extend(after.associations.keys());
         }
-        alone &= settle_map(plan, before.ports, after.ports, ports, |key| {
+        alone &= replace_in_map(plan, before.ports, after.ports, ports, |key| {
             changes.ports.insert(key);
         });
         for (network, name, address) in before.names.keys().filter(|key| !after.names.contains_key(key)) {
@@ -275,7 +275,7 @@ fn of_endpoint(endpoint: &EndpointEntry) -> Group {
 /// Where in the plan something with this key stands.
 type Place<K, I, V> = for<'p> fn(&'p mut Plan, &K) -> Option<(&'p mut BTreeMap<I, V>, I)>;
 
-fn settle_map<K: Ord, I: Ord, V: PartialEq>(
+fn replace_in_map<K: Ord, I: Ord, V: PartialEq>(
     plan: &mut Plan,
     before: BTreeMap<K, V>,
     after: BTreeMap<K, V>,

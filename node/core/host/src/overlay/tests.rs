@@ -223,7 +223,7 @@ fn names_lead_to_the_virtual_address_and_to_tasks() {
 }
 
 #[test]
-fn an_encrypted_network_is_never_laid_plain() {
+fn an_encrypted_network_is_never_planned_plain() {
     let mut network_entries = network_entries();
     if let Some(NetworkEntry::Network(network)) = network_entries.get_mut("n/mesh") {
         network

@@ -99,7 +99,7 @@ async fn victim() {
         "load" => load(&images).await.expect("load"),
         "sync" => {
             load(&images).await.expect("load");
-            images.sync_layers().await.expect("settle");
+            images.sync_layers().await.expect("sync");
         }
         _ => drop(images.remove(NAME, false, false, &[]).await.expect("remove")),
     }

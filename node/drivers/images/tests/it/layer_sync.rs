@@ -63,7 +63,7 @@ async fn they_come_to_the_disk_by_themselves_and_when_asked() {
     let images = open(root.path());
     import(&images, archive(&[file("a", b"1")]), "one").await;
     assert_eq!(counts(root.path()), (0, 1));
-    images.sync_layers().await.expect("settle");
+    images.sync_layers().await.expect("sync");
     assert_eq!(counts(root.path()), (1, 0));
     import(&images, archive(&[file("a", b"2")]), "two").await;
     assert_eq!(counts(root.path()), (1, 1));
@@ -79,7 +79,7 @@ async fn they_come_to_the_disk_by_themselves_and_when_asked() {
     // Those that are gone by then are nobody's trouble.
     import(&images, archive(&[file("a", b"3")]), "three").await;
     images.remove("three", false, false, &[]).await.expect("remove");
-    images.sync_layers().await.expect("settle");
+    images.sync_layers().await.expect("sync");
     assert_eq!(counts(root.path()), (2, 0));
 }
 

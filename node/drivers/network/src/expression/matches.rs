@@ -193,17 +193,17 @@ impl Expressions {
     }
 
     pub fn established(self) -> Self {
-        self.track(CT_STATE, STATE_ESTABLISHED | STATE_RELATED, NOT_EQUAL)
+        self.conntrack_bits(CT_STATE, STATE_ESTABLISHED | STATE_RELATED, NOT_EQUAL)
     }
 
     /// The connection came in over a published port.
     pub fn redirected(self) -> Self {
-        self.track(CT_STATUS, STATUS_DNAT, NOT_EQUAL)
+        self.conntrack_bits(CT_STATUS, STATUS_DNAT, NOT_EQUAL)
     }
 
     /// The connection was not sent on from somewhere else.
     pub fn not_redirected(self) -> Self {
-        self.track(CT_STATUS, STATUS_DNAT, EQUAL)
+        self.conntrack_bits(CT_STATUS, STATUS_DNAT, EQUAL)
     }
 
     fn address_in(self, offset: u32, offset6: u32, net: IpNet) -> Self {
@@ -222,7 +222,7 @@ impl Expressions {
     }
 
     /// Some of these bits (`NOT_EQUAL`), or none of them (`EQUAL`).
-    fn track(self, key: u32, bits: u32, operator: u32) -> Self {
+    fn conntrack_bits(self, key: u32, bits: u32, operator: u32) -> Self {
         self.ct(key).mask(&bits.to_ne_bytes()).compare(operator, &[0; 4])
     }
 }

@@ -79,7 +79,7 @@ impl Links {
 
     /// On a bridge whose containers do not see each other: what they send each other comes to the host from now on, and its
     /// rules say who may.
-    pub fn lead_neighbours_here(&self, bridge: &str) -> Result<()> {
+    pub fn route_through_host(&self, bridge: &str) -> Result<()> {
         sysctl(bridge, "ipv4", "proxy_arp_pvlan", "1")?;
         set(&format!("/proc/sys/net/ipv4/neigh/{bridge}/proxy_delay"), "0")
     }

@@ -35,11 +35,11 @@ impl Links {
     pub fn attach_veth(&self, netns: &Netns, veth: &Veth) -> Result<()> {
         check_name(&veth.host_link)?;
         check_name(&veth.inside.name)?;
-        let peer = match self.lay(netns, veth) {
+        let peer = match self.create_pair(netns, veth) {
             // The veth of the container's last life: the kernel takes it away a moment after the last process.
             Err(e) if e.is_exists() => {
                 self.remove(&veth.host_link)?;
-                self.lay(netns, veth)?
+                self.create_pair(netns, veth)?
             }
             other => other?,
         };
@@ -58,7 +58,7 @@ impl Links {
     }
 
     /// Answers the index of the far end.
-    fn lay(&self, netns: &Netns, veth: &Veth) -> Result<u32> {
+    fn create_pair(&self, netns: &Netns, veth: &Veth) -> Result<u32> {
         let mut socket = self.socket.lock();
         // The bridge's index is asked for each time: it may have been made anew.
         let mut request = Request::new();

@@ -105,7 +105,7 @@ impl Nft {
     }
 
     /// Whether other daemons have tables here.
-    pub fn has_neighbours(&self) -> Result<bool> {
+    pub fn has_other_daemons(&self) -> Result<bool> {
         let tables = orphans::list(&mut self.state.lock().socket)?;
         let other =
             |name: &str| name.starts_with("shoal-") && name != USER_TABLE && !name.starts_with(&self.table);

@@ -71,12 +71,12 @@ impl Overlays {
     }
 
     /// Brings the kernel to the plan. Answers what was not as planned before. A network that cannot be had does not keep
-    /// the others from being laid; the first error is told in the end. `recheck` reads the nftables rules, too.
+    /// the others from being applied; the first error is told in the end. `recheck` reads the nftables rules, too.
     pub fn converge(&self, plan: &Plan, recheck: bool) -> (Differences, Result<()>) {
-        let mut laid = self.known.lock();
-        *laid = None;
+        let mut applied = self.known.lock();
+        *applied = None;
         let (found, done, known) = self.walk(plan, recheck, true);
-        *laid = known.filter(|_| done.is_ok());
+        *applied = known.filter(|_| done.is_ok());
         (found, done)
     }
 

@@ -82,7 +82,7 @@ struct World {
 
 impl World {
     /// Its networks, and nobody on them.
-    fn laid() -> World {
+    fn applied() -> World {
         run("ip", &["address", "add", "192.0.2.1/24", "dev", "lo"]);
         let w = World {
             links: Links::open().expect("links"),
@@ -90,7 +90,7 @@ impl World {
             layout: Layout::of(SID, &NodeId::from("n0"), network_entries()),
             ports: Vec::new(),
         };
-        w.overlays.converge(w.plan(), true).1.expect("it is laid");
+        w.overlays.converge(w.plan(), true).1.expect("it is applied");
         w
     }
 
@@ -162,7 +162,7 @@ const LONG: Duration = Duration::from_secs(8);
 fn frames_of_an_overlay_go_past_the_hosts_rules_and_to_no_other_network() {
     on_new_host(|| {
         let bridged = std::fs::write(BRIDGED, "1").is_ok();
-        let mut w = World::laid();
+        let mut w = World::applied();
         assert_eq!(w.bypass(true), [""; 0], "nobody is there");
         let (a, b) = (
             w.plug("mesh", "svshort1", [10, 1, 1, 20]),
@@ -239,7 +239,7 @@ fn shown(bridge: &str) -> BTreeMap<String, String> {
 #[test]
 fn who_comes_to_another_node_is_named_by_the_change_alone() {
     on_new_host(|| {
-        let mut w = World::laid();
+        let mut w = World::applied();
         let _a = w.plug("mesh", "svshort1", [10, 1, 1, 20]);
         w.bypass(true);
         let (bridge, vxlan) = {
@@ -256,7 +256,7 @@ fn who_comes_to_another_node_is_named_by_the_change_alone() {
             (elsewhere("new", 31).key(), Some(elsewhere("new", 31).into())),
         ]);
         let changes = w.layout.change(pieces).expect("no network changed");
-        w.overlays.change(w.plan(), &changes).1.expect("it is laid");
+        w.overlays.change(w.plan(), &changes).1.expect("it is applied");
         w.overlays.change_bypass(w.plan(), &changes).expect("a change");
         assert_eq!(shown(&bridge), both("new"));
         assert_eq!(w.bypass(false), [""; 0], "as the whole plan says");
@@ -269,7 +269,7 @@ fn who_comes_to_another_node_is_named_by_the_change_alone() {
 fn hundreds_on_one_network_have_it_and_who_comes_or_goes_is_written_alone() {
     const MANY: usize = 300;
     on_new_host(|| {
-        let mut w = World::laid();
+        let mut w = World::applied();
         let bridge = w.plan().segments["mesh"].bridge.clone();
         let mac = |n: usize| [2, 0, 0, 1, (n / 256) as u8, (n % 256) as u8];
         let links = format!(

@@ -178,7 +178,7 @@ fn a_look_reads_a_containers_table_only_after_somebody_changed_one() {
         // A comparison alone takes nobody's word.
         let balance = &layout.plan().segments[MESH].balance;
         assert_ne!(inside.balance(balance, true, false).expect("compared"), [""; 0]);
-        assert_ne!(bring(&layout, true), [""; 0], "it is laid again");
+        assert_ne!(bring(&layout, true), [""; 0], "it is applied again");
         assert_eq!(inside.balance(balance, true, false).expect("compared"), [""; 0]);
     });
 }
@@ -194,7 +194,7 @@ fn a_change_brings_the_kernel_to_the_whole_plan() {
             _netns: netns,
         };
         let mut layout = Layout::of(SID, &NodeId::from("n0"), frame());
-        overlays.converge(layout.plan(), true).1.expect("it is laid");
+        overlays.converge(layout.plan(), true).1.expect("it is applied");
         let mut seed = 7u32;
         let mut dice = |sides: u8| -> u8 {
             seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
@@ -216,7 +216,7 @@ fn a_change_brings_the_kernel_to_the_whole_plan() {
             let changes = layout.change(pieces).expect("no network changed");
             let plan = layout.plan();
             let (found, done) = overlays.change(plan, &changes);
-            done.expect("the change is laid");
+            done.expect("the change is applied");
             container.change(plan, &changes);
             anew += found.iter().filter(|f| f.starts_with("write nftables")).count();
             let differs = overlays.compare(plan).expect("the kernel is read");
@@ -237,7 +237,7 @@ fn a_change_brings_the_kernel_to_the_whole_plan() {
         let pieces: Pieces = more.map(|entry| (entry.key(), Some(entry.into()))).into();
         let changes = layout.change(pieces).expect("no network changed");
         let (_, done) = overlays.change(layout.plan(), &changes);
-        done.expect("the change is laid");
+        done.expect("the change is applied");
         let differs = overlays.compare(layout.plan()).expect("the kernel is read");
         assert_eq!(differs, [""; 0]);
 

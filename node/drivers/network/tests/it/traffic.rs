@@ -376,7 +376,7 @@ fn keep_traffic_in() {
         linked: [linked].into(),
         ..rules_of(&[w.one.clone(), w.two.clone()], &[published(None, 8080, b, 80)])
     };
-    w.links.lead_neighbours_here(&w.one.name).unwrap();
+    w.links.route_through_host(&w.one.name).unwrap();
     w.nft.converge(&with_link).unwrap();
     let _linked = serve(&w.b.0, 81);
     assert!(reach_from(&w.a.0, b, 81).is_some(), "linked");

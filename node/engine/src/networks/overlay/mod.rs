@@ -39,8 +39,8 @@ pub(super) struct State {
     driver: Overlays,
     /// Whoever needs this and the table of networks locks this first.
     now: Mutex<Now>,
-    /// Held while the kernel is brought to a plan, so that an older one is never laid over a newer one.
-    laying: Mutex<()>,
+    /// Held while the kernel is brought to a plan, so that an older one is never applied over a newer one.
+    applying: Mutex<()>,
 }
 
 #[derive(Default)]
@@ -94,7 +94,7 @@ impl State {
         Ok(Self {
             driver: Overlays::open(sid)?,
             now: Mutex::default(),
-            laying: Mutex::default(),
+            applying: Mutex::default(),
         })
     }
 }
@@ -106,14 +106,14 @@ pub struct OverlayNetworks(pub(crate) NetworkTable);
 impl OverlayNetworks {
     /// Takes in what a node hears, and brings this host and its containers' resolvers to it; nothing new, and the whole host is
     /// compared with it. Blocks. What fails is brought about by the next call, whatever that one is told.
-    pub fn lay(&self, update: NetworkUpdate) -> Result<()> {
+    pub fn apply(&self, update: NetworkUpdate) -> Result<()> {
         let table = &self.0;
         let state = &table.inner.overlay;
-        let _turn = state.laying.lock();
+        let _turn = state.applying.lock();
         let (plan, changes, recheck) = state.now.lock().hear(&table.inner.sid, update);
         let done = match &changes {
-            Some(changes) => table.lay_changes(&plan, changes),
-            None => table.lay(&plan, recheck),
+            Some(changes) => table.apply_changes(&plan, changes),
+            None => table.apply(&plan, recheck),
         };
         if done.is_err() {
             state.now.lock().doubtful = true;
@@ -131,14 +131,14 @@ impl OverlayNetworks {
     }
 
     /// The network, once containers can be put on it; an error says why it cannot be had on this host.
-    pub fn laid(&self, network: &str) -> Result<Option<Laid>> {
+    pub fn applied(&self, network: &str) -> Result<Option<OverlayNetwork>> {
         let now = self.0.inner.overlay.now.lock();
         let Some(plan) = now.plan() else { return Ok(None) };
         if let Some(problem) = plan.problems.get(network) {
             return Err(conflict(problem.why.clone()));
         }
         let segment = plan.segments.get(network).filter(|_| self.0.exists(network));
-        Ok(segment.map(|segment| Laid {
+        Ok(segment.map(|segment| OverlayNetwork {
             name: segment.name.clone(),
             internal: segment.internal,
             ingress: plan.ingress.as_ref().is_some_and(|i| i.bridge == segment.bridge),
@@ -215,14 +215,14 @@ impl OverlayNetworks {
 
 /// A cluster network that is there.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Laid {
+pub struct OverlayNetwork {
     pub name: String,
     pub internal: bool,
     pub ingress: bool,
     subnet6: Option<Ipv6Addr>,
 }
 
-impl Laid {
+impl OverlayNetwork {
     /// The IPv6 address of a place there.
     pub fn six(&self, place: &Attachment) -> Option<Ipv6Addr> {
         self.subnet6.map(|subnet| place.six(subnet))
@@ -231,7 +231,7 @@ impl Laid {
 
 impl NetworkTable {
     /// Brings the kernel to the plan.
-    fn lay(&self, plan: &Plan, recheck: bool) -> Result<()> {
+    fn apply(&self, plan: &Plan, recheck: bool) -> Result<()> {
         let state = &self.inner.overlay;
         let (found, done) = state.driver.converge(plan, recheck);
         for difference in &found {
@@ -255,7 +255,7 @@ impl NetworkTable {
     }
 
     /// The same where the kernel has an earlier plan, and this one differs from it in a few places.
-    fn lay_changes(&self, plan: &Plan, changes: &Changes) -> Result<()> {
+    fn apply_changes(&self, plan: &Plan, changes: &Changes) -> Result<()> {
         let state = &self.inner.overlay;
         let (found, done) = state.driver.change(plan, changes);
         for difference in &found {
@@ -298,12 +298,12 @@ impl NetworkTable {
 
     /// Frames of containers bypass the bridges. Where that fails they go by the bridges, which only takes longer.
     pub(super) fn bypass(&self, plan: &Plan, recheck: bool) {
-        let laid = self
+        let applied = self
             .inner
             .overlay
             .driver
             .bypass(plan, || self.overlay_veths(), recheck, true);
-        match laid {
+        match applied {
             Ok(found) => {
                 for difference in found {
                     tracing::debug!(%difference, "cluster networks");
@@ -340,9 +340,9 @@ impl NetworkTable {
 
     /// Puts right what somebody else has changed of the cluster's networks.
     pub(super) fn mend_overlays(&self) -> Result<()> {
-        let _turn = self.inner.overlay.laying.lock();
+        let _turn = self.inner.overlay.applying.lock();
         let plan = self.inner.overlay.now.lock().plan().cloned();
-        plan.map_or(Ok(()), |plan| self.lay(&plan, true))
+        plan.map_or(Ok(()), |plan| self.apply(&plan, true))
     }
 
     /// The numbers of the sockets by which their nftables rules are written.

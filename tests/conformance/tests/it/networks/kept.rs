@@ -84,7 +84,7 @@ fn the_host_and_a_killed_daemon_keep_networks_as_they_were() {
                 .next()
                 .map(str::to_owned)
         })
-        .expect("the container's cable");
+        .expect("the container's veth");
     let bridge = format!(
         "br-{}",
         &run(host, &["network", "inspect", "-f", "{{.Id}}", "keepa"])[..12]

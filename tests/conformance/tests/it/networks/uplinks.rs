@@ -68,11 +68,11 @@ impl Drop for Program {
 fn a_host_with_two_uplinks_serves_both_and_is_no_router() {
     let mut world = World::new();
     let (mut host, left, right) = (world.host(), world.host(), world.host());
-    let cable = format!("link add eth1 type veth peer name eth1 netns {}", right.netns);
+    let veth = format!("link add eth1 type veth peer name eth1 netns {}", right.netns);
     ip(
         &host,
         &[
-            &cable,
+            &veth,
             "address add 10.85.0.1/24 dev eth1",
             "address add fd85::1/64 dev eth1 nodad",
             "address add fd84::1/64 dev eth0 nodad",

@@ -185,7 +185,7 @@ impl Images {
         }
     }
 
-    /// Settles what becomes of an index some of whose images are not here: the registry may have them; or one image
+    /// Decides what becomes of an index some of whose images are not here: the registry may have them; or one image
     /// goes alone.
     async fn complete(&self, session: &Session, plan: Plan, sink: &Sink) -> Result<Plan> {
         let Some(partial) = &plan.partial else {

@@ -1,6 +1,6 @@
 //! The encrypted path between nodes: a WireGuard interface of the kernel, or where it has none, a TUN interface with
 //! the same protocol spoken by a thread of this daemon. Never anything else: without either there is no key, and without
-//! a key no encrypted network is laid.
+//! a key no encrypted network is applied.
 //!
 //! The private key is in this process and, with the kernel's WireGuard, in the kernel: on no disk, in no message. A daemon
 //! that starts again takes up what the kernel has, so that nothing is interrupted; else each start makes a new one.
