@@ -55,8 +55,8 @@ pub use images::{Exchange, ImagesService};
 pub use logging::check as check_log_options;
 pub use metrics::{ACTIONS, BOUNDS, Histogram, Metrics, Reading};
 pub use networks::{
-    Attached, Cluster, ClusterNetworks, Found, GATEWAY_BRIDGE, Networks, OverlayNetwork, OverlayNetworks,
-    Placed, Wish,
+    AttachRequest, Attached, Cluster, ClusterNetworks, Found, GATEWAY_BRIDGE, Grant, Networks,
+    OverlayNetwork, OverlayNetworks,
 };
 pub use system::{SERVER_VERSION, System};
 pub use volumes::Volumes;

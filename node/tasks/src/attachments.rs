@@ -7,7 +7,9 @@ use parking_lot::Mutex;
 use shoal_api_backend::{Class, Containers, Error, Networks, Result};
 use shoal_api_types::network::{EndpointIpamConfig, NetworkConnectRequest, NetworkDisconnectRequest};
 use shoal_node_agent::{Attachments as Managers, CallError};
-use shoal_node_engine::{Attached, Cluster, ClusterNetworks, Engine, Found, OverlayNetworks, Placed, Wish};
+use shoal_node_engine::{
+    AttachRequest, Attached, Cluster, ClusterNetworks, Engine, Found, Grant, OverlayNetworks,
+};
 use shoal_raft_objects::network_entry::EndpointEntry;
 use shoal_raft_objects::{AttachedContainer, Attachment};
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -122,7 +124,7 @@ impl Attachments {
         for held in parts.overlays.attached() {
             self.part(parts, &held).await;
             if let Some(managers) = &managers {
-                let gone = managers.detach(&held.network, &held.wish.container);
+                let gone = managers.detach(&held.network, &held.request.container);
                 let _ = tokio::time::timeout(FAREWELL, gone).await;
             }
         }
@@ -172,7 +174,7 @@ impl Attachments {
     /// What containers hold, which is pending no more.
     fn held(&self, parts: &Parts) -> HashSet<Key> {
         let held = parts.overlays.attached().into_iter();
-        let held: HashSet<Key> = held.map(|held| (held.network, held.wish.container)).collect();
+        let held: HashSet<Key> = held.map(|held| (held.network, held.request.container)).collect();
         let mut pending = self.inner.pending.lock();
         pending.retain(|key, since| since.elapsed() < PENDING && !held.contains(key));
         held
@@ -182,11 +184,11 @@ impl Attachments {
     /// another name.
     async fn keep(&self, managers: &Managers, applied: &BTreeMap<Key, EndpointEntry>, parts: &Parts) {
         for held in parts.overlays.attached() {
-            let key = (held.network.clone(), held.wish.container.clone());
+            let key = (held.network.clone(), held.request.container.clone());
             if applied.get(&key).is_some_and(|entry| is_same(entry, &held)) {
                 continue;
             }
-            match managers.attach(&asked(&held.wish)).await {
+            match managers.attach(&asked(&held.request)).await {
                 Ok(attachment) if is_attached_as(&attachment, &held) => {}
                 Err(CallError::Unreachable(why)) => {
                     tracing::debug!(container = key.1, why, "a container is attached again later");
@@ -207,7 +209,7 @@ impl Attachments {
 
     /// Takes the container off the network and, where that can be, attaches it again with a new address.
     async fn reattach(&self, parts: &Parts, held: &Attached) {
-        let shown = parts.containers.inspect(&held.wish.container, false).await;
+        let shown = parts.containers.inspect(&held.request.container, false).await;
         let asked = shown.ok().and_then(|container| {
             let networks = container.network_settings.networks;
             let mut on = networks.iter().map(|(_, settings)| settings);
@@ -222,23 +224,23 @@ impl Attachments {
             .ipam_config
             .filter(|config| *config != EndpointIpamConfig::default());
         let request = NetworkConnectRequest {
-            container: held.wish.container.clone(),
+            container: held.request.container.clone(),
             endpoint_config: Some(asked),
         };
         if let Err(error) = parts.networks.connect(&held.network, request).await {
-            tracing::warn!(container = held.wish.container, %error, "a container is off its network");
+            tracing::warn!(container = held.request.container, %error, "a container is off its network");
         }
     }
 
     async fn part(&self, parts: &Parts, held: &Attached) -> bool {
         let request = NetworkDisconnectRequest {
-            container: held.wish.container.clone(),
+            container: held.request.container.clone(),
             force: true,
         };
         match parts.networks.disconnect(&held.network, request).await {
             Ok(()) => true,
             Err(error) => {
-                tracing::warn!(container = held.wish.container, %error, "a container cannot leave its network");
+                tracing::warn!(container = held.request.container, %error, "a container cannot leave its network");
                 false
             }
         }
@@ -262,11 +264,11 @@ impl Attachments {
 }
 
 fn is_same(entry: &EndpointEntry, held: &Attached) -> bool {
-    entry.name == held.wish.name
+    entry.name == held.request.name
         && entry
             .attachments
             .iter()
-            .any(|p| is_attached_as(p, held) && p.aliases == held.wish.aliases)
+            .any(|p| is_attached_as(p, held) && p.aliases == held.request.aliases)
 }
 
 /// An IPv6 address that goes with the IPv4 address is not written into the attachment.
@@ -275,17 +277,17 @@ fn is_attached_as(attachment: &Attachment, held: &Attached) -> bool {
         && attachment.mac == held.mac
         && attachment
             .address6
-            .is_none_or(|six| held.wish.address6 == Some(six))
+            .is_none_or(|six| held.request.address6 == Some(six))
 }
 
-fn asked(wish: &Wish) -> AttachedContainer {
+fn asked(request: &AttachRequest) -> AttachedContainer {
     AttachedContainer {
-        network: wish.network.as_str().into(),
-        container: wish.container.clone(),
-        name: wish.name.clone(),
-        aliases: wish.aliases.clone(),
-        address: wish.address,
-        address6: wish.address6,
+        network: request.network.as_str().into(),
+        container: request.container.clone(),
+        name: request.name.clone(),
+        aliases: request.aliases.clone(),
+        address: request.address,
+        address6: request.address6,
     }
 }
 
@@ -327,25 +329,25 @@ impl ClusterNetworks for Attachments {
         }
     }
 
-    async fn attach(&self, wish: Wish) -> Result<Placed> {
-        let not_found = || Error::not_found(format!("network {} not found", wish.network));
+    async fn attach(&self, request: AttachRequest) -> Result<Grant> {
+        let not_found = || Error::not_found(format!("network {} not found", request.network));
         let managers = self.managers().await.ok_or_else(not_found)?;
         let parts = self.inner.engine.get().ok_or_else(not_found)?;
         let found = managers
-            .find(&wish.network)
+            .find(&request.network)
             .await
-            .map_err(|e| said(&wish.network, e))?;
-        let key = (found.id.to_string(), wish.container.clone());
+            .map_err(|e| said(&request.network, e))?;
+        let key = (found.id.to_string(), request.container.clone());
         {
             let _turn = self.inner.turn.lock().await;
             self.inner.pending.lock().insert(key.clone(), Instant::now());
         }
-        let wish = Wish {
+        let request = AttachRequest {
             network: key.0.clone(),
-            ..wish
+            ..request
         };
         let name = &found.spec.annotations.name;
-        let attachment = match managers.attach(&asked(&wish)).await {
+        let attachment = match managers.attach(&asked(&request)).await {
             Ok(attachment) => attachment,
             Err(error) => {
                 self.inner.pending.lock().remove(&key);
@@ -360,7 +362,7 @@ impl ClusterNetworks for Attachments {
             let made = networks::ensure_gateway(parts.networks.as_ref()).await;
             made.map_err(|e| Error::system(e.to_string()))?;
         }
-        Ok(Placed {
+        Ok(Grant {
             network: key.0,
             address: attachment.address,
             address6: applied.six(&attachment),

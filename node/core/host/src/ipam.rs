@@ -125,9 +125,9 @@ impl Pool {
     }
 
     /// As [`Pool::take_next`], but takes none of these as long as there is another.
-    pub fn take_next_beside(&mut self, wished: &BTreeSet<IpAddr>) -> Result<IpAddr, Error> {
-        let wished = wished.iter().filter(|address| self.subnet.contains(*address));
-        let beside: Vec<u128> = wished
+    pub fn take_next_beside(&mut self, requested: &BTreeSet<IpAddr>) -> Result<IpAddr, Error> {
+        let requested = requested.iter().filter(|address| self.subnet.contains(*address));
+        let beside: Vec<u128> = requested
             .map(|address| number(*address))
             .filter(|number| !self.used.contains(number))
             .collect();
@@ -273,15 +273,15 @@ mod tests {
     }
 
     #[test]
-    fn addresses_that_others_wish_for_are_given_last() {
+    fn addresses_that_others_request_are_given_last() {
         let mut pool = Pool::new(net("10.0.0.0/29"), None, None).unwrap();
-        let wished = ["10.0.0.2", "10.0.0.4", "192.0.2.1"].map(ip).into();
-        let given: Vec<_> = std::iter::from_fn(|| pool.take_next_beside(&wished).ok())
+        let requested = ["10.0.0.2", "10.0.0.4", "192.0.2.1"].map(ip).into();
+        let given: Vec<_> = std::iter::from_fn(|| pool.take_next_beside(&requested).ok())
             .map(last)
             .collect();
         assert_eq!(given, [3, 5, 6, 2, 4]);
         pool.release(ip("10.0.0.4"));
-        assert_eq!(pool.take(ip("10.0.0.4")), Ok(()), "who wishes for it gets it");
+        assert_eq!(pool.take(ip("10.0.0.4")), Ok(()), "a request for it is granted");
     }
 
     #[test]

@@ -120,16 +120,16 @@ fn files_of_others() {
         &["nameserver 1.1.1.1\nsearch a.b c\noptions ndots:5 rotate\n# x\n"],
         1000,
         |input| {
-            let wishes = Default::default();
+            let overrides = Default::default();
             resolvconf::content(
                 resolvconf::Source {
                     path: "/etc/resolv.conf",
                     text: &text(input),
                 },
-                &wishes,
-                resolvconf::Place::Resolver,
+                &overrides,
+                resolvconf::Namespace::Resolver,
             );
-            resolvconf::servers(&text(input), &wishes);
+            resolvconf::servers(&text(input), &overrides);
         },
     );
     mutations(&["A=b", "PATH=/bin", "=x", "A", "LONG=ä"], 1000, |input| {

@@ -7,7 +7,7 @@ const FALLBACK: [&str; 2] = ["8.8.8.8", "8.8.4.4"];
 
 /// What `--dns`, `--dns-search` and `--dns-option` say; each replaces what the host has.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wishes {
+pub struct Overrides {
     pub servers: Vec<String>,
     pub search: Vec<String>,
     pub options: Vec<String>,
@@ -15,7 +15,7 @@ pub struct Wishes {
 
 /// Where a container's network comes from, and so what it can reach.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum Namespace {
     /// The host's: its loopback resolver can be reached.
     Host,
     /// Its own, on the default bridge.
@@ -63,13 +63,13 @@ fn read(host: &str) -> Words {
 }
 
 /// Whom the resolver asks what it does not know.
-pub fn servers(host: &str, wishes: &Wishes) -> Vec<Server> {
+pub fn servers(host: &str, overrides: &Overrides) -> Vec<Server> {
     let parse = |text: &String, of_host| {
         let address = text.split('%').next()?.parse().ok()?;
         Some(Server { address, of_host })
     };
-    if !wishes.servers.is_empty() {
-        return wishes.servers.iter().filter_map(|s| parse(s, false)).collect();
+    if !overrides.servers.is_empty() {
+        return overrides.servers.iter().filter_map(|s| parse(s, false)).collect();
     }
     let found: Vec<Server> = read(host).servers.iter().filter_map(|s| parse(s, true)).collect();
     if !found.is_empty() {
@@ -82,37 +82,40 @@ pub fn servers(host: &str, wishes: &Wishes) -> Vec<Server> {
 }
 
 /// The file's text. The comments behind the entries say what they were made from, as Docker's do.
-pub fn content(host: Source<'_>, wishes: &Wishes, place: Place) -> String {
+pub fn content(host: Source<'_>, overrides: &Overrides, namespace: Namespace) -> String {
     let of_host = read(host.text);
     let mut servers = of_host.servers;
-    if place != Place::Host {
+    if namespace != Namespace::Host {
         servers.retain(|server| reachable(server));
     }
-    let or = |wish: &Vec<String>, host: Vec<String>| if wish.is_empty() { host } else { wish.clone() };
-    let mut servers = or(&wishes.servers, servers);
+    let or = |given: &Vec<String>, host: Vec<String>| if given.is_empty() { host } else { given.clone() };
+    let mut servers = or(&overrides.servers, servers);
     let fallback = servers.is_empty();
     if fallback {
         servers = FALLBACK.map(str::to_owned).to_vec();
     }
     // `--dns-search .` means none.
-    let search: Vec<String> = or(&wishes.search, of_host.search)
+    let search: Vec<String> = or(&overrides.search, of_host.search)
         .into_iter()
         .filter(|word| word != ".")
         .collect();
-    let mut options = or(&wishes.options, of_host.options);
+    let mut options = or(&overrides.options, of_host.options);
     let dots = |options: &[String]| options.iter().any(|o| o.starts_with("ndots:"));
     let mut dots_from = match dots(&options) {
-        true if wishes.options.is_empty() => "host",
+        true if overrides.options.is_empty() => "host",
         true => "override",
         false => "",
     };
-    let mut notes = vec![match place {
-        Place::Host => format!("Based on host file: '{}'", host.path),
-        Place::Own => format!("Based on host file: '{}' (legacy)", host.path),
-        Place::Resolver => format!("Based on host file: '{}' (internal resolver)", host.path),
+    let mut notes = vec![match namespace {
+        Namespace::Host => format!("Based on host file: '{}'", host.path),
+        Namespace::Own => format!("Based on host file: '{}' (legacy)", host.path),
+        Namespace::Resolver => format!("Based on host file: '{}' (internal resolver)", host.path),
     }];
-    if place == Place::Resolver {
-        notes.push(format!("ExtServers: [{}]", outside(host.text, wishes).join(" ")));
+    if namespace == Namespace::Resolver {
+        notes.push(format!(
+            "ExtServers: [{}]",
+            outside(host.text, overrides).join(" ")
+        ));
         servers = vec![super::dns::ADDRESS.to_string()];
         // A name of one label is one of ours: nothing is put behind it first.
         if dots_from.is_empty() {
@@ -123,11 +126,11 @@ pub fn content(host: Source<'_>, wishes: &Wishes, place: Place) -> String {
         notes.push("Used default nameservers.".into());
     }
     let given = [
-        ("nameservers", &wishes.servers),
-        ("search", &wishes.search),
-        ("options", &wishes.options),
+        ("nameservers", &overrides.servers),
+        ("search", &overrides.search),
+        ("options", &overrides.options),
     ];
-    let given = given.into_iter().filter(|(_, wish)| !wish.is_empty());
+    let given = given.into_iter().filter(|(_, given)| !given.is_empty());
     let given: Vec<&str> = given.map(|(name, _)| name).collect();
     notes.push(format!("Overrides: [{}]", given.join(" ")));
     if !dots_from.is_empty() {
@@ -148,15 +151,15 @@ pub fn content(host: Source<'_>, wishes: &Wishes, place: Place) -> String {
     }
     text.push('\n');
     for note in notes {
-        // A wish with a line feed in it stays in its comment.
+        // An override with a line feed in it stays in its comment.
         text.push_str(&format!("# {}\n", note.replace(['\n', '\r'], " ")));
     }
     text
 }
 
 /// The resolver's servers, in the words of Docker's comment.
-fn outside(host: &str, wishes: &Wishes) -> Vec<String> {
-    let servers = servers(host, wishes).into_iter();
+fn outside(host: &str, overrides: &Overrides) -> Vec<String> {
+    let servers = servers(host, overrides).into_iter();
     let word = |server: Server| match server.of_host {
         true => format!("host({})", server.address),
         false => server.address.to_string(),
@@ -200,7 +203,7 @@ mod tests {
 
     #[test]
     fn loopback_servers_stay_on_the_host() {
-        let text = content(FILE, &Wishes::default(), Place::Own);
+        let text = content(FILE, &Overrides::default(), Namespace::Own);
         assert_eq!(
             lines(&text),
             [
@@ -209,7 +212,7 @@ mod tests {
                 "options edns0 trust-ad"
             ]
         );
-        let text = content(FILE, &Wishes::default(), Place::Host);
+        let text = content(FILE, &Overrides::default(), Namespace::Host);
         assert_eq!(
             lines(&text)[..3],
             ["nameserver 127.0.0.53", "nameserver 10.0.0.2", "nameserver ::1"]
@@ -223,18 +226,18 @@ mod tests {
                 text: "nameserver 127.0.0.53\n",
                 ..FILE
             },
-            &Wishes::default(),
-            Place::Own,
+            &Overrides::default(),
+            Namespace::Own,
         );
         assert_eq!(lines(&text), ["nameserver 8.8.8.8", "nameserver 8.8.4.4"]);
     }
 
     #[test]
     fn what_it_was_made_from_is_said() {
-        let plain = Wishes::default();
+        let plain = Overrides::default();
         let based = "# Based on host file: '/etc/resolv.conf'";
         assert_eq!(
-            notes(&content(FILE, &plain, Place::Host)),
+            notes(&content(FILE, &plain, Namespace::Host)),
             [based, "# Overrides: []"]
         );
         let stub = Source {
@@ -242,7 +245,7 @@ mod tests {
             ..FILE
         };
         assert_eq!(
-            notes(&content(stub, &plain, Place::Own)),
+            notes(&content(stub, &plain, Namespace::Own)),
             [
                 &*format!("{based} (legacy)"),
                 "# Used default nameservers.",
@@ -250,13 +253,13 @@ mod tests {
                 "# Option ndots from: host"
             ]
         );
-        let wishes = Wishes {
+        let overrides = Overrides {
             servers: vec!["9.9.9.9".into()],
             search: vec!["s.t\nnameserver 6.6.6.6".into()],
             options: Vec::new(),
         };
         assert_eq!(
-            notes(&content(FILE, &wishes, Place::Resolver)),
+            notes(&content(FILE, &overrides, Namespace::Resolver)),
             [
                 &*format!("{based} (internal resolver)"),
                 "# ExtServers: [9.9.9.9]",
@@ -264,7 +267,7 @@ mod tests {
                 "# Option ndots from: internal"
             ]
         );
-        let text = content(FILE, &plain, Place::Resolver);
+        let text = content(FILE, &plain, Namespace::Resolver);
         assert_eq!(
             notes(&text)[1],
             "# ExtServers: [host(127.0.0.53) host(10.0.0.2) host(::1)]"
@@ -272,21 +275,21 @@ mod tests {
     }
 
     #[test]
-    fn wishes_replace_what_the_host_says() {
-        let wishes = Wishes {
+    fn overrides_replace_what_the_host_says() {
+        let overrides = Overrides {
             servers: vec!["127.0.0.1".into()],
             search: vec![".".into()],
             options: vec!["ndots:0".into()],
         };
         assert_eq!(
-            lines(&content(FILE, &wishes, Place::Own)),
+            lines(&content(FILE, &overrides, Namespace::Own)),
             ["nameserver 127.0.0.1", "options ndots:0"]
         );
     }
 
     #[test]
     fn the_resolver_stands_in_for_the_servers() {
-        let text = content(FILE, &Wishes::default(), Place::Resolver);
+        let text = content(FILE, &Overrides::default(), Namespace::Resolver);
         assert_eq!(
             lines(&text),
             [
@@ -295,25 +298,25 @@ mod tests {
                 "options edns0 trust-ad ndots:0"
             ]
         );
-        let wishes = Wishes {
+        let overrides = Overrides {
             servers: vec!["192.0.2.1".into(), "nonsense".into()],
             options: vec!["ndots:2".into()],
-            ..Wishes::default()
+            ..Overrides::default()
         };
-        assert!(content(FILE, &wishes, Place::Resolver).contains("options ndots:2\n"));
+        assert!(content(FILE, &overrides, Namespace::Resolver).contains("options ndots:2\n"));
         let server = |text: &str, of_host| Server {
             address: text.parse().unwrap(),
             of_host,
         };
-        assert_eq!(servers(HOST, &wishes), [server("192.0.2.1", false)]);
+        assert_eq!(servers(HOST, &overrides), [server("192.0.2.1", false)]);
         assert_eq!(
-            servers(HOST, &Wishes::default()),
+            servers(HOST, &Overrides::default()),
             [
                 server("127.0.0.53", true),
                 server("10.0.0.2", true),
                 server("::1", true)
             ]
         );
-        assert_eq!(servers("", &Wishes::default())[0], server("8.8.8.8", true));
+        assert_eq!(servers("", &Overrides::default())[0], server("8.8.8.8", true));
     }
 }

@@ -41,7 +41,7 @@ fn run(line: &str) {
     assert!(done.is_ok_and(|s| s.success()), "{line}");
 }
 
-fn place(holder: &str, n: u32) -> Attachment {
+fn attachment(holder: &str, n: u32) -> Attachment {
     Attachment {
         network: "ing".into(),
         address: Ipv4Addr::from(0x0a00_0000 + n),
@@ -55,7 +55,7 @@ fn place(holder: &str, n: u32) -> Attachment {
 /// One service with a published port, an address and one task.
 fn service(n: usize) -> [(String, Arc<NetworkEntry>); 2] {
     let (service, task) = (format!("s{n}"), format!("t{n}"));
-    let pieces = [
+    let entries = [
         NetworkEntry::Service(ServiceEntry {
             service: service.as_str().into(),
             name: service.clone(),
@@ -74,7 +74,7 @@ fn service(n: usize) -> [(String, Arc<NetworkEntry>); 2] {
             ..Default::default()
         }),
         NetworkEntry::Endpoint(EndpointEntry {
-            attachments: vec![place(&task, 100 + n as u32)],
+            attachments: vec![attachment(&task, 100 + n as u32)],
             task: task.as_str().into(),
             service: service.as_str().into(),
             node: format!("n{}", n % NODES).as_str().into(),
@@ -82,7 +82,7 @@ fn service(n: usize) -> [(String, Arc<NetworkEntry>); 2] {
             ..Default::default()
         }),
     ];
-    pieces.map(|entry| (entry.key(), Arc::new(entry)))
+    entries.map(|entry| (entry.key(), Arc::new(entry)))
 }
 
 /// Services on all nodes in turn.
@@ -106,7 +106,7 @@ fn network_entries(services: usize) -> NetworkEntries {
         all.push(NetworkEntry::Peer(PeerEntry {
             addr: format!("192.0.2.{}", n + 1),
             port: 4789,
-            attachments: vec![place(&node, 2 + n as u32)],
+            attachments: vec![attachment(&node, 2 + n as u32)],
             node: node.as_str().into(),
             ..Default::default()
         }));
@@ -252,10 +252,10 @@ impl Mesh {
 
     /// One service more, or it goes again.
     fn change(&mut self, comes: bool) {
-        let pieces = service(self.size).map(|(key, entry)| (key, comes.then_some(entry)));
+        let entries = service(self.size).map(|(key, entry)| (key, comes.then_some(entry)));
         let mut changes = None;
         self.hears
-            .push(ms(|| changes = self.layout.change(pieces.into())));
+            .push(ms(|| changes = self.layout.change(entries.into())));
         let changes = changes.expect("a service is a change");
         let (overlays, inside, plan) = (&self.overlays, &self.inside, self.layout.plan());
         let segment = &plan.segments["ing"];

@@ -123,7 +123,7 @@ where
 {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
-        let Ok(place) = room.clone().acquire_owned().await else {
+        let Ok(permit) = room.clone().acquire_owned().await else {
             return;
         };
         match poll_fn(|cx| door.poll(|listener| listener.poll_accept(cx))).await {
@@ -131,7 +131,7 @@ where
                 let served = serve(client, from);
                 tokio::spawn(async move {
                     served.await;
-                    drop(place);
+                    drop(permit);
                 });
             }
             Ok(None) => return,

@@ -17,15 +17,15 @@ const DESCRIPTION_MAX: u64 = 64 << 10;
 
 /// The directories, the first one that has the name wins.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Places {
+pub struct Directories {
     pub sockets: Vec<PathBuf>,
     pub descriptions: Vec<PathBuf>,
 }
 
-impl Default for Places {
+impl Default for Directories {
     /// Docker's.
-    fn default() -> Places {
-        Places {
+    fn default() -> Directories {
+        Directories {
             sockets: vec!["/run/docker/plugins".into()],
             descriptions: vec!["/etc/docker/plugins".into(), "/usr/lib/docker/plugins".into()],
         }
@@ -41,7 +41,7 @@ struct Description {
     tls: Option<Tls>,
 }
 
-impl Places {
+impl Directories {
     /// Where the plugin `name` listens. Blocks on the disk, briefly.
     pub fn find(&self, name: &str) -> Result<Address> {
         let missing = || Error::NotFound(name.to_owned());
@@ -49,7 +49,7 @@ impl Places {
         if name.is_empty() || name.len() > 255 || name.starts_with('.') || name.contains(['/', '\0']) {
             return Err(missing());
         }
-        for path in self.sockets.iter().flat_map(|dir| places(dir, name, "sock")) {
+        for path in self.sockets.iter().flat_map(|dir| directories(dir, name, "sock")) {
             use std::os::unix::fs::FileTypeExt;
             if std::fs::metadata(&path).is_ok_and(|meta| meta.file_type().is_socket()) {
                 return Ok(Address::Unix(path));
@@ -60,7 +60,7 @@ impl Places {
             .iter()
             .flat_map(|dir| [(dir, "spec"), (dir, "json")])
         {
-            for path in places(dir, name, extension) {
+            for path in directories(dir, name, extension) {
                 match read(&path, extension == "json") {
                     Ok(Some(address)) => return Ok(address),
                     Ok(None) => {}
@@ -105,7 +105,7 @@ impl Places {
     }
 }
 
-fn places(dir: &Path, name: &str, extension: &str) -> [PathBuf; 2] {
+fn directories(dir: &Path, name: &str, extension: &str) -> [PathBuf; 2] {
     let file = format!("{name}.{extension}");
     [dir.join(&file), dir.join(name).join(&file)]
 }

@@ -16,7 +16,7 @@ mod registry;
 mod tls;
 
 pub use address::{Address, Tls};
-pub use discovery::Places;
+pub use discovery::Directories;
 pub use error::{Error, Result};
 pub use plugin::{Call, Plugin};
 pub use registry::Plugins;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 
-use crate::discovery::Places;
+use crate::discovery::Directories;
 use crate::error::{Error, Result};
 use crate::plugin::{Call, Plugin};
 
@@ -26,14 +26,14 @@ const KNOWN_MAX: usize = 256;
 /// A cheap handle.
 #[derive(Debug, Clone, Default)]
 pub struct Plugins {
-    places: Arc<Places>,
+    directories: Arc<Directories>,
     known: Arc<Mutex<BTreeMap<String, Plugin>>>,
 }
 
 impl Plugins {
-    pub fn new(places: Places) -> Plugins {
+    pub fn new(directories: Directories) -> Plugins {
         Plugins {
-            places: Arc::new(places),
+            directories: Arc::new(directories),
             known: Arc::default(),
         }
     }
@@ -41,8 +41,8 @@ impl Plugins {
     /// The plugin `name`, which must implement `interface`. Looked for anew each time, so that one whose address has
     /// changed or that is gone is noticed; asked what it implements only once.
     pub async fn get(&self, name: &str, interface: &str) -> Result<Plugin> {
-        let (places, owned) = (self.places.clone(), name.to_owned());
-        let found = tokio::task::spawn_blocking(move || places.find(&owned)).await;
+        let (directories, owned) = (self.directories.clone(), name.to_owned());
+        let found = tokio::task::spawn_blocking(move || directories.find(&owned)).await;
         let address = match found {
             Ok(Ok(address)) => address,
             Ok(Err(error)) => {
@@ -105,8 +105,8 @@ impl Plugins {
 
     /// Every plugin that can be found and answers, if it implements `interface`. Those that do not answer are left out.
     pub async fn all(&self, interface: &str) -> Vec<Plugin> {
-        let places = self.places.clone();
-        let names = tokio::task::spawn_blocking(move || places.names()).await;
+        let directories = self.directories.clone();
+        let names = tokio::task::spawn_blocking(move || directories.names()).await;
         let mut asked = JoinSet::new();
         for name in names.unwrap_or_default() {
             let (plugins, interface) = (self.clone(), interface.to_owned());

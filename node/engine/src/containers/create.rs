@@ -209,7 +209,7 @@ impl Creator {
     ) -> Result<BTreeMap<String, EndpointSettings>> {
         let mut out = BTreeMap::new();
         for (name, asked) in asked {
-            let asked = crate::networks::endpoint_wishes(asked.unwrap_or_default());
+            let asked = crate::networks::requested_endpoint(asked.unwrap_or_default());
             // One that is not there yet may be when the container starts.
             let Ok(network) = self.networks.find_any(&name).await else {
                 out.insert(name, asked);

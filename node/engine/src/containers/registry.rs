@@ -143,22 +143,22 @@ impl Registry {
     }
 
     /// Addresses on a network that others than this container asked for by name, whether they run or not.
-    pub fn wished_addresses(&self, network: &str, container: &str) -> BTreeSet<IpAddr> {
+    pub fn requested_addresses(&self, network: &str, container: &str) -> BTreeSet<IpAddr> {
         let inner = self.inner.read();
         if !inner.addressed {
             return BTreeSet::new();
         }
         let others = inner.by_id.iter().filter(|(id, _)| *id != container);
-        let mut wished = BTreeSet::new();
+        let mut requested = BTreeSet::new();
         for (_, handle) in others {
             let view = handle.view();
             let asked = view.record.networks.get(network);
             if let Some(config) = asked.and_then(|asked| asked.ipam_config.as_ref()) {
                 let both = [&config.ipv4_address, &config.ipv6_address];
-                wished.extend(both.into_iter().filter_map(|text| text.parse::<IpAddr>().ok()));
+                requested.extend(both.into_iter().filter_map(|text| text.parse::<IpAddr>().ok()));
             }
         }
-        wished
+        requested
     }
 
     /// Legacy links: which container, to which one, and the ports that this one exposes.

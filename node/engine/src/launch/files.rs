@@ -4,8 +4,8 @@ use super::namespaces::Network;
 use crate::containers::{Record, Registry};
 use crate::error::{Result, io};
 use crate::files;
-use crate::networks::{Endpoint, HOST_FILE, NetworkTable, is_shown, name_wishes};
-use shoal_node_core_host::resolvconf::{self, Place};
+use crate::networks::{Endpoint, HOST_FILE, NetworkTable, dns_overrides, is_shown};
+use shoal_node_core_host::resolvconf::{self, Namespace};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -46,7 +46,7 @@ pub fn write(
     };
     put(HOSTNAME, format!("{}\n", record.config.hostname))?;
     put(HOSTS, hosts(registry, networks, record, from, endpoints))?;
-    put(RESOLV_CONF, resolv_conf(record, place(from, endpoints)))?;
+    put(RESOLV_CONF, resolv_conf(record, namespace(from, endpoints)))?;
     Ok(targets(
         dir.join(HOSTS),
         dir.join(HOSTNAME),
@@ -110,11 +110,11 @@ fn own_line(record: &Record, address: IpAddr) -> String {
     }
 }
 
-fn place(network: &Network, endpoints: &[Endpoint]) -> Place {
+fn namespace(network: &Network, endpoints: &[Endpoint]) -> Namespace {
     match network {
-        Network::Host => Place::Host,
-        _ if endpoints.iter().any(Endpoint::has_names) => Place::Resolver,
-        _ => Place::Own,
+        Network::Host => Namespace::Host,
+        _ if endpoints.iter().any(Endpoint::has_names) => Namespace::Resolver,
+        _ => Namespace::Own,
     }
 }
 
@@ -143,34 +143,34 @@ pub fn networks_changed(record: &Record, dir: &Path, before: &[Endpoint], after:
         files::overwrite(&path, text.as_bytes(), 0o644).map_err(fail(&path))?;
     }
     let path = dir.join(RESOLV_CONF);
-    let place = |endpoints: &[Endpoint]| place(&Network::Bridged, endpoints);
+    let namespace = |endpoints: &[Endpoint]| namespace(&Network::Bridged, endpoints);
     // Docker leaves the resolver in place when the last network that had one goes.
-    if place(before) == Place::Own && place(after) == Place::Resolver {
+    if namespace(before) == Namespace::Own && namespace(after) == Namespace::Resolver {
         let old = std::fs::read_to_string(&path).map_err(fail(&path))?;
-        if old == resolv_conf(record, Place::Own) {
-            let text = resolv_conf(record, Place::Resolver);
+        if old == resolv_conf(record, Namespace::Own) {
+            let text = resolv_conf(record, Namespace::Resolver);
             files::overwrite(&path, text.as_bytes(), 0o644).map_err(fail(&path))?;
         }
     }
     Ok(())
 }
 
-fn resolv_conf(record: &Record, place: Place) -> String {
-    let wishes = name_wishes(record);
+fn resolv_conf(record: &Record, namespace: Namespace) -> String {
+    let overrides = dns_overrides(record);
     let mut path = HOST_FILE;
     let mut host = files::host_text(path).unwrap_or_default();
     let stub_only = host
         .lines()
         .filter_map(|l| l.trim().strip_prefix("nameserver"))
         .all(|s| s.trim() == "127.0.0.53");
-    if place == Place::Own
+    if namespace == Namespace::Own
         && stub_only
         && let Ok(real) = files::host_text(RESOLVED)
     {
         (path, host) = (RESOLVED, real);
     }
     let source = resolvconf::Source { path, text: &host };
-    resolvconf::content(source, &wishes, place)
+    resolvconf::content(source, &overrides, namespace)
 }
 
 #[cfg(test)]

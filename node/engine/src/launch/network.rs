@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 /// Addresses and ports on all networks of the record, those of the cluster included. Nothing is kept where it fails.
 pub async fn addresses(networks: &NetworkTable, record: &Arc<Record>) -> Result<Vec<Endpoint>> {
-    let places = networks.places(record).await?;
-    let taken = places.clone();
+    let grants = networks.grants(record).await?;
+    let taken = grants.clone();
     let allocated = {
         let (networks, record) = (networks.clone(), record.clone());
-        blocking(move || networks.allocate(&record, &places)).await
+        blocking(move || networks.allocate(&record, &grants)).await
     };
     if allocated.is_err() {
-        for placed in taken.values() {
-            networks.leave_place(&placed.network, &record.id);
+        for grant in taken.values() {
+            networks.release_grant(&grant.network, &record.id);
         }
     }
     allocated

@@ -1,7 +1,7 @@
 //! Addresses of a container on its networks, taken and given back.
 
 use super::asked;
-use super::endpoint::{Attach, Endpoint, Place};
+use super::endpoint::{Attach, Endpoint, EndpointIp};
 use super::record::Record;
 use super::table::{NetworkTable, State};
 use crate::containers::Record as Container;
@@ -23,7 +23,10 @@ impl NetworkTable {
             ipam::Error::Exhausted { .. } => conflict(format!("{e}: {} ({})", record.name, record.id)),
             e => invalid(e.to_string()),
         };
-        let wished = self.inner.registry.wished_addresses(&record.name, &container.id);
+        let requested = self
+            .inner
+            .registry
+            .requested_addresses(&record.name, &container.id);
         let l3 = matches!(endpoint.attach, Attach::Sub { kind: super::endpoint::Sub::Ipvlan { mode, .. }, .. } if mode > 0);
         let mut state = self.inner.state.lock();
         let net = state
@@ -36,9 +39,9 @@ impl NetworkTable {
             let Some(pool) = net.pool(v6) else { continue };
             let taken = match asked::address(asked, v6)? {
                 Some(address) => pool.take(address).map(|()| address),
-                None => pool.take_next_beside(&wished),
+                None => pool.take_next_beside(&requested),
             };
-            let place = taken.map(|address| Place {
+            let ip = taken.map(|address| EndpointIp {
                 address,
                 prefix_len: pool.subnet().prefix_len(),
                 gateway: match pool.gateway() {
@@ -48,9 +51,9 @@ impl NetworkTable {
                     gateway => led_by.or(gateway),
                 },
             });
-            match place {
-                Ok(place) if v6 => endpoint.v6 = Some(place),
-                Ok(place) => endpoint.v4 = Some(place),
+            match ip {
+                Ok(ip) if v6 => endpoint.v6 = Some(ip),
+                Ok(ip) => endpoint.v4 = Some(ip),
                 Err(e) => {
                     give_back(&mut state, endpoint);
                     return Err(failed(e));
@@ -68,10 +71,10 @@ fn without_six(container: &Container) -> bool {
 }
 
 pub(super) fn give_back(state: &mut State, endpoint: &Endpoint) {
-    for place in endpoint.places() {
+    for ip in endpoint.ips() {
         let net = state.networks.get_mut(&endpoint.network_id);
-        if let Some(pool) = net.and_then(|n| n.pool(place.address.is_ipv6())) {
-            pool.release(place.address);
+        if let Some(pool) = net.and_then(|n| n.pool(ip.address.is_ipv6())) {
+            pool.release(ip.address);
         }
     }
 }

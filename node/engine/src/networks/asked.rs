@@ -1,4 +1,4 @@
-//! What a user says about a container's place on a network, read and checked.
+//! What a user says about a container's endpoint on a network, read and checked.
 
 use super::endpoint::Endpoint;
 use super::record::Record;
@@ -14,7 +14,7 @@ const INTERFACE: &str = "com.docker.network.endpoint.ifname";
 const SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
 
 /// Only what may be asked for: what a client copies out of an inspection comes back with it.
-pub fn wishes(asked: EndpointSettings) -> EndpointSettings {
+pub fn requested(asked: EndpointSettings) -> EndpointSettings {
     EndpointSettings {
         ipam_config: asked.ipam_config,
         links: asked.links,

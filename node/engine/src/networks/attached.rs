@@ -24,11 +24,11 @@ use std::sync::Arc;
 pub trait ClusterNetworks: Send + Sync + 'static {
     /// By id, name or the start of an id. `None` where there is no such network, or no cluster.
     async fn find(&self, reference: &str) -> Result<Option<Found>>;
-    /// A place for a container, once the network and its names are there on this host.
-    async fn attach(&self, wish: Wish) -> Result<Placed>;
-    /// The container is not on the network (by id) any more: its place is free.
+    /// A grant for a container, once the network and its names are there on this host.
+    async fn attach(&self, request: AttachRequest) -> Result<Grant>;
+    /// The container is not on the network (by id) any more: its grant is free.
     fn left(&self, network: &str, container: &str);
-    /// Some container goes by another name; the places are compared with
+    /// Some container goes by another name; the grants are compared with
     /// [`OverlayNetworks::attached`](super::OverlayNetworks::attached).
     fn changed(&self);
 }
@@ -51,9 +51,9 @@ pub struct Found {
     pub subnets: Vec<IpNet>,
 }
 
-/// A place as a container asks for it.
+/// A grant as a container asks for it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wish {
+pub struct AttachRequest {
     /// Id or name.
     pub network: String,
     pub container: String,
@@ -63,9 +63,9 @@ pub struct Wish {
     pub address6: Option<Ipv6Addr>,
 }
 
-/// A place.
+/// The addresses that the managers gave a container on one network.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Placed {
+pub struct Grant {
     /// The network's id.
     pub network: String,
     pub address: Ipv4Addr,
@@ -76,10 +76,10 @@ pub struct Placed {
     pub internal: bool,
 }
 
-/// A container that holds a place, and where.
+/// A container that holds a grant, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attached {
-    pub wish: Wish,
+    pub request: AttachRequest,
     /// The network's id.
     pub network: String,
     pub address: Ipv4Addr,
@@ -87,7 +87,7 @@ pub struct Attached {
 }
 
 /// What a start was given, by the network's name in the container's configuration.
-pub type Places = BTreeMap<String, Placed>;
+pub type Grants = BTreeMap<String, Grant>;
 
 impl NetworkTable {
     /// The network as far as the cluster knows it; `None` for this host's own, and for one that nobody knows.
@@ -112,27 +112,27 @@ impl NetworkTable {
         }
     }
 
-    /// Places on all of the container's networks that are the cluster's. Where it fails, nothing is kept.
-    pub async fn places(&self, container: &Container) -> Result<Places> {
-        let mut places = Places::new();
+    /// Grants on all of the container's networks that are the cluster's. Where it fails, nothing is kept.
+    pub async fn grants(&self, container: &Container) -> Result<Grants> {
+        let mut grants = Grants::new();
         if container.of_task {
-            return Ok(places);
+            return Ok(grants);
         }
         for (name, asked) in &container.networks {
-            if let Some(placed) = self.place(container, name, asked).await? {
-                places.insert(name.clone(), placed);
+            if let Some(grant) = self.grant(container, name, asked).await? {
+                grants.insert(name.clone(), grant);
             }
         }
-        Ok(places)
+        Ok(grants)
     }
 
-    /// A place on this network, if it is the cluster's.
-    pub async fn place(
+    /// A grant on this network, if it is the cluster's.
+    pub async fn grant(
         &self,
         container: &Container,
         name: &str,
         asked: &EndpointSettings,
-    ) -> Result<Option<Placed>> {
+    ) -> Result<Option<Grant>> {
         let known = self.find(name);
         if container.of_task || known.as_ref().is_ok_and(|record| record.driver != OVERLAY) {
             return Ok(None);
@@ -148,7 +148,7 @@ impl NetworkTable {
             Some(IpAddr::V4(address)) => Some(address),
             _ => None,
         };
-        let wish = Wish {
+        let request = AttachRequest {
             network: name.to_owned(),
             container: container.id.clone(),
             name: container.name.clone(),
@@ -156,10 +156,10 @@ impl NetworkTable {
             address,
             address6,
         };
-        match cluster.attach(wish).await {
+        match cluster.attach(request).await {
             // Nobody knows it, which is then said as of a network of this host's.
             Err(e) if e.class == Class::NotFound && known.is_err() => Ok(None),
-            placed => placed.map(Some),
+            grant => grant.map(Some),
         }
     }
 
@@ -170,14 +170,14 @@ impl NetworkTable {
         }
     }
 
-    /// The container needs its place on the network no more.
-    pub fn leave_place(&self, network_id: &str, container: &str) {
+    /// The container needs its grant on the network no more.
+    pub fn release_grant(&self, network_id: &str, container: &str) {
         if let Some(Cluster(cluster)) = &self.inner.cluster {
             cluster.left(network_id, container);
         }
     }
 
-    /// Everybody who holds such a place.
+    /// Everybody who holds such a grant.
     pub(super) fn attached(&self) -> Vec<Attached> {
         let state = self.inner.state.lock();
         let all = state
@@ -193,13 +193,13 @@ impl NetworkTable {
                 network: endpoint.network_id.clone(),
                 address,
                 mac: endpoint.mac,
-                wish: Wish {
+                request: AttachRequest {
                     network: endpoint.network_id.clone(),
                     container: id.clone(),
                     aliases: aliases(id, &name, endpoint.dns_names.clone()),
                     name,
                     address: Some(address),
-                    address6: endpoint.v6.and_then(|place| match place.address {
+                    address6: endpoint.v6.and_then(|ip| match ip.address {
                         IpAddr::V6(address) => Some(address),
                         IpAddr::V4(_) => None,
                     }),
@@ -251,14 +251,14 @@ pub fn shows(container: &Container, network: &str) -> bool {
 }
 
 /// What is asked for, with what the cluster gave.
-pub(super) fn given(asked: &EndpointSettings, placed: &Placed) -> EndpointSettings {
+pub(super) fn given(asked: &EndpointSettings, grant: &Grant) -> EndpointSettings {
     EndpointSettings {
         ipam_config: Some(EndpointIpamConfig {
-            ipv4_address: placed.address.to_string(),
-            ipv6_address: placed.address6.map(|a| a.to_string()).unwrap_or_default(),
+            ipv4_address: grant.address.to_string(),
+            ipv6_address: grant.address6.map(|a| a.to_string()).unwrap_or_default(),
             ..asked.ipam_config.clone().unwrap_or_default()
         }),
-        mac_address: netplan::mac_text(placed.mac),
+        mac_address: netplan::mac_text(grant.mac),
         ..asked.clone()
     }
 }

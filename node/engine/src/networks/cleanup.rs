@@ -78,13 +78,13 @@ fn lead_datagrams(endpoints: &[Endpoint]) {
             .filter(|p| p.protocol == "udp" && p.host_port > 0)
         {
             // What goes by the daemon is led nowhere by rules.
-            let Some(place) = endpoint.place(port.v6) else {
+            let Some(ip) = endpoint.ip(port.v6) else {
                 continue;
             };
             led.push(Led {
                 ip: port.host_address().filter(|ip| !ip.is_unspecified()),
                 port: Some(port.host_port),
-                to: [place.address].into(),
+                to: [ip.address].into(),
             });
         }
     }

@@ -1,7 +1,7 @@
 //! `docker network connect` and `disconnect`, on a container that runs: one more interface, or one less.
 
 use super::addresses::give_back;
-use super::attached::Placed;
+use super::attached::Grant;
 use super::cleanup::Cleanup;
 use super::endpoint::{Endpoint, default_routes};
 use super::kernel::routes;
@@ -20,7 +20,7 @@ impl NetworkTable {
         container: &Container,
         network: &str,
         asked: &EndpointSettings,
-        placed: Option<&Placed>,
+        grant: Option<&Grant>,
     ) -> Result<Vec<Endpoint>> {
         let (before, netns) = self.holding(&container.id)?;
         let record = self.find(network)?;
@@ -30,7 +30,7 @@ impl NetworkTable {
                 container.name, record.name
             )));
         }
-        let endpoint = self.placed(container, network, asked, placed, &before)?;
+        let endpoint = self.granted_endpoint(container, network, asked, grant, &before)?;
         let mut after = before.clone();
         after.push(endpoint.clone());
         let mut new = vec![endpoint];

@@ -1,4 +1,4 @@
-//! A container's place on a network of this host.
+//! A container's endpoint on a network of this host.
 
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
@@ -21,8 +21,8 @@ pub struct Endpoint {
     pub attach: Attach,
     /// `eth0`, `eth1`, …
     pub name: String,
-    pub v4: Option<Place>,
-    pub v6: Option<Place>,
+    pub v4: Option<EndpointIp>,
+    pub v6: Option<EndpointIp>,
     pub link_local: Vec<IpNet>,
     /// Nothing outside is reached over it.
     pub internal: bool,
@@ -66,7 +66,7 @@ pub enum Sub {
 
 /// An address of one family.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Place {
+pub struct EndpointIp {
     pub address: IpAddr,
     pub prefix_len: u8,
     /// Who leads out of the network, if anybody does.
@@ -86,22 +86,22 @@ pub struct Published {
     pub v6: bool,
 }
 
-impl Place {
+impl EndpointIp {
     pub fn net(&self) -> Option<IpNet> {
         IpNet::new(self.address, self.prefix_len).ok()
     }
 }
 
 impl Endpoint {
-    pub fn places(&self) -> impl Iterator<Item = &Place> {
+    pub fn ips(&self) -> impl Iterator<Item = &EndpointIp> {
         self.v4.iter().chain(&self.v6)
     }
 
     pub fn addresses(&self) -> Vec<IpAddr> {
-        self.places().map(|place| place.address).collect()
+        self.ips().map(|ip| ip.address).collect()
     }
 
-    pub fn place(&self, v6: bool) -> Option<&Place> {
+    pub fn ip(&self, v6: bool) -> Option<&EndpointIp> {
         if v6 { self.v6.as_ref() } else { self.v4.as_ref() }
     }
 
@@ -148,7 +148,7 @@ impl Endpoint {
         let text = |ip: Option<IpAddr>| ip.map(|ip| ip.to_string()).unwrap_or_default();
         // The link itself is nobody.
         let gateway =
-            |place: Option<&Place>| text(place.and_then(|p| p.gateway).filter(|g| !g.is_unspecified()));
+            |ip: Option<&EndpointIp>| text(ip.and_then(|p| p.gateway).filter(|g| !g.is_unspecified()));
         EndpointSettings {
             network_id: self.network_id.clone(),
             endpoint_id: self.endpoint_id.clone(),
@@ -183,14 +183,14 @@ impl Endpoint {
             open: Vec::new(),
         };
         for p in &self.published {
-            let (Some(protocol), Some(place)) = (Protocol::parse(&p.protocol), self.place(p.v6)) else {
+            let (Some(protocol), Some(ip)) = (Protocol::parse(&p.protocol), self.ip(p.v6)) else {
                 continue;
             };
             if mode(p.v6) == Mode::Routed {
                 out.open.push(netplan::Open {
                     bridge: bridge.clone(),
                     protocol,
-                    address: place.address,
+                    address: ip.address,
                     port: p.container_port,
                 });
             } else {
@@ -198,7 +198,7 @@ impl Endpoint {
                     protocol,
                     host_ip: p.host_address().filter(|ip| !ip.is_unspecified()),
                     host_port: p.host_port,
-                    container_ip: place.address,
+                    container_ip: ip.address,
                     container_port: p.container_port,
                 });
             }
@@ -224,7 +224,7 @@ impl Published {
 
 /// The endpoints that lead out of these, for IPv4 and IPv6.
 pub fn default_routes(endpoints: &[Endpoint]) -> (Option<usize>, Option<usize>) {
-    let gateway = |place: Option<&Place>| place.is_some_and(|p| p.gateway.is_some());
+    let gateway = |ip: Option<&EndpointIp>| ip.is_some_and(|p| p.gateway.is_some());
     let candidates: Vec<netplan::Candidate<'_>> = endpoints
         .iter()
         .map(|e| netplan::Candidate {

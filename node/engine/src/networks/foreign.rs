@@ -1,15 +1,15 @@
 //! Network and IPAM drivers that are plugins. There is no code for them: whoever asks for one is told so.
 
 use crate::error::{Error, not_found, not_implemented};
-use shoal_node_drivers_plugins::Places;
+use shoal_node_drivers_plugins::Directories;
 
 /// Why no network can be made with a driver that is none of ours.
 pub fn refusal(driver: &str) -> Error {
-    refusal_in(&Places::default(), driver)
+    refusal_in(&Directories::default(), driver)
 }
 
-fn refusal_in(places: &Places, driver: &str) -> Error {
-    match places.find(driver) {
+fn refusal_in(directories: &Directories, driver: &str) -> Error {
+    match directories.find(driver) {
         Ok(_) => not_implemented(format!(
             "plugin {driver:?} is there, but networks cannot be made by plugins: use bridge, macvlan, ipvlan or overlay"
         )),
@@ -24,12 +24,19 @@ mod tests {
     #[test]
     fn a_plugin_that_is_there_is_told_from_none() {
         let dir = tempfile::tempdir().expect("a directory");
-        let places = Places {
+        let directories = Directories {
             sockets: Vec::new(),
             descriptions: vec![dir.path().to_owned()],
         };
         std::fs::write(dir.path().join("weave.spec"), "unix:///run/weave.sock").expect("written");
-        assert!(refusal_in(&places, "weave").message.contains("is there, but"));
-        assert_eq!(refusal_in(&places, "none").message, "plugin \"none\" not found");
+        assert!(
+            refusal_in(&directories, "weave")
+                .message
+                .contains("is there, but")
+        );
+        assert_eq!(
+            refusal_in(&directories, "none").message,
+            "plugin \"none\" not found"
+        );
     }
 }

@@ -2,7 +2,7 @@
 //! no longer needed are pulled in the background.
 
 use super::addresses::give_back;
-use super::attached::{self, Placed, Places};
+use super::attached::{self, Grant, Grants};
 use super::cleanup::Cleanup;
 use super::endpoint::{Attach, Endpoint, Published, default_routes};
 use super::names::Seen;
@@ -32,7 +32,7 @@ pub(super) struct Held {
 
 impl NetworkTable {
     /// Takes addresses and ports for a container that is about to start. Nothing is taken when it fails.
-    pub fn allocate(&self, container: &Container, places: &Places) -> Result<Vec<Endpoint>> {
+    pub fn allocate(&self, container: &Container, grants: &Grants) -> Result<Vec<Endpoint>> {
         let mode = container.host.network_mode.as_str();
         let mut wanted: Vec<(&String, &EndpointSettings)> = container.networks.iter().collect();
         // The network of `--network` is the first interface.
@@ -40,7 +40,7 @@ impl NetworkTable {
         wanted.sort_by_key(|(name, _)| **name != first);
         let mut held = Held::default();
         for (name, asked) in wanted {
-            match self.placed(container, name, asked, places.get(name), &held.endpoints) {
+            match self.granted_endpoint(container, name, asked, grants.get(name), &held.endpoints) {
                 Ok(endpoint) => held.endpoints.push(endpoint),
                 Err(e) => return Err(self.give_up(held, e)),
             }
@@ -66,27 +66,27 @@ impl NetworkTable {
     }
 
     /// As [`NetworkTable::endpoint`], on a network of this host's or, with what the cluster gave, of the cluster's.
-    pub(super) fn placed(
+    pub(super) fn granted_endpoint(
         &self,
         c: &Container,
         name: &str,
         asked: &EndpointSettings,
-        placed: Option<&Placed>,
+        grant: Option<&Grant>,
         beside: &[Endpoint],
     ) -> Result<Endpoint> {
-        let Some(placed) = placed else {
+        let Some(grant) = grant else {
             return self.endpoint(c, name, asked, beside);
         };
-        let asked = attached::given(asked, placed);
-        let endpoint = self.endpoint(c, &placed.network, &asked, beside)?;
+        let asked = attached::given(asked, grant);
+        let endpoint = self.endpoint(c, &grant.network, &asked, beside)?;
         Ok(Endpoint {
             attached: true,
-            closed: placed.internal,
+            closed: grant.internal,
             ..endpoint
         })
     }
 
-    /// One more place on a network, with addresses taken.
+    /// One more endpoint on a network, with addresses taken.
     pub(super) fn endpoint(
         &self,
         c: &Container,
@@ -104,7 +104,7 @@ impl NetworkTable {
                 "configuration-only network {name} cannot be used by containers"
             )));
         }
-        super::overlay::check_place(&record, asked)?;
+        super::overlay::check_endpoint(&record, asked)?;
         let mut endpoint = Endpoint {
             network: record.name.clone(),
             network_id: record.id.clone(),
@@ -135,7 +135,7 @@ impl NetworkTable {
             mac => Some(parse_mac(mac)?),
         };
         self.take_addresses(c, &record, asked, &mut endpoint)?;
-        let first = endpoint.places().next().map(|place| place.address);
+        let first = endpoint.ips().next().map(|ip| ip.address);
         endpoint.mac = mac.unwrap_or_else(|| netplan::mac_of(first.unwrap_or([127, 0, 0, 1].into())));
         Ok(endpoint)
     }
@@ -272,7 +272,7 @@ impl NetworkTable {
         };
         drop(held);
         for endpoint in endpoints.iter().filter(|e| e.attached) {
-            self.leave_place(&endpoint.network_id, container);
+            self.release_grant(&endpoint.network_id, container);
         }
         if (endpoints.iter().any(|e| !e.published.is_empty()) || self.inner.registry.any_linked())
             && let Err(error) = self.converge(false)
@@ -290,13 +290,13 @@ impl NetworkTable {
             ..Held::default()
         };
         for endpoint in endpoints {
-            for place in endpoint.places() {
+            for ip in endpoint.ips() {
                 let mut state = self.inner.state.lock();
                 let net = state.networks.get_mut(&endpoint.network_id);
-                if let Some(pool) = net.and_then(|n| n.pool(place.address.is_ipv6()))
-                    && let Err(error) = pool.take(place.address)
+                if let Some(pool) = net.and_then(|n| n.pool(ip.address.is_ipv6()))
+                    && let Err(error) = pool.take(ip.address)
                 {
-                    tracing::warn!(id, address = %place.address, %error, "an address in use could not be taken again");
+                    tracing::warn!(id, address = %ip.address, %error, "an address in use could not be taken again");
                 }
             }
             for p in endpoint.published.iter().filter(|p| p.host_port > 0) {
@@ -345,8 +345,8 @@ impl NetworkTable {
             };
             let target = endpoints.iter().find_map(|endpoint| {
                 let port = endpoint.published.iter().find(is_it)?.container_port;
-                let place = endpoint.v6.or(endpoint.v4)?;
-                Some(SocketAddr::new(place.address, port))
+                let ip = endpoint.v6.or(endpoint.v4)?;
+                Some(SocketAddr::new(ip.address, port))
             });
             if let Err(error) = guard.lead_to(target) {
                 tracing::warn!(port = guard.port(), %error, "a published port does not answer there");

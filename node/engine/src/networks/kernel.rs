@@ -2,7 +2,7 @@
 
 use super::cleanup::Cleanup;
 use super::endpoint::{Attach, Endpoint, Sub, default_routes};
-use super::names::{Seen, wishes};
+use super::names::{Seen, dns_overrides};
 use super::table::{NetworkTable, driver};
 use crate::containers::Record as Container;
 use crate::error::{Result, system};
@@ -123,7 +123,7 @@ impl NetworkTable {
         let mut resolver = None;
         let seen = match (seen, netns) {
             (None, Some(netns)) if wanted => {
-                let seen = Arc::new(Seen::new(wishes(container)));
+                let seen = Arc::new(Seen::new(dns_overrides(container)));
                 let served = self.inner.resolvers.serve(netns, seen.clone());
                 resolver = Some(served.map_err(driver)?);
                 Some(seen)
@@ -206,7 +206,7 @@ impl NetworkTable {
             }
             self.ensure_all();
         }
-        let place = |e: &Endpoint| match &e.attach {
+        let port = |e: &Endpoint| match &e.attach {
             Attach::Veth {
                 bridge,
                 host_link,
@@ -224,8 +224,8 @@ impl NetworkTable {
             all.filter_map(|h| Some((h.netns.clone()?, h.endpoints.clone())))
                 .collect()
         };
-        let places: Vec<BridgePort> = held.iter().flat_map(|(_, e)| e).filter_map(place).collect();
-        for link in self.inner.links.reattach(&places).map_err(driver)? {
+        let ports: Vec<BridgePort> = held.iter().flat_map(|(_, e)| e).filter_map(port).collect();
+        for link in self.inner.links.reattach(&ports).map_err(driver)? {
             tracing::warn!(
                 link,
                 "a container was cut off from its bridge and is attached again"
@@ -277,11 +277,8 @@ fn sub_kind(kind: Sub) -> SubKind {
 }
 
 fn inside(endpoint: &Endpoint, ways: (bool, bool)) -> Inside {
-    let addresses = endpoint.places().filter_map(|place| place.net());
-    let gateway = |yes: bool, v6: bool| {
-        yes.then(|| endpoint.place(v6).and_then(|place| place.gateway))
-            .flatten()
-    };
+    let addresses = endpoint.ips().filter_map(|ip| ip.net());
+    let gateway = |yes: bool, v6: bool| yes.then(|| endpoint.ip(v6).and_then(|ip| ip.gateway)).flatten();
     Inside {
         name: endpoint.name.clone(),
         addresses: addresses.chain(endpoint.link_local.iter().copied()).collect(),
@@ -300,7 +297,7 @@ pub(super) fn routes(endpoints: &[Endpoint]) -> (Option<DefaultRoute>, Option<De
         let endpoint = endpoints.get(at?)?;
         Some(DefaultRoute {
             name: endpoint.name.clone(),
-            gateway: endpoint.place(v6)?.gateway?,
+            gateway: endpoint.ip(v6)?.gateway?,
         })
     };
     (way(v4, false), way(v6, true))

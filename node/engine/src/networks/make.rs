@@ -34,13 +34,15 @@ pub(super) fn make(table: &NetworkTable, request: NetworkCreateRequest) -> Resul
         sub::choose_parent(&mut record);
         sub::check(table, &record)?;
     }
-    let placed = place(table, &mut record);
-    let made = placed.and_then(|()| table.ensure_link(&record)).and_then(|()| {
-        if record.plan().is_some() {
-            table.converge(false)?;
-        }
-        table.save(&record)
-    });
+    let allocated = allocate_subnets(table, &mut record);
+    let made = allocated
+        .and_then(|()| table.ensure_link(&record))
+        .and_then(|()| {
+            if record.plan().is_some() {
+                table.converge(false)?;
+            }
+            table.save(&record)
+        });
     if let Err(e) = made {
         let known = table.inner.state.lock().networks.remove(&record.id).is_some();
         if known {
@@ -258,7 +260,7 @@ fn one_of_each(record: &Record) -> Result<()> {
 }
 
 /// Chooses what was left open and puts the network into the table, so that the next one sees it.
-fn place(table: &NetworkTable, record: &mut Record) -> Result<()> {
+fn allocate_subnets(table: &NetworkTable, record: &mut Record) -> Result<()> {
     let inner = &table.inner;
     let _turn = inner.choosing.lock();
     let others = table.all();

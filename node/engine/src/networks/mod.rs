@@ -23,12 +23,12 @@ mod sub;
 mod table;
 mod verbs;
 
-pub use asked::{check as check_endpoint, shown_names as endpoint_names, wishes as endpoint_wishes};
-pub use attached::{Attached, Cluster, ClusterNetworks, Found, Placed, Wish, is_shown, shows};
+pub use asked::{check as check_endpoint, requested as requested_endpoint, shown_names as endpoint_names};
+pub use attached::{AttachRequest, Attached, Cluster, ClusterNetworks, Found, Grant, is_shown, shows};
 pub use endpoint::{Endpoint, port_map};
 pub use held::parse_mac;
 pub(crate) use names::HOST_FILE;
-pub use names::{split_link, wishes as name_wishes};
+pub use names::{dns_overrides, split_link};
 pub use open::{finish_recovery, open, tend};
 pub use overlay::{GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks};
 pub use table::NetworkTable;

@@ -5,7 +5,7 @@ use super::table::NetworkTable;
 use crate::containers::Record as Container;
 use parking_lot::{Mutex, RwLock};
 use shoal_node_core_host::dns::{self, Answer, View, Zone};
-use shoal_node_core_host::resolvconf::{self, Server, Wishes};
+use shoal_node_core_host::resolvconf::{self, Overrides, Server};
 use shoal_node_drivers_network::Names;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(crate) const HOST_FILE: &str = "/etc/resolv.conf";
 
 pub(super) struct Seen {
     zones: RwLock<Zones>,
-    wishes: Wishes,
+    dns_overrides: Overrides,
     turns: Turns,
     servers: Mutex<Option<(Instant, Vec<Server>)>>,
 }
@@ -62,10 +62,10 @@ struct Zones {
 }
 
 impl Seen {
-    pub fn new(wishes: Wishes) -> Seen {
+    pub fn new(dns_overrides: Overrides) -> Seen {
         Seen {
             zones: RwLock::default(),
-            wishes,
+            dns_overrides,
             turns: Turns::new(),
             servers: Mutex::new(None),
         }
@@ -91,7 +91,7 @@ impl Names for Seen {
             Some((at, servers)) if at.elapsed() < HOST_FILE_GOOD => servers.clone(),
             _ => {
                 let host = crate::files::host_text(HOST_FILE).unwrap_or_default();
-                let servers = resolvconf::servers(&host, &self.wishes);
+                let servers = resolvconf::servers(&host, &self.dns_overrides);
                 *known = Some((Instant::now(), servers.clone()));
                 servers
             }
@@ -99,8 +99,8 @@ impl Names for Seen {
     }
 }
 
-pub fn wishes(record: &Container) -> Wishes {
-    Wishes {
+pub fn dns_overrides(record: &Container) -> Overrides {
+    Overrides {
         servers: record.host.dns.to_vec(),
         search: record.host.dns_search.to_vec(),
         options: record.host.dns_options.to_vec(),
@@ -189,7 +189,7 @@ mod tests {
         let addresses = ["10.0.0.2", "10.0.0.3"].map(|a| a.parse().expect("an address"));
         let mut zone = Zone::new("net1");
         zone.give("web", addresses.to_vec());
-        let seen = Seen::new(Wishes::default());
+        let seen = Seen::new(Overrides::default());
         seen.zones.write().zones = vec![Arc::new(RwLock::new(zone))];
         let mut first: BTreeMap<u8, usize> = BTreeMap::new();
         for number in 0..16 {

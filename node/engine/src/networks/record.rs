@@ -190,9 +190,8 @@ impl Record {
         });
         let containers = endpoints.iter().map(|(container, endpoint)| {
             let shown = endpoint.settings(None);
-            let net = |place: &Option<super::endpoint::Place>| {
-                place
-                    .and_then(|p| p.net())
+            let net = |ip: &Option<super::endpoint::EndpointIp>| {
+                ip.and_then(|p| p.net())
                     .map(|net| net.to_string())
                     .unwrap_or_default()
             };

@@ -192,7 +192,7 @@ impl api::Networks for Networks {
 
     async fn connect(&self, id: &str, request: NetworkConnectRequest) -> Result<()> {
         let handle = self.registry.get(&request.container)?;
-        let asked = super::asked::wishes(request.endpoint_config.unwrap_or_default());
+        let asked = super::asked::requested(request.endpoint_config.unwrap_or_default());
         let network = id.to_owned();
         handle
             .ask(|reply| crate::containers::Input::Connect {

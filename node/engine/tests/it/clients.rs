@@ -193,15 +193,15 @@ fn an_exec_is_as_its_start_says_and_can_be_resized_beside_it() {
 #[test]
 fn a_created_container_has_its_directory_address_and_terminal() {
     let lab = Lab::new();
-    let mut wish = sh("pwd; echo *; busybox stty size");
-    (wish.working_dir, wish.tty) = ("/job/in".into(), true);
-    wish.mac_address = "02:42:ac:11:00:42".into();
+    let mut request = sh("pwd; echo *; busybox stty size");
+    (request.working_dir, request.tty) = ("/job/in".into(), true);
+    request.mac_address = "02:42:ac:11:00:42".into();
     let host = HostConfig {
         console_size: [43, 132],
         cap_add: list(&["NET_ADMIN"]).into(),
         ..HostConfig::default()
     };
-    let id = lab.create("", wish, host).expect("created");
+    let id = lab.create("", request, host).expect("created");
     let mut tar = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_size(2);
@@ -227,11 +227,11 @@ fn a_created_container_has_its_directory_address_and_terminal() {
     });
     lab.wait(&id);
     let said = lab.run(async |e| {
-        let wish = Logs {
+        let request = Logs {
             stdout: true,
             ..Logs::default()
         };
-        let log = e.containers.logs(&id, wish).await.expect("readable").frames;
+        let log = e.containers.logs(&id, request).await.expect("readable").frames;
         log.flat_map(|piece| futures_util::stream::iter(piece.expect("a piece")))
             .collect::<Vec<u8>>()
             .await
@@ -243,15 +243,15 @@ fn a_created_container_has_its_directory_address_and_terminal() {
 fn a_health_check_that_hangs_leaves_nothing_and_a_pause_is_no_illness() {
     let lab = Lab::new();
     let checked = |test: &[&str], timeout: i64| {
-        let mut wish = cmd(&["sleep", "1000"]);
-        wish.healthcheck = Some(HealthConfig {
+        let mut request = cmd(&["sleep", "1000"]);
+        request.healthcheck = Some(HealthConfig {
             test: list(test).into(),
             interval: 50_000_000,
             timeout,
             retries: 1,
             ..HealthConfig::default()
         });
-        lab.start("", wish, HostConfig::default()).expect("started")
+        lab.start("", request, HostConfig::default()).expect("started")
     };
     let health = |id: &str| {
         let seen = lab.run(async |e| e.containers.inspect(id, false).await);

@@ -3,7 +3,7 @@
 use crate::setup::*;
 use shoal_api_backend::{Class, System as _, Volumes as _};
 use shoal_api_types::Slice;
-use shoal_api_types::container::{Config as Wish, HostConfig, PortBinding, Resources};
+use shoal_api_types::container::{Config as ContainerConfig, HostConfig, PortBinding, Resources};
 use shoal_api_types::mount::Mount;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -12,24 +12,24 @@ use std::time::Duration;
 #[test]
 fn identity_environment_and_directory() {
     let lab = Lab::new();
-    let wish = Wish {
+    let request = ContainerConfig {
         user: "web".into(),
         working_dir: "/made/for/it".into(),
         env: list(&["A=1", "PATH=/bin"]).into(),
         hostname: "box".into(),
         ..sh("id -u; id -g; id -G; pwd; hostname; echo $A $HOME $HOSTNAME")
     };
-    let (code, text) = lab.output_as(wish, HostConfig::default());
+    let (code, text) = lab.output_as(request, HostConfig::default());
     assert_eq!(
         (code, text.as_str()),
         (0, "101\n102\n102 29\n/made/for/it\nbox\n1 /srv box\n")
     );
-    let wish = Wish {
+    let request = ContainerConfig {
         user: "nobody".into(),
         ..cmd(&["true"])
     };
     let error = lab
-        .start("", wish, HostConfig::default())
+        .start("", request, HostConfig::default())
         .expect_err("no such user");
     assert!(
         error.message.contains("unable to find user nobody"),
@@ -42,11 +42,11 @@ fn identity_environment_and_directory() {
 fn capabilities_seccomp_and_privileges() {
     let lab = Lab::new();
     let status = |host: HostConfig, user: &str| {
-        let wish = Wish {
+        let request = ContainerConfig {
             user: user.into(),
             ..sh("grep -E 'Cap|NoNew|Seccomp:' /proc/self/status")
         };
-        lab.output_as(wish, host).1
+        lab.output_as(request, host).1
     };
     let plain = status(HostConfig::default(), "");
     for line in [

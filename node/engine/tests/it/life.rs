@@ -207,9 +207,9 @@ fn restart_policies_count() {
 #[test]
 fn lists_filter() {
     let lab = Lab::new();
-    let mut wish = cmd(&["sleep", "100"]);
-    wish.labels.insert("tier", "front".to_string());
-    let up = lab.start("up", wish, HostConfig::default()).expect("started");
+    let mut request = cmd(&["sleep", "100"]);
+    request.labels.insert("tier", "front".to_string());
+    let up = lab.start("up", request, HostConfig::default()).expect("started");
     let idle = lab
         .create("idle", cmd(&["true"]), HostConfig::default())
         .expect("created");

@@ -4,7 +4,7 @@ use futures_util::{StreamExt, stream};
 use shoal_api_backend::{
     Bytes, CreateContainer, Execs as _, Images as _, ImportImage, Logs, RemoveContainer, WaitCondition,
 };
-use shoal_api_types::container::{Config as Wish, CreateRequest, HostConfig};
+use shoal_api_types::container::{Config as ContainerConfig, CreateRequest, HostConfig};
 use shoal_api_types::exec::{ExecCreateRequest, ExecStartRequest};
 use shoal_node_drivers_cgroup::Hierarchy;
 use shoal_node_drivers_network::{Links, Nft, table_name};
@@ -104,10 +104,10 @@ impl Lab {
     }
 
     /// Creates and starts; answers the id.
-    pub fn start(&self, name: &str, wish: Wish, host: HostConfig) -> Result<String> {
+    pub fn start(&self, name: &str, request: ContainerConfig, host: HostConfig) -> Result<String> {
         self.run(async |engine| {
             let request = CreateRequest {
-                config: wish,
+                config: request,
                 host_config: host,
                 ..CreateRequest::default()
             };
@@ -126,10 +126,10 @@ impl Lab {
         })
     }
 
-    pub fn create(&self, name: &str, wish: Wish, host: HostConfig) -> Result<String> {
+    pub fn create(&self, name: &str, request: ContainerConfig, host: HostConfig) -> Result<String> {
         self.run(async |engine| {
             let request = CreateRequest {
-                config: wish,
+                config: request,
                 host_config: host,
                 ..CreateRequest::default()
             };
@@ -167,8 +167,8 @@ impl Lab {
         self.output_as(sh(script), host)
     }
 
-    pub fn output_as(&self, wish: Wish, host: HostConfig) -> (i64, String) {
-        let id = self.start("", wish, host).expect("started");
+    pub fn output_as(&self, request: ContainerConfig, host: HostConfig) -> (i64, String) {
+        let id = self.start("", request, host).expect("started");
         let code = self.wait(&id);
         let text = self.logs(&id);
         self.remove(&id);
@@ -177,12 +177,17 @@ impl Lab {
 
     pub fn logs(&self, id: &str) -> String {
         self.run(async |engine| {
-            let wish = Logs {
+            let request = Logs {
                 stdout: true,
                 stderr: true,
                 ..Logs::default()
             };
-            let mut frames = engine.containers.logs(id, wish).await.expect("readable").frames;
+            let mut frames = engine
+                .containers
+                .logs(id, request)
+                .await
+                .expect("readable")
+                .frames;
             let mut bytes = Vec::new();
             while let Some(piece) = frames.next().await {
                 bytes.extend_from_slice(&piece.expect("a piece"));
@@ -297,15 +302,15 @@ pub fn list(words: &[&str]) -> Vec<String> {
     words.iter().map(|w| w.to_string()).collect()
 }
 
-pub fn cmd(words: &[&str]) -> Wish {
-    Wish {
+pub fn cmd(words: &[&str]) -> ContainerConfig {
+    ContainerConfig {
         image: "bb".into(),
         cmd: list(words).into(),
-        ..Wish::default()
+        ..ContainerConfig::default()
     }
 }
 
-pub fn sh(script: &str) -> Wish {
+pub fn sh(script: &str) -> ContainerConfig {
     cmd(&["sh", "-c", script])
 }
 

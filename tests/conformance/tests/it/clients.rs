@@ -15,11 +15,15 @@ fn networks_are_those_that_are_named_and_containers_find_each_other() {
     let [net, db, app, vpn, client] = ["net", "db", "app", "vpn", "client"].map(|name| e.name(name));
     let id = e.ok(&["network", "create", &net]);
     // Whatever the mode says, and it says the default bridge where it says nothing.
-    let wish = json!({
+    let request = json!({
         "Image": IMAGE, "Cmd": ["sleep", "1000"], "StopSignal": "SIGKILL",
         "NetworkingConfig": {"EndpointsConfig": {&net: {}}},
     });
-    let created = e.api("POST", &format!("/containers/create?name={client}"), Some(&wish));
+    let created = e.api(
+        "POST",
+        &format!("/containers/create?name={client}"),
+        Some(&request),
+    );
     assert_eq!(created.status, 201, "{}", created.text());
     e.ok(&["start", &client]);
     let networks = "{{range $name, $_ := .NetworkSettings.Networks}}{{$name}} {{end}}";

@@ -11,13 +11,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(super) type Mac = [u8; 6];
 
-/// Each value has one place in the plan, which its key says; networks stand in keys by their ids.
+/// Each value has one position in the plan, which its key says; networks stand in keys by their ids.
 #[derive(Default)]
 pub(super) struct Entries {
     /// To which node frames for a MAC address go.
     pub forwarding: BTreeMap<(String, Mac), Ipv4Addr>,
     pub neighbours: BTreeMap<(String, IpAddr), Mac>,
-    /// Of the ingress network: by which node's place a task is reached, and who is on this node's own bridge.
+    /// Of the ingress network: by which node's address a task is reached, and who is on this node's own bridge.
     pub routes: BTreeMap<IpAddr, IpAddr>,
     pub near: BTreeMap<IpAddr, Mac>,
     pub addresses: BTreeMap<(String, Vip), BTreeSet<Target>>,
@@ -74,26 +74,26 @@ impl Entries {
 
     /// How a task is reached from this node, whatever it does at the moment.
     fn ways(&mut self, me: &NodeId, frame: &Plan, known: Known<'_>, task: &EndpointEntry) {
-        for place in &task.attachments {
-            let Some(segment) = frame.segments.get(place.network.as_str()) else {
+        for attachment in &task.attachments {
+            let Some(segment) = frame.segments.get(attachment.network.as_str()) else {
                 continue;
             };
             let addr = known.addr_on(segment, &task.node).filter(|_| task.node != *me);
             if let Some(addr) = addr {
-                self.forwarding.insert((segment.id.clone(), place.mac), addr);
-                let both = segment.addresses(place);
+                self.forwarding.insert((segment.id.clone(), attachment.mac), addr);
+                let both = segment.addresses(attachment);
                 self.neighbours
-                    .extend(both.map(|address| ((segment.id.clone(), address), place.mac)));
+                    .extend(both.map(|address| ((segment.id.clone(), address), attachment.mac)));
             }
             let ingress = frame.ingress.as_ref().filter(|i| i.network == segment.id);
             if ingress.is_none() {
                 continue;
             }
             if task.node == *me {
-                let both = segment.both(place.address);
-                self.near.extend(both.map(|address| (address, place.mac)));
+                let both = segment.both(attachment.address);
+                self.near.extend(both.map(|address| (address, attachment.mac)));
             } else if let Some(gateway) = gateway(frame, known, &task.node) {
-                let ways = segment.both(place.address).zip(segment.both(gateway));
+                let ways = segment.both(attachment.address).zip(segment.both(gateway));
                 self.routes.extend(ways);
             }
         }
@@ -105,13 +105,13 @@ impl Entries {
                 continue;
             };
             for address in segment.both(vip.address) {
-                let places = tasks
+                let attachments = tasks
                     .iter()
                     .filter(|task| task.live)
                     .flat_map(|task| &task.attachments);
-                let targets = places
-                    .filter(|place| place.network == vip.network)
-                    .flat_map(|place| segment.both(place.address))
+                let targets = attachments
+                    .filter(|attachment| attachment.network == vip.network)
+                    .flat_map(|attachment| segment.both(attachment.address))
                     .filter(|target| target.is_ipv6() == address.is_ipv6())
                     .map(|address| Target { address, port: 0 });
                 self.addresses
@@ -129,17 +129,17 @@ impl Entries {
         let mut live: BTreeSet<Ipv4Addr> = BTreeSet::new();
         let mut here: BTreeSet<Ipv4Addr> = BTreeSet::new();
         for task in tasks.iter().filter(|task| task.live) {
-            for place in task
+            for attachment in task
                 .attachments
                 .iter()
                 .filter(|p| p.network.as_str() == ingress.network)
             {
                 if task.node == *me {
-                    here.insert(place.address);
-                } else if !self.routes.contains_key(&place.address.into()) {
+                    here.insert(attachment.address);
+                } else if !self.routes.contains_key(&attachment.address.into()) {
                     continue;
                 }
-                live.insert(place.address);
+                live.insert(attachment.address);
             }
         }
         for port in &service.ports {
@@ -207,45 +207,53 @@ impl Entries {
             }
         }
         let live = tasks.iter().filter(|task| task.live);
-        for (task, place) in live.flat_map(|task| task.attachments.iter().map(move |place| (task, place))) {
-            let network = known.network(&place.network);
-            let addresses = both(place.address, network.and_then(|n| n.six_of(place)));
-            add(&place.network, &task.name, &addresses);
+        for (task, attachment) in
+            live.flat_map(|task| task.attachments.iter().map(move |attachment| (task, attachment)))
+        {
+            let network = known.network(&attachment.network);
+            let addresses = both(attachment.address, network.and_then(|n| n.six_of(attachment)));
+            add(&attachment.network, &task.name, &addresses);
             if let Some(short) = task.container.get(..12) {
-                add(&place.network, short, &addresses);
+                add(&attachment.network, short, &addresses);
             }
             let Some(service) = service else {
                 // A plain container: its aliases are its own.
-                for alias in &place.aliases {
-                    add(&place.network, alias, &addresses);
+                for alias in &attachment.aliases {
+                    add(&attachment.network, alias, &addresses);
                 }
                 continue;
             };
             // A task that is called as its service is found by the service's address alone.
             let called = |name: &String| name.eq_ignore_ascii_case(&task.hostname);
-            if !called(&service.name) && !place.aliases.iter().any(called) {
-                add(&place.network, &task.hostname, &addresses);
+            if !called(&service.name) && !attachment.aliases.iter().any(called) {
+                add(&attachment.network, &task.hostname, &addresses);
             }
-            for name in std::iter::once(&service.name).chain(&place.aliases) {
-                add(&place.network, &format!("tasks.{name}"), &addresses);
+            for name in std::iter::once(&service.name).chain(&attachment.aliases) {
+                add(&attachment.network, &format!("tasks.{name}"), &addresses);
             }
-            if !service.virtual_ips.iter().any(|v| v.network == place.network) {
-                add(&place.network, &service.name, &addresses);
-                for alias in &place.aliases {
-                    add(&place.network, alias, &addresses);
+            if !service
+                .virtual_ips
+                .iter()
+                .any(|v| v.network == attachment.network)
+            {
+                add(&attachment.network, &service.name, &addresses);
+                for alias in &attachment.aliases {
+                    add(&attachment.network, alias, &addresses);
                 }
             }
         }
     }
 }
 
-/// A node's place on the ingress network, if it can be reached there.
+/// A node's address on the ingress network, if it can be reached there.
 fn gateway(frame: &Plan, known: Known<'_>, node: &NodeId) -> Option<Ipv4Addr> {
     let ingress = frame.ingress.as_ref()?;
-    let places = &known.peer(node)?.attachments;
-    let place = places.iter().find(|p| p.network.as_str() == ingress.network)?;
+    let attachments = &known.peer(node)?.attachments;
+    let attachment = attachments
+        .iter()
+        .find(|p| p.network.as_str() == ingress.network)?;
     ingress
         .peers
-        .contains_key(&place.address)
-        .then_some(place.address)
+        .contains_key(&attachment.address)
+        .then_some(attachment.address)
 }

@@ -21,11 +21,11 @@ pub struct Ingress {
     /// Its id.
     pub network: String,
     pub bridge: String,
-    /// This node's own place.
+    /// This node's own address.
     pub address: Ipv4Net,
     pub address6: Option<Ipv6Net>,
     pub peers: BTreeMap<Ipv4Addr, Peer>,
-    /// Tasks on other nodes, each by the node's place.
+    /// Tasks on other nodes, each by the node's address.
     pub routes: BTreeMap<IpAddr, IpAddr>,
     /// Who is where on this node's own bridge, so that nobody has to ask, and nobody is remembered wrongly.
     pub neighbours: BTreeMap<IpAddr, [u8; 6]>,
@@ -64,20 +64,20 @@ impl Ingress {
 
 /// Nodes and the way to them, without anybody on the network.
 pub(super) fn of(me: &NodeId, segment: &Segment, network: &NetworkId, known: Known<'_>) -> Option<Ingress> {
-    let places = |peer: &'_ PeerEntry| peer.attachments.iter().find(|p| p.network == *network).cloned();
-    let own = places(known.peer(me)?)?;
+    let attachments = |peer: &'_ PeerEntry| peer.attachments.iter().find(|p| p.network == *network).cloned();
+    let own = attachments(known.peer(me)?)?;
     let mut peers: BTreeMap<Ipv4Addr, Peer> = BTreeMap::new();
     for node in known.peers().filter(|peer| peer.node != *me) {
         // Over an encrypted one, nobody who has no key.
-        if let (Some(place), Some(addr)) = (places(node), known.addr_on(segment, &node.node)) {
-            let mark = MARK_BASE | (u32::from(place.address) & 0xffff);
+        if let (Some(attachment), Some(addr)) = (attachments(node), known.addr_on(segment, &node.node)) {
+            let mark = MARK_BASE | (u32::from(attachment.address) & 0xffff);
             let peer = Peer {
                 addr,
-                mac: place.mac,
-                address6: segment.six(place.address),
+                mac: attachment.mac,
+                address6: segment.six(attachment.address),
                 mark,
             };
-            peers.insert(place.address, peer);
+            peers.insert(attachment.address, peer);
         }
     }
     let mut neighbours: BTreeMap<IpAddr, [u8; 6]> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! The pieces that managers told, looked up by what they are about.
+//! The entries that managers told, looked up by what they are about.
 
 use super::plan::Segment;
 use super::tunnel::read_key;
@@ -15,7 +15,7 @@ pub type NetworkEntries = BTreeMap<String, Arc<NetworkEntry>>;
 pub(super) struct Known<'t>(pub &'t NetworkEntries);
 
 impl<'t> Known<'t> {
-    fn piece(self, kind: char, id: &str) -> Option<&'t NetworkEntry> {
+    fn entry(self, kind: char, id: &str) -> Option<&'t NetworkEntry> {
         self.0.get(&format!("{kind}/{id}")).map(Arc::as_ref)
     }
 
@@ -54,28 +54,28 @@ impl<'t> Known<'t> {
     }
 
     pub fn network(self, id: &NetworkId) -> Option<&'t Network> {
-        match self.piece('n', id.as_str())? {
+        match self.entry('n', id.as_str())? {
             NetworkEntry::Network(network) => Some(network),
             _ => None,
         }
     }
 
     pub fn peer(self, id: &NodeId) -> Option<&'t PeerEntry> {
-        match self.piece('p', id.as_str())? {
+        match self.entry('p', id.as_str())? {
             NetworkEntry::Peer(peer) => Some(peer),
             _ => None,
         }
     }
 
     pub fn service(self, id: &ServiceId) -> Option<&'t ServiceEntry> {
-        match self.piece('s', id.as_str())? {
+        match self.entry('s', id.as_str())? {
             NetworkEntry::Service(service) => Some(service),
             _ => None,
         }
     }
 
     pub fn endpoint(self, id: &TaskId) -> Option<&'t EndpointEntry> {
-        match self.piece('e', id.as_str())? {
+        match self.entry('e', id.as_str())? {
             NetworkEntry::Endpoint(endpoint) => Some(endpoint),
             _ => None,
         }

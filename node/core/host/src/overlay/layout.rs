@@ -1,4 +1,4 @@
-//! The plan and the names, brought along piece by piece: what changes with a piece costs as much as the service that it is
+//! The plan and the names, brought along entry by entry: what changes with an entry costs as much as the service that it is
 //! about, however many others there are.
 
 use super::balance::{Leads, Target, Vip};
@@ -18,12 +18,12 @@ use std::sync::Arc;
 pub enum NetworkUpdate {
     /// All of it, and which node this is; one without a name has left the cluster.
     Whole(NodeId, NetworkEntries),
-    /// What changed since: by key, each piece as it is now, or nothing where it is gone. Of no piece: all that this host has
+    /// What changed since: by key, each entry as it is now, or nothing where it is gone. Of no entry: all that this host has
     /// is compared with what it should have.
     Changed(BTreeMap<String, Option<Arc<NetworkEntry>>>),
 }
 
-/// Places of the plan, and names, whose values changed. Networks stand in keys by their ids.
+/// Parts of the plan, and names, whose values changed. Networks stand in keys by their ids.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     pub forwarding: BTreeSet<(String, Mac)>,
@@ -89,16 +89,16 @@ impl Layout {
         network_entries.filter(|entry| entry.node == self.me)
     }
 
-    /// Takes pieces in, each as it is now or nothing where it is gone. Answers where plan and names differ from before;
+    /// Takes entries in, each as it is now or nothing where it is gone. Answers where plan and names differ from before;
     /// nothing when they may differ anywhere.
-    pub fn change(&mut self, pieces: BTreeMap<String, Option<Arc<NetworkEntry>>>) -> Option<Changes> {
-        let mut pieces = pieces;
-        pieces.retain(|key, piece| self.network_entries.get(key) != piece.as_ref());
+    pub fn change(&mut self, entries: BTreeMap<String, Option<Arc<NetworkEntry>>>) -> Option<Changes> {
+        let mut entries = entries;
+        entries.retain(|key, entry| self.network_entries.get(key) != entry.as_ref());
         let of_frame = |key: &String| key.starts_with("n/") || key.starts_with("p/");
-        let whole = self.crowded || pieces.keys().any(of_frame);
+        let whole = self.crowded || entries.keys().any(of_frame);
         let mut groups = BTreeSet::new();
-        for (key, piece) in &pieces {
-            for entry in [self.network_entries.get(key), piece.as_ref()]
+        for (key, entry) in &entries {
+            for entry in [self.network_entries.get(key), entry.as_ref()]
                 .into_iter()
                 .flatten()
             {
@@ -106,12 +106,12 @@ impl Layout {
             }
         }
         let before = self.entries(&groups);
-        for (key, piece) in pieces {
-            let old = match &piece {
+        for (key, entry) in entries {
+            let old = match &entry {
                 Some(entry) => self.network_entries.insert(key, entry.clone()),
                 None => self.network_entries.remove(&key),
             };
-            self.regroup(old.as_deref(), piece.as_deref());
+            self.regroup(old.as_deref(), entry.as_deref());
         }
         if whole {
             self.remake();
@@ -150,7 +150,7 @@ impl Layout {
         }
     }
 
-    /// `tasks` follows a piece.
+    /// `tasks` follows an entry.
     fn regroup(&mut self, old: Option<&NetworkEntry>, new: Option<&NetworkEntry>) {
         if let Some(NetworkEntry::Endpoint(endpoint)) = old
             && let Some(tasks) = self.tasks.get_mut(&endpoint.service)
@@ -273,13 +273,13 @@ fn of_endpoint(endpoint: &EndpointEntry) -> Group {
 }
 
 /// Where in the plan something with this key stands.
-type Place<K, I, V> = for<'p> fn(&'p mut Plan, &K) -> Option<(&'p mut BTreeMap<I, V>, I)>;
+type Locate<K, I, V> = for<'p> fn(&'p mut Plan, &K) -> Option<(&'p mut BTreeMap<I, V>, I)>;
 
 fn replace_in_map<K: Ord, I: Ord, V: PartialEq>(
     plan: &mut Plan,
     before: BTreeMap<K, V>,
     after: BTreeMap<K, V>,
-    place: Place<K, I, V>,
+    locate: Locate<K, I, V>,
     mut changed: impl FnMut(K),
 ) -> bool {
     let mut alone = true;
@@ -289,12 +289,12 @@ fn replace_in_map<K: Ord, I: Ord, V: PartialEq>(
             Some(now) if *now == value => drop(same.insert(key)),
             // Its value is replaced below.
             Some(_) => {
-                if let Some((map, at)) = place(plan, &key) {
+                if let Some((map, at)) = locate(plan, &key) {
                     map.remove(&at);
                 }
             }
             None => {
-                if let Some((map, at)) = place(plan, &key) {
+                if let Some((map, at)) = locate(plan, &key) {
                     map.remove(&at);
                 }
                 changed(key);
@@ -305,7 +305,7 @@ fn replace_in_map<K: Ord, I: Ord, V: PartialEq>(
         if same.contains(&key) {
             continue;
         }
-        if let Some((map, at)) = place(plan, &key) {
+        if let Some((map, at)) = locate(plan, &key) {
             alone &= map.insert(at, value).is_none();
         }
         changed(key);

@@ -48,12 +48,12 @@ impl Segment {
         self.six.map(|(subnet, _)| six(subnet.network(), address))
     }
 
-    /// The addresses of a place there, in every family that the network has.
-    pub(super) fn addresses(&self, place: &Attachment) -> impl Iterator<Item = IpAddr> {
+    /// The addresses of an attachment there, in every family that the network has.
+    pub(super) fn addresses(&self, attachment: &Attachment) -> impl Iterator<Item = IpAddr> {
         let six = self
             .six
-            .map(|(subnet, _)| IpAddr::V6(place.six(subnet.network())));
-        std::iter::once(IpAddr::V4(place.address)).chain(six)
+            .map(|(subnet, _)| IpAddr::V6(attachment.six(subnet.network())));
+        std::iter::once(IpAddr::V4(attachment.address)).chain(six)
     }
 
     /// An address there, in every family that the network has.
@@ -155,10 +155,13 @@ fn segment(sid: &str, me: &NodeId, network: &Network, known: Known<'_>) -> Resul
         // The kernel gives a VXLAN interface no more than what it is bound to has left.
         true => asked.unwrap_or(u32::MAX).min(MTU - WIREGUARD_BYTES),
     };
-    let place = own.attachments.iter().find(|p| p.network == network.id);
+    let attachment = own.attachments.iter().find(|p| p.network == network.id);
     let mut segment = Segment {
         id: network.id.to_string(),
-        mac: place.map_or_else(|| mac_of(&bridge, network.id.as_str()), |place| place.mac),
+        mac: attachment.map_or_else(
+            || mac_of(&bridge, network.id.as_str()),
+            |attachment| attachment.mac,
+        ),
         bridge,
         vxlan,
         vni,
@@ -183,12 +186,12 @@ fn segment(sid: &str, me: &NodeId, network: &Network, known: Known<'_>) -> Resul
         let Some(addr) = known.addr_on(&segment, &peer.node) else {
             continue;
         };
-        for place in peer.attachments.iter().filter(|p| p.network == network.id) {
-            segment.forwarding.insert(place.mac, addr);
-            let both: Vec<IpAddr> = segment.addresses(place).collect();
+        for attachment in peer.attachments.iter().filter(|p| p.network == network.id) {
+            segment.forwarding.insert(attachment.mac, addr);
+            let both: Vec<IpAddr> = segment.addresses(attachment).collect();
             segment
                 .neighbours
-                .extend(both.into_iter().map(|address| (address, place.mac)));
+                .extend(both.into_iter().map(|address| (address, attachment.mac)));
         }
     }
     Ok(segment)

@@ -1,4 +1,4 @@
-//! Piece by piece or all at once: the same plan and the same names; and what is said to have changed is all that has.
+//! Entry by entry or all at once: the same plan and the same names; and what is said to have changed is all that has.
 
 use super::*;
 use proptest::prelude::*;
@@ -14,8 +14,8 @@ const SERVICES: u8 = 4;
 const TASKS: u8 = 8;
 const NODES: u8 = 3;
 
-/// One piece as it is from now on, or its end.
-fn piece() -> impl Strategy<Value = (String, Option<Arc<NetworkEntry>>)> {
+/// One entry as it is from now on, or its end.
+fn entry() -> impl Strategy<Value = (String, Option<Arc<NetworkEntry>>)> {
     let service = (0..SERVICES, any::<(bool, bool, bool, bool)>(), 0..3u16);
     let service = service.prop_map(|(n, (vip, front, local, proxied), ports)| {
         Some(service_of(n, vip, front, local, proxied, ports))
@@ -67,7 +67,7 @@ fn network_of(n: usize, six: bool) -> NetworkEntry {
     NetworkEntry::Network(network)
 }
 
-fn place(holder: &str, n: usize, last: u8) -> Attachment {
+fn attachment(holder: &str, n: usize, last: u8) -> Attachment {
     Attachment {
         network: NETWORKS[n].into(),
         address: Ipv4Addr::new(10, 0, n as u8, last),
@@ -83,13 +83,13 @@ fn peer_of(n: u8, addr: u8) -> NetworkEntry {
     NetworkEntry::Peer(PeerEntry {
         addr: format!("192.0.2.{}", addr + 1),
         port: 4789,
-        attachments: vec![place(&node, 0, 2 + n)],
+        attachments: vec![attachment(&node, 0, 2 + n)],
         node: node.as_str().into(),
         ..Default::default()
     })
 }
 
-/// The last ones take each other's places and addresses now and then.
+/// The last ones take each other's attachments and addresses now and then.
 fn task_of(n: u8, service: u8, node: u8, live: bool, networks: usize) -> NetworkEntry {
     let id = format!("t{n}");
     let last = 20 + n.min(TASKS - 2);
@@ -102,7 +102,7 @@ fn task_of(n: u8, service: u8, node: u8, live: bool, networks: usize) -> Network
         node: format!("n{node}").as_str().into(),
         name: format!("name{n}"),
         container: format!("{n:0>64}"),
-        attachments: (0..=networks).map(|net| place(&id, net, last)).collect(),
+        attachments: (0..=networks).map(|net| attachment(&id, net, last)).collect(),
         live,
         ..Default::default()
     })
@@ -141,7 +141,7 @@ fn service_of(n: u8, vip: bool, front: bool, local: bool, proxied: bool, ports: 
     })
 }
 
-/// Everything of a plan and of names that stands under keys which can change with a piece.
+/// Everything of a plan and of names that stands under keys which can change with an entry.
 fn values(layout: &Layout) -> BTreeMap<String, String> {
     let mut all = BTreeMap::new();
     let mut add = |what: &str, id: &str, key: String, value: String| {
@@ -222,14 +222,14 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(256))]
 
     #[test]
-    fn piece_by_piece_is_as_all_at_once(batches in proptest::collection::vec(proptest::collection::vec(piece(), 1..5), 1..30)) {
+    fn entry_by_entry_is_as_all_at_once(batches in proptest::collection::vec(proptest::collection::vec(entry(), 1..5), 1..30)) {
         let me = NodeId::from("n0");
         let mut known: NetworkEntries = BTreeMap::new();
         let mut layout = Layout::of("abcdef01", &me, NetworkEntries::new());
         let batches = batches.into_iter().map(|batch| batch.into_iter().collect());
         for batch in std::iter::once(frame()).chain(batches) {
-            for (key, piece) in &batch {
-                match piece {
+            for (key, entry) in &batch {
+                match entry {
                     Some(entry) => drop(known.insert(key.clone(), entry.clone())),
                     None => drop(known.remove(key)),
                 }
@@ -257,14 +257,14 @@ proptest! {
 #[test]
 fn one_service_more_touches_its_own_entries_alone() {
     let mut layout = Layout::of("abcdef01", &NodeId::from("n0"), NetworkEntries::new());
-    let mut pieces = frame();
+    let mut entries = frame();
     for n in 0..3 {
-        pieces.extend([
+        entries.extend([
             keyed(service_of(n, true, false, false, false, 1)),
             keyed(task_of(n, n, n % NODES, true, 1)),
         ]);
     }
-    assert_eq!(layout.change(pieces), None, "with the networks all may differ");
+    assert_eq!(layout.change(entries), None, "with the networks all may differ");
     let more = [
         keyed(service_of(3, true, false, false, false, 0)),
         keyed(task_of(5, 3, 1, true, 1)),

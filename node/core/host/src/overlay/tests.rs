@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 
 fn shared(network_entries: &BTreeMap<String, NetworkEntry>) -> NetworkEntries {
-    let pieces = network_entries.iter();
-    pieces
+    let entries = network_entries.iter();
+    entries
         .map(|(key, entry)| (key.clone(), entry.clone().into()))
         .collect()
 }
@@ -44,7 +44,7 @@ fn network(id: &str, vni: u32, subnet: &str, ingress: bool) -> NetworkEntry {
     NetworkEntry::Network(network)
 }
 
-fn place(holder: &str, network: &str, address: &str) -> Attachment {
+fn attachment(holder: &str, network: &str, address: &str) -> Attachment {
     Attachment {
         network: network.into(),
         address: address.parse().unwrap(),
@@ -60,7 +60,7 @@ fn peer(node: &str, addr: &str, ingress: &str) -> NetworkEntry {
         node: node.into(),
         addr: addr.into(),
         port: 4789,
-        attachments: vec![place(node, "ing", ingress)],
+        attachments: vec![attachment(node, "ing", ingress)],
         ..Default::default()
     })
 }
@@ -73,8 +73,8 @@ fn task(id: &str, node: &str, last: u8, live: bool) -> NetworkEntry {
         name: format!("web.{last}.{id}"),
         container: "0123456789abcdef".into(),
         attachments: vec![
-            place(id, "mesh", &format!("10.0.1.{last}")),
-            place(id, "ing", &format!("10.0.0.{last}")),
+            attachment(id, "mesh", &format!("10.0.1.{last}")),
+            attachment(id, "ing", &format!("10.0.0.{last}")),
         ],
         live,
         ..Default::default()

@@ -132,8 +132,8 @@ fn volumes_of_a_read_only_root_can_be_written() {
     let tree = Tree::open(&at("vol"), Path::new("/var/run/new/data"), true, false).expect("opened");
     let view = View::open(Base::Detached(overlay(dir.path())), true, vec![tree]).expect("made");
     let put = |path: &str| {
-        let wish = Options::default();
-        unpack(view.root(), &ClientPath::new(path), &archive("in")[..], wish)
+        let options = Options::default();
+        unpack(view.root(), &ClientPath::new(path), &archive("in")[..], options)
     };
     put("/var/run/new/data").expect("written");
     assert!(at("vol/in").exists());

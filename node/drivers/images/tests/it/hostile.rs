@@ -14,18 +14,18 @@ use crate::{Entry, append, archive, directory, file, hard_link, header, open, sy
 const END: [u8; 1024] = [0; 1024];
 
 /// A store beside a directory that must not change.
-struct Place {
+struct Fixture {
     root: tempfile::TempDir,
     images: Images,
 }
 
-impl Place {
-    fn new() -> Place {
+impl Fixture {
+    fn new() -> Fixture {
         let root = tempfile::tempdir().expect("dir");
         fs::create_dir(root.path().join("canary")).expect("canary");
         fs::write(root.path().join("canary/file"), b"alive").expect("canary");
         let images = open(root.path());
-        Place { root, images }
+        Fixture { root, images }
     }
 
     /// The layer's directory, or why there is none.
@@ -88,8 +88,8 @@ fn join(parts: &[&[u8]]) -> Vec<u8> {
 
 #[tokio::test]
 async fn nothing_leads_outside() {
-    let place = Place::new();
-    let canary = place.canary();
+    let fixture = Fixture::new();
+    let canary = fixture.canary();
     let target = format!("{canary}/file");
     let up = "../../../../../canary";
     let refused: Vec<(&str, Vec<u8>)> = vec![
@@ -158,11 +158,11 @@ async fn nothing_leads_outside() {
         ("parent is a file", archive(&[file("f", b"1"), file("f/x", b"x")])),
     ];
     for (what, tar) in refused {
-        match place.unpack(tar).await {
+        match fixture.unpack(tar).await {
             Err(Error::Corrupt(_) | Error::Storage { .. }) => {}
             other => panic!("{what}: {other:?}"),
         }
-        assert!(place.images.list().is_empty(), "{what}");
+        assert!(fixture.images.list().is_empty(), "{what}");
     }
     // These stay inside.
     for (what, tar, inside) in [
@@ -187,14 +187,17 @@ async fn nothing_leads_outside() {
             "d/f".to_owned(),
         ),
     ] {
-        let layer = place.unpack(tar).await.unwrap_or_else(|e| panic!("{what}: {e}"));
+        let layer = fixture
+            .unpack(tar)
+            .await
+            .unwrap_or_else(|e| panic!("{what}: {e}"));
         assert_eq!(fs::read(layer.join(inside)).expect(what), b"x");
     }
 }
 
 #[tokio::test]
 async fn damage_is_named() {
-    let place = Place::new();
+    let fixture = Fixture::new();
     let long = "a/".repeat(3000);
     let cases: Vec<(&str, Vec<u8>)> = vec![
         (
@@ -263,7 +266,7 @@ async fn damage_is_named() {
         ),
     ];
     for (want, tar) in cases {
-        let error = place.unpack(tar).await.expect_err(want);
+        let error = fixture.unpack(tar).await.expect_err(want);
         assert!(
             matches!(error, Error::Corrupt(_) | Error::InvalidParameter(_)),
             "{error:?}"
@@ -278,16 +281,16 @@ async fn damage_is_named() {
     let mut zip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     zip.write_all(&archive(&[file("f", &[7; 10_000])])).expect("gzip");
     let zipped = zip.finish().expect("gzip");
-    assert!(place.unpack(zipped[..zipped.len() / 2].to_vec()).await.is_err());
+    assert!(fixture.unpack(zipped[..zipped.len() / 2].to_vec()).await.is_err());
     let mut flipped = zipped.clone();
     let middle = flipped.len() - 6;
     flipped[middle] ^= 0xff;
-    assert!(place.unpack(flipped).await.is_err(), "a wrong checksum");
+    assert!(fixture.unpack(flipped).await.is_err(), "a wrong checksum");
 }
 
 #[tokio::test]
 async fn everything_that_layers_may_hold() {
-    let place = Place::new();
+    let fixture = Fixture::new();
     let device = |kind, path: &'static str, numbers: (u32, u32)| {
         raw(&Entry(kind, path, "", b""), |h| {
             h.set_device_major(numbers.0).expect("major");
@@ -349,7 +352,7 @@ async fn everything_that_layers_may_hold() {
         &raw(&hard_link("same", "owned"), |_| {}),
         &raw(&file(".wh..wh.plnk", b""), |_| {}),
     ]);
-    let layer = place.unpack(tar).await.expect("unpack");
+    let layer = fixture.unpack(tar).await.expect("unpack");
     let at = |name: &str| layer.join(name);
     let meta = |name: &str| fs::symlink_metadata(at(name)).expect("metadata");
     assert!(meta("null").file_type().is_char_device() && meta("null").rdev() == 0x103);
@@ -403,7 +406,7 @@ async fn everything_that_layers_may_hold() {
 /// A good archive with bytes changed at random: whatever comes of it, it is an error or an image, never a panic.
 #[tokio::test]
 async fn damaged_at_random() {
-    let place = Place::new();
+    let fixture = Fixture::new();
     let good = join(&[
         &pax(&[("SCHILY.xattr.user.a", b"1"), ("mtime", b"1.5"), ("size", b"3")]),
         &raw(&file("a", b"abc"), |_| {}),
@@ -440,7 +443,7 @@ async fn damaged_at_random() {
                 block.copy_from_slice(fixed.as_bytes());
             }
         }
-        match place.unpack(tar).await {
+        match fixture.unpack(tar).await {
             Ok(_) => images += 1,
             Err(error) => {
                 assert!(!error.to_string().contains("panic"), "{error}");

@@ -1,4 +1,4 @@
-//! The node's own place on the ingress network, and how the kernel treats what comes over it.
+//! The node's own address on the ingress network, and how the kernel treats what comes over it.
 
 use ipnet::IpNet;
 use shoal_node_core_host::overlay::Ingress;

@@ -243,7 +243,7 @@ mod tests {
         NetworkEntry::Network(network)
     }
 
-    fn place(holder: &str, network: &str, n: u8, last: u8) -> Attachment {
+    fn attachment(holder: &str, network: &str, n: u8, last: u8) -> Attachment {
         Attachment {
             network: network.into(),
             address: [10, n, 0, last].into(),
@@ -261,14 +261,14 @@ mod tests {
             NetworkEntry::Peer(PeerEntry {
                 addr: format!("192.0.2.{}", n + 1),
                 port: 4789,
-                attachments: vec![place(&node, "ing", 0, 2 + n)],
+                attachments: vec![attachment(&node, "ing", 0, 2 + n)],
                 node: node.as_str().into(),
                 ..Default::default()
             })
         });
         let task = NetworkEntry::Endpoint(EndpointEntry {
             attachments: (0..3u8)
-                .map(|n| place("far", ["ing", "mesh", "other"][usize::from(n)], n, 9))
+                .map(|n| attachment("far", ["ing", "mesh", "other"][usize::from(n)], n, 9))
                 .collect(),
             task: "far".into(),
             node: "n1".into(),

@@ -1,7 +1,7 @@
 //! Published ports whose connections end on this node: accepted here, and passed on to a task behind a header that says who
 //! the client is (the PROXY protocol, version 2).
 //!
-//! The nftables rules lead such a port to a listener on the node's own place on the ingress network, whose port the kernel
+//! The nftables rules lead such a port to a listener on the node's own address on the ingress network, whose port the kernel
 //! chooses. Connections last as long as both ends and this daemon do.
 
 use std::collections::{BTreeMap, BTreeSet};

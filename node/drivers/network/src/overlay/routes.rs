@@ -78,7 +78,7 @@ impl Walk<'_> {
         self.differs(what, &mut request);
     }
 
-    /// A task of another node is reached by that node's place, or not at all any more.
+    /// A task of another node is reached by that node's address, or not at all any more.
     pub(super) fn route_task(&mut self, task: IpAddr, gateway: Option<IpAddr>, index: u32) {
         let route = |gateway| (u32::from(libc::RT_TABLE_MAIN), IpNet::from(task), gateway);
         match gateway {

@@ -25,7 +25,7 @@ const SOURCE_NAT: i32 = 100;
 /// Before connections are looked at, and before everybody's filters.
 const FIRST: i32 = -310;
 
-/// Each node's address with the place by which its own tasks are reached.
+/// Each node's address with the ingress address by which its own tasks are reached.
 const OWN_TASKS: &str = "own-tasks";
 
 const TYPE_INTEGER: u32 = 4;
@@ -134,7 +134,7 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts, her
             elements: ingress
                 .peers
                 .iter()
-                .map(|(place, peer)| ([peer.addr.octets(), place.octets()].concat(), Vec::new()))
+                .map(|(attachment, peer)| ([peer.addr.octets(), attachment.octets()].concat(), Vec::new()))
                 .collect(),
         },
     );

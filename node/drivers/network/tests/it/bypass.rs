@@ -251,11 +251,11 @@ fn who_comes_to_another_node_is_named_by_the_change_alone() {
             |task: &str| BTreeMap::from([(mac(task), vxlan.clone()), (mac("10.1.1.20"), "svshort1".into())]);
         assert_eq!(shown(&bridge), both("far"));
 
-        let pieces = BTreeMap::from([
+        let entries = BTreeMap::from([
             (elsewhere("far", 30).key(), None),
             (elsewhere("new", 31).key(), Some(elsewhere("new", 31).into())),
         ]);
-        let changes = w.layout.change(pieces).expect("no network changed");
+        let changes = w.layout.change(entries).expect("no network changed");
         w.overlays.change(w.plan(), &changes).1.expect("it is applied");
         w.overlays.change_bypass(w.plan(), &changes).expect("a change");
         assert_eq!(shown(&bridge), both("new"));

@@ -16,7 +16,7 @@ use crate::{on_new_host, run};
 const SID: &str = "changes1";
 const MESH: &str = "mesh";
 
-type Pieces = BTreeMap<String, Option<Arc<NetworkEntry>>>;
+type Entries = BTreeMap<String, Option<Arc<NetworkEntry>>>;
 
 fn network(id: &str, n: u8) -> NetworkEntry {
     let subnet = |subnet: String, gateway: String| Subnet {
@@ -39,7 +39,7 @@ fn network(id: &str, n: u8) -> NetworkEntry {
     NetworkEntry::Network(network)
 }
 
-fn place(holder: &str, network: &str, n: u8, last: u8) -> Attachment {
+fn attachment(holder: &str, network: &str, n: u8, last: u8) -> Attachment {
     Attachment {
         network: network.into(),
         address: Ipv4Addr::new(10, n, 1, last),
@@ -56,7 +56,7 @@ fn frame() -> NetworkEntries {
         NetworkEntry::Peer(PeerEntry {
             addr: format!("192.0.2.{}", n + 1),
             port: 4789,
-            attachments: vec![place(&node, "ing", 0, 2 + n)],
+            attachments: vec![attachment(&node, "ing", 0, 2 + n)],
             node: node.as_str().into(),
             ..Default::default()
         })
@@ -91,7 +91,10 @@ fn service(n: u8, port: bool) -> NetworkEntry {
 fn task(n: u8, service: u8, node: u8, live: bool) -> NetworkEntry {
     let id = format!("t{n}");
     NetworkEntry::Endpoint(EndpointEntry {
-        attachments: vec![place(&id, "ing", 0, 20 + n), place(&id, MESH, 1, 20 + n)],
+        attachments: vec![
+            attachment(&id, "ing", 0, 20 + n),
+            attachment(&id, MESH, 1, 20 + n),
+        ],
         task: id.as_str().into(),
         service: format!("s{service}").as_str().into(),
         node: format!("n{node}").as_str().into(),
@@ -138,7 +141,7 @@ fn a_look_reads_a_containers_table_only_after_somebody_changed_one() {
             let balance = &layout.plan().segments[MESH].balance;
             inside.balance(balance, recheck, true).expect("its table")
         };
-        let more: Pieces = [service(1, false), task(1, 1, 1, true), task(2, 1, 1, true)]
+        let more: Entries = [service(1, false), task(1, 1, 1, true), task(2, 1, 1, true)]
             .map(|entry| (entry.key(), Some(entry.into())))
             .into();
         layout.change(more).expect("no network changed");
@@ -202,18 +205,18 @@ fn a_change_brings_the_kernel_to_the_whole_plan() {
         };
         let mut anew = 0;
         for step in 0..120 {
-            let mut pieces = Pieces::new();
+            let mut entries = Entries::new();
             for _ in 0..=dice(3) {
                 let (n, of) = (dice(12), dice(4));
-                let piece = match dice(6) {
+                let entry = match dice(6) {
                     0 => (format!("s/s{of}"), None),
                     1 => (format!("e/t{n}"), None),
                     2 => (format!("s/s{of}"), Some(service(of, dice(2) == 0).into())),
                     _ => (format!("e/t{n}"), Some(task(n, of, dice(3), dice(4) > 0).into())),
                 };
-                pieces.extend([piece]);
+                entries.extend([entry]);
             }
-            let changes = layout.change(pieces).expect("no network changed");
+            let changes = layout.change(entries).expect("no network changed");
             let plan = layout.plan();
             let (found, done) = overlays.change(plan, &changes);
             done.expect("the change is applied");
@@ -234,8 +237,8 @@ fn a_change_brings_the_kernel_to_the_whole_plan() {
         let vxlan = layout.plan().segments[MESH].vxlan.clone();
         run("ip", &["link", "delete", &vxlan]);
         let more = [service(9, true), task(13, 9, 1, true)];
-        let pieces: Pieces = more.map(|entry| (entry.key(), Some(entry.into()))).into();
-        let changes = layout.change(pieces).expect("no network changed");
+        let entries: Entries = more.map(|entry| (entry.key(), Some(entry.into()))).into();
+        let changes = layout.change(entries).expect("no network changed");
         let (_, done) = overlays.change(layout.plan(), &changes);
         done.expect("the change is applied");
         let differs = overlays.compare(layout.plan()).expect("the kernel is read");

@@ -477,24 +477,24 @@ fn a_bridge_that_was_deleted_comes_back_with_its_containers() {
             ))
             .unwrap();
         let _server = serve(&w.a.0, 80);
-        let place = |link: &str, bridge: &Bridge| BridgePort {
+        let port_of = |link: &str, bridge: &Bridge| BridgePort {
             host_link: link.into(),
             bridge: bridge.name.clone(),
             isolated: false,
         };
-        let places = [
-            place("svtest1", &w.one),
-            place("svtest3", &w.two),
-            place("svgone", &w.one),
+        let ports = [
+            port_of("svtest1", &w.one),
+            port_of("svtest3", &w.two),
+            port_of("svgone", &w.one),
         ];
         assert!(
-            w.links.reattach(&places).unwrap().is_empty(),
+            w.links.reattach(&ports).unwrap().is_empty(),
             "all is as it should be"
         );
         run("ip", &["link", "delete", "docker0"]);
         assert_eq!(ask_from(&w.outside, HOST, 8080), None);
         w.links.ensure_bridge(&w.one).unwrap();
-        assert_eq!(w.links.reattach(&places).unwrap(), ["svtest1"]);
+        assert_eq!(w.links.reattach(&ports).unwrap(), ["svtest1"]);
         assert_eq!(reach_from(&w.outside, HOST, 8080), Some(OUTSIDE));
         assert_eq!(
             reach_from(&w.a.0, HOST, 8080),

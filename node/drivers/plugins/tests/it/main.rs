@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use shoal_node_drivers_plugins::{Address, Call, Error, Places, Plugins};
+use shoal_node_drivers_plugins::{Address, Call, Directories, Error, Plugins};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixListener;
 
@@ -47,7 +47,7 @@ fn plugins(root: &Path) -> Plugins {
     for dir in ["run", "etc"] {
         std::fs::create_dir_all(root.join(dir)).expect("made");
     }
-    Plugins::new(Places {
+    Plugins::new(Directories {
         sockets: vec![root.join("run")],
         descriptions: vec![root.join("etc")],
     })

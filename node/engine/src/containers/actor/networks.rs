@@ -56,14 +56,14 @@ impl Actor {
         let draft = if live {
             let networks = self.services.networks().clone();
             let (record, name) = (record.clone(), found.name.clone());
-            let placed = networks.place(&record, &name, &asked).await?;
-            let network = placed.as_ref().map(|placed| placed.network.clone());
+            let grant = networks.grant(&record, &name, &asked).await?;
+            let network = grant.as_ref().map(|grant| grant.network.clone());
             let (done, written) = tokio::join!(
-                blocking(move || networks.connect(&record, &name, &asked, placed.as_ref())),
+                blocking(move || networks.connect(&record, &name, &asked, grant.as_ref())),
                 blocking(draft),
             );
             if let (Err(_), Some(network)) = (&done, network) {
-                self.services.networks().leave_place(&network, &self.record.id);
+                self.services.networks().release_grant(&network, &self.record.id);
             }
             self.run.endpoints = done?;
             written
@@ -143,7 +143,7 @@ impl Actor {
             if endpoint.attached {
                 self.services
                     .networks()
-                    .leave_place(&endpoint.network_id, &self.record.id);
+                    .release_grant(&endpoint.network_id, &self.record.id);
             }
             self.services
                 .networks()

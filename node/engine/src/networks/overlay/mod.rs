@@ -8,7 +8,7 @@ mod names;
 mod part;
 mod records;
 
-pub(super) use records::check_place;
+pub(super) use records::check_endpoint;
 
 use super::attached::Attached;
 use super::names::SharedZone;
@@ -67,10 +67,10 @@ impl Now {
     /// nftables rules are to be read for that.
     fn hear(&mut self, sid: &str, update: NetworkUpdate) -> (Plan, Option<Changes>, bool) {
         self.heard += 1;
-        let look = matches!(&update, NetworkUpdate::Changed(pieces) if pieces.is_empty());
+        let look = matches!(&update, NetworkUpdate::Changed(entries) if entries.is_empty());
         let changes = match update {
             // Of nothing, nothing changes: the whole comes first.
-            NetworkUpdate::Changed(pieces) => self.layout.as_mut().and_then(|layout| layout.change(pieces)),
+            NetworkUpdate::Changed(entries) => self.layout.as_mut().and_then(|layout| layout.change(entries)),
             NetworkUpdate::Whole(node, network_entries) => {
                 self.layout = Some(Layout::of(sid, &node, network_entries));
                 None
@@ -223,9 +223,9 @@ pub struct OverlayNetwork {
 }
 
 impl OverlayNetwork {
-    /// The IPv6 address of a place there.
-    pub fn six(&self, place: &Attachment) -> Option<Ipv6Addr> {
-        self.subnet6.map(|subnet| place.six(subnet))
+    /// The IPv6 address of an attachment there.
+    pub fn six(&self, attachment: &Attachment) -> Option<Ipv6Addr> {
+        self.subnet6.map(|subnet| attachment.six(subnet))
     }
 }
 
@@ -245,7 +245,7 @@ impl NetworkTable {
                 tracing::debug!(%error, "a container's services were not brought up to date");
             }
         }
-        // A bridge that somebody deleted took its veths' places with it.
+        // A bridge that somebody deleted took its veths' ports with it.
         if found.iter().any(|difference| difference.starts_with("create ")) {
             self.mend()?;
         }

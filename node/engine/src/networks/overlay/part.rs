@@ -18,7 +18,7 @@ pub(super) struct Part {
     inside: Inside,
     netns: Arc<Netns>,
     networks: Vec<String>,
-    /// Its places on cluster networks: the bridge, the address.
+    /// Its attachments on cluster networks: the bridge, the address.
     attachments: Vec<(String, IpAddr)>,
     /// Ports of SCTP from which answers find back.
     answered: Mutex<BTreeSet<Target>>,
@@ -94,7 +94,7 @@ impl NetworkTable {
         if on.is_empty() && !self.inner.overlay.now.lock().inside.contains_key(container) {
             return Ok(());
         }
-        let places = |e: &&Endpoint| -> Vec<(String, IpAddr)> {
+        let attachments = |e: &&Endpoint| -> Vec<(String, IpAddr)> {
             let bridge = e.bridge().map(str::to_owned);
             let addresses = e.addresses().into_iter();
             bridge.map_or_else(Vec::new, |bridge| {
@@ -105,7 +105,7 @@ impl NetworkTable {
             inside: Inside::of(netns).map_err(driver)?,
             netns: netns.clone(),
             networks: on.iter().map(|e| e.network_id.clone()).collect(),
-            attachments: on.iter().flat_map(places).collect(),
+            attachments: on.iter().flat_map(attachments).collect(),
             answered: Mutex::default(),
         });
         let now = || {
@@ -155,7 +155,7 @@ mod tests {
         String::from_utf8_lossy(&done.stdout).into_owned()
     }
 
-    /// With tasks that are asked by SCTP at these places.
+    /// With tasks that are asked by SCTP at these addresses.
     fn plan(targets: &[(IpAddr, u16)]) -> Plan {
         let target = |(address, port): &(IpAddr, u16)| Target {
             address: *address,

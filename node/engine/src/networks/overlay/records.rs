@@ -81,7 +81,7 @@ fn subnets(segment: &Segment) -> Vec<Subnet> {
 }
 
 /// On a network of the cluster, the cluster gives the addresses.
-pub(in crate::networks) fn check_place(record: &Record, asked: &EndpointSettings) -> Result<()> {
+pub(in crate::networks) fn check_endpoint(record: &Record, asked: &EndpointSettings) -> Result<()> {
     let given = asked
         .ipam_config
         .as_ref()

@@ -9,8 +9,8 @@ mod names;
 mod parts;
 mod passed_on;
 mod published;
+mod requested_addresses;
 mod uplinks;
-mod wishes;
 
 use serde_json::Value;
 use shoal_tests_conformance::{Engine, IMAGE};

@@ -25,7 +25,7 @@ fn each_container_gets_what_it_asked_for_of_its_networks() {
     let ours = !e.is_reference();
     let mut lab = Lab::new(&e);
     let subnets = ["--ipv6", "--subnet", "fd84:5::/64", "--subnet", "10.84.5.0/24"];
-    let net = lab.network("wishes", &subnets);
+    let net = lab.network("requested", &subnets);
     let shown: Value = serde_json::from_str(&e.ok(&["network", "inspect", &net])).expect("JSON");
     assert_eq!(
         shown[0]["IPAM"]["Config"][0]["Subnet"], "10.84.5.0/24",
