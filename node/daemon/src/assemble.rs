@@ -18,7 +18,7 @@ use shoal_node_core_host::image_gc::Policy;
 use shoal_node_core_host::task::generic;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_engine::{
-    Bridge, Config as EngineConfig, DEFAULT_BRIDGE, Defaults, Engine, ImageKeep, Live, OWN_RUNTIMES, Proxies,
+    Bridge, Config as EngineConfig, DEFAULT_BRIDGE, Defaults, Engine, ImageGc, Live, OWN_RUNTIMES, Proxies,
     Runtime, SeccompDefault,
 };
 use shoal_node_manager::{Config as SwarmConfig, Swarm};
@@ -357,12 +357,12 @@ fn live(config: &Config) -> Result<Live> {
 }
 
 /// Which images leave the disk by themselves.
-fn image_gc(config: &Config) -> Result<ImageKeep> {
+fn image_gc(config: &Config) -> Result<ImageGc> {
     let low = match config.image_gc_low {
         0 => (config.image_gc_high - 10).max(0),
         low => low,
     };
-    Ok(ImageKeep {
+    Ok(ImageGc {
         policy: Policy {
             high: u8::try_from(config.image_gc_high)?,
             low: u8::try_from(low)?,

@@ -58,19 +58,19 @@ pub struct Live {
     pub ipc_mode: String,
     /// `private` or `host`; empty is as the version of control groups has it.
     pub cgroupns_mode: String,
-    pub images: ImageKeep,
+    pub images: ImageGc,
 }
 
 /// Which images leave the disk without being asked to, and how often that is looked at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ImageKeep {
+pub struct ImageGc {
     pub policy: Policy,
     pub every: Duration,
 }
 
-impl Default for ImageKeep {
+impl Default for ImageGc {
     fn default() -> Self {
-        ImageKeep {
+        ImageGc {
             policy: Policy::default(),
             every: Duration::from_secs(60),
         }
@@ -126,7 +126,7 @@ impl Default for Live {
             shm_bytes: 64 << 20,
             ipc_mode: "private".into(),
             cgroupns_mode: String::new(),
-            images: ImageKeep::default(),
+            images: ImageGc::default(),
         }
     }
 }

@@ -44,7 +44,7 @@ mod system;
 mod volumes;
 
 pub use config::{
-    Bridge, Config, DEFAULT_BRIDGE, Defaults, ImageKeep, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault,
+    Bridge, Config, DEFAULT_BRIDGE, Defaults, ImageGc, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault,
 };
 pub use containers::{Containers, Handle, Supplied, TaskFiles, View};
 pub use engine::Engine;

@@ -208,7 +208,7 @@ impl Rules {
 
 /// The whole of what should be there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct BridgePlan {
     pub bridges: Vec<Bridge>,
     /// Host ends of veths.
     pub links: BTreeSet<String>,
@@ -225,10 +225,10 @@ pub enum Error {
 }
 
 /// What should be there for these networks and endpoints.
-pub fn plan(bridges: &[Bridge], endpoints: &[Endpoint]) -> Result<Plan, Error> {
-    let mut plan = Plan {
+pub fn plan(bridges: &[Bridge], endpoints: &[Endpoint]) -> Result<BridgePlan, Error> {
+    let mut plan = BridgePlan {
         bridges: bridges.to_vec(),
-        ..Plan::default()
+        ..BridgePlan::default()
     };
     for bridge in bridges {
         plan.rules
@@ -258,7 +258,7 @@ pub fn plan(bridges: &[Bridge], endpoints: &[Endpoint]) -> Result<Plan, Error> {
 }
 
 /// Veths of ours that nobody needs any more: `shown` are the links of the host that carry our prefix.
-pub fn stale_links<'a>(shown: impl IntoIterator<Item = &'a str>, plan: &Plan) -> Vec<String> {
+pub fn stale_links<'a>(shown: impl IntoIterator<Item = &'a str>, plan: &BridgePlan) -> Vec<String> {
     shown
         .into_iter()
         .filter(|name| !plan.links.contains(*name))

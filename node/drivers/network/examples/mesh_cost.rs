@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use rustix::thread::UnshareFlags;
-use shoal_node_core_host::overlay::{Layout, NetworkEntries, Plan, Target, Vip};
+use shoal_node_core_host::overlay::{Layout, NetworkEntries, OverlayPlan, Target, Vip};
 use shoal_node_drivers_network::Netns;
 use shoal_node_drivers_network::overlay::{Inside, Overlays};
 use shoal_raft_objects::network::{OVERLAY, mac_of};
@@ -116,7 +116,7 @@ fn network_entries(services: usize) -> NetworkEntries {
 }
 
 /// With a port that leads to the server.
-fn with_server(plan: &Plan) -> Plan {
+fn with_server(plan: &OverlayPlan) -> OverlayPlan {
     let mut plan = plan.clone();
     if let Some(ingress) = &mut plan.ingress {
         let server = Target {

@@ -68,7 +68,7 @@ struct Prepared {
     /// Made by the parent where the kernel lets it.
     root: Option<OwnedFd>,
     slave: bool,
-    mounts: Vec<mounts::Planned>,
+    mounts: Vec<mounts::PreparedMount>,
     nodes: Option<Vec<devices::Node>>,
     /// /dev is the host's, and what is mounted in it would be there on the host too.
     dev_is_shared: bool,
@@ -268,7 +268,7 @@ fn prepare(config: Config<'_>) -> Result<Prepared> {
     if let Some(init) = init {
         mounts.push(mounts::plan_file(init, INIT)?);
     }
-    let dev_is_bound = mounts.iter().any(mounts::Planned::is_dev_bind);
+    let dev_is_bound = mounts.iter().any(mounts::PreparedMount::is_dev_bind);
     let devices = linux.devices().as_deref().unwrap_or_default();
     let root_propagation = match linux.rootfs_propagation() {
         None => None,
@@ -280,7 +280,7 @@ fn prepare(config: Config<'_>) -> Result<Prepared> {
     let shared = |p: &Option<(u64, bool)>| matches!(p, Some((libc::MS_SHARED | libc::MS_SLAVE, _)));
     let paths = |list: &Option<Vec<String>>| list.iter().flatten().map(PathBuf::from).collect();
     Ok(Prepared {
-        slave: shared(&root_propagation) || mounts.iter().any(mounts::Planned::wants_propagation),
+        slave: shared(&root_propagation) || mounts.iter().any(mounts::PreparedMount::wants_propagation),
         root: match mapping {
             Some(mapping) => Some(rootfs.mapped(mapping)?),
             None => match rootfs.detached() {
@@ -290,7 +290,7 @@ fn prepare(config: Config<'_>) -> Result<Prepared> {
             },
         },
         rootfs: rootfs.clone(),
-        dev_is_shared: mounts.iter().any(mounts::Planned::shares_dev),
+        dev_is_shared: mounts.iter().any(mounts::PreparedMount::shares_dev),
         nodes: if dev_is_bound {
             None
         } else {

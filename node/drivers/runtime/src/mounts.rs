@@ -23,7 +23,7 @@ const SCRATCH: &str = "/proc";
 const FILES: [&str; 3] = ["/etc/resolv.conf", "/etc/hostname", "/etc/hosts"];
 
 /// One mount, ready to be attached.
-pub struct Planned {
+pub struct PreparedMount {
     destination: PathBuf,
     /// For messages and the mount table.
     source: String,
@@ -50,14 +50,18 @@ pub type GroupDirs<'a> = &'a [(String, PathBuf)];
 
 /// Open everything that lies on the host. `groups` is empty on version 2. A mount with id mappings gets those of the
 /// container's user namespace.
-pub fn plan(mounts: &[Mount], groups: GroupDirs<'_>, mapping: Option<&Mapping>) -> Result<Vec<Planned>> {
+pub fn plan(
+    mounts: &[Mount],
+    groups: GroupDirs<'_>,
+    mapping: Option<&Mapping>,
+) -> Result<Vec<PreparedMount>> {
     mounts
         .iter()
         .map(|mount| plan_one(mount, groups, mapping))
         .collect()
 }
 
-fn plan_one(mount: &Mount, groups: GroupDirs<'_>, mapping: Option<&Mapping>) -> Result<Planned> {
+fn plan_one(mount: &Mount, groups: GroupDirs<'_>, mapping: Option<&Mapping>) -> Result<PreparedMount> {
     let options = Options::of(mount);
     let destination = mount.destination().clone();
     let mapping = match (is_mapped(mount), mapping) {
@@ -114,7 +118,7 @@ fn plan_one(mount: &Mount, groups: GroupDirs<'_>, mapping: Option<&Mapping>) -> 
     } else {
         Kind::New { fs }
     };
-    Ok(Planned {
+    Ok(PreparedMount {
         destination,
         source,
         options,
@@ -175,7 +179,7 @@ pub fn detached(mount: &Mount, mapping: Option<&Mapping>) -> Result<(OwnedFd, Pa
 }
 
 /// A single read-only file of the host at `destination`.
-pub fn plan_file(source: &Path, destination: &str) -> Result<Planned> {
+pub fn plan_file(source: &Path, destination: &str) -> Result<PreparedMount> {
     let (tree, is_dir) = tree_of(source, false)
         .map_err(|e| failed(&source.display().to_string(), Path::new(destination), e))?;
     let options = Options {
@@ -184,7 +188,7 @@ pub fn plan_file(source: &Path, destination: &str) -> Result<Planned> {
         ..Options::default()
     };
     let source = source.display().to_string();
-    Ok(Planned {
+    Ok(PreparedMount {
         destination: destination.into(),
         source,
         options,
@@ -192,7 +196,7 @@ pub fn plan_file(source: &Path, destination: &str) -> Result<Planned> {
     })
 }
 
-impl Planned {
+impl PreparedMount {
     pub fn is_dev_bind(&self) -> bool {
         self.destination == Path::new("/dev") && matches!(self.kind, Kind::Tree { .. })
     }

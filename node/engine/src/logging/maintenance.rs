@@ -1,6 +1,6 @@
 //! What the daemon does for the log of a running container: compresses what was rotated, says what was lost.
 
-use super::Plan;
+use super::LogSetup;
 use super::deliver::Delivery;
 use crate::containers::{Record, attributes};
 use crate::events::Events;
@@ -50,7 +50,7 @@ impl Maintenance {
     }
 
     /// From now on until the process ends.
-    pub fn begin(&self, record: &Arc<Record>, shim: &Shim, plan: &Plan) {
+    pub fn begin(&self, record: &Arc<Record>, shim: &Shim, plan: &LogSetup) {
         let LogTarget::File { path, .. } = &plan.target else {
             return;
         };

@@ -29,7 +29,7 @@ pub const DEFAULT_MAX_FILE: u32 = 5;
 
 /// A container's log, for one start.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Plan {
+pub struct LogSetup {
     pub target: LogTarget,
     /// Rotated files are to be compressed.
     pub compress: bool,
@@ -38,7 +38,7 @@ pub struct Plan {
 }
 
 /// Reads the configuration. Docker makes the driver at each start, so most mistakes are found here and not at the create.
-pub fn plan(record: &Record, dir: &Path) -> Result<Plan> {
+pub fn plan(record: &Record, dir: &Path) -> Result<LogSetup> {
     understood(record, dir).map_err(|why| {
         system(format!(
             "failed to create task for container: failed to initialize logging driver: {why}"
@@ -46,10 +46,10 @@ pub fn plan(record: &Record, dir: &Path) -> Result<Plan> {
     })
 }
 
-fn understood(record: &Record, dir: &Path) -> Result<Plan, String> {
+fn understood(record: &Record, dir: &Path) -> Result<LogSetup, String> {
     let log = &record.host.log_config;
     let Some((path, format)) = file(record, dir) else {
-        return Ok(Plan {
+        return Ok(LogSetup {
             target: LogTarget::None,
             compress: false,
             deliver: None,
@@ -72,7 +72,7 @@ fn understood(record: &Record, dir: &Path) -> Result<Plan, String> {
         ),
         Format::Local => (Kept::local(get)?, String::new()),
     };
-    Ok(Plan {
+    Ok(LogSetup {
         target: LogTarget::File {
             path,
             local: format == Format::Local,

@@ -74,7 +74,7 @@ impl NetworkTable {
         out
     }
 
-    pub(super) fn plan(&self) -> Result<netplan::Plan> {
+    pub(super) fn plan(&self) -> Result<netplan::BridgePlan> {
         let state = self.inner.state.lock();
         let bridges: Vec<netplan::Bridge> = state.networks.values().filter_map(|n| n.record.plan()).collect();
         let mode = |bridge: &str, v6: bool| {

@@ -2,7 +2,7 @@
 
 use super::balance::{Target, Vip};
 use super::known::Known;
-use super::plan::Plan;
+use super::plan::OverlayPlan;
 use crate::netplan::Protocol;
 use shoal_raft_objects::network_entry::{EndpointEntry, ServiceEntry};
 use shoal_raft_objects::{NetworkId, NodeId};
@@ -33,7 +33,7 @@ impl Entries {
     /// is looked at.
     pub fn of(
         me: &NodeId,
-        frame: &Plan,
+        frame: &OverlayPlan,
         known: Known<'_>,
         service: Option<&ServiceEntry>,
         tasks: &[&EndpointEntry],
@@ -73,7 +73,7 @@ impl Entries {
     }
 
     /// How a task is reached from this node, whatever it does at the moment.
-    fn ways(&mut self, me: &NodeId, frame: &Plan, known: Known<'_>, task: &EndpointEntry) {
+    fn ways(&mut self, me: &NodeId, frame: &OverlayPlan, known: Known<'_>, task: &EndpointEntry) {
         for attachment in &task.attachments {
             let Some(segment) = frame.segments.get(attachment.network.as_str()) else {
                 continue;
@@ -99,7 +99,7 @@ impl Entries {
         }
     }
 
-    fn addresses(&mut self, frame: &Plan, service: &ServiceEntry, tasks: &[&EndpointEntry]) {
+    fn addresses(&mut self, frame: &OverlayPlan, service: &ServiceEntry, tasks: &[&EndpointEntry]) {
         for vip in &service.virtual_ips {
             let Some(segment) = frame.segments.get(vip.network.as_str()) else {
                 continue;
@@ -121,7 +121,7 @@ impl Entries {
     }
 
     /// Where published ports lead. Called after `ways`: a task whose node cannot be reached over the ingress network yet is none.
-    fn ports(&mut self, me: &NodeId, frame: &Plan, service: &ServiceEntry, tasks: &[&EndpointEntry]) {
+    fn ports(&mut self, me: &NodeId, frame: &OverlayPlan, service: &ServiceEntry, tasks: &[&EndpointEntry]) {
         let Some(ingress) = &frame.ingress else { return };
         let Some(segment) = frame.segments.get(&ingress.network) else {
             return;
@@ -246,7 +246,7 @@ impl Entries {
 }
 
 /// A node's address on the ingress network, if it can be reached there.
-fn gateway(frame: &Plan, known: Known<'_>, node: &NodeId) -> Option<Ipv4Addr> {
+fn gateway(frame: &OverlayPlan, known: Known<'_>, node: &NodeId) -> Option<Ipv4Addr> {
     let ingress = frame.ingress.as_ref()?;
     let attachments = &known.peer(node)?.attachments;
     let attachment = attachments

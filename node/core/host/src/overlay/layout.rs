@@ -6,7 +6,7 @@ use super::entries::{Entries, Mac};
 use super::ingress::Ingress;
 use super::known::{Known, NetworkEntries};
 use super::names::Names;
-use super::plan::{Plan, Segment, frame};
+use super::plan::{OverlayPlan, Segment, frame};
 use shoal_raft_objects::network_entry::EndpointEntry;
 use shoal_raft_objects::{NetworkEntry, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -52,7 +52,7 @@ pub struct Layout {
     network_entries: NetworkEntries,
     /// Tasks by service; those of none are plain containers.
     tasks: BTreeMap<ServiceId, BTreeSet<TaskId>>,
-    plan: Plan,
+    plan: OverlayPlan,
     names: Names,
     /// Two groups want the same at the moment. Whose it is once one of them goes is found by making all anew.
     crowded: bool,
@@ -66,7 +66,7 @@ impl Layout {
             me: me.clone(),
             network_entries,
             tasks: BTreeMap::new(),
-            plan: Plan::default(),
+            plan: OverlayPlan::default(),
             names: Names::new(),
             crowded: false,
         };
@@ -74,7 +74,7 @@ impl Layout {
         layout
     }
 
-    pub fn plan(&self) -> &Plan {
+    pub fn plan(&self) -> &OverlayPlan {
         &self.plan
     }
 
@@ -273,10 +273,10 @@ fn of_endpoint(endpoint: &EndpointEntry) -> Group {
 }
 
 /// Where in the plan something with this key stands.
-type Locate<K, I, V> = for<'p> fn(&'p mut Plan, &K) -> Option<(&'p mut BTreeMap<I, V>, I)>;
+type Locate<K, I, V> = for<'p> fn(&'p mut OverlayPlan, &K) -> Option<(&'p mut BTreeMap<I, V>, I)>;
 
 fn replace_in_map<K: Ord, I: Ord, V: PartialEq>(
-    plan: &mut Plan,
+    plan: &mut OverlayPlan,
     before: BTreeMap<K, V>,
     after: BTreeMap<K, V>,
     locate: Locate<K, I, V>,
@@ -313,44 +313,47 @@ fn replace_in_map<K: Ord, I: Ord, V: PartialEq>(
     alone
 }
 
-fn segment<'p>(plan: &'p mut Plan, id: &str) -> Option<&'p mut Segment> {
+fn segment<'p>(plan: &'p mut OverlayPlan, id: &str) -> Option<&'p mut Segment> {
     plan.segments.get_mut(id).map(Arc::make_mut)
 }
 
 fn forwarding<'p>(
-    plan: &'p mut Plan,
+    plan: &'p mut OverlayPlan,
     (id, mac): &(String, Mac),
 ) -> Option<(&'p mut BTreeMap<Mac, Ipv4Addr>, Mac)> {
     Some((&mut segment(plan, id)?.forwarding, *mac))
 }
 
 fn neighbours<'p>(
-    plan: &'p mut Plan,
+    plan: &'p mut OverlayPlan,
     (id, address): &(String, IpAddr),
 ) -> Option<(&'p mut BTreeMap<IpAddr, Mac>, IpAddr)> {
     Some((&mut segment(plan, id)?.neighbours, *address))
 }
 
-fn addresses<'p>(plan: &'p mut Plan, (id, vip): &(String, Vip)) -> Option<(&'p mut Leads, Vip)> {
+fn addresses<'p>(plan: &'p mut OverlayPlan, (id, vip): &(String, Vip)) -> Option<(&'p mut Leads, Vip)> {
     Some((segment(plan, id)?.balance.leads(), *vip))
 }
 
-fn routes<'p>(plan: &'p mut Plan, task: &IpAddr) -> Option<(&'p mut BTreeMap<IpAddr, IpAddr>, IpAddr)> {
+fn routes<'p>(
+    plan: &'p mut OverlayPlan,
+    task: &IpAddr,
+) -> Option<(&'p mut BTreeMap<IpAddr, IpAddr>, IpAddr)> {
     Some((&mut ingress(plan)?.routes, *task))
 }
 
-fn near<'p>(plan: &'p mut Plan, address: &IpAddr) -> Option<(&'p mut BTreeMap<IpAddr, Mac>, IpAddr)> {
+fn near<'p>(plan: &'p mut OverlayPlan, address: &IpAddr) -> Option<(&'p mut BTreeMap<IpAddr, Mac>, IpAddr)> {
     Some((&mut ingress(plan)?.neighbours, *address))
 }
 
-fn ports<'p>(plan: &'p mut Plan, vip: &Vip) -> Option<(&'p mut Leads, Vip)> {
+fn ports<'p>(plan: &'p mut OverlayPlan, vip: &Vip) -> Option<(&'p mut Leads, Vip)> {
     Some((ingress(plan)?.balance.leads(), *vip))
 }
 
-fn relayed<'p>(plan: &'p mut Plan, vip: &Vip) -> Option<(&'p mut Leads, Vip)> {
+fn relayed<'p>(plan: &'p mut OverlayPlan, vip: &Vip) -> Option<(&'p mut Leads, Vip)> {
     Some((&mut ingress(plan)?.relayed, *vip))
 }
 
-fn ingress(plan: &mut Plan) -> Option<&mut Ingress> {
+fn ingress(plan: &mut OverlayPlan) -> Option<&mut Ingress> {
     plan.ingress.as_mut().map(Arc::make_mut)
 }

@@ -28,7 +28,7 @@ pub use ingress::{Ingress, Peer};
 pub use known::NetworkEntries;
 pub use layout::{Changes, Layout, NetworkUpdate};
 pub use names::{Name, Names};
-pub use plan::{Plan, Problem, Segment};
+pub use plan::{OverlayPlan, Problem, Segment};
 pub use shoal_raft_objects::Attachment;
 pub use shoal_raft_objects::network_entry::EndpointEntry;
 pub use tunnel::{Key, Tunnel, WIREGUARD_BYTES, tunnel_name, write_key};

@@ -66,7 +66,7 @@ impl Segment {
 /// What this host should have. Networks that it cannot have stand under `problems`, by id, with the reason. Cheap to clone:
 /// the large parts are shared.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct OverlayPlan {
     pub segments: BTreeMap<String, Arc<Segment>>,
     pub ingress: Option<Arc<Ingress>>,
     /// While there is an encrypted network.
@@ -74,9 +74,9 @@ pub struct Plan {
     pub problems: BTreeMap<String, Problem>,
 }
 
-impl Plan {
+impl OverlayPlan {
     /// For a host that has no IPv6.
-    pub fn without_six(&self) -> Plan {
+    pub fn without_six(&self) -> OverlayPlan {
         let mut plan = self.clone();
         for segment in plan.segments.values_mut() {
             let segment = Arc::make_mut(segment);
@@ -98,8 +98,8 @@ pub struct Problem {
 }
 
 /// What node `me` should have before anybody is on the networks; `sid` is the daemon's short id.
-pub(super) fn frame(sid: &str, me: &NodeId, known: Known<'_>) -> Plan {
-    let mut plan = Plan::default();
+pub(super) fn frame(sid: &str, me: &NodeId, known: Known<'_>) -> OverlayPlan {
+    let mut plan = OverlayPlan::default();
     for network in known.networks() {
         let id = network.id.to_string();
         match segment(sid, me, network, known) {

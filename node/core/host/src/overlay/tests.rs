@@ -12,7 +12,7 @@ fn shared(network_entries: &BTreeMap<String, NetworkEntry>) -> NetworkEntries {
         .collect()
 }
 
-fn plan(sid: &str, me: &NodeId, network_entries: &BTreeMap<String, NetworkEntry>) -> Plan {
+fn plan(sid: &str, me: &NodeId, network_entries: &BTreeMap<String, NetworkEntry>) -> OverlayPlan {
     Layout::of(sid, me, shared(network_entries)).plan().clone()
 }
 

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeMap;
 
-use shoal_node_core_host::overlay::{Changes, Plan, Segment};
+use shoal_node_core_host::overlay::{Changes, OverlayPlan, Segment};
 
 use super::leads::Part;
 use super::ruleset::{Chain, Ruleset, Set, TYPE_ETHER, TYPE_INTERFACE};
@@ -109,7 +109,7 @@ impl Overlays {
     /// no reason to stop.
     pub fn bypass(
         &self,
-        plan: &Plan,
+        plan: &OverlayPlan,
         ports: impl FnOnce() -> Vec<Port>,
         recheck: bool,
         change: bool,
@@ -129,7 +129,7 @@ impl Overlays {
     }
 
     /// Who is on other nodes, where that alone has changed.
-    pub fn change_bypass(&self, plan: &Plan, changes: &Changes) -> Result<()> {
+    pub fn change_bypass(&self, plan: &OverlayPlan, changes: &Changes) -> Result<()> {
         let mut bypass = self.bypass.lock();
         let parts = changes.forwarding.iter().filter_map(|(id, mac)| {
             let segment = plan.segments.get(id)?;
@@ -162,7 +162,11 @@ impl Overlays {
 /// One map for each network, so that nobody reaches another network by a MAC address, and one chain for each veth: the
 /// kernel takes 256 interfaces in one, and who comes and goes is no reason to write the others anew. Nothing when there is no
 /// network with somebody on it here.
-fn ruleset(plan: &Plan, links: &BTreeMap<String, BTreeMap<String, u32>>, ports: &[Port]) -> Option<Ruleset> {
+fn ruleset(
+    plan: &OverlayPlan,
+    links: &BTreeMap<String, BTreeMap<String, u32>>,
+    ports: &[Port],
+) -> Option<Ruleset> {
     let mut rules = Ruleset {
         sets: BTreeMap::new(),
         chains: Vec::new(),
@@ -255,7 +259,7 @@ mod tests {
     }
 
     /// This node and another one, which has a task on the ingress network and on two more.
-    fn plan() -> Plan {
+    fn plan() -> OverlayPlan {
         let nodes = (0..2u8).map(|n| {
             let node = format!("n{n}");
             NetworkEntry::Peer(PeerEntry {
@@ -283,7 +287,7 @@ mod tests {
             .clone()
     }
 
-    fn links(plan: &Plan, more: &[(&str, &str, u32)]) -> BTreeMap<String, BTreeMap<String, u32>> {
+    fn links(plan: &OverlayPlan, more: &[(&str, &str, u32)]) -> BTreeMap<String, BTreeMap<String, u32>> {
         let mut links: BTreeMap<String, BTreeMap<String, u32>> = BTreeMap::new();
         for segment in plan.segments.values() {
             let on = links.entry(segment.bridge.clone()).or_default();
@@ -296,7 +300,7 @@ mod tests {
         links
     }
 
-    fn port(plan: &Plan, network: &str, host_link: &str, last: u8) -> Port {
+    fn port(plan: &OverlayPlan, network: &str, host_link: &str, last: u8) -> Port {
         Port {
             bridge: plan.segments[network].bridge.clone(),
             host_link: host_link.into(),

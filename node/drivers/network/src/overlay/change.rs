@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use shoal_node_core_host::overlay::{Changes, Ingress, Plan, Segment};
+use shoal_node_core_host::overlay::{Changes, Ingress, OverlayPlan, Segment};
 
 use super::leads::port_parts;
 use super::{Differences, Known, Overlays, Walk, follow, has_six};
@@ -12,7 +12,7 @@ impl Overlays {
     /// Brings the kernel from an earlier plan, which it has, to this one: they differ where `changes` says. Where that is
     /// not enough (an interface is missing, a number of targets has no table yet, what was done last failed), it is brought
     /// to the whole plan. Answers what differed.
-    pub fn change(&self, plan: &Plan, changes: &Changes) -> (Differences, Result<()>) {
+    pub fn change(&self, plan: &OverlayPlan, changes: &Changes) -> (Differences, Result<()>) {
         let known = self.known.lock().take();
         let (Some(known), false) = (known, changes.special) else {
             return self.converge(plan, false);
@@ -28,7 +28,7 @@ impl Overlays {
     }
 
     /// Nothing when that is not enough.
-    fn change_known(&self, plan: &Plan, changes: &Changes, known: &Known) -> Option<Differences> {
+    fn change_known(&self, plan: &OverlayPlan, changes: &Changes, known: &Known) -> Option<Differences> {
         let mut walk = Walk {
             sid: &self.sid,
             socket: &mut self.route.lock(),
@@ -73,7 +73,7 @@ impl Overlays {
 
 impl Walk<'_> {
     /// Who is reached how. False when an interface is not there.
-    fn ways(&mut self, plan: &Plan, changes: &Changes, known: &Known) -> bool {
+    fn ways(&mut self, plan: &OverlayPlan, changes: &Changes, known: &Known) -> bool {
         let six = has_six();
         let spoken = |address: &IpAddr| six || address.is_ipv4();
         let vxlan = |id: &str| -> Option<(&Segment, u32)> {

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use shoal_node_core_host::overlay::{Plan, Segment, tunnel_name};
+use shoal_node_core_host::overlay::{OverlayPlan, Segment, tunnel_name};
 
 use super::{Known, Walk};
 use crate::links::{CONTAINERS_GROUP, LINK_HEAD_BYTES, UP, link_head};
@@ -40,7 +40,7 @@ struct Vxlan {
 
 impl Walk<'_> {
     /// Makes what is planned and removes what is not. Answers the interfaces; nothing when they cannot be listed.
-    pub(super) fn links(&mut self, prefixes: &[String], plan: &Plan) -> Option<Known> {
+    pub(super) fn links(&mut self, prefixes: &[String], plan: &OverlayPlan) -> Option<Known> {
         let build = |request: &mut Request| {
             request.begin(libc::RTM_GETLINK, 0, &[0; LINK_HEAD_BYTES]);
             request.put_u32(libc::IFLA_EXT_MASK, FILTER_SKIP_STATS);

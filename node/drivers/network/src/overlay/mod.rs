@@ -24,7 +24,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use parking_lot::Mutex;
-use shoal_node_core_host::overlay::{Key, Plan, link_prefixes};
+use shoal_node_core_host::overlay::{Key, OverlayPlan, link_prefixes};
 
 use crate::error::{Error, Result};
 use crate::netlink::{Family, Socket};
@@ -72,7 +72,7 @@ impl Overlays {
 
     /// Brings the kernel to the plan. Answers what was not as planned before. A network that cannot be had does not keep
     /// the others from being applied; the first error is told in the end. `recheck` reads the nftables rules, too.
-    pub fn converge(&self, plan: &Plan, recheck: bool) -> (Differences, Result<()>) {
+    pub fn converge(&self, plan: &OverlayPlan, recheck: bool) -> (Differences, Result<()>) {
         let mut applied = self.known.lock();
         *applied = None;
         let (found, done, known) = self.walk(plan, recheck, true);
@@ -100,12 +100,17 @@ impl Overlays {
     }
 
     /// What differs from the plan, without changing anything.
-    pub fn compare(&self, plan: &Plan) -> Result<Differences> {
+    pub fn compare(&self, plan: &OverlayPlan) -> Result<Differences> {
         let (found, done, _) = self.walk(plan, true, false);
         done.map(|()| found)
     }
 
-    fn walk(&self, plan: &Plan, recheck: bool, change: bool) -> (Differences, Result<()>, Option<Known>) {
+    fn walk(
+        &self,
+        plan: &OverlayPlan,
+        recheck: bool,
+        change: bool,
+    ) -> (Differences, Result<()>, Option<Known>) {
         let four;
         let plan = match has_six() {
             true => plan,
@@ -181,8 +186,8 @@ impl Overlays {
 
     /// Takes away everything that this daemon made of cluster networks.
     pub fn clear(&self) -> Result<()> {
-        self.bypass(&Plan::default(), Vec::new, true, true)?;
-        self.converge(&Plan::default(), true).1
+        self.bypass(&OverlayPlan::default(), Vec::new, true, true)?;
+        self.converge(&OverlayPlan::default(), true).1
     }
 }
 

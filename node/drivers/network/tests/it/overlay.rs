@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use shoal_node_core_host::overlay::{Changes, Layout, NetworkEntries, Plan};
+use shoal_node_core_host::overlay::{Changes, Layout, NetworkEntries, OverlayPlan};
 use shoal_node_drivers_network::Netns;
 use shoal_node_drivers_network::overlay::{Inside, Overlays};
 use shoal_raft_objects::network::{OVERLAY, mac_of};
@@ -111,7 +111,7 @@ struct Container {
 }
 
 impl Container {
-    fn change(&self, plan: &Plan, changes: &Changes) {
+    fn change(&self, plan: &OverlayPlan, changes: &Changes) {
         let balance = &plan.segments[MESH].balance;
         let vips = changes.addresses.get(MESH).into_iter().flatten();
         let changed: Vec<_> = vips.map(|vip| (*vip, balance.get(vip))).collect();
@@ -123,7 +123,7 @@ impl Container {
         }
     }
 
-    fn differences(&self, plan: &Plan) -> Vec<String> {
+    fn differences(&self, plan: &OverlayPlan) -> Vec<String> {
         let balance = &plan.segments[MESH].balance;
         self.inside
             .balance(balance, true, false)

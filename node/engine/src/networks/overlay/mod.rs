@@ -16,7 +16,9 @@ use super::table::{NetworkTable, driver};
 use crate::error::{Result, conflict};
 use parking_lot::Mutex;
 use part::Part;
-use shoal_node_core_host::overlay::{self, Attachment, Changes, EndpointEntry, Layout, NetworkUpdate, Plan};
+use shoal_node_core_host::overlay::{
+    self, Attachment, Changes, EndpointEntry, Layout, NetworkUpdate, OverlayPlan,
+};
 use shoal_node_drivers_network::Error as DriverError;
 use shoal_node_drivers_network::overlay::{Overlays, Port};
 use std::collections::{BTreeMap, HashMap};
@@ -59,13 +61,13 @@ struct Now {
 }
 
 impl Now {
-    fn plan(&self) -> Option<&Plan> {
+    fn plan(&self) -> Option<&OverlayPlan> {
         self.layout.as_ref().map(Layout::plan)
     }
 
     /// Answers the plan from now on, and what of it is to be brought to the kernel: these changes, or all of it, and whether the
     /// nftables rules are to be read for that.
-    fn hear(&mut self, sid: &str, update: NetworkUpdate) -> (Plan, Option<Changes>, bool) {
+    fn hear(&mut self, sid: &str, update: NetworkUpdate) -> (OverlayPlan, Option<Changes>, bool) {
         self.heard += 1;
         let look = matches!(&update, NetworkUpdate::Changed(entries) if entries.is_empty());
         let changes = match update {
@@ -231,7 +233,7 @@ impl OverlayNetwork {
 
 impl NetworkTable {
     /// Brings the kernel to the plan.
-    fn apply(&self, plan: &Plan, recheck: bool) -> Result<()> {
+    fn apply(&self, plan: &OverlayPlan, recheck: bool) -> Result<()> {
         let state = &self.inner.overlay;
         let (found, done) = state.driver.converge(plan, recheck);
         for difference in &found {
@@ -255,7 +257,7 @@ impl NetworkTable {
     }
 
     /// The same where the kernel has an earlier plan, and this one differs from it in a few places.
-    fn apply_changes(&self, plan: &Plan, changes: &Changes) -> Result<()> {
+    fn apply_changes(&self, plan: &OverlayPlan, changes: &Changes) -> Result<()> {
         let state = &self.inner.overlay;
         let (found, done) = state.driver.change(plan, changes);
         for difference in &found {
@@ -297,7 +299,7 @@ impl NetworkTable {
     }
 
     /// Frames of containers bypass the bridges. Where that fails they go by the bridges, which only takes longer.
-    pub(super) fn bypass(&self, plan: &Plan, recheck: bool) {
+    pub(super) fn bypass(&self, plan: &OverlayPlan, recheck: bool) {
         let applied = self
             .inner
             .overlay

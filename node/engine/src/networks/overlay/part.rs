@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::networks::endpoint::Endpoint;
 use crate::networks::table::{NetworkTable, driver};
 use parking_lot::Mutex;
-use shoal_node_core_host::overlay::{Balance, Changes, Plan, Target};
+use shoal_node_core_host::overlay::{Balance, Changes, OverlayPlan, Target};
 use shoal_node_drivers_network::overlay::{Inside, answer_over};
 use shoal_node_drivers_network::{Error as DriverError, Netns};
 use std::collections::BTreeSet;
@@ -27,7 +27,7 @@ pub(super) struct Part {
 impl Part {
     pub fn bring(
         &self,
-        plan: &Plan,
+        plan: &OverlayPlan,
         recheck: bool,
         change: bool,
     ) -> std::result::Result<Vec<String>, DriverError> {
@@ -60,7 +60,7 @@ impl Part {
     }
 
     /// Only where services' addresses on its networks lead, and ports of SCTP.
-    pub fn change(&self, plan: &Plan, changes: &Changes) -> std::result::Result<(), DriverError> {
+    pub fn change(&self, plan: &OverlayPlan, changes: &Changes) -> std::result::Result<(), DriverError> {
         if changes.special {
             return self.bring(plan, false, true).map(drop);
         }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     /// With tasks that are asked by SCTP at these addresses.
-    fn plan(targets: &[(IpAddr, u16)]) -> Plan {
+    fn plan(targets: &[(IpAddr, u16)]) -> OverlayPlan {
         let target = |(address, port): &(IpAddr, u16)| Target {
             address: *address,
             port: *port,
@@ -173,7 +173,7 @@ mod tests {
             relayed: BTreeMap::<Vip, BTreeSet<Target>>::new(),
             associations: targets.iter().map(target).collect(),
         };
-        Plan {
+        OverlayPlan {
             ingress: Some(Arc::new(ingress)),
             ..Default::default()
         }

@@ -9,7 +9,7 @@ use crate::networks::record::{Record, Subnet};
 use crate::networks::table::NetworkTable;
 use ipnet::IpNet;
 use shoal_api_types::network::EndpointSettings;
-use shoal_node_core_host::overlay::{Plan, Segment};
+use shoal_node_core_host::overlay::{OverlayPlan, Segment};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -17,7 +17,7 @@ const MTU: &str = "com.docker.network.driver.mtu";
 
 impl NetworkTable {
     /// The table has exactly the networks of the plan, and whatever a container is still on.
-    pub(super) fn keep_records(&self, plan: &Plan) -> Result<()> {
+    pub(super) fn keep_records(&self, plan: &OverlayPlan) -> Result<()> {
         for segment in plan.segments.values() {
             let record = Record {
                 id: segment.id.clone(),

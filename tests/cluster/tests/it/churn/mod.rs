@@ -9,7 +9,7 @@ mod progress;
 mod seen;
 mod visit;
 
-use plan::{FIRST_PORT, Plan, network_name, ok, port, service_name};
+use plan::{Expected, FIRST_PORT, network_name, ok, port, service_name};
 use progress::{Progress, daemons, say};
 use rand::{RngExt, SeedableRng};
 use rand_chacha::ChaCha8Rng;
@@ -37,7 +37,7 @@ fn after_much_change_everything_leads_where_it_should() {
         None => (15, 7),
     };
     let services = usize::try_from(asked("SHOAL_CHURN_SERVICES").unwrap_or(10)).expect("a count");
-    let mut plan = Plan::new(services);
+    let mut plan = Expected::new(services);
     // What a debug build on two cores needs for each container, many times over.
     let limit = Duration::from_secs(60 + services as u64);
     say(&format!(
@@ -99,7 +99,7 @@ fn room_for_neighbours() {
     }
 }
 
-fn make(host: &Host, plan: &Plan) {
+fn make(host: &Host, plan: &Expected) {
     let began = Instant::now();
     for n in 0..plan.networks {
         let body = json!({"Name": network_name(n), "Driver": "overlay"});
@@ -132,7 +132,7 @@ const KINDS: usize = 3;
 
 /// Changes all the time; from 0.2 to 0.6 of it one node is dead, from 0.4 to 0.8 another cut off. On a busy machine it goes on
 /// until there were some of each kind.
-fn churn(c: &mut Cluster, plan: &mut Plan, whole: Duration, mut rng: ChaCha8Rng) {
+fn churn(c: &mut Cluster, plan: &mut Expected, whole: Duration, mut rng: ChaCha8Rng) {
     let began = Instant::now();
     let mut progress = Progress::each(Duration::from_secs(20));
     let mut done: BTreeMap<&str, usize> = BTreeMap::new();
@@ -193,7 +193,7 @@ fn set_cut(c: &mut Cluster, is: &mut bool, should: bool) {
     *is = should;
 }
 
-fn all_leads(c: &Cluster, client: &Host, plan: &Plan, mut live: BTreeMap<String, Live>, limit: Duration) {
+fn all_leads(c: &Cluster, client: &Host, plan: &Expected, mut live: BTreeMap<String, Live>, limit: Duration) {
     live.remove("probe");
     let ports = (0..plan.services).filter_map(port).count();
     for host in &c.hosts {
@@ -228,7 +228,7 @@ fn all_leads(c: &Cluster, client: &Host, plan: &Plan, mut live: BTreeMap<String,
 }
 
 /// Removes it all; nothing of it is left in any kernel table.
-fn remove(c: &Cluster, plan: &Plan, limit: Duration) {
+fn remove(c: &Cluster, plan: &Expected, limit: Duration) {
     let began = Instant::now();
     let delete = |path: &str| ok(&c.hosts[0], "DELETE", path, None);
     for n in 0..plan.services {

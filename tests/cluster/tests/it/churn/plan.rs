@@ -13,7 +13,7 @@ pub const PER_NETWORK: usize = 10;
 pub const FIRST_PORT: usize = 20_000;
 
 /// What there should be.
-pub struct Plan {
+pub struct Expected {
     pub services: usize,
     pub networks: usize,
     pub replicas: BTreeMap<usize, usize>,
@@ -35,9 +35,9 @@ pub fn port(n: usize) -> Option<usize> {
     n.is_multiple_of(2).then_some(FIRST_PORT + n)
 }
 
-impl Plan {
-    pub fn new(services: usize) -> Plan {
-        Plan {
+impl Expected {
+    pub fn new(services: usize) -> Expected {
+        Expected {
             services,
             networks: services.div_ceil(PER_NETWORK),
             replicas: BTreeMap::new(),

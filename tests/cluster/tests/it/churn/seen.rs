@@ -1,6 +1,6 @@
 //! What is there, as managers, nodes' containers and a client outside see it.
 
-use super::plan::{Plan, REPLICAS, got, port, service_name};
+use super::plan::{Expected, REPLICAS, got, port, service_name};
 use super::progress::{Progress, say};
 use super::visit::{Resolver, inside, page};
 use crate::mesh::kernel;
@@ -64,7 +64,7 @@ pub fn running(host: &Host) -> Option<BTreeMap<String, Live>> {
 }
 
 /// Services that are not as planned, with what is there of them.
-pub fn unsettled(found: &BTreeMap<String, Live>, plan: &Plan) -> Vec<String> {
+pub fn unsettled(found: &BTreeMap<String, Live>, plan: &Expected) -> Vec<String> {
     let mut wrong = Vec::new();
     for n in 0..plan.services {
         let wanted = plan.replicas.get(&n).copied().unwrap_or(REPLICAS);
@@ -87,7 +87,7 @@ fn is_updating(host: &Host) -> bool {
 pub fn await_all(
     progress: &mut Progress,
     host: &Host,
-    plan: &Plan,
+    plan: &Expected,
     limit: Duration,
 ) -> BTreeMap<String, Live> {
     let began = Instant::now();
@@ -167,7 +167,12 @@ pub fn silent_addresses(host: &Host, live: &BTreeMap<String, Live>) -> Vec<Strin
 }
 
 /// Services whose port on this host does not lead the client to one of their tasks.
-pub fn silent_ports(client: &Host, host: &Host, live: &BTreeMap<String, Live>, plan: &Plan) -> Vec<String> {
+pub fn silent_ports(
+    client: &Host,
+    host: &Host,
+    live: &BTreeMap<String, Live>,
+    plan: &Expected,
+) -> Vec<String> {
     let address: IpAddr = host.address.parse().expect("an address");
     let ports = (0..plan.services).filter_map(|n| Some((service_name(n), port(n)?)));
     let ask = || {

@@ -25,7 +25,7 @@ use crate::spec::reference::Reference;
 use crate::store::Lease;
 
 use blob::Upload;
-use plan::{Plan, Text};
+use plan::{Text, Uploads};
 
 impl Images {
     /// Pushes an image under the name that it has here; without a tag, all tags of that repository. Returns the names
@@ -91,7 +91,7 @@ impl Images {
         let mut lease = Lease::reading(&self.store);
         let (plan, lease) = self
             .blocking(move |store| {
-                let plan = Plan::make(store, &mut lease, &wanted, for_platform.as_ref())?;
+                let plan = Uploads::make(store, &mut lease, &wanted, for_platform.as_ref())?;
                 Ok((plan, lease))
             })
             .await?;
@@ -187,7 +187,7 @@ impl Images {
 
     /// Decides what becomes of an index some of whose images are not here: the registry may have them; or one image
     /// goes alone.
-    async fn complete(&self, session: &Session, plan: Plan, sink: &Sink) -> Result<Plan> {
+    async fn complete(&self, session: &Session, plan: Uploads, sink: &Sink) -> Result<Uploads> {
         let Some(partial) = &plan.partial else {
             return Ok(plan);
         };

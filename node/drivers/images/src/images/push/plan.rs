@@ -40,7 +40,7 @@ pub(super) enum Text {
     },
 }
 
-pub(super) struct Plan {
+pub(super) struct Uploads {
     /// The image that the pushed digest will name.
     pub id: Digest,
     /// What is pushed, if that is an index.
@@ -55,10 +55,10 @@ pub(super) struct Plan {
 pub(super) struct Partial {
     pub missing: Vec<Descriptor>,
     /// What goes if the registry does not have the rest.
-    pub alone: Option<Box<Plan>>,
+    pub alone: Option<Box<Uploads>>,
 }
 
-impl Plan {
+impl Uploads {
     /// Without a platform the index that the name stands for goes, if what it lists is here or in the registry; or else
     /// its one image that is here, or the one for this machine.
     pub fn make(
@@ -66,7 +66,7 @@ impl Plan {
         lease: &mut Lease,
         name: &Reference,
         platform: Option<&Platform>,
-    ) -> Result<Plan> {
+    ) -> Result<Uploads> {
         let said = name.familiar();
         let (found, chosen) = {
             let state = store.view();
@@ -76,14 +76,14 @@ impl Plan {
             (found, chosen)
         };
         let Some(index) = &found.index else {
-            return Plan::single(store, lease, &chosen.unwrap_or(found.id), None);
+            return Uploads::single(store, lease, &chosen.unwrap_or(found.id), None);
         };
         store.pin_index(lease, index);
         let manifest_of = |id: &Digest| store.view().manifest_of(index, id);
         match chosen {
-            Some(id) => Plan::single(store, lease, &id, manifest_of(&id)),
+            Some(id) => Uploads::single(store, lease, &id, manifest_of(&id)),
             None => {
-                let mut plan = Plan::index(store, index, &found.id)?;
+                let mut plan = Uploads::index(store, index, &found.id)?;
                 if let Some(partial) = &mut plan.partial {
                     let variants = store.view().variants(index);
                     let host = best(&variants, &Platform::machine());
@@ -91,8 +91,8 @@ impl Plan {
                         [one] => Some(one),
                         _ => host,
                     };
-                    let alone =
-                        alone.map(|v| Plan::single(store, lease, v.id(), Some(v.member.descriptor.plain())));
+                    let alone = alone
+                        .map(|v| Uploads::single(store, lease, v.id(), Some(v.member.descriptor.plain())));
                     partial.alone = alone.transpose()?.map(Box::new);
                 }
                 Ok(plan)
@@ -101,7 +101,7 @@ impl Plan {
     }
 
     /// An index with all of it that is here.
-    fn index(store: &ImageStore, index: &Digest, id: &Digest) -> Result<Plan> {
+    fn index(store: &ImageStore, index: &Digest, id: &Digest) -> Result<Uploads> {
         let entry = store.view().indexes.get(index).cloned();
         let entry = entry.ok_or_else(|| Error::no_such_image(id))?;
         let (mut contents, mut documents, mut missing) = (Vec::<Content>::new(), Vec::new(), Vec::new());
@@ -134,7 +134,7 @@ impl Plan {
             documents.push((manifest, text));
         }
         let text = store.read_blob(index, MANIFEST_MAX)?;
-        Ok(Plan {
+        Ok(Uploads {
             id: id.clone(),
             index: Some(entry.descriptor.clone()),
             contents,
@@ -152,7 +152,7 @@ impl Plan {
         lease: &mut Lease,
         id: &Digest,
         manifest: Option<Descriptor>,
-    ) -> Result<Plan> {
+    ) -> Result<Uploads> {
         store.pin_image(lease, id)?;
         let content = ImageContent::gather(store, id, manifest.as_ref())?;
         let entry = store.view().images.get(id).cloned();
@@ -193,7 +193,7 @@ impl Plan {
                 top: (content.manifest, content.text),
             }
         };
-        Ok(Plan {
+        Ok(Uploads {
             id: id.clone(),
             index: None,
             contents,
