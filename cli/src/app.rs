@@ -67,8 +67,8 @@ pub fn is_closed_output(error: &anyhow::Error) -> bool {
 }
 
 /// What only Docker's own command line does. It talks to the same daemon.
-const DOCKER_ONLY: [&str; 8] = [
-    "build", "builder", "buildx", "compose", "context", "manifest", "stack", "trust",
+const DOCKER_ONLY: [&str; 7] = [
+    "builder", "buildx", "compose", "context", "manifest", "stack", "trust",
 ];
 
 /// Ends the program as clap would, but does not take Docker's words for misspelled ones of ours.

@@ -52,15 +52,31 @@ pub fn registry_of(image: &str) -> String {
 
 /// `X-Registry-Auth` for a registry; empty without credentials.
 pub fn header(registry: &str) -> HeaderMap {
-    let mut headers = HeaderMap::new();
-    let Some(found) = find(registry) else {
-        return headers;
-    };
-    let text = json!({
+    login(registry).map_or_else(HeaderMap::new, |login| encoded("X-Registry-Auth", &login))
+}
+
+/// `X-Registry-Config`: every login, since only the daemon learns which images a build needs.
+pub fn header_of_all() -> HeaderMap {
+    let config = read().unwrap_or_default();
+    let listed = ["auths", "credHelpers"]
+        .into_iter()
+        .filter_map(|member| config[member].as_object());
+    let registries = listed.flat_map(Map::keys).map(|address| key(address));
+    let logins = registries.filter_map(|registry| login(&registry).map(|login| (registry, login)));
+    encoded("X-Registry-Config", &Json::Object(logins.collect()))
+}
+
+fn login(registry: &str) -> Option<Json> {
+    let found = find(registry)?;
+    Some(json!({
         "username": found.username, "password": found.password, "serveraddress": registry, "identitytoken": found.identity,
-    });
-    if let Ok(value) = HeaderValue::from_str(&URL_SAFE.encode(text.to_string())) {
-        headers.insert("X-Registry-Auth", value);
+    }))
+}
+
+fn encoded(name: &'static str, value: &Json) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    if let Ok(value) = HeaderValue::from_str(&URL_SAFE.encode(value.to_string())) {
+        headers.insert(name, value);
     }
     headers
 }

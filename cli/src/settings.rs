@@ -50,10 +50,15 @@ fn headers_of(config: &Json) -> HeaderMap {
 
 /// Adds the proxies that the file has for containers on a daemon to a container's environment, where that does not name them.
 pub fn add_proxies(body: &mut Json, daemon: &str) {
-    if let (Ok(config), Some(env)) = (read(), body["Env"].as_array_mut()) {
+    if let Some(env) = body["Env"].as_array_mut() {
         let own: Vec<String> = env.iter().filter_map(Json::as_str).map(str::to_owned).collect();
-        env.extend(proxies_of(&config, daemon, &own).into_iter().map(Json::from));
+        env.extend(proxies(daemon, &own).into_iter().map(Json::from));
     }
+}
+
+/// Those proxies as `NAME=VALUE`, without the names that `own` has.
+pub fn proxies(daemon: &str, own: &[String]) -> Vec<String> {
+    proxies_of(&read().unwrap_or_default(), daemon, own)
 }
 
 fn proxies_of(config: &Json, daemon: &str, own: &[String]) -> Vec<String> {

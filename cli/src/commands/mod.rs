@@ -1,5 +1,6 @@
 //! Every command, as one table. A command is one file; its noun is its folder.
 
+mod build;
 mod container;
 use container as container_shared;
 mod image;
@@ -14,6 +15,7 @@ mod secret;
 mod service;
 mod swarm;
 mod system;
+mod upload;
 mod volume;
 
 use crate::app::Leaf;
@@ -24,6 +26,7 @@ pub fn all() -> &'static [Leaf] {
         let mut all = Vec::new();
         all.extend(container::leaves());
         all.extend(image::leaves());
+        all.push(build::leaf());
         all.extend(login::leaves());
         all.extend(network::leaves());
         all.extend(volume::leaves());

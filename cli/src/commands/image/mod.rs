@@ -3,7 +3,7 @@
 pub mod archive;
 mod ls;
 mod pull;
-mod push;
+pub mod push;
 mod search;
 mod simple;
 mod tree;

@@ -1,10 +1,10 @@
 //! `push`.
 
 use super::{platform, with_tag};
-use crate::app::Leaf;
+use crate::app::{Leaf, Session};
 use crate::commands::{parse::*, progress};
 use crate::credentials;
-use anyhow::bail;
+use anyhow::{Result, bail};
 use http::Method;
 use serde_json::Value as Json;
 use shoal_api_client::{Body, query};
@@ -35,18 +35,8 @@ pub fn leaf() -> Leaf {
                 if !all && full != image {
                     println!("Using default tag: latest");
                 }
-                let (repository, tag) = full.rsplit_once(':').unwrap_or((&full, ""));
                 let platform = text(m, "platform").map(platform).transpose()?.unwrap_or_default();
-                let path = query(
-                    &format!("/images/{repository}/push"),
-                    &[("tag", if all { "" } else { tag }), ("platform", &platform)],
-                );
-                let headers = credentials::header(&credentials::registry_of(image));
-                let lines = s
-                    .client
-                    .lines::<Json>(Method::POST, &path, Body::Empty, headers)
-                    .await?;
-                progress::show(lines, on(m, "quiet")).await?;
+                send(s, image, all, &platform, on(m, "quiet")).await?;
                 if on(m, "quiet") {
                     println!("{full}");
                 }
@@ -54,4 +44,17 @@ pub fn leaf() -> Leaf {
             })
         },
     }
+}
+
+/// Pushes an image and shows how far it is. `platform` is empty for all that the image has.
+pub async fn send(s: &Session, image: &str, all_tags: bool, platform: &str, quiet: bool) -> Result<()> {
+    let full = with_tag(image);
+    let (repository, tag) = full.rsplit_once(':').unwrap_or((&full, ""));
+    let path = query(
+        &format!("/images/{repository}/push"),
+        &[("tag", if all_tags { "" } else { tag }), ("platform", platform)],
+    );
+    let headers = credentials::header(&credentials::registry_of(image));
+    let lines = s.client.lines::<Json>(Method::POST, &path, Body::Empty, headers);
+    progress::show(lines.await?, quiet).await.map(drop)
 }

@@ -80,6 +80,7 @@ impl Builds {
             Ok(Some(id)) if buildkit => vec![Ok(trace::image(&id))],
             Ok(Some(id)) if quiet => vec![Ok(text::line(format!("{id}\n")))],
             Ok(_) => Vec::new(),
+            Err(error) if buildkit && told.has_begun() => trace::failure(&error).map(Ok).into(),
             // Nothing was said yet: the answer's status says it.
             Err(error) if !told.has_begun() && error.kind == Kind::Invalid => vec![Err(refusal(error))],
             Err(error) => {
@@ -159,7 +160,7 @@ impl Told {
     fn has_begun(&self) -> bool {
         match self {
             Told::Text(text) => text.has_begun(),
-            Told::Trace(_) => false,
+            Told::Trace(trace) => trace.has_begun(),
         }
     }
 

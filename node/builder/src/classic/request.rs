@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use rustix::fs::OFlags;
 use shoal_api_backend::BuildImage;
 use shoal_api_types::auth::AuthConfig;
 use shoal_node_core_build::Patterns;
 use shoal_node_drivers_images::{Platform, Reference};
-use shoal_node_os::tree;
+use shoal_node_os::{root, tree};
 use tokio_util::sync::CancellationToken;
 
 use crate::builder::Builder;
@@ -20,9 +21,9 @@ use crate::prepare::read_file;
 use crate::progress::Progress;
 use crate::runner::{Limits, Network};
 
-const IGNORE_BYTES_MAX: u64 = 1 << 20;
 /// As `remote`: the Dockerfile and the context are directories of the session.
 const IN_SESSION: &str = "client-session";
+const HIDDEN_BYTES_MAX: u64 = 2 << 20;
 const HUB: &str = "https://index.docker.io/v1/";
 
 /// The job, and names for its image. The whole body is read before.
@@ -54,6 +55,7 @@ pub(super) async fn job(
     let client = Uploaded {
         folder,
         session,
+        dockerfile: dockerfile.clone(),
         registries: request.registries,
     };
     let mut job = Job::new(Arc::new(client), progress);
@@ -150,7 +152,7 @@ fn hosts(given: &[String]) -> Result<Vec<(String, String)>> {
 /// not see them if they are in the list.
 fn prepare(folder: &Folder, dockerfile: &str) -> Result<()> {
     let files = Files::directory(folder.path(), ())?;
-    let there = |name: &str| shoal_node_os::root::open_itself(files.root(), name).is_ok();
+    let there = |name: &str| root::open_itself(files.root(), name).is_ok();
     let found = there(dockerfile) || dockerfile == "Dockerfile" && there("dockerfile");
     if !found {
         return Err(Error::invalid(format!(
@@ -164,6 +166,7 @@ fn prepare(folder: &Folder, dockerfile: &str) -> Result<()> {
 struct Uploaded {
     session: Option<Arc<dyn Client>>,
     folder: Option<Arc<Folder>>,
+    dockerfile: String,
     registries: BTreeMap<String, AuthConfig>,
 }
 
@@ -177,8 +180,8 @@ impl Client for Uploaded {
         let folder = folder.ok_or_else(|| Error::invalid("the request has no build context"))?;
         if !wanted.exclude.is_empty() {
             let exclude = Patterns::new(&wanted.exclude).map_err(|e| Error::invalid(e.to_string()))?;
-            let own = folder.clone();
-            crate::blocking(move || hide(&own, &exclude)).await?;
+            let (own, dockerfile) = (folder.clone(), self.dockerfile.clone());
+            crate::blocking(move || hide(&own, &dockerfile, &exclude)).await?;
         }
         Ok(Tree::new(folder.path(), folder.clone()))
     }
@@ -221,14 +224,17 @@ impl Client for Uploaded {
     }
 }
 
-/// Removes the files that came only for the daemon. Both have been read by now.
-fn hide(folder: &Folder, exclude: &Patterns) -> Result<()> {
+/// Removes the files that came only for the daemon. They have been read by now.
+fn hide(folder: &Folder, dockerfile: &str, exclude: &Patterns) -> Result<()> {
     let files = Files::directory(folder.path(), ())?;
-    for name in [".dockerignore", "Dockerfile", "dockerfile"] {
-        if exclude.exclude(name) && read_file(&files, name, IGNORE_BYTES_MAX).is_ok_and(|file| file.is_some())
+    let own_list = format!("{dockerfile}.dockerignore");
+    for path in [".dockerignore", "dockerfile", dockerfile, &own_list] {
+        if exclude.exclude(path) && read_file(&files, path, HIDDEN_BYTES_MAX).is_ok_and(|file| file.is_some())
         {
-            let removed = tree::remove(files.root(), name.as_bytes());
-            removed.map_err(|e| Error::system(format!("hide {name}: {e}")))?;
+            let (above, name) = path.rsplit_once('/').unwrap_or((".", path));
+            let removed = root::open(files.root(), above, OFlags::DIRECTORY)
+                .and_then(|above| tree::remove(above, name.as_bytes()));
+            removed.map_err(|e| Error::system(format!("hide {path}: {e}")))?;
         }
     }
     Ok(())
@@ -247,6 +253,7 @@ mod tests {
         let client = Uploaded {
             folder: None,
             session: None,
+            dockerfile: String::new(),
             registries: BTreeMap::from([
                 (HUB.to_owned(), login("hub")),
                 ("https://r.test/v2/".to_owned(), login("full")),

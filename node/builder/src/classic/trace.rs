@@ -7,24 +7,35 @@ use prost::Message;
 use serde_json::json;
 use shoal_api_buildkit::control::{StatusResponse, Vertex, VertexLog, VertexStatus, VertexWarning};
 use shoal_api_types::message::JsonMessage;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use super::Messages;
+use crate::error::Error;
 use crate::progress::{Event, Progress};
 
 pub(super) struct Trace {
     messages: Messages,
+    begun: AtomicBool,
 }
 
 impl Trace {
     pub fn new(messages: Messages) -> Trace {
-        Trace { messages }
+        Trace {
+            messages,
+            begun: AtomicBool::new(false),
+        }
+    }
+
+    pub fn has_begun(&self) -> bool {
+        self.begun.load(Ordering::Relaxed)
     }
 }
 
 #[async_trait]
 impl Progress for Trace {
     async fn tell(&self, event: Event) {
+        self.begun.store(true, Ordering::Relaxed);
         let message = JsonMessage {
             id: "moby.buildkit.trace".into(),
             aux: Some(BASE64_STANDARD.encode(response(event).encode_to_vec()).into()),
@@ -40,6 +51,17 @@ pub(super) fn image(id: &str) -> JsonMessage {
         aux: Some(json!({ "ID": id })),
         ..JsonMessage::default()
     }
+}
+
+/// The Dockerfile's lines that failed, which `shoal build` shows and other clients skip, and then the error.
+pub(super) fn failure(error: &Error) -> [JsonMessage; 2] {
+    let lines: Vec<_> = error.location.iter().flat_map(|at| &at.lines).collect();
+    let lines = JsonMessage {
+        id: "shoal.dockerfile.lines".into(),
+        aux: Some(json!(lines)),
+        ..JsonMessage::default()
+    };
+    [lines, super::failure(error)]
 }
 
 fn response(event: Event) -> StatusResponse {

@@ -9,10 +9,10 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// A folder with a Dockerfile.
-struct Project(TempDir);
+pub struct Project(TempDir);
 
 impl Project {
-    fn new(files: &[(&str, &str)]) -> Project {
+    pub fn new(files: &[(&str, &str)]) -> Project {
         let project = Project(tempfile::tempdir().expect("a folder"));
         for (name, text) in files {
             project.write(name, text);
@@ -20,13 +20,13 @@ impl Project {
         project
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub fn write(&self, name: &str, text: &str) {
         let path = self.0.path().join(name);
         fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
         fs::write(path, text).expect("a file");
     }
 
-    fn path(&self) -> &Path {
+    pub fn path(&self) -> &Path {
         self.0.path()
     }
 }
@@ -47,13 +47,13 @@ fn build(e: &Engine, project: &Project, args: &[&str]) -> (i32, String) {
     )
 }
 
-fn built(e: &Engine, project: &Project, args: &[&str]) -> String {
+pub fn built(e: &Engine, project: &Project, args: &[&str]) -> String {
     let (code, said) = build(e, project, args);
     assert_eq!(code, 0, "{said}");
     said
 }
 
-fn service() -> Project {
+pub fn service() -> Project {
     Project::new(&[
         (
             "Dockerfile",

@@ -4,7 +4,7 @@ use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{binary, run};
 use std::process::{Command, Stdio};
 
-fn shoal(e: &Engine, args: &[&str]) -> (i32, String, String) {
+pub fn shoal(e: &Engine, args: &[&str]) -> (i32, String, String) {
     let mut command = e.command_of(binary("shoal").to_str().expect("a path"));
     let out = run(command.args(["-H", e.url()]).args(args));
     let text = |b: &[u8]| String::from_utf8_lossy(b).trim_end().to_owned();

@@ -6,6 +6,7 @@ mod both_ways;
 mod buildkit;
 mod builds;
 mod cli;
+mod cli_build;
 mod clients;
 mod commit;
 mod compose;

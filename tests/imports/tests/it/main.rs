@@ -9,7 +9,16 @@ use std::path::{Path, PathBuf};
 /// Room → the rooms of ours that it may import. Read it top-down: each line only names rooms further down.
 const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-daemon", &["*"]),
-    ("cli", &["api-client", "api-types", "node-os"]),
+    (
+        "cli",
+        &[
+            "api-client",
+            "api-types",
+            "api-buildkit",
+            "node-core-build",
+            "node-os",
+        ],
+    ),
     (
         "node-tasks",
         &[

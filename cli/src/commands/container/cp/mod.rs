@@ -6,6 +6,7 @@ mod rename;
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
+use crate::commands::upload::Upload;
 use crate::format;
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
@@ -18,8 +19,6 @@ use shoal_api_client::{Body, query};
 use shoal_api_types::container::PathStat;
 use std::io::IsTerminal;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::io::AsyncWriteExt;
 use tokio::net::unix::pipe;
 
@@ -166,7 +165,6 @@ async fn to(s: &Session, m: &ArgMatches, source: &str, container: &str, path: &s
         }
         (target.exists, target.is_dir) = (true, stat.mode & DIR != 0);
     }
-    let sent = Arc::new(AtomicU64::new(0));
     let (body, into, packing) = if source == "-" {
         if !target.is_dir {
             bail!("destination \"{container}:{path}\" must be a directory");
@@ -175,11 +173,9 @@ async fn to(s: &Session, m: &ArgMatches, source: &str, container: &str, path: &s
     } else {
         let source = local::Source::find(&absolute(source)?, on(m, "follow-link"))?;
         let destination = prepare(&source.given, &target)?;
-        let (reader, writer) = std::io::pipe()?;
-        let reader = pipe::Receiver::from_owned_fd_unchecked(nonblocking(reader.into())?)?;
-        let (into, count) = (destination.directory.clone(), sent.clone());
-        let work = tokio::task::spawn_blocking(move || local::pack(&source, &destination, writer, &count));
-        (Body::Tar(Box::new(reader)), into, Some(work))
+        let into = destination.directory.clone();
+        let (body, upload) = Upload::start(move |archive| local::pack(&source, &destination, archive));
+        (body, into, Some(upload))
     };
     let url = query(
         &format!("/containers/{container}/archive"),
@@ -190,19 +186,12 @@ async fn to(s: &Session, m: &ArgMatches, source: &str, container: &str, path: &s
         ],
     );
     let put = s.client.plain(Method::PUT, &url, body).await;
-    if let Some(work) = packing {
-        // A refusal by the daemon closes the pipe: it is the reason, not what became of the pipe.
-        let packed = work.await?;
-        put?;
-        packed?;
-    } else {
-        put?;
-    }
-    say(
-        m,
-        sent.load(Ordering::Relaxed),
-        &format!("{container}:{}", target.path),
-    );
+    let sent = match packing {
+        Some(upload) => upload.finish().await?,
+        None => 0,
+    };
+    put?;
+    say(m, sent, &format!("{container}:{}", target.path));
     Ok(())
 }
 

@@ -1,0 +1,178 @@
+//! What a build is made from: a folder without what `.dockerignore` names, standard input, or a URL.
+
+use crate::commands::upload::{Archive, Upload, walk};
+use anyhow::{Context as _, Result, anyhow, bail};
+use shoal_api_client::Body;
+use shoal_node_core_build::Patterns;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use tokio::io::AsyncReadExt;
+
+/// More than the daemon takes of a Dockerfile or a `.dockerignore`, so that a longer one is refused and never cut.
+const TEXT_BYTES_MAX: u64 = 4 << 20;
+/// The Dockerfile's name in the archive. It may lie outside the folder or be ignored, so it always travels as a copy.
+const COPY: &str = ".shoal.Dockerfile";
+
+pub enum Context {
+    /// The daemon fetches it.
+    Remote { url: String, dockerfile: String },
+    /// An archive on standard input, whose `start` has been read.
+    Piped { start: Vec<u8>, dockerfile: String },
+    Local {
+        folder: Option<Folder>,
+        dockerfile: Vec<u8>,
+    },
+}
+
+pub struct Folder {
+    path: PathBuf,
+    ignored: Patterns,
+}
+
+impl Context {
+    pub fn open(source: &str, file: Option<&str>) -> Result<Context> {
+        let dockerfile = file.unwrap_or_default().to_owned();
+        let remote = source.contains("://") || source.starts_with("git@");
+        if file == Some("-") && (remote || source == "-") {
+            bail!("a Dockerfile on standard input needs a folder as its context");
+        }
+        if remote {
+            return Ok(Context::Remote {
+                url: source.to_owned(),
+                dockerfile,
+            });
+        }
+        if source != "-" {
+            return Context::of_folder(source, file);
+        }
+        let start = read(io::stdin()).context("read standard input")?;
+        match (is_archive(&start), file) {
+            (true, _) => Ok(Context::Piped { start, dockerfile }),
+            (false, None) => Ok(Context::Local {
+                folder: None,
+                dockerfile: start,
+            }),
+            (false, Some(_)) => bail!("standard input and --file both give a Dockerfile"),
+        }
+    }
+
+    fn of_folder(source: &str, file: Option<&str>) -> Result<Context> {
+        let path = fs::canonicalize(source).with_context(|| format!("open the context {source}"))?;
+        if !path.is_dir() {
+            bail!("the context {source} is no folder: name a Dockerfile with --file");
+        }
+        let mut lists = vec![path.join(".dockerignore")];
+        let dockerfile = if file == Some("-") {
+            read(io::stdin()).context("read standard input")?
+        } else {
+            let names = match file {
+                Some(file) => vec![file.into()],
+                None => vec![path.join("Dockerfile"), path.join("dockerfile")],
+            };
+            let (name, text) =
+                first_of(&names)?.ok_or_else(|| anyhow!("there is no {}", names[0].display()))?;
+            lists.insert(0, format!("{}.dockerignore", name.display()).into());
+            text
+        };
+        let ignored = match first_of(&lists)? {
+            Some((name, text)) => {
+                Patterns::parse(&text).map_err(|e| anyhow!("read {}: {e}", name.display()))?
+            }
+            None => Patterns::default(),
+        };
+        Ok(Context::Local {
+            folder: Some(Folder { path, ignored }),
+            dockerfile,
+        })
+    }
+
+    /// Empty unless the daemon fetches the context.
+    pub fn url(&self) -> &str {
+        match self {
+            Context::Remote { url, .. } => url,
+            _ => "",
+        }
+    }
+
+    pub fn dockerfile_name(&self) -> &str {
+        match self {
+            Context::Remote { dockerfile, .. } | Context::Piped { dockerfile, .. } => dockerfile,
+            Context::Local { .. } => COPY,
+        }
+    }
+
+    /// Empty if only the daemon sees it.
+    pub fn dockerfile_text(&self) -> String {
+        match self {
+            Context::Local { dockerfile, .. } => String::from_utf8_lossy(dockerfile).into_owned(),
+            _ => String::new(),
+        }
+    }
+
+    pub fn into_body(self) -> (Body, Option<Upload>) {
+        match self {
+            Context::Remote { .. } => (Body::Empty, None),
+            Context::Piped { start, .. } => {
+                let whole = AsyncReadExt::chain(io::Cursor::new(start), tokio::io::stdin());
+                (Body::Tar(Box::new(whole)), None)
+            }
+            Context::Local { folder, dockerfile } => {
+                let (body, upload) = Upload::start(move |archive| {
+                    archive.add_text(COPY, &dockerfile)?;
+                    // The copy's own list hides both from `COPY . .`.
+                    archive.add_text(&format!("{COPY}.dockerignore"), format!("{COPY}*").as_bytes())?;
+                    folder.map_or(Ok(()), |folder| folder.pack(archive))
+                });
+                (body, Some(upload))
+            }
+        }
+    }
+}
+
+impl Folder {
+    fn pack(&self, archive: &mut Archive) -> Result<()> {
+        // Ignored directories above the current path. They are sent only if something in them is.
+        let mut held_back: Vec<(PathBuf, fs::Metadata)> = Vec::new();
+        walk(&self.path, |path, name, found| {
+            let text = name.to_string_lossy();
+            if text.is_empty() {
+                return Ok(true);
+            }
+            held_back.retain(|(above, _)| name.starts_with(above));
+            if self.ignored.exclude(&text) {
+                held_back.push((name.to_owned(), found.clone()));
+                return Ok(!self.ignored.exclude_all_below(&text));
+            }
+            for (above, found) in held_back.drain(..) {
+                archive.add(&self.path.join(&above), &above, &found)?;
+            }
+            archive.add(path, name, found)?;
+            Ok(true)
+        })
+    }
+}
+
+/// The first of these files that exists, and its content.
+fn first_of(paths: &[PathBuf]) -> Result<Option<(&Path, Vec<u8>)>> {
+    for path in paths {
+        match File::open(path).and_then(read) {
+            Ok(text) => return Ok(Some((path, text))),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+            Err(e) => return Err(e).with_context(|| format!("read {}", path.display())),
+        }
+    }
+    Ok(None)
+}
+
+fn read(from: impl Read) -> io::Result<Vec<u8>> {
+    let mut text = Vec::new();
+    from.take(TEXT_BYTES_MAX).read_to_end(&mut text)?;
+    Ok(text)
+}
+
+/// By the first bytes of gzip, bzip2, xz and zstd, or the mark in a tar's header.
+fn is_archive(start: &[u8]) -> bool {
+    let marks: [&[u8]; 4] = [b"\x1f\x8b", b"BZh", b"\xfd7zXZ", b"\x28\xb5\x2f\xfd"];
+    marks.iter().any(|mark| start.starts_with(mark)) || start.get(257..262) == Some(b"ustar")
+}

@@ -1,0 +1,143 @@
+//! The flags of `build`, and the query that they become.
+
+use super::context::Context;
+use crate::commands::image::with_query;
+use crate::commands::parse::*;
+use crate::format::bytes_of;
+use crate::settings;
+use anyhow::{Result, bail};
+use clap::{ArgMatches, Command};
+use serde_json::json;
+
+const EXAMPLES: &str = "\
+Examples:
+  shoal build -t web .                        build the Dockerfile of this folder
+  shoal build -t web --explain .              and say why each step ran
+  shoal build -t reg.example/web --push .     and push the image
+  shoal build https://git.example/web.git     build a repository
+
+For --secret, --ssh, --output, --build-context, --cache-to and several platforms use `docker build`: it has the same cache.";
+
+/// These need a client that the daemon can call back.
+const OF_BUILDX: [&str; 5] = ["secret", "ssh", "output", "build-context", "cache-to"];
+
+/// Flag and parameter of the query.
+const TEXTS: [(&str, &str); 6] = [
+    ("tag", "t"),
+    ("target", "target"),
+    ("network", "networkmode"),
+    ("add-host", "extrahosts"),
+    ("cpuset-cpus", "cpusetcpus"),
+    ("cgroup-parent", "cgroupparent"),
+];
+const SIZES: [(&str, &str); 2] = [("memory", "memory"), ("shm-size", "shmsize")];
+const NUMBERS: [(&str, &str); 3] = [
+    ("cpu-shares", "cpushares"),
+    ("cpu-period", "cpuperiod"),
+    ("cpu-quota", "cpuquota"),
+];
+const SWITCHES: [(&str, &str); 2] = [("no-cache", "nocache"), ("pull", "pull")];
+
+pub fn args(command: Command) -> Command {
+    name(command, "PATH|URL|-")
+        .after_help(EXAMPLES)
+        .args([
+            many("tag", "Name the image (name:tag)").short('t'),
+            one(
+                "file",
+                "string",
+                "The Dockerfile (default: PATH/Dockerfile; - reads STDIN)",
+            )
+            .short('f'),
+            switch("explain", "End with a table that says why each step ran"),
+            many(
+                "build-arg",
+                "Give an ARG its value (NAME=VALUE, or NAME from the environment)",
+            ),
+            one("target", "string", "Build this stage instead of the last"),
+            one("platform", "string", "Build for this platform (linux/arm64)"),
+            many("label", "Give the image a label (KEY=VALUE)"),
+            switch("no-cache", "Run every step again"),
+            many("cache-from", "Take steps from this image too"),
+            switch("pull", "Ask the registry for newer base images"),
+            switch("push", "Push each tag after the build"),
+            one("iidfile", "string", "Write the image's id to this file"),
+            one(
+                "progress",
+                "string",
+                "How steps are shown; plain prints all their output",
+            )
+            .value_parser(["auto", "tty", "plain"]),
+            switch("quiet", "Print only the image's id").short('q'),
+        ])
+        .args(
+            [
+                one(
+                    "network",
+                    "string",
+                    "The network: none, host, or any of this node",
+                ),
+                many("add-host", "Add a line to /etc/hosts (NAME:ADDRESS)"),
+                one("memory", "bytes", "Limit memory").short('m'),
+                one("shm-size", "bytes", "Size of /dev/shm"),
+                one("cpu-shares", "int", "Weight against other processes"),
+                one("cpu-period", "int", "Period of the CPU quota, in microseconds"),
+                one("cpu-quota", "int", "CPU time in each period, in microseconds"),
+                one("cpuset-cpus", "string", "CPUs to run on (0-3)"),
+                one("cgroup-parent", "string", "Parent control group"),
+            ]
+            .map(|arg| arg.help_heading("For each RUN")),
+        )
+        .args(OF_BUILDX.map(|flag| many(flag, "").hide(true)))
+        .mut_arg("output", |arg| arg.short('o'))
+}
+
+/// Refuses what cannot be done before any file is read.
+pub fn check(m: &ArgMatches) -> Result<()> {
+    if let Some(flag) = OF_BUILDX.iter().find(|flag| m.contains_id(flag)) {
+        bail!("shoal build has no --{flag}: use `docker build` for this, it has the same cache");
+    }
+    if text(m, "platform").is_some_and(|platforms| platforms.contains(',')) {
+        bail!("shoal build takes one platform: use `docker build` for several, it has the same cache");
+    }
+    if on(m, "push") && !m.contains_id("tag") {
+        bail!("--push needs a name for the image: add --tag REGISTRY/NAME");
+    }
+    Ok(())
+}
+
+pub fn path(m: &ArgMatches, context: &Context, daemon: &str) -> Result<String> {
+    let mut arguments = environment(&list(m, "build-arg"));
+    arguments.extend(settings::proxies(daemon, &arguments));
+    let mut query = vec![
+        ("version", "2".to_owned()),
+        ("dockerfile", context.dockerfile_name().to_owned()),
+        ("remote", context.url().to_owned()),
+        ("platform", settings::platform(text(m, "platform"))),
+        ("buildargs", json!(pairs(&arguments)).to_string()),
+        ("labels", json!(pairs(&list(m, "label"))).to_string()),
+        ("cachefrom", json!(list(m, "cache-from")).to_string()),
+    ];
+    for (flag, key) in TEXTS {
+        query.extend(list(m, flag).into_iter().map(|value| (key, value)));
+    }
+    for (flag, key) in SIZES {
+        query.extend(
+            text(m, flag)
+                .map(bytes_of)
+                .transpose()?
+                .map(|n| (key, n.to_string())),
+        );
+    }
+    for (flag, key) in NUMBERS {
+        query.extend(number::<i64>(m, flag)?.map(|n| (key, n.to_string())));
+    }
+    for (flag, key) in SWITCHES {
+        query.extend(on(m, flag).then(|| (key, "1".to_owned())));
+    }
+    let query: Vec<_> = query
+        .into_iter()
+        .map(|(key, value)| (key.to_owned(), value))
+        .collect();
+    Ok(with_query("/build", &query))
+}

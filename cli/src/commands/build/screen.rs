@@ -1,0 +1,118 @@
+//! Prints a build to standard error: redrawn in place on a terminal, line by line elsewhere.
+
+use super::steps::{Change, State, Steps, TAIL_LINES};
+use super::view::{self, Colour, Row};
+use std::io::{IsTerminal, stderr};
+use std::time::Duration;
+
+/// In a wider terminal a step's time would stand too far from its name.
+const WIDTH_MAX: usize = 120;
+
+pub struct Screen {
+    mode: Mode,
+    coloured: bool,
+    /// Rows that the next frame replaces.
+    drawn: usize,
+}
+
+#[derive(PartialEq, Eq)]
+enum Mode {
+    Terminal,
+    Plain,
+    Quiet,
+}
+
+impl Screen {
+    pub fn new(progress: Option<&str>, quiet: bool) -> Screen {
+        let variable = |name| std::env::var(name).unwrap_or_default();
+        let mode = match progress {
+            _ if quiet => Mode::Quiet,
+            Some("tty") => Mode::Terminal,
+            Some("auto") | None if stderr().is_terminal() && variable("TERM") != "dumb" => Mode::Terminal,
+            _ => Mode::Plain,
+        };
+        Screen {
+            coloured: mode == Mode::Terminal && variable("NO_COLOR").is_empty(),
+            mode,
+            drawn: 0,
+        }
+    }
+
+    pub fn sending(&mut self, bytes: u64, now: Duration) {
+        self.replace(&[view::sending(bytes, now)]);
+    }
+
+    pub fn draw(&mut self, steps: &Steps, now: Duration) {
+        let (width, height) = size();
+        self.replace(&view::rows(steps, now, width, height));
+    }
+
+    pub fn tell(&self, steps: &Steps, change: &Change) {
+        if self.mode != Mode::Plain {
+            return;
+        }
+        match *change {
+            Change::Line(at, ref line) => eprintln!("#{at} {line}"),
+            Change::State(at) => match &steps.all[at] {
+                step if !view::is_shown(step, Duration::ZERO) => {}
+                step if step.state == State::Running => eprintln!("#{at} {}", step.name),
+                step => {
+                    let (result, time) = view::outcome(step);
+                    eprintln!("{}", format!("#{at} {}: {result} {time}", step.name).trim_end());
+                }
+            },
+        }
+    }
+
+    /// Leaves all steps on the screen, then the warnings and the output of a step that failed.
+    pub fn end(&mut self, steps: &Steps, now: Duration) {
+        self.replace(&view::rows(steps, now, size().0, usize::MAX));
+        for warning in steps.warnings.iter().filter(|_| self.mode != Mode::Quiet) {
+            eprintln!(
+                "{}",
+                self.painted(&Row(Colour::Yellow, format!("WARNING: {warning}")))
+            );
+        }
+        let failed = steps
+            .all
+            .iter()
+            .filter(|step| step.state == State::Failed && !step.tail.is_empty());
+        for step in failed.filter(|_| self.mode != Mode::Plain) {
+            eprintln!(
+                "\n{}",
+                self.painted(&Row(Colour::Red, format!("Output of {}", step.name)))
+            );
+            if step.tail.len() == TAIL_LINES {
+                eprintln!("(its last {TAIL_LINES} lines; --progress plain prints all)");
+            }
+            step.tail.iter().for_each(|line| eprintln!("  {line}"));
+        }
+    }
+
+    fn replace(&mut self, rows: &[Row]) {
+        if self.mode != Mode::Terminal {
+            return;
+        }
+        let up = "\x1b[A".repeat(std::mem::replace(&mut self.drawn, rows.len()));
+        let lines: String = rows.iter().map(|row| self.painted(row) + "\x1b[K\n").collect();
+        // Wrapping is off meanwhile: a row with wide characters must still take one line. One write keeps it from flickering.
+        let frame = format!("\x1b[?7l\r{up}{lines}\x1b[J\x1b[?7h");
+        eprint!("{frame}");
+    }
+
+    fn painted(&self, Row(colour, text): &Row) -> String {
+        match self.coloured {
+            true => format!("\x1b[{}m{text}\x1b[0m", *colour as u8),
+            false => text.clone(),
+        }
+    }
+}
+
+/// Columns and rows that a frame may fill. The last of each is the cursor's.
+fn size() -> (usize, usize) {
+    let known = rustix::termios::tcgetwinsize(stderr())
+        .ok()
+        .filter(|size| size.ws_col > 1 && size.ws_row > 1);
+    let (columns, rows) = known.map_or((80, 24), |size| (size.ws_col, size.ws_row));
+    (usize::from(columns - 1).min(WIDTH_MAX), usize::from(rows - 1))
+}

@@ -1,0 +1,187 @@
+//! Files of this host as a tar in a request's body, packed while it is sent.
+
+use anyhow::{Context, Result};
+use bytes::Bytes;
+use futures_util::stream;
+use shoal_api_client::Body;
+use std::collections::HashMap;
+use std::fs::{self, File, Metadata};
+use std::io::{self, BufWriter, Read, Write};
+use std::mem::ManuallyDrop;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tar::{Builder, EntryType, Header};
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+use tokio_util::io::StreamReader;
+
+const CHUNK_BYTES: usize = 256 << 10;
+const CHUNKS_MAX: usize = 4;
+
+/// The thread that packs a body.
+pub struct Upload {
+    packing: JoinHandle<Result<()>>,
+    sent: Arc<AtomicU64>,
+}
+
+impl Upload {
+    /// If `fill` fails, the request breaks off, so the daemon never takes a part for the whole.
+    pub fn start(fill: impl FnOnce(&mut Archive) -> Result<()> + Send + 'static) -> (Body, Upload) {
+        let (chunks, mut received) = mpsc::channel(CHUNKS_MAX);
+        let sent = Arc::new(AtomicU64::new(0));
+        let out = Chunks {
+            chunks: chunks.clone(),
+            sent: sent.clone(),
+        };
+        let packing = tokio::task::spawn_blocking(move || {
+            let Err(error) = Archive::write(&mut BufWriter::with_capacity(CHUNK_BYTES, out), fill) else {
+                return Ok(());
+            };
+            match chunks.blocking_send(Err(io::ErrorKind::UnexpectedEof.into())) {
+                Ok(()) => Err(error),
+                // The request ended first, and its answer says why.
+                Err(_) => Ok(()),
+            }
+        });
+        let body = StreamReader::new(stream::poll_fn(move |cx| received.poll_recv(cx)));
+        (Body::Tar(Box::new(body)), Upload { packing, sent })
+    }
+
+    /// Bytes so far.
+    pub fn sent(&self) -> u64 {
+        self.sent.load(Ordering::Relaxed)
+    }
+
+    /// Waits for the thread, and returns the body's length.
+    pub async fn finish(mut self) -> Result<u64> {
+        (&mut self.packing).await??;
+        Ok(self.sent())
+    }
+}
+
+struct Chunks {
+    chunks: mpsc::Sender<io::Result<Bytes>>,
+    sent: Arc<AtomicU64>,
+}
+
+impl Write for Chunks {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let taken = self.chunks.blocking_send(Ok(Bytes::copy_from_slice(bytes)));
+        taken.map_err(|_| io::ErrorKind::ConnectionAborted)?;
+        self.sent.fetch_add(bytes.len() as u64, Ordering::Relaxed);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A tar that is being written.
+pub struct Archive<'a> {
+    /// Dropping it would write the end of an archive behind a failure.
+    tar: ManuallyDrop<Builder<&'a mut dyn Write>>,
+    /// The first name of each file that has several, by device and inode.
+    links: HashMap<(u64, u64), PathBuf>,
+}
+
+impl Archive<'_> {
+    pub fn write(out: &mut dyn Write, fill: impl FnOnce(&mut Archive) -> Result<()>) -> Result<()> {
+        let mut archive = Archive {
+            tar: ManuallyDrop::new(Builder::new(out)),
+            links: HashMap::new(),
+        };
+        fill(&mut archive)?;
+        Ok(ManuallyDrop::into_inner(archive.tar).into_inner()?.flush()?)
+    }
+
+    /// Adds one file, link or directory, without what is in the directory.
+    pub fn add(&mut self, path: &Path, name: &Path, found: &Metadata) -> Result<()> {
+        let added = self.append(path, name, found);
+        added.with_context(|| format!("archive {}", path.display()))
+    }
+
+    /// Adds a file that exists only in memory.
+    pub fn add_text(&mut self, name: &str, text: &[u8]) -> Result<()> {
+        let mut header = Header::new_gnu();
+        header.set_mode(0o600);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_size(text.len() as u64);
+        Ok(self.tar.append_data(&mut header, name, text)?)
+    }
+
+    fn append(&mut self, path: &Path, name: &Path, found: &Metadata) -> io::Result<()> {
+        let kind = found.file_type();
+        if kind.is_socket() {
+            // tar has no type for one.
+            return Ok(());
+        }
+        let mut header = Header::new_gnu();
+        header.set_metadata(found);
+        // Whole seconds, no user's or group's name: as docker writes it.
+        header.set_mtime(u64::try_from(found.mtime()).unwrap_or(0));
+        header.set_size(0);
+        if found.nlink() > 1 && !found.is_dir() {
+            let key = (found.dev(), found.ino());
+            if let Some(first) = self.links.get(&key) {
+                header.set_entry_type(EntryType::Link);
+                return self.tar.append_link(&mut header, name, first);
+            }
+            self.links.insert(key, name.to_owned());
+        }
+        if kind.is_symlink() {
+            return self.tar.append_link(&mut header, name, fs::read_link(path)?);
+        }
+        if kind.is_file() {
+            header.set_size(found.len());
+            let file = File::open(path)?;
+            let exactly = file.take(found.len()).chain(io::repeat(0)).take(found.len());
+            return self.tar.append_data(&mut header, name, exactly);
+        }
+        self.tar.append_data(&mut header, name, io::empty())
+    }
+}
+
+/// Visits a tree in the order of its names, with each path and its part below `top`. A directory is read if `visit` returns true.
+pub fn walk(top: &Path, mut visit: impl FnMut(&Path, &Path, &Metadata) -> Result<bool>) -> Result<()> {
+    let mut todo = vec![(top.to_owned(), PathBuf::new())];
+    while let Some((path, below)) = todo.pop() {
+        let found = fs::symlink_metadata(&path).with_context(|| format!("lstat {}", path.display()))?;
+        if visit(&path, &below, &found)? && found.is_dir() {
+            let names =
+                fs::read_dir(&path).and_then(|entries| entries.map(|entry| Ok(entry?.file_name())).collect());
+            let mut names: Vec<_> = names.with_context(|| format!("open {}", path.display()))?;
+            names.sort();
+            todo.extend(names.iter().rev().map(|name| (path.join(name), below.join(name))));
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncReadExt;
+
+    #[tokio::test]
+    async fn a_failure_while_packing_breaks_the_body_off() {
+        let (body, upload) = Upload::start(|archive| {
+            archive.add_text("first", b"text")?;
+            anyhow::bail!("unreadable")
+        });
+        let Body::Tar(mut body) = body else {
+            panic!("no tar")
+        };
+        let mut bytes = Vec::new();
+        assert!(body.read_to_end(&mut bytes).await.is_err());
+        assert_eq!(
+            bytes.len(),
+            1024,
+            "a header and a block, but no end of an archive"
+        );
+        assert_eq!(upload.finish().await.unwrap_err().to_string(), "unreadable");
+    }
+}
