@@ -12,14 +12,14 @@ use std::process::Command;
 use tempfile::TempDir;
 
 /// A folder `app`, and the stock CLI with its plugins in it.
-struct Client<'a> {
+pub struct Client<'a> {
     engine: &'a Engine,
     dir: TempDir,
 }
 
 impl Client<'_> {
     /// None, with the reason on standard error, where this machine has no buildx.
-    fn new<'a>(engine: &'a Engine, files: &[(&str, &str)]) -> Option<Client<'a>> {
+    pub fn new<'a>(engine: &'a Engine, files: &[(&str, &str)]) -> Option<Client<'a>> {
         let plugin = |name: &str| std::env::var(name).ok().filter(|path| !path.is_empty());
         let Some(buildx) = plugin("SHOAL_TEST_BUILDX") else {
             eprintln!("LEFT OUT: no docker-buildx plugin on this machine (tests/tools fetches one)");
@@ -41,11 +41,11 @@ impl Client<'_> {
         Some(client)
     }
 
-    fn path(&self, name: &str) -> PathBuf {
+    pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join("app").join(name)
     }
 
-    fn write(&self, name: &str, text: &str) {
+    pub fn write(&self, name: &str, text: &str) {
         let path = self.path(name);
         fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
         fs::write(path, text).expect("a file");
@@ -55,8 +55,13 @@ impl Client<'_> {
         fs::read_to_string(self.path(name)).unwrap_or_else(|error| format!("{name}: {error}"))
     }
 
-    fn command(&self, args: &[&str]) -> Command {
-        let mut command = self.engine.command_of(&docker());
+    pub fn command(&self, args: &[&str]) -> Command {
+        self.command_of(&docker(), args)
+    }
+
+    /// Of a program that calls the CLI.
+    pub fn command_of(&self, program: &str, args: &[&str]) -> Command {
+        let mut command = self.engine.command_of(program);
         command
             .args(args)
             .current_dir(self.path(""))
@@ -85,7 +90,7 @@ impl Client<'_> {
         assert!(code != 0 && said.contains(reason), "docker {line}: {said}");
     }
 
-    fn ok(&self, args: &[&str]) -> String {
+    pub fn ok(&self, args: &[&str]) -> String {
         let (code, said) = self.run(args);
         assert_eq!(code, 0, "docker {args:?}: {said}");
         said

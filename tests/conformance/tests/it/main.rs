@@ -16,6 +16,7 @@ mod docker_py;
 mod dockerfiles;
 mod errors;
 mod events;
+mod examples;
 mod exec;
 mod fuzz;
 mod http;
