@@ -36,8 +36,11 @@ impl Images {
                 }
             }
             let top = below.unwrap_or(top);
-let layer = store.view().content.layers.get(&top).cloned();
-Ok(Sealed::new(layer.ok_or_else(|| Error::no_such_layer(&top))?, lease))
+            let layer = store.view().content.layers.get(&top).cloned();
+            Ok(Sealed::new(
+                layer.ok_or_else(|| Error::no_such_layer(&top))?,
+                lease,
+            ))
         })
         .await
     }
