@@ -11,7 +11,7 @@ use std::ffi::{OsStr, OsString};
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::OpenOptionsExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -70,6 +70,20 @@ pub fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
 /// Removes a file; one that is gone already is no error.
 pub fn remove(path: &Path) -> io::Result<()> {
     unless_gone(fs::remove_file(path))
+}
+
+/// Fills the file at `path` with zeros once `unlink` has taken its last name, so that no key stays in free blocks.
+pub fn overwrite_after(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    let old = OpenOptions::new().write(true).open(path);
+    unlink()?;
+    if let Ok(mut old) = old
+        && let Ok(metadata) = old.metadata()
+        && metadata.nlink() == 0
+    {
+        // Best effort: the change itself is durable, and a copy-on-write file system keeps the old blocks anyway.
+        let _ = io::copy(&mut io::repeat(0).take(metadata.len()), &mut old).and_then(|_| old.sync_data());
+    }
+    Ok(())
 }
 
 /// Removes a directory with all that is in it; one that is gone already is no error.

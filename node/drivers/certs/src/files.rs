@@ -8,11 +8,10 @@ use crate::{Error, Identity, UnlockKey};
 use parking_lot::Mutex;
 use shoal_node_os::file;
 use shoal_raft_objects::Role;
-use std::io::{self, Read};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::{fmt, fs};
+use std::{fmt, fs, io};
 use zeroize::Zeroizing;
 
 const NODE: &str = "swarm-node.pem";
@@ -160,7 +159,7 @@ impl Files {
         };
         let plain = Zeroizing::new([&lock.log_key[..], text].concat());
         let sealed = [SEALED, &lock.unlock_key.seal(&plain)?].concat();
-        overwrite_after(&path, || file::replace(&path, &sealed, 0o600))
+        file::overwrite_after(&path, || file::replace(&path, &sealed, 0o600)).map_err(failed(&path))
     }
 }
 
@@ -183,23 +182,10 @@ pub fn erase(path: &Path) -> Result<(), Error> {
     let Some(dir) = path.parent().filter(|_| path.exists()) else {
         return Ok(());
     };
-    overwrite_after(path, || {
+    file::overwrite_after(path, || {
         file::remove(path).and_then(|()| file::sync_directory(dir))
     })
-}
-
-/// Fills the file at `path` with zeros once `unlink` has taken its last name, so that no key stays in free blocks.
-fn overwrite_after(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> Result<(), Error> {
-    let old = fs::OpenOptions::new().write(true).open(path);
-    unlink().map_err(failed(path))?;
-    if let Ok(mut old) = old
-        && let Ok(metadata) = old.metadata()
-        && metadata.nlink() == 0
-    {
-        // Best effort: the change itself is durable, and a copy-on-write file system keeps the old blocks anyway.
-        let _ = io::copy(&mut io::repeat(0).take(metadata.len()), &mut old).and_then(|_| old.sync_data());
-    }
-    Ok(())
+    .map_err(failed(path))
 }
 
 fn failed(path: &Path) -> impl FnOnce(io::Error) -> Error {
