@@ -48,6 +48,8 @@ fn three_managers_are_kept_and_a_wiped_one_returns() {
         (managers() == "host1\nhost3\nhost4").then_some(())
     });
     await_managers(first, 3);
+    // A new manager is listed as reachable before it votes, and no call tells the two apart.
+    std::thread::sleep(std::time::Duration::from_secs(3));
 
     // The same name and address, and nothing else.
     let old = docker(third, "info -f {{.Swarm.NodeID}}");
