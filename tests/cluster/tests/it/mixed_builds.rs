@@ -87,8 +87,9 @@ fn survives_its_leaders(builds: &[Option<PathBuf>]) {
     let file = file.display().to_string();
     c.hosts[0].docker_ok(&["secret", "create", "s1", &file]);
     c.hosts[0].docker_ok(&["config", "create", "c1", &file]);
-    let on_mesh = ["--network", "mesh", "--secret", "s1", "--config", "c1"];
-    servers(&c, "web", 3, &[&on_mesh[..], &["--publish", "8080:80"]].concat());
+    // b149a57 stores a service with secrets, but rejects its tasks.
+    servers(&c, "stored", 0, &["--secret", "s1", "--config", "c1"]);
+    servers(&c, "web", 3, &["--network", "mesh", "--publish", "8080:80"]);
     servers(
         &c,
         "probe",
