@@ -1,5 +1,6 @@
 # syntax=docker/dockerfile:1
 ARG BUILD=golang:1
+ARG RUN=scratch
 
 FROM ${BUILD} AS build
 WORKDIR /src
@@ -8,7 +9,7 @@ RUN --mount=type=cache,target=/root/.cache/go-build \
     CGO_ENABLED=0 go build -trimpath -o /hello .
 
 # The program needs nothing else.
-FROM scratch
+FROM ${RUN}
 COPY --from=build /hello /hello
 USER 1000:1000
 EXPOSE 8080

@@ -77,6 +77,9 @@ fn six_clients_build_the_four_services() {
     });
     let devcontainer = std::env::var("SHOAL_TEST_DEVCONTAINER").expect("the devcontainers CLI");
     each("devcontainer build", &|folder, tag, args| {
+        // This client inspects the last stage's base, and `scratch` is no image.
+        let mut args = args.clone();
+        args["RUN"] = "hello-base/debian".into();
         let description = json!({"build": {"dockerfile": "Dockerfile", "args": args}});
         client.write(&format!("{folder}/.devcontainer.json"), &description.to_string());
         let words = [
