@@ -41,11 +41,13 @@ pub(crate) async fn download(
     let folder = folders.make()?;
     let path = folder.path().join(&url.name);
     let failed = |e: std::io::Error| Error::failed(format!("failed to load {}: {e}", access.url));
-    let body = images
+    let remote = images
         .remote_as(&access.url, access.authorization.as_deref().map(String::as_str))
         .await
-        .map_err(of_images)?
-        .stream(Sink::none());
+        .map_err(of_images)?;
+    // The time of the download would make another layer of the same file.
+    let modified = remote.modified.unwrap_or(std::time::UNIX_EPOCH);
+    let body = remote.stream(Sink::none());
     pin_mut!(body);
     let mut file = File::create(&path).map_err(failed)?;
     let (mut hash, mut space) = (Sha256::new(), FreeSpace::of(folder.path()));
@@ -55,8 +57,7 @@ pub(crate) async fn download(
         hash.update(&piece);
         file.write_all(&piece).map_err(failed)?;
     }
-    // The server's time would make another layer of the same file.
-    file.set_modified(std::time::UNIX_EPOCH).map_err(failed)?;
+    file.set_modified(modified).map_err(failed)?;
     file.set_permissions(fs::Permissions::from_mode(0o600))
         .map_err(failed)?;
     let digest = format!("sha256:{}", hex::encode(hash.finalize()));

@@ -214,6 +214,9 @@ fn files_come_from_the_context_archives_and_the_web() {
     let e = Engine::start();
     let web = tempfile::tempdir().expect("a folder");
     fs::write(web.path().join("page"), "from the web").expect("a file");
+    let modified = std::time::UNIX_EPOCH + std::time::Duration::from_secs(1_000_000_000);
+    let page = fs::File::open(web.path().join("page")).expect("a file");
+    page.set_modified(modified).expect("a time");
     let server = e.files(web.path());
     let project = Project::new(&[
         (
@@ -242,6 +245,10 @@ fn files_come_from_the_context_archives_and_the_web() {
     assert_eq!(
         e.ok(&["run", "--rm", &tag, "sh", "-c", script]),
         "from the webpackeddeepwritten here\n12:34 640\npacked.tar.gz"
+    );
+    assert_eq!(
+        e.ok(&["run", "--rm", &tag, "stat", "-c%Y", "/web/page"]),
+        "1000000000"
     );
     e.ok(&["rmi", &tag]);
 }

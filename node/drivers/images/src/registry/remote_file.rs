@@ -1,7 +1,7 @@
 //! A file from somewhere in the web, for `docker import URL`.
 
 use std::io;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
@@ -29,6 +29,8 @@ const REPORT_EVERY: u64 = 512 << 10;
 pub struct Remote {
     /// With the scheme that was meant.
     pub url: String,
+    /// The server's `Last-Modified`.
+    pub modified: Option<SystemTime>,
     size: Option<u64>,
     body: Incoming,
     idle: Duration,
@@ -78,8 +80,10 @@ impl Remote {
             if !status.is_success() {
                 return Err(refused(&url, response, config.idle_timeout).await);
             }
+            let modified = response.headers().get(http::header::LAST_MODIFIED);
             return Ok(Remote {
                 url,
+                modified: modified.and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok()),
                 size: length(response.headers()),
                 body: response.into_body(),
                 idle: config.idle_timeout,
