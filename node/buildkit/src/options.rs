@@ -93,6 +93,11 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
                 job.ulimits = ulimits(value).ok_or_else(|| invalid("it is no list of NAME=SOFT:HARD"))?
             }
             "cgroup-parent" => job.cgroup_parent.clone_from(value),
+            "contextsubdir" if !matches!(value.as_str(), "" | "." | "/") => {
+                return Err(invalid(
+                    "name the directory in the context's URL instead, as in REPOSITORY#BRANCH:DIRECTORY",
+                ));
+            }
             "hostname" => job.hostname.clone_from(value),
             "memory" => job.limits.memory = number()?,
             "memswap" => job.limits.memory_swap = number()?,
@@ -289,6 +294,7 @@ mod tests {
             ("platform", "a/b/c/d"),
             ("ulimit", "nofile"),
             ("shm-size", "much"),
+            ("contextsubdir", "app"),
             ("context:dep", "input:gone"),
         ] {
             assert!(job(&[wrong], &[]).is_err(), "{wrong:?}");
