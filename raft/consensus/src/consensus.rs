@@ -36,7 +36,6 @@ pub(crate) trait Engine: Send + Sync + 'static {
     async fn promote_manager(&self, id: RaftId, within: Duration) -> Result<(), MembershipError>;
     async fn remove_manager(&self, id: RaftId) -> Result<(), MembershipError>;
     async fn transfer_leader(&self, to: Option<RaftId>, within: Duration) -> Result<(), MembershipError>;
-    async fn trigger_snapshot(&self) -> Result<(), StartError>;
     /// Why it takes no part any more, if it ended by itself.
     fn ended(&self) -> Option<String>;
     async fn shutdown(&self);
@@ -128,9 +127,9 @@ impl Consensus {
         self.engine.state()
     }
 
-    /// A number that grows while this manager receives entries or chunks of a snapshot.
+    /// A number that grows while this manager receives entries, or receives or saves a snapshot.
     pub fn progress(&self) -> u64 {
-        self.state().applied() + self.service.as_ref().map_or(0, grpc::Service::chunks_received)
+        self.state().applied() + self.service.as_ref().map_or(0, grpc::Service::chunks_moved)
     }
 
     /// A state and all the changes after it.
@@ -187,11 +186,6 @@ impl Consensus {
     /// Leader only. Hands over to `to`, or to the manager that is furthest; returns when another one leads.
     pub async fn transfer_leader(&self, to: Option<RaftId>, within: Duration) -> Result<(), MembershipError> {
         self.engine.transfer_leader(to, within).await
-    }
-
-    /// Takes a snapshot now; it is built in the background.
-    pub async fn trigger_snapshot(&self) -> Result<(), StartError> {
-        self.engine.trigger_snapshot().await
     }
 
     /// Why this manager takes no part any more though nobody stopped it: its disk was full, or failed. What counts is on the

@@ -51,12 +51,8 @@ impl Counts {
         self.since += bytes;
         self.newest.push_back((index, bytes));
         self.newest_bytes += bytes;
-        while self.newest_bytes > KEPT_BYTES && self.newest.len() > 1 {
+        while (self.newest_bytes > KEPT_BYTES && self.newest.len() > 1) || self.newest.len() > 1024 {
             self.newest_bytes -= self.newest.pop_front().map_or(0, |(_, bytes)| bytes);
-        }
-        // Empty entries weigh nothing; openraft's own bound on their number holds for them.
-        while self.newest.len() > 1024 {
-            self.newest.pop_front();
         }
     }
 }
@@ -74,6 +70,12 @@ impl LogSize {
     pub fn saved(&self, snapshot: u64, since: u64) {
         let mut counts = self.counts.lock();
         (counts.snapshot, counts.since) = (snapshot, since);
+    }
+
+    /// A large state is not written again for a few small entries.
+    pub fn is_worth_a_snapshot(&self) -> bool {
+        let counts = self.counts.lock();
+        counts.snapshot <= SNAPSHOT_AT_MIN || counts.is_due()
     }
 
     pub fn since(&self) -> u64 {
@@ -155,5 +157,12 @@ mod tests {
         assert_eq!(counts.newest.front().map(|(index, _)| *index), Some(7));
         counts.applied(11, 2 * KEPT_BYTES);
         assert_eq!(counts.newest.len(), 1, "one is kept, however large");
+    }
+
+    #[test]
+    fn many_small_entries_are_kept_by_their_number() {
+        let mut counts = Counts::default();
+        (0..100_000).for_each(|index| counts.applied(index, 100));
+        assert_eq!((counts.newest.len(), counts.newest_bytes), (1024, 1024 * 100));
     }
 }

@@ -16,6 +16,7 @@ use shoal_raft_store::{Outcome, State, snapshot};
 use std::io;
 use std::marker::PhantomData;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Snapshots are cut into chunks of this size, on disk and on the wire.
 pub const CHUNK_BYTES: usize = 256 * 1024;
@@ -40,6 +41,7 @@ struct Store {
     held: Held,
     saving: Arc<Mutex<()>>,
     size: Arc<LogSize>,
+    chunks_saved: Arc<AtomicU64>,
 }
 
 impl<RT: AsyncRuntime> Machine<RT> {
@@ -75,6 +77,7 @@ impl<RT: AsyncRuntime> Machine<RT> {
                 held: Arc::new(Mutex::new(held)),
                 saving: Arc::default(),
                 size,
+                chunks_saved: Arc::default(),
             },
             _runtime: PhantomData,
         })
@@ -86,6 +89,11 @@ impl<RT: AsyncRuntime> Machine<RT> {
 
     pub fn log_size(&self) -> Arc<LogSize> {
         self.store.size.clone()
+    }
+
+    /// Counts the chunks of all snapshots on their way to the disk.
+    pub(crate) fn chunks_saved(&self) -> Arc<AtomicU64> {
+        self.store.chunks_saved.clone()
     }
 
     pub(crate) fn apply_one(
@@ -145,6 +153,7 @@ impl Store {
             let mut bytes = 0;
             let mut chunks = snapshot::encode(&state, CHUNK_BYTES).map(|chunk| {
                 bytes += chunk.as_ref().map_or(0, Vec::len) as u64;
+                store.chunks_saved.fetch_add(1, Ordering::Relaxed);
                 chunk.map_err(io::Error::other)
             });
             store.disk.save(&encoded, &mut chunks)?;
@@ -199,6 +208,13 @@ impl<RT: AsyncRuntime> RaftStateMachine<TypeConfig<RT>> for Machine<RT> {
             }
         }
         Ok(())
+    }
+
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder<RT>> {
+        match force || self.store.size.is_worth_a_snapshot() {
+            true => Some(self.get_snapshot_builder().await),
+            false => None,
+        }
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder<RT> {

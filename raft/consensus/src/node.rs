@@ -21,6 +21,7 @@ use shoal_raft_objects::{Event, Proposal, RaftId, codec};
 use shoal_raft_store::State;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -49,6 +50,7 @@ pub struct Node<RT: AsyncRuntime> {
     pub(crate) me: Peer,
     pub(crate) timing: Timing,
     published: Arc<Published>,
+    pub(crate) chunks_saved: Arc<AtomicU64>,
     leadership: watch::Receiver<Leadership>,
     ask: Arc<dyn Ask>,
     /// Changes of membership go one after the other.
@@ -72,6 +74,7 @@ impl<RT: AsyncRuntime> Node<RT> {
         let raft_config = crate::config::raft(&config).map_err(|e| StartError::Timing(e.to_string()))?;
         let machine = Machine::open(snapshots.clone()).map_err(StartError::Snapshot)?;
         let (published, size) = (machine.published(), machine.log_size());
+        let chunks_saved = machine.chunks_saved();
         let disk = Arc::downgrade(&snapshots);
         let raft = Raft::new(config.id.0, Arc::new(raft_config), network, log, machine)
             .await
@@ -85,6 +88,7 @@ impl<RT: AsyncRuntime> Node<RT> {
             me: config.peer(),
             timing: config.timing,
             published,
+            chunks_saved,
             leadership,
             ask,
             changing: tokio::sync::Mutex::new(()),
@@ -252,14 +256,6 @@ impl<RT: AsyncRuntime> Engine for Node<RT> {
 
     async fn transfer_leader(&self, to: Option<RaftId>, within: Duration) -> Result<(), MembershipError> {
         members::transfer(self, to, within).await
-    }
-
-    async fn trigger_snapshot(&self) -> Result<(), StartError> {
-        self.raft
-            .trigger()
-            .snapshot()
-            .await
-            .map_err(|e| StartError::Raft(e.to_string()))
     }
 
     fn ended(&self) -> Option<String> {

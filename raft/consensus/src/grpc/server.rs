@@ -35,9 +35,9 @@ impl Service {
         }
     }
 
-    /// Of all snapshots so far.
-    pub(crate) fn chunks_received(&self) -> u64 {
-        self.chunks.load(Ordering::Relaxed)
+    /// Chunks of snapshots that were received or saved so far. Saving one can take longer than receiving it.
+    pub(crate) fn chunks_moved(&self) -> u64 {
+        self.chunks.load(Ordering::Relaxed) + self.node.chunks_saved.load(Ordering::Relaxed)
     }
 
     fn raft(&self) -> &openraft::Raft<C, Machine<TokioRuntime>> {
