@@ -26,6 +26,8 @@ pub struct Member {
     pub peer: Peer,
     /// Counts for majorities; a member that does not is still catching up.
     pub votes: bool,
+    /// Its admission as a voter is complete and committed: the cluster can lose another manager for it.
+    pub confirmed: bool,
     pub leads: bool,
     /// Answered within the last two election timeouts. Only the leader knows of others; elsewhere it is `None`.
     pub reachable: Option<bool>,
@@ -36,6 +38,7 @@ type Metrics<RT> = RaftMetrics<TypeConfig<RT>>;
 pub fn list<RT: AsyncRuntime>(node: &Node<RT>) -> Vec<Member> {
     let metrics = node.raft.metrics().borrow_watched().clone();
     let voters: BTreeSet<u64> = metrics.membership_config.voter_ids().collect();
+    let committed = metrics.committed_membership_config.get_joint_config();
     metrics
         .membership_config
         .nodes()
@@ -46,6 +49,7 @@ pub fn list<RT: AsyncRuntime>(node: &Node<RT>) -> Vec<Member> {
                 addr: member.addr.clone(),
             },
             votes: voters.contains(id),
+            confirmed: !committed.is_empty() && committed.iter().all(|voters| voters.contains(id)),
             leads: metrics.current_leader == Some(*id),
             reachable: reachable(node, &metrics, *id),
         })

@@ -124,7 +124,7 @@ fn standing(node: &Node, members: &[Member]) -> Option<Standing> {
     Some(match member {
         Some(member) => Standing {
             leader: member.leads,
-            reachable: member.reachable.unwrap_or(false),
+            reachable: member.confirmed && member.reachable == Some(true),
         },
         None => Standing {
             leader: false,

@@ -75,6 +75,7 @@ mod tests {
             let member = Member {
                 peer,
                 votes: true,
+                confirmed: true,
                 leads: false,
                 reachable: Some(reachable),
             };

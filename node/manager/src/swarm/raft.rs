@@ -194,10 +194,24 @@ pub(crate) async fn join(
         )
         .into());
     }
+    let voting = membership.stop.run_until_cancelled(votes(&consensus));
+    if tokio::time::timeout(ADMISSION, voting).await.is_err() {
+        tracing::warn!(
+            "joined, but this manager does not vote yet; `docker node ls` shows it as Reachable once it does"
+        );
+    }
     Ok(consensus)
 }
 
-/// A large snapshot may take any time, as long as it keeps arriving.
+/// Whoever has added a manager may stop another one next, so a join is over only when the new one counts.
+async fn votes(consensus: &Consensus) {
+    let me = consensus.me().id;
+    while !consensus.members().iter().any(|m| m.peer.id == me && m.confirmed) {
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+}
+
+/// A large snapshot may take any time, as long as it keeps moving to this disk.
 async fn stalled(consensus: &Consensus) {
     loop {
         let before = consensus.progress();

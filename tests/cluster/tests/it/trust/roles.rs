@@ -48,8 +48,6 @@ fn three_managers_are_kept_and_a_wiped_one_returns() {
         (managers() == "host1\nhost3\nhost4").then_some(())
     });
     await_managers(first, 3);
-    // A new manager is listed as reachable before it votes, and no call tells the two apart.
-    std::thread::sleep(std::time::Duration::from_secs(3));
 
     // The same name and address, and nothing else.
     let old = docker(third, "info -f {{.Swarm.NodeID}}");
@@ -67,4 +65,15 @@ fn three_managers_are_kept_and_a_wiped_one_returns() {
     docker(first, &format!("node rm --force {old}"));
     await_managers(first, 3);
     assert_eq!(managers(), "host1\nhost3\nhost4");
+}
+
+#[test]
+fn a_manager_votes_when_its_join_returns() {
+    let mut c = Cluster::form(2, 0);
+    let mut third = c.world.host();
+    third.start();
+    let token = docker(&c.hosts[0], "swarm join-token -q manager");
+    docker(&third, &join_line(&c.hosts[0], &token));
+    c.hosts[0].kill();
+    await_nodes(&third, 1, "ManagerStatus", &["Leader"]);
 }
