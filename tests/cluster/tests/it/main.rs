@@ -19,6 +19,7 @@ mod jobs;
 mod leader;
 mod linearizable;
 mod lost;
+mod membership;
 mod mesh;
 mod mixed_builds;
 mod moved;
