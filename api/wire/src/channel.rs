@@ -19,8 +19,17 @@ pub const STREAM_WINDOW: u32 = 1 << 20;
 /// logs page by page must not keep the heartbeats from their manager.
 pub const CONNECTION_WINDOW: u32 = 1 << 30;
 
+/// Between pings on an idle connection of which there is one for each node, and for their answers. Longer than Docker's
+/// heartbeat of 5 s, so that a session sends none.
+pub const KEEPALIVE_SLOW: Duration = Duration::from_secs(7);
 /// Bytes of one frame: a piece of a blob.
 const FRAME: u32 = 256 << 10;
+
+/// The agents of a lost manager come back at random moments within this time, so that their handshakes leave the other managers
+/// room for an election. It must stay well below the grace that a cluster of so many `nodes` needs.
+pub fn reconnect_within(nodes: u64) -> Duration {
+    Duration::from_millis((nodes / 2).clamp(50, 5_000))
+}
 
 /// A channel to `addr` (`host:port`) that connects at its first call, and again after a connection broke. `connect`
 /// makes the stream: TCP and TLS in production, whatever a test likes otherwise. A peer that died without a word is
@@ -31,10 +40,24 @@ where
     Fut: Future<Output = io::Result<S>> + Send + 'static,
     S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
+    with_keepalive(addr, Duration::from_secs(1), connect)
+}
+
+/// As [`lazy`], with a ping after `idle`. A dead peer is noticed within three times that.
+pub fn with_keepalive<F, Fut, S>(
+    addr: &str,
+    idle: Duration,
+    connect: F,
+) -> Result<Channel, tonic::transport::Error>
+where
+    F: Fn(String) -> Fut + Clone + Send + Sync + 'static,
+    Fut: Future<Output = io::Result<S>> + Send + 'static,
+    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
+{
     let endpoint = Endpoint::from_shared(format!("http://{addr}"))?
         .connect_timeout(CONNECT_TIMEOUT)
-        .http2_keep_alive_interval(Duration::from_secs(1))
-        .keep_alive_timeout(Duration::from_secs(2))
+        .http2_keep_alive_interval(idle)
+        .keep_alive_timeout(idle * 2)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)

@@ -82,6 +82,12 @@ impl Orders {
         self.contact.lock().silence()
     }
 
+    /// Until the managers give this node up.
+    pub fn grace_left(&self) -> Duration {
+        let contact = self.contact.lock();
+        contact.grace.saturating_sub(contact.silence())
+    }
+
     pub fn fresh(&self) -> bool {
         let contact = self.contact.lock();
         contact.synced && contact.silence() < contact.grace

@@ -10,7 +10,7 @@ use crate::peers::Peers;
 use crate::runner::Shared;
 use crate::worker::Worker;
 use conversation::Conversation;
-use shoal_api_wire::channel::MESSAGE_BYTES_MAX;
+use shoal_api_wire::channel::{KEEPALIVE_SLOW, MESSAGE_BYTES_MAX, reconnect_within, with_keepalive};
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
 use shoal_api_wire::dispatcher::{
     self, Applied, Describe, FromAgent, Goodbye, Heartbeat, Hello, from_agent, from_manager,
@@ -21,7 +21,7 @@ use shoal_raft_objects::{FeatureLevel, NodeDescription, codec};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -100,6 +100,7 @@ impl Session {
         let mut pause = BACKOFF_FIRST;
         let mut failed = String::new();
         loop {
+            let mut jittered = pause.mul_f64(0.5 + 0.5 * rand::random::<f64>());
             let own = self.own.borrow().clone();
             let mut candidates = self.managers.candidates(own.clone());
             // Whoever just failed us is asked last: a dead host costs a whole timeout.
@@ -135,10 +136,13 @@ impl Session {
                 if greeted {
                     // It had worked; whoever is next in line should, too.
                     pause = BACKOFF_FIRST;
+                    let within = reconnect_within(self.managers.get().cluster.nodes);
+                    jittered = within
+                        .min(self.shared.orders.grace_left() / 2)
+                        .mul_f64(rand::random());
                     break;
                 }
             }
-            let jittered = pause.mul_f64(0.5 + 0.5 * rand::random::<f64>());
             let mut own = self.own.clone();
             own.mark_unchanged();
             tokio::select! {
@@ -163,7 +167,13 @@ impl Session {
     }
 
     async fn once(&self, addr: &str) -> Result<(), SessionError> {
-        let channel = channel(&self.credentials, addr).map_err(|source| SessionError::Channel {
+        let credentials = self.credentials.clone();
+        // Heartbeats tell whether the manager lives.
+        let channel = with_keepalive(addr, KEEPALIVE_SLOW, move |addr| {
+            let credentials = credentials.clone();
+            async move { credentials.connect(&addr).await }
+        });
+        let channel = channel.map_err(|source| SessionError::Channel {
             addr: addr.to_owned(),
             source,
         })?;
@@ -200,8 +210,8 @@ impl Session {
                 addr: addr.to_owned(),
             });
         };
-        let beat = Duration::from_millis(welcome.heartbeat_ms.max(50));
-        let grace = Duration::from_millis(welcome.grace_ms).max(beat * 2);
+        let (mut beats, mut grace) = heartbeats(&welcome);
+        let mut timing = (welcome.heartbeat_ms, welcome.grace_ms);
         self.welcomed(&welcome);
         self.shared.orders.begin(grace);
         self.shared.reporter.restart();
@@ -227,20 +237,33 @@ impl Session {
             gathered: Vec::new(),
             entries: Changed::new(),
         };
-        let mut beats = tokio::time::interval_at(Instant::now() + beat.mul_f64(rand::random()), beat);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut applied = self.shared.networks.applied();
         let mut offering = self.images_addr.clone();
         let mut looks = tokio::time::interval_at(Instant::now() + DESCRIBE_EVERY, DESCRIBE_EVERY);
+        let silent = || SessionError::Silent {
+            addr: addr.to_owned(),
+        };
         let gone = || SessionError::Ended {
             addr: addr.to_owned(),
         };
         loop {
             tokio::select! {
-                message = incoming.message() => match message.map_err(refused)? {
-                    Some(message) => conversation.hear(message).await?,
-                    None => return Err(gone()),
-                },
+                message = incoming.message() => {
+                    let message = message.map_err(refused)?.ok_or_else(gone)?;
+                    if let Some(from_manager::Message::Welcome(new)) = &message.message
+                        && timing != (new.heartbeat_ms, new.grace_ms)
+                    {
+                        timing = (new.heartbeat_ms, new.grace_ms);
+                        (beats, grace) = heartbeats(new);
+                        self.shared.orders.heard().map_err(|_| silent())?;
+                        self.shared.orders.begin(grace);
+                    }
+                    conversation.hear(message).await?;
+                }
+                // Every heartbeat is answered. Leaving early leaves time to find another manager before this node counts as lost.
+                () = tokio::time::sleep((grace * 3 / 4).saturating_sub(self.shared.orders.silence())) => {
+                    return Err(silent());
+                }
                 Some(findings) = found.recv() => {
                     let message = from_agent::Message::Findings(findings);
                     self.say(&out, message, grace).await.ok_or_else(gone)?;
@@ -257,11 +280,6 @@ impl Session {
                     }
                 }
                 _ = beats.tick() => {
-                    // Every heartbeat is answered. Leaving early leaves time to find another manager before
-                    // this node counts as lost.
-                    if self.shared.orders.silence() > beat.mul_f64(2.5) {
-                        return Err(SessionError::Silent { addr: addr.to_owned() });
-                    }
                     let message = from_agent::Message::Heartbeat(Heartbeat {});
                     self.say(&out, message, grace).await.ok_or_else(gone)?;
                 }
@@ -324,6 +342,14 @@ impl Session {
         description.images_addr = self.images_addr.borrow().clone().unwrap_or_default();
         description
     }
+}
+
+/// When to send heartbeats, and the grace. The first comes at a random moment, so that nodes do not beat together.
+fn heartbeats(welcome: &dispatcher::Welcome) -> (Interval, Duration) {
+    let beat = Duration::from_millis(welcome.heartbeat_ms.max(50));
+    let mut beats = tokio::time::interval_at(Instant::now() + beat.mul_f64(rand::random()), beat);
+    beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    (beats, Duration::from_millis(welcome.grace_ms).max(beat * 2))
 }
 
 fn backoff_max(nodes: u64) -> Duration {

@@ -263,7 +263,7 @@ impl Worker {
 /// Without credentials: they come again with the orders, and do not lie on this disk.
 fn without_credentials(task: &Task) -> Task {
     let mut task = task.clone();
-    if let Some(container) = &mut task.spec.container_spec {
+    if let Some(container) = &mut Arc::make_mut(&mut task.spec).container_spec {
         container.pull_auth = None;
     }
     task

@@ -97,13 +97,35 @@ impl Ledger {
 
     /// Has the writes applied, through the leader wherever it is. Answers their log index.
     pub async fn write(&self, writes: Vec<Write>) -> std::result::Result<u64, WriteError> {
+        self.propose(&self.proposal(writes)).await
+    }
+
+    /// Writes what `decide` makes of the current state.
+    ///
+    /// The leader does not first ask the others whether its state is current: that it can commit the write shows it. An error
+    /// is no such proof, so `decide` is then asked again, over a state that is known to be current.
+    pub async fn decide_and_write<F>(&self, decide: impl Fn(State) -> F) -> Result<u64>
+    where
+        F: Future<Output = Result<Write>>,
+    {
+        if self.leads()
+            && self.consensus.has_quorum()
+            && let Ok(write) = decide(self.state()).await
+            && let Ok(written) = self.locally(&self.proposal(vec![write])).await
+        {
+            return Ok(written?);
+        }
+        let write = decide(self.current().await?).await?;
+        Ok(self.write(vec![write]).await?)
+    }
+
+    fn proposal(&self, writes: Vec<Write>) -> Proposal {
         let Now { clock, wall } = self.now();
-        let proposal = Proposal {
+        Proposal {
             at: wall,
             clock,
             writes,
-        };
-        self.propose(&proposal).await
+        }
     }
 
     pub async fn propose(&self, proposal: &Proposal) -> std::result::Result<u64, WriteError> {

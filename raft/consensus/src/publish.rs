@@ -9,6 +9,8 @@ use tokio::sync::watch;
 
 /// Events kept for watchers. One that falls further behind gets the state instead.
 const EVENTS_MAX: usize = 2048;
+/// A large state costs more to look at anew: one event is kept for each task and node, up to this.
+const EVENTS_LIMIT: usize = 32_768;
 
 /// Written by the state machine only.
 pub struct Published {
@@ -91,7 +93,8 @@ impl Published {
         if !events.is_empty() {
             inner.events += events.len();
             inner.ring.push_back((index, events.clone()));
-            while inner.events > EVENTS_MAX {
+            let kept = (state.tasks().len() + state.nodes().len()).clamp(EVENTS_MAX, EVENTS_LIMIT);
+            while inner.events > kept {
                 let Some((index, events)) = inner.ring.pop_front() else {
                     break;
                 };

@@ -28,6 +28,31 @@ pub fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
     Ok(out)
 }
 
+/// Encodes `outer`, which ends in an empty list, with that list filled from `items` until it has `bytes`. Answers how many it
+/// took. Measuring the items first would encode each of them twice.
+pub fn encode_filled(
+    outer: &impl Serialize,
+    items: impl Iterator<Item = impl Serialize>,
+    bytes: usize,
+) -> Result<(Vec<u8>, u32), Error> {
+    const EMPTY_LIST: u8 = 0x90;
+    const LIST_32: u8 = 0xdd;
+    let mut out = encode(outer)?;
+    let last = out.pop();
+    debug_assert_eq!(last, Some(EMPTY_LIST));
+    out.extend([LIST_32, 0, 0, 0, 0]);
+    let (start, mut count) = (out.len(), 0u32);
+    for item in items {
+        rmp_serde::encode::write_named(&mut out, &item)?;
+        count += 1;
+        if out.len() - start >= bytes {
+            break;
+        }
+    }
+    out[start - 4..start].copy_from_slice(&count.to_be_bytes());
+    Ok((out, count))
+}
+
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Error> {
     match bytes.split_first() {
         None => Err(Error::Empty),

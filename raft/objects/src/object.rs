@@ -3,6 +3,7 @@
 use crate::meta::Meta;
 use crate::{Cluster, Config, Network, Node, Secret, Service, Task};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Kind {
@@ -15,15 +16,16 @@ pub enum Kind {
     Config,
 }
 
+/// Shared with the table that holds it: an event copies nothing.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Object {
-    Cluster(Box<Cluster>),
-    Node(Box<Node>),
-    Service(Box<Service>),
-    Task(Box<Task>),
-    Network(Box<Network>),
-    Secret(Box<Secret>),
-    Config(Box<Config>),
+    Cluster(Arc<Cluster>),
+    Node(Arc<Node>),
+    Service(Arc<Service>),
+    Task(Arc<Task>),
+    Network(Arc<Network>),
+    Secret(Arc<Secret>),
+    Config(Arc<Config>),
 }
 
 macro_rules! each {
@@ -61,10 +63,6 @@ impl Object {
         each!(self, o => &o.meta)
     }
 
-    pub fn meta_mut(&mut self) -> &mut Meta {
-        each!(self, o => &mut o.meta)
-    }
-
     /// The user's name for it; a task's is made from its service, slot and id.
     pub fn name(&self) -> String {
         match self {
@@ -83,7 +81,7 @@ macro_rules! from {
     ($($kind:ident),*) => {$(
         impl From<$kind> for Object {
             fn from(o: $kind) -> Object {
-                Object::$kind(Box::new(o))
+                Object::$kind(Arc::new(o))
             }
         }
     )*};

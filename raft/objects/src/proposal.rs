@@ -77,6 +77,14 @@ pub enum Event {
 }
 
 impl Event {
+    /// The object as it was before an update.
+    pub fn old(&self) -> Option<&Object> {
+        match self {
+            Event::Updated { old, .. } => Some(old),
+            Event::Created(_) | Event::Deleted(_) => None,
+        }
+    }
+
     /// The object as it is after the event (or as it was, when it is gone).
     pub fn object(&self) -> &Object {
         match self {

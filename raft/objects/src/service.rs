@@ -78,3 +78,12 @@ pub struct Service {
     pub job_iteration: u64,
     pub last_execution: Option<Time>,
 }
+
+impl Service {
+    /// The networks that it names or has an address on; some twice.
+    pub fn networks(&self) -> impl Iterator<Item = NetworkId> + '_ {
+        let named = self.spec.task_template.networks.iter();
+        let addressed = self.endpoint.virtual_ips.iter().map(|vip| vip.network.clone());
+        named.map(|n| NetworkId::new(&n.target)).chain(addressed)
+    }
+}

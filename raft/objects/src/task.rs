@@ -7,6 +7,7 @@ use crate::node::GenericResource;
 use crate::service::{PortConfig, TaskSpec};
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
 
 /// How far a task has come. States only move forward: the greater one always wins, so reports may arrive late or
 /// twice. The gaps are SwarmKit's, which leaves room between states.
@@ -122,7 +123,8 @@ pub struct Task {
     pub slot: u64,
     /// Empty until scheduled (preset for global tasks), then never changes.
     pub node_id: NodeId,
-    pub spec: TaskSpec,
+    /// Shared with the other tasks of its service.
+    pub spec: Arc<TaskSpec>,
     /// `Service::spec_version` that this task was made from.
     pub spec_version: u64,
     pub status: TaskStatus,

@@ -58,19 +58,21 @@ impl State {
             time: proposal.at,
             clock: self.clock,
         };
-        let mut next = self.clone();
+        self.applied = index;
+        // A write that is refused has changed nothing, so a single one needs no copy to go back to.
+        let before = (proposal.writes.len() > 1).then(|| self.clone());
         let mut events = Vec::with_capacity(proposal.writes.len());
         for write in &proposal.writes {
-            match next.write(at, write) {
+            match self.write(at, write) {
                 Ok(event) => events.extend(event),
                 Err(refusal) => {
-                    self.applied = index;
+                    if let Some(before) = before {
+                        *self = before;
+                    }
                     return Outcome::Refused(refusal);
                 }
             }
         }
-        next.applied = index;
-        *self = next;
         Outcome::Applied(events)
     }
 
@@ -199,8 +201,7 @@ where
         changed: at.clock,
         entered: at.clock,
     };
-    state.put(Arc::new(row.clone()));
-    Ok(Event::Created(row.into_object()))
+    Ok(Event::Created(state.put(Arc::new(row)).shared()))
 }
 
 fn update<T: Row>(
@@ -273,10 +274,9 @@ where
     if respecified {
         meta.version = at.index;
     }
-    state.put(Arc::new(new.clone()));
     Ok(Some(Event::Updated {
-        old: T::clone(old).into_object(),
-        new: new.into_object(),
+        old: old.clone().shared(),
+        new: state.put(Arc::new(new)).shared(),
     }))
 }
 
@@ -295,7 +295,7 @@ where
         });
     }
     Holds::<T>::take(state, &id);
-    Ok(Some(Event::Deleted(T::clone(&old).into_object())))
+    Ok(Some(Event::Deleted(old.shared())))
 }
 
 fn stored<T: Row>(state: &State, object: &T) -> Result<Arc<T>, Refusal>

@@ -54,36 +54,58 @@ impl State {
         self.nodes.get(self.raft_ids.get(&id)?)
     }
 
+    /// The nodes that have an id inside Raft, in the order in which they joined it.
+    pub fn managers(&self) -> impl Iterator<Item = &Arc<Node>> {
+        self.raft_ids.values().filter_map(|id| self.nodes.get(id))
+    }
+
+    /// Services that name a network or have an address on it.
+    pub fn services_of_network(&self, id: &NetworkId) -> impl Iterator<Item = &Arc<Service>> {
+        self.services_by_network
+            .get(id.clone())
+            .filter_map(|id| self.services.get(id))
+    }
+
     /// Whether the build of every member of Raft has this level.
     pub fn managers_support(&self, level: FeatureLevel) -> bool {
-        let mut managers = self.raft_ids.values().filter_map(|id| self.nodes.get(id));
-        managers.all(|node| node.description.feature_level() >= level)
+        self.managers()
+            .all(|node| node.description.feature_level() >= level)
     }
 
     /// Tasks of a service, in the order of their ids; also after the service itself is gone.
     pub fn tasks_of_service(&self, id: &ServiceId) -> impl Iterator<Item = &Arc<Task>> {
-        self.task_index.of_service(id).filter_map(|id| self.tasks.get(id))
+        self.task_index
+            .by_service
+            .get(id.clone())
+            .filter_map(|id| self.tasks.get(id))
     }
 
     /// Tasks that were given to a node.
     pub fn tasks_of_node(&self, id: &NodeId) -> impl Iterator<Item = &Arc<Task>> {
-        self.task_index.of_node(id).filter_map(|id| self.tasks.get(id))
+        self.task_index
+            .by_node
+            .get(id.clone())
+            .filter_map(|id| self.tasks.get(id))
     }
 
     /// Tasks, past and present, of one replica of a replicated service (`slot` from 1).
     pub fn tasks_of_slot(&self, id: &ServiceId, slot: u64) -> impl Iterator<Item = &Arc<Task>> {
         self.task_index
-            .of_slot(id, slot)
+            .by_slot
+            .get((id.clone(), slot))
             .filter_map(|id| self.tasks.get(id))
     }
 
     /// Tasks that are or were on a network.
     pub fn tasks_of_network(&self, id: &NetworkId) -> impl Iterator<Item = &Arc<Task>> {
-        self.task_index.of_network(id).filter_map(|id| self.tasks.get(id))
+        self.task_index
+            .by_network
+            .get(id.clone())
+            .filter_map(|id| self.tasks.get(id))
     }
 
     /// Ids of all services that have tasks, including services that are gone.
     pub fn services_with_tasks(&self) -> impl Iterator<Item = &ServiceId> {
-        self.task_index.services()
+        self.task_index.by_service.keys()
     }
 }

@@ -71,33 +71,26 @@ struct Encoder<I> {
 }
 
 impl<I: Iterator<Item = Object>> Encoder<I> {
-    fn part(&mut self) -> Result<Part, Error> {
+    fn body(&mut self) -> Result<Vec<u8>, codec::Error> {
         if self.chunks == 0 {
-            return Ok(Part::Begin {
+            return codec::encode(&Part::Begin {
                 format: FORMAT,
                 applied: self.applied,
                 clock: self.clock,
             });
         }
-        let mut batch = Vec::new();
-        let mut bytes = 0;
-        while bytes < self.chunk_bytes {
-            let Some(object) = self.objects.next() else {
-                break;
-            };
-            bytes += codec::encode(&object)?.len();
-            batch.push(object);
+        let empty = Part::Objects(Vec::new());
+        let (body, count) = codec::encode_filled(&empty, &mut self.objects, self.chunk_bytes)?;
+        self.count += u64::from(count);
+        if count > 0 {
+            return Ok(body);
         }
-        if batch.is_empty() {
-            self.ended = true;
-            return Ok(Part::End {
-                chunks: self.chunks,
-                objects: self.count,
-                digest: self.digest.clone().finalize().to_vec(),
-            });
-        }
-        self.count += batch.len() as u64;
-        Ok(Part::Objects(batch))
+        self.ended = true;
+        codec::encode(&Part::End {
+            chunks: self.chunks,
+            objects: self.count,
+            digest: self.digest.clone().finalize().to_vec(),
+        })
     }
 }
 
@@ -108,7 +101,7 @@ impl<I: Iterator<Item = Object>> Iterator for Encoder<I> {
         if self.ended {
             return None;
         }
-        let encoded = self.part().and_then(|part| Ok(codec::encode(&part)?));
+        let encoded = self.body().map_err(Error::from);
         Some(encoded.map(|mut body| {
             self.chunks += 1;
             self.digest.update(&body);

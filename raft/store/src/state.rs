@@ -1,9 +1,10 @@
 //! All tables together.
 
-use crate::table::{Row, Table, TaskIndex};
+use crate::table::{Index, Row, Table, TaskIndex};
 use imbl::OrdMap;
 use shoal_raft_objects::{
-    Cluster, Config, Kind, Network, Node, NodeId, Object, RaftId, Secret, Service, Task, Time,
+    Cluster, Config, Kind, Network, NetworkId, Node, NodeId, Object, RaftId, Secret, Service, ServiceId,
+    Task, TaskSpec, Time,
 };
 use std::sync::Arc;
 
@@ -22,14 +23,15 @@ pub struct State {
     pub(crate) secrets: Table<Secret>,
     pub(crate) configs: Table<Config>,
     pub(crate) task_index: TaskIndex,
+    pub(crate) services_by_network: Index<NetworkId, ServiceId>,
     pub(crate) raft_ids: OrdMap<RaftId, NodeId>,
 }
 
 /// A kind's table, for code that treats all kinds alike.
 pub(crate) trait Holds<T: Row> {
     fn table(&self) -> &Table<T>;
-    /// Inserts or replaces and keeps every index in step.
-    fn put(&mut self, row: Arc<T>);
+    /// Inserts or replaces and keeps every index in step. Answers the row as it is stored.
+    fn put(&mut self, row: Arc<T>) -> Arc<T>;
     fn take(&mut self, id: &T::Id) -> Option<Arc<T>>;
 }
 
@@ -39,8 +41,9 @@ macro_rules! plain {
             fn table(&self) -> &Table<$kind> {
                 &self.$table
             }
-            fn put(&mut self, row: Arc<$kind>) {
-                self.$table.put(row);
+            fn put(&mut self, row: Arc<$kind>) -> Arc<$kind> {
+                self.$table.put(&row);
+                row
             }
             fn take(&mut self, id: &<$kind as Row>::Id) -> Option<Arc<$kind>> {
                 self.$table.take(id)
@@ -48,20 +51,42 @@ macro_rules! plain {
         }
     )*};
 }
-plain!(Cluster in clusters, Service in services, Network in networks, Secret in secrets, Config in configs);
+plain!(Cluster in clusters, Network in networks, Secret in secrets, Config in configs);
+
+impl Holds<Service> for State {
+    fn table(&self) -> &Table<Service> {
+        &self.services
+    }
+    fn put(&mut self, row: Arc<Service>) -> Arc<Service> {
+        let old = self.services.put(&row);
+        self.services_by_network
+            .update(&row.id, (old.as_deref(), Some(&row)), Service::networks);
+        row
+    }
+    fn take(&mut self, id: &ServiceId) -> Option<Arc<Service>> {
+        let row = self.services.take(id)?;
+        self.services_by_network
+            .update(id, (Some(&*row), None), Service::networks);
+        Some(row)
+    }
+}
 
 impl Holds<Task> for State {
     fn table(&self) -> &Table<Task> {
         &self.tasks
     }
-    fn put(&mut self, row: Arc<Task>) {
-        let old = self.tasks.get(&row.id).cloned();
-        self.task_index.put(old.as_deref(), &row);
-        self.tasks.put(row);
+    fn put(&mut self, mut row: Arc<Task>) -> Arc<Task> {
+        // Each task that is decoded brings its own copy of the spec, which is most of its size.
+        if let Some(spec) = self.shared_spec(&row.service_id, &row.spec) {
+            Arc::make_mut(&mut row).spec = spec;
+        }
+        let old = self.tasks.put(&row);
+        self.task_index.update(&row.id, (old.as_deref(), Some(&row)));
+        row
     }
     fn take(&mut self, id: &<Task as Row>::Id) -> Option<Arc<Task>> {
         let row = self.tasks.take(id)?;
-        self.task_index.take(&row);
+        self.task_index.update(id, (Some(&row), None));
         Some(row)
     }
 }
@@ -70,12 +95,13 @@ impl Holds<Node> for State {
     fn table(&self) -> &Table<Node> {
         &self.nodes
     }
-    fn put(&mut self, row: Arc<Node>) {
+    fn put(&mut self, row: Arc<Node>) -> Arc<Node> {
         self.forget_raft_id(&row.id);
         if let Some(manager) = &row.manager {
             self.raft_ids.insert(manager.raft_id, row.id.clone());
         }
-        self.nodes.put(row);
+        self.nodes.put(&row);
+        row
     }
     fn take(&mut self, id: &NodeId) -> Option<Arc<Node>> {
         self.forget_raft_id(id);
@@ -84,6 +110,12 @@ impl Holds<Node> for State {
 }
 
 impl State {
+    /// An equal spec that one of the service's first tasks has.
+    fn shared_spec(&self, service: &ServiceId, spec: &Arc<TaskSpec>) -> Option<Arc<TaskSpec>> {
+        let mut known = self.tasks_of_service(service).take(4).map(|task| &task.spec);
+        known.find(|known| *known == spec).cloned()
+    }
+
     fn forget_raft_id(&mut self, id: &NodeId) {
         if let Some(manager) = self.nodes.get(id).and_then(|n| n.manager.as_ref()) {
             self.raft_ids.remove(&manager.raft_id);
@@ -103,24 +135,24 @@ impl State {
         }
     }
 
-    fn restore_row<T: Row>(&mut self, mut row: Box<T>)
+    fn restore_row<T: Row>(&mut self, mut row: Arc<T>)
     where
         State: Holds<T>,
     {
-        let meta = row.meta_mut();
+        let meta = Arc::make_mut(&mut row).meta_mut();
         if meta.changed.is_zero() {
             // From a build without the swarm's clock. Its leader's wall clock stands for it, as in `apply`.
             meta.changed = meta.updated_at;
             meta.entered = meta.updated_at;
         }
         self.clock = self.clock.max(meta.changed);
-        Holds::<T>::put(self, Arc::from(row));
+        Holds::<T>::put(self, row);
     }
 
     /// All objects of all kinds, one table after the other, in the order of their ids.
     pub fn objects(&self) -> impl Iterator<Item = Object> + '_ {
         fn all<T: Row>(table: &Table<T>) -> impl Iterator<Item = Object> + '_ {
-            table.iter().map(|row| T::clone(row).into_object())
+            table.iter().map(|row| row.clone().shared())
         }
         all(&self.clusters)
             .chain(all(&self.nodes))
@@ -134,7 +166,7 @@ impl State {
     /// One object of any kind.
     pub fn object(&self, kind: Kind, id: &str) -> Option<Object> {
         fn one<T: Row>(table: &Table<T>, id: &str) -> Option<Object> {
-            table.get(&T::id_from(id)).map(|row| T::clone(row).into_object())
+            table.get(&T::id_from(id)).map(|row| row.clone().shared())
         }
         match kind {
             Kind::Cluster => one(&self.clusters, id),

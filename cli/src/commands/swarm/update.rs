@@ -12,6 +12,7 @@ use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, query};
 
 const MANAGERS_LABEL: &str = "io.shoal.managers";
+const FULL_MESH_LABEL: &str = "io.shoal.full-mesh-nodes";
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -31,6 +32,11 @@ pub fn leaf() -> Leaf {
                     "managers",
                     "int",
                     "Promote workers to keep 3, 5 or 7 managers (0 turns it off)",
+                ))
+                .arg(one(
+                    "full-mesh-nodes",
+                    "int",
+                    "Up to this many nodes, each takes images from all others (default 256)",
                 ))
         },
         run: |s, m| Box::pin(update(s, m)),
@@ -52,6 +58,9 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
         (Some(0), Json::Object(labels)) => drop(labels.remove(MANAGERS_LABEL)),
         (Some(count @ 1..), labels) => labels[MANAGERS_LABEL] = json!(count.to_string()),
         _ => {}
+    }
+    if let Some(nodes) = number::<u32>(m, "full-mesh-nodes")? {
+        spec["Labels"][FULL_MESH_LABEL] = json!(nodes.to_string());
     }
     let autolock = &mut spec["EncryptionConfig"]["AutoLockManagers"];
     let locks = on(m, "autolock") && *autolock != true;

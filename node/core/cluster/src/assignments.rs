@@ -4,11 +4,12 @@
 //! A session sends a whole [`Set`] when it begins (what is not in it, the node stops) and from then on the difference
 //! between the set that it sent last and the present one. Any manager can do that from its own replica.
 
-use crate::concern::Touched;
+use crate::concern::{Topic, Touched};
+use crate::network_entries::Visible;
 use crate::task::{is_assigned, is_over, is_wanted};
 use crate::{allocator, network_entries};
 use shoal_raft_objects::{
-    Config, ConfigId, Meta, NetworkEntry, NetworkId, NodeId, Secret, SecretId, Task, TaskId, TaskState,
+    Config, ConfigId, Meta, NetworkEntry, NodeId, Secret, SecretId, Task, TaskId, TaskState,
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +24,7 @@ pub struct Set {
     pub configs: BTreeMap<ConfigId, Arc<Config>>,
     /// By [`NetworkEntry::key`].
     pub network_entries: BTreeMap<String, Arc<NetworkEntry>>,
+    visible: Visible,
 }
 
 /// In the order in which they are to be carried out: what a task needs comes before it and goes after it.
@@ -41,39 +43,41 @@ pub enum Change {
 /// Brings `set`, which `node` was told, to the present: `touched` is all that may have changed up to log index `seen` since. Answers
 /// what has to be done on the node. What changed after `seen` may be in it or not; it is told of again.
 pub fn renew(view: &State, node: &NodeId, set: &mut Set, touched: &Touched, seen: u64) -> Vec<Change> {
-    let mut known = std::mem::take(&mut set.network_entries);
-    let Some((new, gone)) = network_entries::renew(view, node, &mut known, touched) else {
-        set.network_entries = known;
+    // Most of what changes are tasks of other nodes, and services.
+    let is_own =
+        |id: &TaskId| set.tasks.contains_key(id) || view.task(id).is_some_and(|task| task.node_id == *node);
+    let was_own = |id: &TaskId| {
+        let told = set.network_entries.get(&format!("e/{id}")).map(Arc::as_ref);
+        matches!(told, Some(NetworkEntry::Endpoint(told)) if told.node == *node)
+    };
+    let own = touched.nodes.contains(node) || touched.tasks.iter().any(|id| is_own(id) || was_own(id));
+    if touched.whole || (own && Visible::of(view, node) != set.visible) {
         let whole = of_node(view, node);
         let changes = whole.since(set);
         *set = whole;
         return changes;
-    };
-    // Most of what changes are tasks of other nodes, and services.
-    let is_own =
-        |id: &TaskId| set.tasks.contains_key(id) || view.task(id).is_some_and(|task| task.node_id == *node);
-    if !touched.tasks.iter().any(is_own) {
-        set.network_entries = known;
-        set.index = seen.max(set.index);
-        let gone = gone.into_iter().map(Change::RemoveNetworkEntry);
-        return new.into_iter().map(Change::NetworkEntry).chain(gone).collect();
     }
-    let mut now = tasks_of_node(view, node);
-    now.index = seen.max(set.index);
-    let tasks = now.since(set);
+    let mut known = std::mem::take(&mut set.network_entries);
+    let (new, gone) = network_entries::renew(view, &set.visible, &mut known, touched);
     let mut changes: Vec<Change> = new.into_iter().map(Change::NetworkEntry).collect();
-    changes.extend(tasks);
+    if own {
+        let now = tasks_of_node(view, node);
+        changes.extend(now.since(set));
+        (set.tasks, set.secrets, set.configs) = (now.tasks, now.secrets, now.configs);
+    }
     changes.extend(gone.into_iter().map(Change::RemoveNetworkEntry));
-    now.network_entries = known;
-    *set = now;
+    set.network_entries = known;
+    set.index = seen.max(set.index);
     changes
 }
 
 /// What `node` shall have now. Ended tasks stay listed until they are forgotten, because the node keeps their
 /// containers (and logs) that long; a task that was given up is not listed, so a node that returns stops it.
 pub fn of_node(view: &State, node: &NodeId) -> Set {
+    let visible = Visible::of(view, node);
     Set {
-        network_entries: network_entries::of_node(view, node),
+        network_entries: network_entries::of_node(view, &visible),
+        visible,
         ..tasks_of_node(view, node)
     }
 }
@@ -118,15 +122,15 @@ fn with_log_driver(view: &State, mut task: Arc<Task>) -> Arc<Task> {
         .cluster()
         .and_then(|cluster| cluster.spec.task_log_driver.as_ref());
     if task.spec.log_driver.is_none() && default.is_some() {
-        Arc::make_mut(&mut task).spec.log_driver = default.cloned();
+        Arc::make_mut(&mut Arc::make_mut(&mut task).spec).log_driver = default.cloned();
     }
     task
 }
 
 impl Set {
-    /// The networks that the node is told of.
-    pub fn networks(&self) -> BTreeSet<NetworkId> {
-        network_entries::networks_told(&self.network_entries)
+    /// The changes that may touch it.
+    pub fn topics(&self) -> BTreeSet<Topic> {
+        self.visible.topics()
     }
 
     /// The whole set as changes, for the beginning of a session.

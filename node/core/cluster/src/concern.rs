@@ -1,28 +1,34 @@
 //! Whose assignments a change may touch, so that a manager looks again for those nodes only.
 
 use crate::network_entries::endpoint;
-use crate::task::{is_assigned, is_over};
-use shoal_raft_objects::{Event, NetworkId, NodeId, Object, Service, ServiceId, Task, TaskId};
+use crate::task::{is_over, is_wanted, occupies};
+use shoal_raft_objects::{Event, NetworkId, Node, NodeId, Object, ServiceId, Task, TaskId};
+use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
-/// Nodes that are named, and nodes that have something on one of these networks.
+/// What a session subscribes to.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Topic {
+    /// The node itself, and its tasks.
+    Node(NodeId),
+    /// Whatever is on the network.
+    Network(NetworkId),
+    /// How any node is reached.
+    AnyNode,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Concern {
     All,
-    Some {
-        node: Option<NodeId>,
-        networks: BTreeSet<NetworkId>,
-        /// What changed, where that is all that has to be looked at.
-        subject: Subject,
-    },
+    /// The subscribers of these topics have to look at the subject.
+    Some(Vec<Topic>, Subject),
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Subject {
     Task(TaskId),
     Service(ServiceId),
-    /// Nothing of the networks.
-    Nothing,
+    Node(NodeId),
     Anything,
 }
 
@@ -33,6 +39,7 @@ pub struct Touched {
     pub whole: bool,
     pub tasks: BTreeSet<TaskId>,
     pub services: BTreeSet<ServiceId>,
+    pub nodes: BTreeSet<NodeId>,
 }
 
 impl Touched {
@@ -46,114 +53,104 @@ impl Touched {
     pub fn add(&mut self, concern: &Concern) {
         match concern {
             Concern::All => self.whole = true,
-            Concern::Some { subject, .. } => match subject {
+            Concern::Some(_, subject) => match subject {
                 Subject::Task(id) => drop(self.tasks.insert(id.clone())),
                 Subject::Service(id) => drop(self.services.insert(id.clone())),
-                Subject::Nothing => {}
+                Subject::Node(id) => drop(self.nodes.insert(id.clone())),
                 Subject::Anything => self.whole = true,
             },
         }
         // As much to remember as to look at.
         if self.whole {
-            self.tasks.clear();
-            self.services.clear();
+            *self = Self::everything();
         }
     }
 }
 
 impl Concern {
-    /// `on` are the networks that `node` was told of.
-    pub fn is_of(&self, node: &NodeId, on: &BTreeSet<NetworkId>) -> bool {
+    pub fn is_of(&self, subscribed: &BTreeSet<Topic>) -> bool {
         match self {
             Concern::All => true,
-            Concern::Some {
-                node: named,
-                networks,
-                ..
-            } => named.as_ref() == Some(node) || !networks.is_disjoint(on),
-        }
-    }
-
-    fn some(node: &NodeId, networks: BTreeSet<NetworkId>, subject: Subject) -> Self {
-        Concern::Some {
-            node: (!node.is_empty()).then(|| node.clone()),
-            networks,
-            subject,
+            Concern::Some(topics, _) => topics.iter().any(|topic| subscribed.contains(topic)),
         }
     }
 }
 
-pub fn of(event: &Event) -> Concern {
-    let old = match event {
-        Event::Updated { old, .. } => Some(old),
-        _ => None,
-    };
-    match (old, event.object()) {
-        (Some(Object::Node(old)), Object::Node(new))
-            if old.manager == new.manager
-                && old.attachments == new.attachments
-                && old.data_path() == new.data_path()
-                && old.description.hostname == new.description.hostname
-                && old.description.data_path_key == new.description.data_path_key
-                && old.images_peer() == new.images_peer() =>
-        {
-            Concern::some(&new.id, BTreeSet::new(), Subject::Nothing)
+/// `view` contains the event, and may be later.
+pub fn of(view: &State, event: &Event) -> Concern {
+    let mut topics = Vec::new();
+    let subject = match (event.old(), event.object()) {
+        (Some(Object::Node(old)), Object::Node(new)) if old.manager != new.manager => return Concern::All,
+        (old, Object::Node(node)) => {
+            topics.push(Topic::Node(node.id.clone()));
+            if !matches!(old, Some(Object::Node(old)) if same_peer(old, node)) {
+                topics.push(Topic::AnyNode);
+                topics.extend(view.tasks_of_node(&node.id).flat_map(|task| networks(task)));
+            }
+            Subject::Node(node.id.clone())
         }
-        (Some(Object::Task(old)), Object::Task(new)) => {
-            let networks = match same_entry(old, new) {
-                true => BTreeSet::new(),
-                false => attachments(old).chain(attachments(new)).collect(),
-            };
-            Concern::some(&new.node_id, networks, Subject::Task(new.id.clone()))
+        (old, Object::Task(task)) => {
+            topics.push(Topic::Node(task.node_id.clone()));
+            match old {
+                Some(Object::Task(old)) if same_entry(old, task) => {}
+                Some(Object::Task(old)) => topics.extend(networks(old).chain(networks(task))),
+                _ => topics.extend(networks(task)),
+            }
+            Subject::Task(task.id.clone())
         }
-        (_, Object::Task(task)) => Concern::some(
-            &task.node_id,
-            attachments(task).collect(),
-            Subject::Task(task.id.clone()),
-        ),
-        (old, Object::Service(new)) => {
-            let old = match old {
-                Some(Object::Service(old)) => Some(old),
-                _ => None,
-            };
-            let all = old.into_iter().chain([new]).flat_map(|service| networks(service));
-            Concern::some(
-                &NodeId::default(),
-                all.collect(),
-                Subject::Service(new.id.clone()),
-            )
+        (old, Object::Service(service)) => {
+            if let Some(Object::Service(old)) = old {
+                topics.extend(old.networks().map(Topic::Network));
+            }
+            topics.extend(service.networks().map(Topic::Network));
+            Subject::Service(service.id.clone())
         }
         (_, Object::Network(network)) => {
-            let networks = [network.id.clone()].into();
-            Concern::some(&NodeId::default(), networks, Subject::Anything)
+            topics.push(Topic::Network(network.id.clone()));
+            Subject::Anything
         }
-        // The list of managers, settings, secrets in use: may concern anybody.
-        (_, Object::Node(_) | Object::Cluster(_) | Object::Secret(_) | Object::Config(_)) => Concern::All,
+        // No task can name it yet.
+        (_, Object::Secret(_) | Object::Config(_)) if matches!(event, Event::Created(_)) => Subject::Anything,
+        (_, Object::Cluster(_) | Object::Secret(_) | Object::Config(_)) => return Concern::All,
+    };
+    topics.sort();
+    topics.dedup();
+    Concern::Some(topics, subject)
+}
+
+/// Whether the leader waits for every node to acknowledge this event: to stop a task, or to give an address again.
+pub fn is_awaited(event: &Event) -> bool {
+    let deleted = matches!(event, Event::Deleted(_));
+    match event.object() {
+        Object::Task(task) => !task.networks.is_empty() && (deleted || !is_wanted(task) || is_over(task)),
+        Object::Service(service) => deleted && !service.endpoint.virtual_ips.is_empty(),
+        _ => false,
     }
+}
+
+/// Other nodes know the node as they did.
+fn same_peer(old: &Node, new: &Node) -> bool {
+    old.attachments == new.attachments
+        && old.data_path() == new.data_path()
+        && old.description.hostname == new.description.hostname
+        && old.description.data_path_key == new.description.data_path_key
+        && old.images_peer() == new.images_peer()
 }
 
 /// Other nodes know the task as they did.
 fn same_entry(old: &Task, new: &Task) -> bool {
-    let shown = |task: &Task| is_assigned(task) && !is_over(task);
-    shown(old) == shown(new) && endpoint(old, |_| true) == endpoint(new, |_| true)
+    (old.networks.is_empty() && new.networks.is_empty())
+        || (occupies(old) == occupies(new) && endpoint(old, |_| true) == endpoint(new, |_| true))
 }
 
-fn attachments(task: &Task) -> impl Iterator<Item = NetworkId> + '_ {
-    task.networks.iter().map(|attachment| attachment.network.clone())
-}
-
-fn networks(service: &Service) -> impl Iterator<Item = NetworkId> + '_ {
-    let named = service.spec.task_template.networks.iter();
-    let virtual_ips = service.endpoint.virtual_ips.iter();
-    named
-        .map(|n| NetworkId::from(n.target.as_str()))
-        .chain(virtual_ips.map(|vip| vip.network.clone()))
+fn networks(task: &Task) -> impl Iterator<Item = Topic> + '_ {
+    task.networks.iter().map(|on| Topic::Network(on.network.clone()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_raft_objects::{Attachment, TaskState};
+    use shoal_raft_objects::{Attachment, Service, TaskState};
 
     fn task(state: TaskState) -> Task {
         let mut task = Task {
@@ -175,26 +172,29 @@ mod tests {
     }
 
     fn update(old: Task, new: Task) -> Concern {
-        of(&Event::Updated {
-            old: old.into(),
-            new: new.into(),
-        })
+        of(
+            &State::default(),
+            &Event::Updated {
+                old: old.into(),
+                new: new.into(),
+            },
+        )
     }
 
     #[test]
     fn what_peers_do_not_see_of_a_task_concerns_its_node_alone() {
-        let (peers, nothing) = (BTreeSet::from([NetworkId::from("mesh")]), BTreeSet::new());
+        let peers = [Topic::Network("mesh".into())].into();
         let quiet = update(task(TaskState::Preparing), task(TaskState::Starting));
-        assert!(quiet.is_of(&"a".into(), &nothing));
-        assert!(!quiet.is_of(&"b".into(), &peers));
+        assert!(quiet.is_of(&[Topic::Node("a".into())].into()));
+        assert!(!quiet.is_of(&peers));
         for (old, new) in [
             (TaskState::Pending, TaskState::Assigned),
             (TaskState::Starting, TaskState::Running),
             (TaskState::Running, TaskState::Failed),
         ] {
             let seen = update(task(old), task(new));
-            assert!(seen.is_of(&"b".into(), &peers), "{old:?} to {new:?}");
-            assert!(!seen.is_of(&"b".into(), &nothing));
+            assert!(seen.is_of(&peers), "{old:?} to {new:?}");
+            assert!(!seen.is_of(&[Topic::Node("b".into())].into()));
         }
     }
 
@@ -208,11 +208,14 @@ mod tests {
                 target: "mesh".into(),
                 ..Default::default()
             });
-        let concern = of(&Event::Updated {
-            old: old.into(),
-            new: Service::default().into(),
-        });
-        assert!(concern.is_of(&"b".into(), &[NetworkId::from("mesh")].into()));
-        assert!(!concern.is_of(&"b".into(), &[NetworkId::from("other")].into()));
+        let concern = of(
+            &State::default(),
+            &Event::Updated {
+                old: old.into(),
+                new: Service::default().into(),
+            },
+        );
+        assert!(concern.is_of(&[Topic::Network("mesh".into())].into()));
+        assert!(!concern.is_of(&[Topic::Network("other".into())].into()));
     }
 }

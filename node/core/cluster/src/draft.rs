@@ -11,6 +11,7 @@ use shoal_raft_objects::{
 };
 use shoal_raft_store::{Outcome, State};
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Writes of one key go into one proposal: a slot's old and new task change together or not at all. The order is that
 /// of the proposals: nodes, then each service with its slots, then networks.
@@ -144,6 +145,11 @@ impl<'a> Draft<'a> {
         self.appended.extend(writes);
     }
 
+    /// How many objects were changed so far.
+    pub fn changes(&self) -> usize {
+        self.changed.len()
+    }
+
     pub fn changed_nodes(&self) -> impl Iterator<Item = NodeId> {
         self.changed
             .iter()
@@ -152,11 +158,11 @@ impl<'a> Draft<'a> {
     }
 
     /// Tasks that were created or changed, as they are now.
-    pub fn changed_tasks(&self) -> impl Iterator<Item = &Task> {
+    pub fn changed_tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.changed
             .iter()
             .filter(|(_, kind, _)| *kind == Kind::Task)
-            .filter_map(|(_, _, id)| self.state.task(&TaskId::from(id.as_str())).map(|task| &**task))
+            .filter_map(|(_, _, id)| self.state.task(&TaskId::from(id.as_str())))
     }
 
     /// The difference to the view as proposals of at most `writes_max` writes.
@@ -216,14 +222,14 @@ impl<'a> Draft<'a> {
             }),
             (Some(Object::Task(old)), Some(Object::Task(new))) if only_desired_differs(&old, &new) => {
                 Some(Write::Desired {
-                    task: new.id,
+                    task: new.id.clone(),
                     desired: new.desired,
                 })
             }
             (Some(Object::Task(old)), Some(Object::Task(new))) if only_drained_differs(&old, &new) => {
                 Some(Write::Drained {
-                    task: new.id,
-                    unheard: new.unheard,
+                    task: new.id.clone(),
+                    unheard: new.unheard.clone(),
                 })
             }
             (Some(old), Some(object)) => Some(Write::Update {

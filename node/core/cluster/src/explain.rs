@@ -53,7 +53,7 @@ fn waiting(state: &State, slot: &Slot) -> Option<WaitingReplica> {
 fn verdicts(state: &State, service: &Service) -> Vec<NodeVerdict> {
     let next = Task {
         service_id: service.id.clone(),
-        spec: service.spec.task_template.clone(),
+        spec: service.spec.task_template.clone().into(),
         ports: allocator::ports_of(service),
         ..Task::default()
     };

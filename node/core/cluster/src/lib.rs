@@ -22,6 +22,7 @@ mod explain;
 pub mod liveness;
 pub mod manager_count;
 mod memory;
+pub mod mesh;
 mod network_entries;
 pub mod orchestrator;
 mod port_options;

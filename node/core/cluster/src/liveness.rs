@@ -18,9 +18,13 @@ const LATE: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct Memory {
     since: Time,
+    /// The grace at the last look.
+    grace: Duration,
     heard: BTreeMap<NodeId, Time>,
     left: BTreeSet<NodeId>,
-    /// When the next look was due, as the last one said.
+    /// Heard of, or gone, since the last look.
+    news: BTreeSet<NodeId>,
+    /// No node is overdue before this.
     due: Option<Time>,
 }
 
@@ -29,14 +33,17 @@ impl Memory {
     pub fn new(now: Time) -> Self {
         Self {
             since: now,
+            grace: Duration::ZERO,
             heard: BTreeMap::new(),
             left: BTreeSet::new(),
+            news: BTreeSet::new(),
             due: None,
         }
     }
 
     /// The node was heard of at `at`, directly or through another manager.
     pub fn heard(&mut self, node: &NodeId, at: Time) {
+        self.news.insert(node.clone());
         self.left.remove(node);
         let last = self.heard.entry(node.clone()).or_insert(at);
         *last = at.max(*last);
@@ -44,6 +51,7 @@ impl Memory {
 
     /// The node said that it goes: it is down without any grace.
     pub fn left(&mut self, node: &NodeId) {
+        self.news.insert(node.clone());
         self.heard.remove(node);
         self.left.insert(node.clone());
     }
@@ -76,19 +84,33 @@ pub fn grace(state: &State) -> Duration {
     }
 }
 
-/// Turns nodes ready or down and says when the next of them is due.
-pub(crate) fn judge(draft: &mut Draft<'_>, memory: &mut Memory) -> Option<Time> {
+/// Turns nodes ready or down and says when the next of them is due. Until then only the `changed` ones are looked at, and
+/// those that were heard of.
+pub(crate) fn judge(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeSet<NodeId>) -> Option<Time> {
     let now = draft.now;
     let grace = grace(draft.state());
-    if memory.due.is_some_and(|due| now.since(due) > LATE) {
+    // Nodes have not heard of a shorter grace yet.
+    let shortened = grace < std::mem::replace(&mut memory.grace, grace);
+    if shortened || memory.due.is_some_and(|due| now.since(due) > LATE) {
         memory.since = now;
     }
-    let mut wake_at = None;
+    let mut wake_at = memory.due.filter(|due| now < *due);
     let mut changes: Vec<Node> = Vec::new();
     let state = draft.state();
-    memory.heard.retain(|id, _| state.node(id).is_some());
-    memory.left.retain(|id| state.node(id).is_some());
-    for node in draft.state().nodes().iter() {
+    let mut nodes = Vec::new();
+    for id in std::mem::take(&mut memory.news).union(changed) {
+        match state.node(id) {
+            Some(node) => nodes.push(node),
+            None => {
+                memory.heard.remove(id);
+                memory.left.remove(id);
+            }
+        }
+    }
+    if wake_at.is_none() {
+        nodes = state.nodes().iter().collect();
+    }
+    for node in nodes {
         let deadline = memory.deadline(node, grace);
         let alive = deadline.is_some_and(|at| now < at);
         if alive && node.status.state != NodeState::Down {
@@ -149,7 +171,7 @@ mod tests {
 
     fn look(state: &State, memory: &mut Memory, now: Now) -> NodeState {
         let mut draft = Draft::new(state, now);
-        judge(&mut draft, memory);
+        judge(&mut draft, memory, &BTreeSet::new());
         draft
             .state()
             .node(&"n".into())

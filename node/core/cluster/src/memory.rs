@@ -2,12 +2,12 @@
 //!
 //! Nothing here is needed for correctness: a new leader starts with [`Memory::new`] and comes to the same decisions.
 
-use crate::allocator::{Quarantine, is_draining};
+use crate::allocator::{Acknowledgements, Quarantine, is_draining};
 use crate::scheduler::{Failures, Fleet};
+use crate::task::{is_assigned, is_over};
 use crate::{liveness, secret_versions};
 use shoal_raft_objects::{
-    Attachment, Event, NetworkId, NodeId, NodeState, Object, ServiceId, Task, TaskId, TaskState, Time,
-    VirtualIp,
+    Attachment, Event, NetworkId, NodeId, Object, ServiceId, Task, TaskId, TaskState, Time, VirtualIp,
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,11 +26,21 @@ pub struct Memory {
     pub(crate) timers: BTreeMap<ServiceId, Time>,
     /// When earlier versions of secrets and configs are looked at again; `None` while there are none.
     pub(crate) versions_due: Option<Time>,
-    /// Tasks that have no node yet.
-    pub(crate) waiting: BTreeSet<TaskId>,
+    /// What the last step looked at: it is looked at again if a proposal is refused.
+    pub(crate) last_step: (BTreeSet<ServiceId>, BTreeSet<NodeId>),
+    /// Tasks that came further on their way to running, with nothing else changed.
+    pub(crate) starting: BTreeSet<TaskId>,
+    /// Tasks that have no addresses yet.
+    pub(crate) unaddressed: BTreeSet<TaskId>,
+    /// Nodes that may have no address on the ingress network.
+    pub(crate) unattached: BTreeSet<NodeId>,
+    /// Tasks that wait for a node.
+    pub(crate) pending: BTreeSet<(ServiceId, TaskId)>,
+    /// A node or its load has changed, so any pending task may fit now.
+    pub(crate) room_changed: bool,
     pub(crate) fleet: Fleet,
     pub(crate) failures: Failures,
-    /// When a rolling update's task was first seen running, by task.
+    /// When a rolling update's task was first seen running.
     pub(crate) running: BTreeMap<TaskId, Time>,
     /// Tasks that are to be stopped and still get new connections somewhere.
     pub(crate) draining: BTreeSet<TaskId>,
@@ -38,8 +48,7 @@ pub struct Memory {
     pub(crate) quarantine: Quarantine,
     /// The same, since the last step.
     released: Vec<(NetworkId, IpAddr)>,
-    /// Up to which log index each node's kernel has the network entries.
-    networks_applied: BTreeMap<NodeId, u64>,
+    pub(crate) acknowledgements: Acknowledgements,
     writes_max: usize,
 }
 
@@ -53,14 +62,19 @@ impl Memory {
             nodes: BTreeSet::new(),
             timers: BTreeMap::new(),
             versions_due: None,
-            waiting: BTreeSet::new(),
+            last_step: Default::default(),
+            starting: BTreeSet::new(),
+            unaddressed: BTreeSet::new(),
+            unattached: BTreeSet::new(),
+            pending: BTreeSet::new(),
+            room_changed: false,
             fleet: Fleet::default(),
             failures: Failures::default(),
             running: BTreeMap::new(),
             draining: BTreeSet::new(),
             quarantine: Quarantine::default(),
             released: Vec::new(),
-            networks_applied: BTreeMap::new(),
+            acknowledgements: Acknowledgements::default(),
             writes_max: crate::PROPOSAL_WRITES_MAX,
         }
     }
@@ -76,14 +90,14 @@ impl Memory {
             }
             Object::Node(node) => {
                 self.nodes.insert(node.id.clone());
-                self.fleet.forget(&node.id);
                 if let Event::Deleted(Object::Node(node)) = event {
-                    self.networks_applied.remove(&node.id);
                     self.release(&node.attachments);
                 }
             }
             // The history limit, the grace: settings of the cluster concern everything.
-            Object::Cluster(_) => self.rescan(),
+            Object::Cluster(new) => {
+                self.all |= !matches!(event.old(), Some(Object::Cluster(old)) if old.spec == new.spec);
+            }
             // Services may have waited for it, or lose what they had on it.
             Object::Network(_) => self.rescan(),
             object @ (Object::Secret(_) | Object::Config(_)) => {
@@ -102,7 +116,10 @@ impl Memory {
     /// One of the proposals was refused: the view was stale. Smaller proposals lose less when that happens again.
     pub fn refused(&mut self) {
         self.writes_max = (self.writes_max / 4).max(1);
-        self.rescan();
+        self.services.append(&mut self.last_step.0);
+        self.nodes.append(&mut self.last_step.1);
+        self.room_changed = true;
+        self.versions_due = self.versions_due.map(|_| Time::ZERO);
     }
 
     pub fn applied(&mut self) {
@@ -115,29 +132,36 @@ impl Memory {
 
     /// The kernel of `node` has the network entries as they are at log index `index`.
     pub fn networks_applied(&mut self, node: &NodeId, index: u64) {
-        let known = self.networks_applied.entry(node.clone()).or_default();
-        *known = (*known).max(index);
+        self.acknowledgements.advance(node, index);
     }
 
-    /// The log index up to which every node that is up knows the networks. A node that is down is not waited for: when it
-    /// returns it is told everything before it does anything.
-    pub fn acknowledged(&self, state: &State) -> u64 {
-        let up = state
-            .nodes()
-            .iter()
-            .filter(|n| n.status.state == NodeState::Ready);
-        up.map(|n| self.networks_applied.get(&n.id).copied().unwrap_or(0))
-            .min()
-            .unwrap_or(state.applied())
+    /// Marks everything in `view` as changed, and every node that may have left it unnoticed.
+    pub(crate) fn scan(&mut self, view: &State) {
+        self.timers.clear();
+        self.services.extend(view.services().iter().map(|s| s.id.clone()));
+        self.services.extend(view.services_with_tasks().cloned());
+        self.nodes.extend(view.nodes().iter().map(|n| n.id.clone()));
+        self.nodes.extend(self.acknowledgements.behind(u64::MAX).cloned());
+        self.fleet = Fleet::default();
+        self.versions_due = Some(Time::ZERO);
+        self.room_changed = true;
+        self.running.retain(|id, _| view.task(id).is_some());
+        self.unaddressed.clear();
+        self.pending.clear();
+        self.draining.clear();
+        view.tasks().iter().for_each(|task| self.enqueue(task));
     }
 
-    /// Nodes that are up and whose kernels do not have the network entries of log index `index` yet.
-    pub fn unheard(&self, state: &State, index: u64) -> Vec<NodeId> {
-        let behind = state.nodes().iter().filter(|n| {
-            n.status.state == NodeState::Ready
-                && self.networks_applied.get(&n.id).copied().unwrap_or(0) < index
-        });
-        behind.map(|n| n.id.clone()).collect()
+    /// Notes what the task waits for, if anything.
+    fn enqueue(&mut self, task: &Task) {
+        match task.status.state {
+            TaskState::New => self.unaddressed.insert(task.id.clone()),
+            TaskState::Pending => self.pending.insert((task.service_id.clone(), task.id.clone())),
+            _ => false,
+        };
+        if is_draining(task) {
+            self.draining.insert(task.id.clone());
+        }
     }
 
     /// What was given up before this view rests until every node has seen the view.
@@ -172,34 +196,33 @@ impl Memory {
     }
 
     fn observe_task(&mut self, task: &Task, event: &Event, now: Time) {
+        let old = match event.old() {
+            Some(Object::Task(old)) => Some(old),
+            _ => None,
+        };
+        let stays_wanted = |old: &Task| old.desired == task.desired && task.desired == TaskState::Running;
+        if old.is_some_and(|old| is_assigned(old) && stays_wanted(old)) && !is_over(task) {
+            self.starting.insert(task.id.clone());
+            return;
+        }
         self.services.insert(task.service_id.clone());
         if !task.node_id.is_empty() {
             self.fleet.forget(&task.node_id);
+            self.room_changed = true;
         }
-        let gone = matches!(event, Event::Deleted(_));
-        if gone || task.status.state >= TaskState::Assigned {
-            self.waiting.remove(&task.id);
-        } else {
-            self.waiting.insert(task.id.clone());
-        }
-        if gone {
-            self.running.remove(&task.id);
-            self.release(&task.networks);
-        }
-        if !gone && is_draining(task) {
-            self.draining.insert(task.id.clone());
-        } else {
-            self.draining.remove(&task.id);
-        }
-        if let Event::Updated {
-            old: Object::Task(old),
-            ..
-        } = event
-        {
-            let failed = |t: &Task| matches!(t.status.state, TaskState::Failed | TaskState::Rejected);
-            if failed(task) && !failed(old) && !task.node_id.is_empty() {
-                self.failures.note(task, now);
+        self.unaddressed.remove(&task.id);
+        self.pending.remove(&(task.service_id.clone(), task.id.clone()));
+        self.draining.remove(&task.id);
+        match event {
+            Event::Deleted(_) => {
+                self.running.remove(&task.id);
+                self.release(&task.networks);
             }
+            _ => self.enqueue(task),
+        }
+        let failed = |t: &Task| matches!(t.status.state, TaskState::Failed | TaskState::Rejected);
+        if failed(task) && old.is_some_and(|old| !failed(old)) && !task.node_id.is_empty() {
+            self.failures.note(task, now);
         }
     }
 }

@@ -1,13 +1,14 @@
 //! What one node has to know of the cluster's networks: those that its tasks are on and the one that published ports are
 //! answered on, with every endpoint there, the services, and the nodes that they are on.
+//!
+//! Every node is on the ingress network. Outside a full [`mesh`], only a node that has a task there is told of all others: any
+//! of them may pass it a client.
 
-use crate::concern::Touched;
-use crate::port_options;
-use crate::task::{is_assigned, is_over, is_wanted};
+use crate::concern::{Topic, Touched};
+use crate::task::{is_wanted, occupies};
+use crate::{mesh, port_options};
 use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry, ServiceEntry};
-use shoal_raft_objects::{
-    Attachment, NetworkEntry, NetworkId, Node, NodeId, Service, Task, TaskId, TaskState,
-};
+use shoal_raft_objects::{Attachment, NetworkEntry, NetworkId, NodeId, Service, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,13 +19,12 @@ const DATA_PATH_PORT: u16 = 4789;
 /// By [`NetworkEntry::key`].
 pub type NetworkEntries = BTreeMap<String, Arc<NetworkEntry>>;
 
-pub fn of_node(view: &State, node: &NodeId) -> NetworkEntries {
-    let visible = Visible::of(view, node);
+pub fn of_node(view: &State, visible: &Visible) -> NetworkEntries {
     let mut network_entries = BTreeMap::new();
     let mut add = |entry: NetworkEntry| {
         network_entries.insert(entry.key(), Arc::new(entry));
     };
-    let mut with_tasks: BTreeSet<&NodeId> = BTreeSet::new();
+    let mut peers = BTreeSet::from([&visible.node]);
     let mut tasks = BTreeSet::new();
     for id in &visible.networks {
         if let Some(network) = view.network(id) {
@@ -32,58 +32,42 @@ pub fn of_node(view: &State, node: &NodeId) -> NetworkEntries {
         }
         for task in view.tasks_of_network(id).filter(|task| tasks.insert(&task.id)) {
             if let Some(entry) = visible.task(task) {
-                with_tasks.insert(&task.node_id);
+                peers.insert(&task.node_id);
                 add(entry);
             }
         }
+        for service in view.services_of_network(id) {
+            visible.service(service).map(&mut add);
+        }
     }
-    for service in view.services().iter() {
-        visible.service(service).map(&mut add);
+    if visible.all_nodes {
+        peers.extend(view.nodes().iter().map(|node| &node.id));
     }
-    for peer in view.nodes().iter() {
-        visible.peer(peer, || with_tasks.contains(&peer.id)).map(&mut add);
-    }
+    peers
+        .into_iter()
+        .filter_map(|id| visible.peer(view, id))
+        .for_each(add);
     network_entries
 }
 
-/// Brings what a node was told to the present when only these tasks and services may have changed. Answers what is new or
-/// different and the keys of what is gone; nothing when all has to be looked at.
+/// Brings what a node was told to the present when only the `touched` objects may have changed. Answers what is new or
+/// different, and the keys of what is gone.
 pub fn renew(
     view: &State,
-    node: &NodeId,
+    visible: &Visible,
     network_entries: &mut NetworkEntries,
     touched: &Touched,
-) -> Option<(Vec<Arc<NetworkEntry>>, Vec<String>)> {
-    if touched.whole {
-        return None;
-    }
-    let mut visible = Visible {
-        networks: networks_told(network_entries),
-        port: port(view),
-    };
-    // Its own tasks alone can bring it to other networks.
-    let is_own = |id: &TaskId| {
-        let before = network_entries.get(&endpoint_key(id)).map(Arc::as_ref);
-        matches!(before, Some(NetworkEntry::Endpoint(before)) if before.node == *node)
-            || view.task(id).is_some_and(|task| task.node_id == *node)
-    };
-    if touched.tasks.iter().any(is_own) {
-        let told = std::mem::replace(&mut visible.networks, networks(view, node));
-        let here = visible.networks.iter().filter(|id| view.network(id).is_some());
-        if !told.iter().eq(here) {
-            return None;
-        }
-    }
+) -> (Vec<Arc<NetworkEntry>>, Vec<String>) {
     let mut now: BTreeMap<String, Option<NetworkEntry>> = BTreeMap::new();
-    let mut nodes: BTreeSet<NodeId> = BTreeSet::new();
+    // With the nodes that tasks came to or went from.
+    let mut nodes = touched.nodes.clone();
     for id in &touched.tasks {
-        let key = endpoint_key(id);
-        if let Some(NetworkEntry::Endpoint(before)) = network_entries.get(&key).map(Arc::as_ref) {
-            nodes.insert(before.node.clone());
-        }
+        let key = format!("e/{id}");
         let entry = view.task(id).and_then(|task| visible.task(task));
-        if let Some(NetworkEntry::Endpoint(endpoint)) = &entry {
-            nodes.insert(endpoint.node.clone());
+        for either in [network_entries.get(&key).map(Arc::as_ref), entry.as_ref()] {
+            if let Some(NetworkEntry::Endpoint(endpoint)) = either {
+                nodes.insert(endpoint.node.clone());
+            }
         }
         now.insert(key, entry);
     }
@@ -91,69 +75,76 @@ pub fn renew(
         let entry = view.service(id).and_then(|service| visible.service(service));
         now.insert(format!("s/{id}"), entry);
     }
+    now.extend(nodes.iter().map(|id| (format!("p/{id}"), visible.peer(view, id))));
     let (mut new, mut gone) = (Vec::new(), Vec::new());
-    let mut merge = |network_entries: &mut NetworkEntries, now: BTreeMap<String, Option<NetworkEntry>>| {
-        for (key, entry) in now {
-            match entry {
-                None if network_entries.remove(&key).is_some() => gone.push(key),
-                None => {}
-                Some(entry) if network_entries.get(&key).is_some_and(|told| **told == entry) => {}
-                Some(entry) => {
-                    let entry = Arc::new(entry);
-                    network_entries.insert(key, entry.clone());
-                    new.push(entry);
-                }
+    for (key, entry) in now {
+        match entry {
+            None if network_entries.remove(&key).is_some() => gone.push(key),
+            None => {}
+            Some(entry) if network_entries.get(&key).is_some_and(|told| **told == entry) => {}
+            Some(entry) => {
+                let entry = Arc::new(entry);
+                network_entries.insert(key, entry.clone());
+                new.push(entry);
             }
         }
-    };
-    merge(network_entries, now);
-    // Nodes that tasks came to or went from.
-    let mut peers = BTreeMap::new();
-    for id in nodes {
-        let has_tasks = || {
-            let endpoints = network_entries.range("e/".to_owned().."e0".to_owned());
-            endpoints
-                .into_iter()
-                .any(|(_, entry)| matches!(entry.as_ref(), NetworkEntry::Endpoint(e) if e.node == id))
-        };
-        let peer = view.node(&id).and_then(|peer| visible.peer(peer, has_tasks));
-        peers.insert(format!("p/{id}"), peer);
     }
-    merge(network_entries, peers);
-    Some((new, gone))
-}
-
-/// The networks among the entries.
-pub(crate) fn networks_told(network_entries: &NetworkEntries) -> BTreeSet<NetworkId> {
-    let entries = network_entries.range("n/".to_owned().."n0".to_owned());
-    entries.map(|(key, _)| NetworkId::from(&key[2..])).collect()
+    (new, gone)
 }
 
 /// What one node sees of the others: what is on its networks.
-struct Visible {
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub struct Visible {
+    node: NodeId,
     networks: BTreeSet<NetworkId>,
+    /// Also the nodes that have no task there.
+    all_nodes: bool,
     port: u16,
 }
 
 impl Visible {
-    fn of(view: &State, node: &NodeId) -> Visible {
+    pub fn of(view: &State, node: &NodeId) -> Visible {
+        let tasks = view.tasks_of_node(node).filter(|task| occupies(task));
+        let mut networks: BTreeSet<_> = tasks
+            .flat_map(|task| &task.networks)
+            .map(|on| on.network.clone())
+            .collect();
+        let mut all_nodes = mesh::is_full(view);
+        for ingress in view.node(node).into_iter().flat_map(|n| &n.attachments) {
+            all_nodes |= !networks.insert(ingress.network.clone());
+        }
         Visible {
-            networks: networks(view, node),
+            node: node.clone(),
+            networks,
+            all_nodes,
             port: port(view),
         }
     }
 
+    /// The changes that the node's session has to hear of.
+    pub fn topics(&self) -> BTreeSet<Topic> {
+        let networks = self.networks.iter().cloned().map(Topic::Network);
+        let own = Topic::Node(self.node.clone());
+        networks
+            .chain([own])
+            .chain(self.all_nodes.then_some(Topic::AnyNode))
+            .collect()
+    }
+
+    fn shows(&self, task: &Task) -> bool {
+        occupies(task) && task.networks.iter().any(|on| self.networks.contains(&on.network))
+    }
+
     fn task(&self, task: &Task) -> Option<NetworkEntry> {
-        let shown = is_assigned(task) && !is_over(task);
-        let on = |attachment: &Attachment| self.networks.contains(&attachment.network);
-        (shown && task.networks.iter().any(on))
+        self.shows(task)
             .then(|| NetworkEntry::Endpoint(endpoint(task, |id| self.networks.contains(id))))
     }
 
-    /// Also one without addresses of its own there, if it has tasks there.
-    fn peer(&self, peer: &Node, has_tasks: impl FnOnce() -> bool) -> Option<NetworkEntry> {
+    fn peer(&self, view: &State, id: &NodeId) -> Option<NetworkEntry> {
+        let peer = view.node(id)?;
         let attachments = on(&self.networks, &peer.attachments);
-        (!attachments.is_empty() || has_tasks()).then(|| {
+        let by_address = !attachments.is_empty() && (self.all_nodes || *id == self.node);
+        (by_address || view.tasks_of_node(id).any(|task| self.shows(task))).then(|| {
             NetworkEntry::Peer(PeerEntry {
                 node: peer.id.clone(),
                 name: peer.description.hostname.clone(),
@@ -174,21 +165,6 @@ fn port(view: &State) -> u16 {
     let port = view.cluster().map_or(0, |c| c.data_path_port);
     let port = u16::try_from(port).ok().filter(|p| *p > 0);
     port.unwrap_or(DATA_PATH_PORT)
-}
-
-fn endpoint_key(task: &TaskId) -> String {
-    format!("e/{task}")
-}
-
-fn networks(view: &State, node: &NodeId) -> BTreeSet<NetworkId> {
-    let own = view.node(node).into_iter().flat_map(|n| &n.attachments);
-    let of_tasks = view
-        .tasks_of_node(node)
-        .filter(|task| is_assigned(task) && !is_over(task))
-        .flat_map(|task| &task.networks);
-    own.chain(of_tasks)
-        .map(|attachment| attachment.network.clone())
-        .collect()
 }
 
 /// As nodes see it that are `on` some of its networks.

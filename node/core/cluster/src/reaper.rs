@@ -11,6 +11,9 @@ use std::sync::Arc;
 /// that have ended, until the slot has `limit` tasks (a negative limit keeps everything).
 pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
     let tasks: Vec<Arc<Task>> = draft.state().tasks_of_service(service).cloned().collect();
+    if tasks.iter().all(|task| is_wanted(task)) {
+        return;
+    }
     let service = draft.state().service(service).cloned();
     let specs = service
         .iter()

@@ -72,8 +72,7 @@ pub fn may_remove(members: &dyn Members, node: &Node, force: bool) -> Result<(),
 /// The members that remain have a majority that can be reached.
 pub fn keeps_quorum(view: &State, members: &dyn Members, removed: RaftId) -> bool {
     let reachable = view
-        .nodes()
-        .iter()
+        .managers()
         .filter_map(|n| n.manager.as_ref())
         .filter(|m| m.raft_id != removed && members.votes(m.raft_id) && members.is_reachable(m.raft_id))
         .count();

@@ -5,81 +5,96 @@ use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::{allocator, liveness, orchestrator, scheduler, secret_versions};
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{IdSource, Now, ServiceId, Time};
+use shoal_raft_objects::{IdSource, NodeId, NodeState, Now, Task, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
+
+/// A step takes up no further service once it has changed so many objects. The others are left to the next step.
+const CHANGES_MAX: usize = 2_000;
 
 /// Decides over `view` at `now`, by both clocks. The view must contain every proposal of the steps before (each applied or refused),
 /// or two steps would decide the same thing twice.
 pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dyn IdSource) -> Decision {
     let mut draft = Draft::new(view, now);
-    let mut wake_at = liveness::judge(&mut draft, &mut memory.liveness);
-    memory.quarantine_released(view.applied());
-    let acknowledged = memory.acknowledged(view);
-    let mut quarantine = std::mem::take(&mut memory.quarantine);
-    let mut pools = allocator::Pools::new(&mut quarantine, acknowledged);
-    allocator::nodes(&mut draft, &mut pools);
-    for object in draft.changed_nodes() {
-        memory.nodes.insert(object);
-    }
     let full = std::mem::take(&mut memory.all);
-    let services = due(&draft, memory, full);
-    for id in &services {
-        allocator::allocate(&mut draft, &mut pools, id);
-        match orchestrator::reconcile(&mut draft, id, memory, ids) {
-            Some(at) => memory.timers.insert(id.clone(), at),
-            None => memory.timers.remove(id),
-        };
-    }
     if full {
-        memory.fleet = scheduler::Fleet::default();
-        memory.waiting = waiting(view);
-        memory.draining = view
-            .tasks()
-            .iter()
-            .filter(|task| allocator::is_draining(task))
-            .map(|task| task.id.clone())
-            .collect();
+        memory.scan(view);
     }
-    allocator::attach(&mut draft, &memory.waiting_for_addresses(view), &mut pools);
+    let mut nodes = std::mem::take(&mut memory.nodes);
+    let mut wake_at = liveness::judge(&mut draft, &mut memory.liveness, &nodes);
+    nodes.extend(draft.changed_nodes());
+    note_nodes(view, draft.state(), memory, &nodes);
+
+    memory.quarantine_released(view.applied());
+    let acknowledged = memory.acknowledgements.lowest().unwrap_or(view.applied());
+    let mut quarantine = std::mem::take(&mut memory.quarantine);
+    let mut pools = allocator::Pools::new(view, &mut quarantine, acknowledged);
+    allocator::nodes(&mut draft, &mut pools, &mut memory.unattached);
+    nodes.extend(draft.changed_nodes());
+
+    if !full {
+        mark_services(&draft, memory, &nodes);
+    }
+    let mut services = BTreeSet::new();
+    while draft.changes() < CHANGES_MAX
+        && let Some(id) = memory.services.pop_first()
+    {
+        allocator::allocate(&mut draft, &mut pools, &id);
+        match orchestrator::reconcile(&mut draft, &id, &mut memory.running, ids) {
+            Some(at) => memory.timers.insert(id.clone(), at),
+            None => memory.timers.remove(&id),
+        };
+        services.insert(id);
+    }
+    if !memory.services.is_empty() {
+        wake_at = Some(draft.now);
+    }
+    allocator::attach(&mut draft, &memory.unaddressed, &mut pools);
     allocator::forget_deleted(&mut draft);
     memory.quarantine = quarantine;
     wake_at = earliest(wake_at, allocator::drain(&mut draft, memory));
-    scheduler::place(&mut draft, memory);
+    scheduler::place(&mut draft, memory, &services);
     wake_at = earliest(wake_at, memory.timers.values().min().copied());
-    if full || memory.versions_due.is_some_and(|at| at <= draft.now) {
+    if memory.versions_due.is_some_and(|at| at <= draft.now) {
         let (writes, due) = secret_versions::rollout::decide(view, draft.now);
         draft.append(writes);
         memory.versions_due = due;
     }
+    memory.last_step = (services, nodes);
     Decision {
         proposals: draft.finish(memory.writes_max()),
         wake_at: earliest(wake_at, memory.versions_due),
     }
 }
 
-/// The services to look at: those that changed, those whose time has come, and all that a changed node may concern.
-fn due(draft: &Draft<'_>, memory: &mut Memory, full: bool) -> BTreeSet<ServiceId> {
-    let state = draft.state();
-    let mut services = std::mem::take(&mut memory.services);
-    let nodes = std::mem::take(&mut memory.nodes);
-    if full {
-        memory.timers.clear();
-        services.extend(state.services().iter().map(|s| s.id.clone()));
-        services.extend(state.services_with_tasks().cloned());
-        return services;
+/// Tells the allocator and the scheduler of the nodes that changed.
+fn note_nodes(view: &State, draft: &State, memory: &mut Memory, nodes: &BTreeSet<NodeId>) {
+    for id in nodes {
+        // In either, since the proposal that changes it may be refused.
+        let mut known = [view, draft].into_iter().filter_map(|state| state.node(id));
+        match view.node(id) {
+            Some(_) => memory
+                .acknowledgements
+                .set_up(id, known.any(|node| node.status.state == NodeState::Ready)),
+            None => memory.acknowledgements.forget(id),
+        }
+        memory.unattached.insert(id.clone());
+        memory.fleet.forget(id);
+        memory.room_changed = true;
     }
-    let now = draft.now;
-    services.extend(
-        memory
-            .timers
-            .iter()
-            .filter(|(_, at)| **at <= now)
-            .map(|(id, _)| id.clone()),
-    );
-    for node in &nodes {
-        services.extend(state.tasks_of_node(node).map(|task| task.service_id.clone()));
-    }
+}
+
+/// Adds the services whose time has come, and those that a changed node or a starting task may concern.
+fn mark_services(draft: &Draft<'_>, memory: &mut Memory, nodes: &BTreeSet<NodeId>) {
+    let (state, services) = (draft.state(), &mut memory.services);
+    let due = memory.timers.iter().filter(|(_, at)| **at <= draft.now);
+    services.extend(due.map(|(id, _)| id.clone()));
+    let starting = std::mem::take(&mut memory.starting)
+        .into_iter()
+        .filter_map(|id| state.task(&id));
+    let awaited = starting.filter(|task| is_awaited(state, task));
+    let on_nodes = nodes.iter().flat_map(|node| state.tasks_of_node(node));
+    services.extend(awaited.chain(on_nodes).map(|task| task.service_id.clone()));
     if !nodes.is_empty() {
         let per_node = state
             .services()
@@ -87,15 +102,14 @@ fn due(draft: &Draft<'_>, memory: &mut Memory, full: bool) -> BTreeSet<ServiceId
             .filter(|s| matches!(s.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob));
         services.extend(per_node.map(|s| s.id.clone()));
     }
-    services
 }
 
-fn waiting(view: &State) -> BTreeSet<shoal_raft_objects::TaskId> {
-    view.tasks()
-        .iter()
-        .filter(|task| task.status.state < shoal_raft_objects::TaskState::Assigned)
-        .map(|task| task.id.clone())
-        .collect()
+/// Whether anything follows from the start of this task. Nothing does for the first task of a replica outside an update.
+fn is_awaited(state: &State, task: &Task) -> bool {
+    let service = state.service(&task.service_id);
+    task.by_update
+        || service.is_none_or(|service| service.spec_version != task.spec_version)
+        || orchestrator::replica_tasks(state, task).nth(1).is_some()
 }
 
 pub(crate) fn earliest(a: Option<Time>, b: Option<Time>) -> Option<Time> {

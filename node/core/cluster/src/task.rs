@@ -58,7 +58,7 @@ pub(crate) fn new(service: &Service, slot: u64, node: NodeId, wall: Time, ids: &
         },
         slot,
         node_id: node,
-        spec: service.spec.task_template.clone(),
+        spec: service.spec.task_template.clone().into(),
         spec_version: service.spec_version,
         desired: if job {
             TaskState::Complete

@@ -49,21 +49,9 @@ impl Services for Control {
         if spec.name.is_empty() {
             spec.name = self.free_name().await?;
         }
-        let state = self.manager.ledger.current().await?;
-        super::networks::resolve(&state, &mut spec)?;
-        check(&self.manager.ledger, &state, &spec, None).await?;
         let id = ServiceId::draw(&mut Ids);
-        let endpoint = endpoint(&state, &id, &spec, &Default::default())?;
-        let service = Service {
-            id: id.clone(),
-            spec,
-            endpoint,
-            ..Default::default()
-        };
-        self.manager
-            .ledger
-            .write(vec![Write::Create(service.into())])
-            .await?;
+        let decide = |state| self.creation(state, &id, spec.clone());
+        self.manager.ledger.decide_and_write(decide).await?;
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
             warnings: Slice::nil(),
@@ -76,12 +64,60 @@ impl Services for Control {
         options: UpdateService,
         spec: api::ServiceSpec,
     ) -> Result<api::ServiceUpdateResponse> {
+        let decide = |state| self.change(state, id, &options, spec.clone());
+        self.manager.ledger.decide_and_write(decide).await?;
+        Ok(api::ServiceUpdateResponse {
+            warnings: Slice::nil(),
+        })
+    }
+
+    async fn explain_service(&self, id: &str) -> Result<api::ServiceExplanation> {
         let state = self.manager.ledger.current().await?;
+        Ok(explain(&state, find_service(&state, id)?.as_ref()))
+    }
+
+    async fn remove_service(&self, id: &str) -> Result<()> {
+        let state = self.manager.ledger.current().await?;
+        let service = find_service(&state, id)?;
+        let write = Write::Delete {
+            kind: Kind::Service,
+            id: service.id.to_string(),
+            touched: None,
+        };
+        self.manager.ledger.write(vec![write]).await?;
+        Ok(())
+    }
+}
+
+impl Control {
+    async fn creation(&self, state: State, id: &ServiceId, mut spec: ServiceSpec) -> Result<Write> {
+        super::networks::resolve(&state, &mut spec)?;
+        check(&self.manager.ledger, &state, &spec, None).await?;
+        let service = Service {
+            id: id.clone(),
+            endpoint: endpoint(&state, id, &spec, &Default::default())?,
+            spec,
+            ..Default::default()
+        };
+        Ok(Write::Create(service.into()))
+    }
+
+    async fn change(
+        &self,
+        state: State,
+        id: &str,
+        options: &UpdateService,
+        spec: ServiceSpec,
+    ) -> Result<Write> {
         let service = find_service(&state, id)?;
         let mut changed = Service::clone(&service);
         match options.rollback.as_str() {
             "" | "none" => {
-                let auth = convert::pull_auth(options.registry_auth, &options.registry_auth_from, &service)?;
+                let auth = convert::pull_auth(
+                    options.registry_auth.clone(),
+                    &options.registry_auth_from,
+                    &service,
+                )?;
                 let mut spec = convert::spec_from(spec, auth)?;
                 super::networks::resolve(&state, &mut spec)?;
                 check(&self.manager.ledger, &state, &spec, Some(&service.spec)).await?;
@@ -115,35 +151,12 @@ impl Services for Control {
             }
             other => return Err(Error::invalid(format!("unrecognized rollback option {other}"))),
         }
-        let write = Write::Spec {
+        Ok(Write::Spec {
             object: changed.into(),
             version: options.version,
-        };
-        self.manager.ledger.write(vec![write]).await?;
-        Ok(api::ServiceUpdateResponse {
-            warnings: Slice::nil(),
         })
     }
 
-    async fn explain_service(&self, id: &str) -> Result<api::ServiceExplanation> {
-        let state = self.manager.ledger.current().await?;
-        Ok(explain(&state, find_service(&state, id)?.as_ref()))
-    }
-
-    async fn remove_service(&self, id: &str) -> Result<()> {
-        let state = self.manager.ledger.current().await?;
-        let service = find_service(&state, id)?;
-        let write = Write::Delete {
-            kind: Kind::Service,
-            id: service.id.to_string(),
-            touched: None,
-        };
-        self.manager.ledger.write(vec![write]).await?;
-        Ok(())
-    }
-}
-
-impl Control {
     /// A name for a service that nobody named, as Docker's daemon gives one.
     async fn free_name(&self) -> Result<String> {
         let state = self.manager.ledger.current().await?;
@@ -218,10 +231,7 @@ pub(super) fn find_service(state: &State, asked: &str) -> Result<Arc<Service>> {
     if let Some(service) = state.service_named(asked) {
         return Ok(service.clone());
     }
-    let prefixed = state
-        .services()
-        .iter()
-        .filter(|s| !asked.is_empty() && s.id.as_str().starts_with(asked));
+    let prefixed = state.services().with_prefix(asked).filter(|_| !asked.is_empty());
     only("service", asked, prefixed.cloned().collect())
 }
 

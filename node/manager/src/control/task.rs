@@ -31,15 +31,23 @@ impl Tasks for Control {
         )?;
         let state = self.manager.ledger.current().await?;
         known_values(&filters, "desired-state", &STATES)?;
-        let service_id = |asked| Ok(find_service(&state, asked)?.id.to_string());
-        let services: BTreeSet<String> = filters.get("service").map(service_id).collect::<Result<_>>()?;
-        let node_id = |asked| Ok(self.find_node(&state, asked)?.id.to_string());
-        let nodes: BTreeSet<String> = filters.get("node").map(node_id).collect::<Result<_>>()?;
-        let listed = state.tasks().iter().filter(|task| {
+        let service_id = |asked| Ok(find_service(&state, asked)?.id.clone());
+        let services: BTreeSet<_> = filters.get("service").map(service_id).collect::<Result<_>>()?;
+        let node_id = |asked| Ok(self.find_node(&state, asked)?.id.clone());
+        let nodes: BTreeSet<_> = filters.get("node").map(node_id).collect::<Result<_>>()?;
+        let mut found: Vec<_> = match (services.is_empty(), nodes.is_empty()) {
+            (true, true) => state.tasks().iter().collect(),
+            (false, true) => services
+                .iter()
+                .flat_map(|id| state.tasks_of_service(id))
+                .collect(),
+            (_, false) => nodes.iter().flat_map(|id| state.tasks_of_node(id)).collect(),
+        };
+        found.sort_by_key(|task| &task.id);
+        let listed = found.into_iter().filter(|task| {
             // Docker does not list users' own containers that are attached to networks.
             task.attached.is_none()
-                && (services.is_empty() || services.contains(task.service_id.as_str()))
-                && (nodes.is_empty() || nodes.contains(task.node_id.as_str()))
+                && (services.is_empty() || services.contains(&task.service_id))
                 && wanted(&state, task, &filters)
         });
         Ok(listed.map(|task| convert(&state, task)).collect())
@@ -72,19 +80,12 @@ pub(super) fn find_task(state: &State, asked: &str) -> Result<Arc<Task>> {
     if let Some(task) = state.task(&TaskId::from(asked)) {
         return Ok(task.clone());
     }
-    let named: Vec<_> = state
-        .tasks()
-        .iter()
-        .filter(|t| t.name() == asked)
-        .cloned()
-        .collect();
-    if !named.is_empty() {
-        return only("task", asked, named);
+    // A task's name ends in its id.
+    let named = asked.rsplit_once('.').and_then(|(_, id)| state.task(&id.into()));
+    if let Some(task) = named.filter(|task| task.name() == asked) {
+        return Ok(task.clone());
     }
-    let prefixed = state
-        .tasks()
-        .iter()
-        .filter(|t| !asked.is_empty() && t.id.as_str().starts_with(asked));
+    let prefixed = state.tasks().with_prefix(asked).filter(|_| !asked.is_empty());
     only("task", asked, prefixed.cloned().collect())
 }
 
@@ -100,7 +101,7 @@ fn wanted(state: &State, task: &Task, filters: &Filters) -> bool {
         service.is_some_and(|service| !is_dirty(service, task, node))
     };
     filters.matches_prefix("id", task.id.as_str())
-        && filters.matches_prefix("name", &task.name())
+        && (!filters.contains("name") || filters.matches_prefix("name", &task.name()))
         && filters.matches("desired-state", desired)
         && (!filters.contains("_up-to-date")
             || filters.matches("_up-to-date", if up_to_date() { "true" } else { "false" }))
@@ -123,7 +124,7 @@ mod tests {
         let task = Task {
             id: "t".into(),
             service_id: "s".into(),
-            spec: service.spec.task_template.clone(),
+            spec: service.spec.task_template.clone().into(),
             spec_version: 1,
             ..Task::default()
         };

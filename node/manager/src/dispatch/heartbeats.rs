@@ -127,7 +127,10 @@ impl Heartbeats {
         let mut heard = self.heard.lock();
         let known = heard.networks_applied.entry(node.clone()).or_default();
         *known = (*known).max(index);
-        drop(heard);
+    }
+
+    /// The leader waits for what was heard.
+    pub fn hurry(&self) {
         self.urgent.notify_one();
     }
 
@@ -183,9 +186,7 @@ impl Heartbeats {
             }
             let applied = ledger.state().applied();
             self.freshness.lock().told(applied, applied, at);
-            if self.has_changes(ledger) {
-                self.judge.notify_one();
-            }
+            self.wake_leader(ledger);
             return Outcome::Accepted { removed: Vec::new() };
         }
         let Some(leader) = leadership.leader.filter(|l| l.id != me) else {
@@ -234,6 +235,13 @@ impl Heartbeats {
             Outcome::Refused
         } else {
             Outcome::Unreached
+        }
+    }
+
+    /// On the leader: wakes its loop if anything follows from what was heard.
+    pub fn wake_leader(&self, ledger: &Ledger) {
+        if self.has_changes(ledger) {
+            self.judge.notify_one();
         }
     }
 

@@ -1,10 +1,9 @@
 //! What managers send in sessions, made from the cluster's objects.
 
-use super::session::managers;
-use shoal_api_wire::dispatcher::{Change, Manager, Managers, Welcome, change};
-use shoal_node_core_cluster::assignments;
+use shoal_api_wire::dispatcher::{Change, Manager, Managers, Peer, Peers, Welcome, change};
+use shoal_node_core_cluster::{assignments, mesh};
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Cluster, codec};
+use shoal_raft_objects::{Cluster, NodeId, codec};
 use std::time::Duration;
 use tonic::Status;
 
@@ -23,7 +22,7 @@ pub fn welcome(state: &State, grace: Duration) -> Welcome {
         // Nothing in it can fail to be encoded.
         cluster: codec::encode(&shown).unwrap_or_default().into(),
         nodes: state.nodes().len() as u64,
-        managers: managers(state).len() as u64,
+        managers: state.managers().count() as u64,
         heartbeat_ms: u64::try_from(spec.heartbeat_period / 1_000_000).unwrap_or(1000),
         grace_ms: u64::try_from(grace.as_millis()).unwrap_or(u64::MAX),
         worker_forwarding: spec.worker_forwarding,
@@ -61,7 +60,7 @@ pub fn assignment(change: assignments::Change) -> Result<(Change, usize), Status
 }
 
 pub(super) fn manager_list(state: &State) -> Managers {
-    let managers = state.nodes().iter().filter_map(|node| {
+    let managers = state.managers().filter_map(|node| {
         Some(Manager {
             addr: node.manager.as_ref()?.addr.clone(),
             node_id: node.id.to_string(),
@@ -70,5 +69,17 @@ pub(super) fn manager_list(state: &State) -> Managers {
     });
     Managers {
         managers: managers.collect(),
+    }
+}
+
+pub(super) fn image_peers(state: &State, node: &NodeId) -> Peers {
+    let peers = mesh::image_peers(state, node).into_iter().filter_map(|peer| {
+        Some(Peer {
+            addr: peer.images_peer()?.to_owned(),
+            node_id: peer.id.to_string(),
+        })
+    });
+    Peers {
+        peers: peers.collect(),
     }
 }

@@ -1,10 +1,11 @@
 //! Tells sessions, and the engine's event stream, what has changed.
 
-use super::Sessions;
+use super::sessions::{News, Sessions};
 use crate::control::convert::node::{availability, role, state};
 use crate::host::Events;
 use crate::ids::now;
-use shoal_node_core_cluster::concern;
+use shoal_node_core_cluster::concern::{self, Concern};
+use shoal_node_core_cluster::mesh;
 use shoal_raft_consensus::{Change, Watcher};
 use shoal_raft_objects::{Event, Network, Node, Object, Service};
 use std::collections::BTreeMap;
@@ -20,31 +21,34 @@ pub(crate) async fn run(
     cluster_changed: Arc<Notify>,
     stop: CancellationToken,
 ) {
-    loop {
-        let change = tokio::select! {
-            () = stop.cancelled() => return,
-            change = watcher.next() => change,
+    let mut full_mesh = None;
+    while stop.run_until_cancelled(watcher.changed()).await == Some(true) {
+        let (view, changes) = watcher.drain();
+        let mut news = News {
+            index: view.applied(),
+            ..News::default()
         };
-        match change {
-            None => return,
-            Some(Change::Lagged(_)) => {
-                sessions.wake_all();
-                cluster_changed.notify_one();
-            }
-            Some(Change::Events {
-                index,
-                events: happened,
-            }) => {
-                let concerns: Vec<_> = happened.iter().map(concern::of).collect();
-                sessions.happened(index, &concerns);
-                for event in happened.iter() {
-                    emit(events.as_ref(), event);
-                    if let Object::Cluster(_) = event.object() {
-                        cluster_changed.notify_one();
-                    }
-                }
+        let is_full = mesh::is_full(&view);
+        let mut everything = full_mesh.replace(is_full) != Some(is_full);
+        for change in changes {
+            let Change::Events { events: happened, .. } = change else {
+                everything = true;
+                continue;
+            };
+            for event in happened.iter() {
+                news.concerns.push(concern::of(&view, event));
+                news.awaited |= concern::is_awaited(event);
+                news.overview |= matches!(event.object(), Object::Node(_));
+                everything |= matches!(event.object(), Object::Cluster(_));
+                emit(events.as_ref(), event);
             }
         }
+        if everything {
+            news.concerns = vec![Concern::All];
+            (news.awaited, news.overview) = (true, true);
+            cluster_changed.notify_one();
+        }
+        sessions.publish(&news);
     }
 }
 

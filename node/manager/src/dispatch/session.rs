@@ -6,16 +6,16 @@ use super::sessions::{Entry, Out};
 use crate::authority::rotation;
 use crate::manager::Manager;
 use shoal_api_wire::dispatcher::{
-    Acked, Alive, Assignments, FromAgent, FromManager, Managers, Peer, Peers, Renew, Welcome, from_agent,
+    Acked, Alive, Assignments, FromAgent, FromManager, Managers, Peers, Renew, Welcome, from_agent,
     from_manager,
 };
 use shoal_api_wire::removed;
 use shoal_node_core_cluster::assignments::{self, Set};
-use shoal_node_core_cluster::concern::Touched;
+use shoal_node_core_cluster::concern::Topic;
 use shoal_node_core_cluster::liveness;
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{NetworkId, TaskId, TaskStatus, codec};
+use shoal_raft_objects::{TaskId, TaskStatus, codec};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,6 +26,8 @@ use tonic::{Status, Streaming};
 const GREETING: Duration = Duration::from_secs(5);
 /// Bytes of assignments in one message, about.
 const CHUNK_BYTES: usize = 1 << 20;
+/// An update that takes less needs no pause after it.
+const REST_MIN: Duration = Duration::from_micros(200);
 /// Changes that come fast wait no longer than this for each other.
 const REST_MAX: Duration = Duration::from_millis(100);
 
@@ -63,6 +65,9 @@ pub(crate) async fn run(
         sent: Set::default(),
         managers: Managers::default(),
         peers: None,
+        topics: BTreeSet::new(),
+        overview_index: None,
+        grace: Duration::ZERO,
         greeting: None,
         described: None,
         complete: false,
@@ -77,7 +82,7 @@ pub(crate) async fn run(
         () = entry.over.cancelled() => Err(Status::unavailable("the session has moved on")),
         ended = session.converse(&mut incoming, &entry, &addr) => ended,
     };
-    manager.sessions.close(&node, &entry);
+    manager.sessions.close(&node, &entry, &session.topics);
     if let Err(status) = ended {
         tracing::debug!(%node, %status, "session ended");
         // Not awaited: an agent that does not listen is gone.
@@ -91,7 +96,11 @@ struct Session {
     out: Out,
     sent: Set,
     managers: Managers,
-    peers: Option<Vec<(String, String)>>,
+    peers: Option<Peers>,
+    topics: BTreeSet<Topic>,
+    /// As of which log index the greeting, the managers and the peers are.
+    overview_index: Option<u64>,
+    grace: Duration,
     greeting: Option<Welcome>,
     described: Option<Described>,
     complete: bool,
@@ -110,7 +119,7 @@ impl Session {
     async fn converse(
         &mut self,
         incoming: &mut Streaming<FromAgent>,
-        entry: &Entry,
+        entry: &Arc<Entry>,
         addr: &str,
     ) -> Result<(), Status> {
         let first = tokio::time::timeout(GREETING, incoming.message())
@@ -121,38 +130,34 @@ impl Session {
         };
         self.described(&hello.description, addr)?;
         self.manager.heartbeats.came(&self.caller.node);
-        let mut grace = self.update(&Touched::everything(), 0).await?;
-        // Whatever happened since is told again.
-        entry.unseen.told(self.on());
-        entry.wake.notify_one();
+        self.update(entry).await?;
         let mut heard = Instant::now();
         // What is made anew for each change takes its time when there is much of it; changes meanwhile are taken together.
-        let mut rested = Instant::now();
-        let mut due = false;
+        let mut rest = None;
         loop {
             tokio::select! {
-                message = incoming.message() => match message? {
-                    None => return Ok(()),
-                    Some(message) => {
-                        heard = Instant::now();
-                        self.hear(message, addr).await?;
+                // What has arrived counts before the silence does: it may be this manager that was slow.
+                biased;
+                () = entry.wake.notified(), if rest.is_none() => {
+                    let (began, grace) = (Instant::now(), self.grace);
+                    self.update(entry).await?;
+                    let took = began.elapsed();
+                    rest = (took > REST_MIN).then(|| Instant::now() + (took * 2).min(REST_MAX));
+                    if self.grace != grace {
+                        heard = began;
                     }
-                },
-                () = entry.wake.notified(), if !due => match entry.unseen.idle() {
-                    Some(index) => self.unconcerned(index),
-                    None => due = true,
-                },
-                () = tokio::time::sleep_until(rested), if due => {
-                    due = false;
-                    let began = Instant::now();
-                    let (touched, seen) = entry.unseen.take();
-                    grace = self.update(&touched.unwrap_or_default(), seen).await?;
-                    if entry.unseen.told(self.on()) {
+                }
+                () = tokio::time::sleep_until(rest.unwrap_or(heard)), if rest.is_some() => rest = None,
+                message = incoming.message() => {
+                    let Some(message) = message? else { return Ok(()) };
+                    heard = Instant::now();
+                    if let Some(from_agent::Message::Heartbeat(_)) = message.message {
+                        // Changes that are not urgent for this node wake nobody, and are caught up with here.
                         entry.wake.notify_one();
                     }
-                    rested = Instant::now() + (began.elapsed() * 2).min(REST_MAX);
+                    self.hear(message, addr).await?;
                 }
-                () = tokio::time::sleep_until(heard + grace) => {
+                () = tokio::time::sleep_until(heard + self.grace) => {
                     return Err(Status::deadline_exceeded("the agent was silent for too long"));
                 }
             }
@@ -198,24 +203,37 @@ impl Session {
         Ok(())
     }
 
-    /// Nothing up to this index concerns the node.
-    fn unconcerned(&mut self, index: u64) {
-        if self.complete {
-            self.sent.index = self.sent.index.max(index);
-            self.tell_acknowledged();
-        }
-    }
-
-    /// The networks that the node was told of.
-    fn on(&self) -> BTreeSet<NetworkId> {
-        self.sent.networks()
-    }
-
-    /// Sends whatever differs from what was sent before, as far as it was touched up to log index `seen`. Answers the grace that
-    /// holds now.
-    async fn update(&mut self, touched: &Touched, seen: u64) -> Result<Duration, Status> {
+    /// Sends whatever differs from what was sent before.
+    async fn update(&mut self, entry: &Arc<Entry>) -> Result<(), Status> {
+        let (touched, seen) = self.manager.sessions.take(entry);
+        let overview_index = self.manager.sessions.overview_index();
         let state = self.manager.ledger.state();
-        let grace = liveness::grace(&state);
+        if self.overview_index.replace(overview_index) != Some(overview_index) {
+            self.send_overview(&state).await?;
+        }
+        if !self.complete {
+            self.sent = assignments::of_node(&state, &self.caller.node);
+            self.assign(self.sent.complete(), self.sent.index, true).await?;
+            self.complete = true;
+        } else {
+            let touched = touched.unwrap_or_default();
+            let changes = assignments::renew(&state, &self.caller.node, &mut self.sent, &touched, seen);
+            if !changes.is_empty() {
+                self.assign(changes, self.sent.index, false).await?;
+            }
+        }
+        self.tell_acknowledged();
+        let topics = self.sent.topics();
+        if topics != self.topics {
+            self.manager.sessions.subscribe(entry, &self.topics, &topics);
+            self.topics = topics;
+        }
+        Ok(())
+    }
+
+    /// What the node has to know of the cluster and of other nodes.
+    async fn send_overview(&mut self, state: &State) -> Result<(), Status> {
+        self.grace = liveness::grace(state);
         let Some(node) = state.node(&self.caller.node) else {
             // A replica that lags behind may not know it yet; one that did know it says that it was removed.
             if self.complete {
@@ -223,7 +241,7 @@ impl Session {
             }
             return Err(Status::unavailable("this manager does not know the node yet"));
         };
-        let greeting = messages::welcome(&state, grace);
+        let greeting = messages::welcome(state, self.grace);
         let mut outdated = node.role != self.caller.role;
         if self.greeting.as_ref() != Some(&greeting) {
             // The roots are part of the greeting, so they can only have changed with it.
@@ -234,44 +252,23 @@ impl Session {
                 .await?;
             self.greeting = Some(greeting);
         }
-        let managers = messages::manager_list(&state);
+        let managers = messages::manager_list(state);
         if managers != self.managers {
             self.send(from_manager::Message::Managers(managers.clone()))
                 .await?;
             self.managers = managers;
         }
         // Before the tasks, which may need their images from them.
-        let peers: Vec<_> = (state.nodes().iter())
-            .filter_map(|n| Some((n.id.to_string(), n.images_peer()?.to_owned())))
-            .collect();
+        let peers = messages::image_peers(state, &node.id);
         if self.peers.as_ref() != Some(&peers) {
-            let list = peers.iter().map(|(node_id, addr)| Peer {
-                node_id: node_id.clone(),
-                addr: addr.clone(),
-            });
-            let list = Peers {
-                peers: list.collect(),
-            };
-            self.send(from_manager::Message::Peers(list)).await?;
+            self.send(from_manager::Message::Peers(peers.clone())).await?;
             self.peers = Some(peers);
         }
         if outdated && !self.renewing {
             self.renewing = true;
             self.send(from_manager::Message::Renew(Renew {})).await?;
         }
-        if !self.complete {
-            let set = assignments::of_node(&state, &self.caller.node);
-            self.assign(set.complete(), set.index, true).await?;
-            self.complete = true;
-            self.sent = set;
-            return Ok(grace);
-        }
-        let changes = assignments::renew(&state, &self.caller.node, &mut self.sent, touched, seen);
-        if !changes.is_empty() {
-            self.assign(changes, self.sent.index, false).await?;
-        }
-        self.tell_acknowledged();
-        Ok(grace)
+        Ok(())
     }
 
     /// A node that has carried out all that was sent to it knows the networks as they are in the state that was looked at
@@ -282,8 +279,11 @@ impl Session {
             false => self.acknowledged,
         };
         if index > self.told {
-            self.told = index;
             self.manager.heartbeats.networks_applied(&self.caller.node, index);
+            if self.told < self.manager.sessions.awaited() {
+                self.manager.heartbeats.hurry();
+            }
+            self.told = index;
         }
     }
 
@@ -349,8 +349,7 @@ impl Session {
 
 pub(crate) fn managers(state: &State) -> Vec<(String, String)> {
     let managers = state
-        .nodes()
-        .iter()
+        .managers()
         .filter_map(|n| Some((n.id.to_string(), n.manager.as_ref()?.addr.clone())));
     managers.collect()
 }

@@ -3,14 +3,22 @@
 use crate::dispatch::reports::until;
 use crate::ids::Ids;
 use crate::manager::Manager;
-use shoal_node_core_cluster::{Memory, step};
+use futures_util::{StreamExt, stream};
+use shoal_node_core_cluster::{Decision, Memory, step};
 use shoal_raft_consensus::{Change, ProposeError, State, Watcher};
-use shoal_raft_objects::{Proposal, Time, Write};
+use shoal_raft_objects::{Now, Proposal, Time, Write};
 use std::time::Duration;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 /// Everything is looked at anew so often, should ever an event have been missed.
 const SCAN_EVERY: Duration = Duration::from_secs(30);
+/// The same in a large cluster, for each of its objects.
+const SCAN_PER_OBJECT: Duration = Duration::from_millis(3);
+/// With more objects a step may take so long that it must not run on a thread of the runtime.
+const INLINE_OBJECTS_MAX: usize = 5_000;
+/// Proposals of a step that are under way at once. A user's write waits behind no more than these.
+const IN_FLIGHT: usize = 4;
 /// After a refusal the view is a moment old at most; the pause only keeps a bug from burning a core.
 const REFUSED_PAUSE: Duration = Duration::from_millis(5);
 /// Between two attempts to get an entry through.
@@ -23,31 +31,32 @@ pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
     }
     let (_, mut watcher) = consensus.watch();
     let mut memory = Memory::new(manager.ledger.now().clock);
-    let mut scan = tokio::time::interval(SCAN_EVERY);
+    let mut scanned = Instant::now();
     loop {
         let view = catch_up(manager, &mut watcher, &mut memory);
-        let decision = step(&view, manager.ledger.now(), &mut memory, &mut Ids);
+        let scan_at = scanned + SCAN_EVERY.max(SCAN_PER_OBJECT.mul_f64(objects(&view) as f64));
+        let decision;
+        (decision, memory) = decide(view, manager.ledger.now(), memory).await;
         if decision.proposals.is_empty() {
             tokio::select! {
                 () = over.cancelled() => return,
-                change = watcher.next() => match change {
-                    Some(change) => observe(&mut memory, &change, manager.ledger.now().clock),
-                    None => return,
-                },
+                changed = watcher.changed() => if !changed { return },
                 () = until(&manager.ledger, decision.wake_at.map(|at| at.max(soon(manager)))) => {}
                 () = manager.heartbeats.judge.notified() => {}
-                _ = scan.tick() => memory.rescan(),
+                () = tokio::time::sleep_until(scan_at) => {
+                    scanned = Instant::now();
+                    memory.rescan();
+                }
             }
             continue;
         }
         decision.proposals.iter().for_each(tell_unheard);
-        let proposed = decision.proposals.iter().map(|p| consensus.propose(p));
-        let outcomes = tokio::select! {
-            () = over.cancelled() => return,
-            outcomes = futures_util::future::join_all(proposed) => outcomes,
-        };
+        let proposed = stream::iter(decision.proposals).map(|p| async move { consensus.propose(&p).await });
+        let mut outcomes = Box::pin(proposed.buffered(IN_FLIGHT).take_until(over.cancelled()));
         let (mut refused, mut unknown) = (false, false);
-        for outcome in outcomes {
+        while !unknown && let Some(outcome) = outcomes.next().await {
+            // Events are kept for a short while only.
+            catch_up(manager, &mut watcher, &mut memory);
             match outcome {
                 Ok(_) => memory.applied(),
                 Err(ProposeError::Refused(refusal)) => {
@@ -62,13 +71,32 @@ pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
                 }
             }
         }
-        if unknown && !await_earlier_proposals(manager, &over).await {
+        drop(outcomes);
+        if over.is_cancelled() || (unknown && !await_earlier_proposals(manager, &over).await) {
             return;
         }
         if refused {
             tokio::time::sleep(REFUSED_PAUSE).await;
         }
     }
+}
+
+fn objects(view: &State) -> usize {
+    view.tasks().len() + view.nodes().len() + view.services().len()
+}
+
+async fn decide(view: State, now: Now, mut memory: Memory) -> (Decision, Memory) {
+    let inline = objects(&view) <= INLINE_OBJECTS_MAX;
+    let deciding = move || (step(&view, now, &mut memory, &mut Ids), memory);
+    if inline {
+        return deciding();
+    }
+    tokio::task::spawn_blocking(deciding)
+        .await
+        .unwrap_or_else(|error| {
+            tracing::error!(%error, "a step of the leader failed");
+            (Decision::default(), Memory::new(now.clock))
+        })
 }
 
 /// A stop that could not wait for every node is told of: their clients may have been sent to nobody.
@@ -120,16 +148,9 @@ fn catch_up(manager: &Manager, watcher: &mut Watcher, memory: &mut Memory) -> St
     for (node, index) in heard.networks_applied {
         memory.networks_applied(&node, index);
     }
-    let consensus = manager.ledger.consensus();
-    loop {
-        let view = consensus.state();
-        while let Some(change) = watcher.poll() {
-            observe(memory, &change, now);
-        }
-        if consensus.state().applied() == view.applied() {
-            return view;
-        }
-    }
+    let (view, changes) = watcher.drain();
+    changes.iter().for_each(|change| observe(memory, change, now));
+    view
 }
 
 fn observe(memory: &mut Memory, change: &Change, now: Time) {

@@ -15,12 +15,17 @@ use tokio_util::sync::CancellationToken;
 /// What could not be done is tried again so often.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
 const NEXT_STEP: Duration = Duration::from_millis(20);
+/// A look visits every node, so a large cluster gathers its changes.
+const REST_PER_NODE: Duration = Duration::from_micros(50);
 /// A new manager may take so long to receive the log before it counts.
 pub(crate) const CATCH_UP: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
     let (_, mut watcher) = manager.ledger.consensus().watch();
     loop {
+        let (state, _) = watcher.drain();
+        let rest = REST_PER_NODE.mul_f64(state.nodes().len() as f64);
+        drop(state);
         // What was done opens the way for the next step; what could not be done waits.
         let pause = if look(manager).await {
             NEXT_STEP
@@ -32,6 +37,7 @@ pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
             () = tokio::time::sleep(pause) => {}
             changed = node_changes(&mut watcher) => if !changed { return },
         }
+        tokio::time::sleep(rest).await;
     }
 }
 
@@ -79,10 +85,7 @@ async fn look(manager: &Manager) -> bool {
     }
     // A member that did not catch up in the time of its joining, and one whose node is gone or came back as another.
     for member in &members.0 {
-        let known = state
-            .nodes()
-            .iter()
-            .any(|n| n.manager.as_ref().is_some_and(|m| m.raft_id == member.peer.id));
+        let known = state.node_of_raft(member.peer.id).is_some();
         let result = if !known && member.peer.id != consensus.me().id {
             consensus.remove_manager(member.peer.id).await
         } else if known && !member.votes && member.reachable == Some(true) {

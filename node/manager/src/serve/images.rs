@@ -2,6 +2,7 @@
 
 use super::ServerState;
 use crate::host::{BlobPieces, BuildCache};
+use crate::manager::Manager;
 use shoal_api_wire::images::images_server::{Images, ImagesServer};
 use shoal_api_wire::images::{
     CacheMountRequest, FindCacheMountResponse, FindStepRequest, FindStepResponse, MeetRequest, MeetResponse,
@@ -79,7 +80,8 @@ impl Service {
             .images
             .clone()
             .ok_or_else(|| Status::unimplemented("this node has no images to offer"))?;
-        match images.knows(&caller) {
+        let is_listed = |manager: Arc<Manager>| manager.ledger.state().node(&caller).is_some();
+        match images.knows(&caller) || self.0.manager().is_ok_and(is_listed) {
             true => Ok((images, caller.to_string())),
             false => Err(Status::permission_denied(format!(
                 "node {caller} is not known here as a node of this swarm"

@@ -152,6 +152,7 @@ impl Membership for Service {
         for (node, index) in request.networks_applied {
             manager.heartbeats.networks_applied(&NodeId::from(node), index);
         }
+        manager.heartbeats.wake_leader(&manager.ledger);
         Ok(Response::new(HeardResponse {
             applied: manager.ledger.state().applied(),
             removed,

@@ -36,7 +36,7 @@ use crate::manager::Manager;
 use crate::swarm::Candidate;
 use parking_lot::RwLock;
 use shoal_api_wire::ca::ca_server::CaServer;
-use shoal_api_wire::channel::{CONNECTION_WINDOW, MESSAGE_BYTES_MAX, STREAM_WINDOW};
+use shoal_api_wire::channel::{CONNECTION_WINDOW, KEEPALIVE_SLOW, MESSAGE_BYTES_MAX, STREAM_WINDOW};
 use shoal_api_wire::dispatcher::dispatcher_server::DispatcherServer;
 use shoal_api_wire::engines::engines_server::EnginesServer;
 use shoal_api_wire::forward::forward_server::ForwardServer;
@@ -223,8 +223,8 @@ pub(crate) async fn run(
     let (ready, incoming) = mpsc::channel::<io::Result<Conn>>(HANDSHAKES);
     let accepting = accept(listener, shared.credentials.clone(), ready, stop.clone());
     let common = tonic::transport::Server::builder()
-        .http2_keepalive_interval(Some(Duration::from_secs(2)))
-        .http2_keepalive_timeout(Some(Duration::from_secs(3)))
+        .http2_keepalive_interval(Some(KEEPALIVE_SLOW))
+        .http2_keepalive_timeout(Some(KEEPALIVE_SLOW))
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .add_service(images::ImagesEndpoint::new(shared.clone()));

@@ -1,7 +1,7 @@
-//! Status reports: late, repeated and reordered ones must do no harm.
+//! Status reports: late, repeated and reordered ones must do no harm. They change nothing that is indexed.
 
 use super::At;
-use crate::state::{Holds, State};
+use crate::state::State;
 use shoal_raft_objects::{Event, NodeId, Object, Task, TaskId, TaskState, TaskStatus};
 use std::sync::Arc;
 
@@ -24,10 +24,11 @@ impl State {
         let mut new = Task::clone(&old);
         new.status = status;
         at.touch(&mut new.meta, new.status.state == known.state);
-        Holds::<Task>::put(self, Arc::new(new.clone()));
+        let new = Arc::new(new);
+        self.tasks.put(&new);
         Some(Event::Updated {
-            old: Object::from(Task::clone(&old)),
-            new: Object::from(new),
+            old: Object::Task(old),
+            new: Object::Task(new),
         })
     }
 
@@ -52,10 +53,11 @@ impl State {
             return None;
         }
         at.touch(&mut new.meta, true);
-        Holds::<Task>::put(self, Arc::new(new.clone()));
+        let new = Arc::new(new);
+        self.tasks.put(&new);
         Some(Event::Updated {
-            old: Object::from(Task::clone(&old)),
-            new: Object::from(new),
+            old: Object::Task(old),
+            new: Object::Task(new),
         })
     }
 }

@@ -276,7 +276,7 @@ fn a_task_is_assigned_once_and_never_goes_back() {
     };
     assert!(attempt(&|t| t.node_id = "n2".into()).contains("cannot move"));
     assert!(attempt(&|t| t.desired = TaskState::Ready).contains("cannot go back"));
-    assert!(attempt(&|t| t.spec.force_update = 1).contains("spec"));
+    assert!(attempt(&|t| std::sync::Arc::make_mut(&mut t.spec).force_update = 1).contains("spec"));
     assert!(attempt(&|t| t.slot = 2).contains("slot"));
 }
 

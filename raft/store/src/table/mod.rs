@@ -1,27 +1,30 @@
 //! One table: objects of one kind by id, with an index of their names.
 
+mod index;
 mod row;
 mod tasks;
 
+pub(crate) use index::Index;
 pub use row::Row;
 pub(crate) use tasks::TaskIndex;
 
-use imbl::{OrdMap, OrdSet};
+use imbl::OrdMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 /// Rows are shared by reference count: a clone of the table copies no object.
 #[derive(Clone, Debug)]
 pub struct Table<T: Row> {
     rows: OrdMap<T::Id, Arc<T>>,
-    /// By lower-cased name, as Docker compares names. A set, because some kinds allow a name twice.
-    names: OrdMap<String, OrdSet<T::Id>>,
+    /// By lower-cased name, as Docker compares names. Some kinds allow a name twice.
+    names: Index<Arc<str>, T::Id>,
 }
 
 impl<T: Row> Default for Table<T> {
     fn default() -> Self {
         Self {
             rows: OrdMap::new(),
-            names: OrdMap::new(),
+            names: Index::default(),
         }
     }
 }
@@ -47,9 +50,7 @@ impl<T: Row> Table<T> {
     /// Rows with that name, upper and lower case alike.
     pub fn named(&self, name: &str) -> impl Iterator<Item = &Arc<T>> {
         self.names
-            .get(&name.to_lowercase())
-            .into_iter()
-            .flat_map(|ids| ids.iter())
+            .get(name.to_lowercase().into())
             .filter_map(|id| self.rows.get(id))
     }
 
@@ -61,33 +62,26 @@ impl<T: Row> Table<T> {
             .map(|(_, row)| row)
     }
 
-    pub(crate) fn put(&mut self, row: Arc<T>) {
-        let id = row.id().clone();
-        let name = row.name().to_lowercase();
-        if let Some(old) = self.rows.get(&id) {
-            let old_name = old.name().to_lowercase();
-            if old_name != name {
-                self.forget_name(&old_name, &id);
-            }
-        }
-        if !name.is_empty() {
-            self.names.entry(name).or_default().insert(id.clone());
-        }
-        self.rows.insert(id, row);
+    /// All other rows: those after `id`, then those before it.
+    pub fn around(&self, id: &T::Id) -> impl DoubleEndedIterator<Item = &Arc<T>> {
+        let after = self.rows.range((Bound::Excluded(id.clone()), Bound::Unbounded));
+        after.chain(self.rows.range(..id.clone())).map(|(_, row)| row)
+    }
+
+    /// Answers the row that it replaces.
+    pub(crate) fn put(&mut self, row: &Arc<T>) -> Option<Arc<T>> {
+        let old = self.rows.insert(row.id().clone(), row.clone());
+        self.names.update(row.id(), (old.as_deref(), Some(row)), name_key);
+        old
     }
 
     pub(crate) fn take(&mut self, id: &T::Id) -> Option<Arc<T>> {
         let row = self.rows.remove(id)?;
-        self.forget_name(&row.name().to_lowercase(), id);
+        self.names.update(id, (Some(&*row), None), name_key);
         Some(row)
     }
+}
 
-    fn forget_name(&mut self, name: &str, id: &T::Id) {
-        if let Some(ids) = self.names.get_mut(name) {
-            ids.remove(id);
-            if ids.is_empty() {
-                self.names.remove(name);
-            }
-        }
-    }
+fn name_key<T: Row>(row: &T) -> Option<Arc<str>> {
+    (!row.name().is_empty()).then(|| row.name().to_lowercase().into())
 }

@@ -4,10 +4,11 @@ use shoal_raft_objects::{
     Cluster, ClusterId, Config, ConfigId, Kind, Meta, Network, NetworkId, Node, NodeId, Object, Secret,
     SecretId, Service, ServiceId, Task, TaskId,
 };
+use std::sync::Arc;
 
 /// An object that lives in a table.
 pub trait Row: Clone + PartialEq + std::fmt::Debug + 'static {
-    type Id: Clone + Ord + std::fmt::Debug;
+    type Id: Clone + Ord + Default + std::fmt::Debug;
     const KIND: Kind;
     /// Whether two objects of this kind may not share a (non-empty) name.
     const NAMES_ARE_UNIQUE: bool;
@@ -23,7 +24,10 @@ pub trait Row: Clone + PartialEq + std::fmt::Debug + 'static {
     fn same_spec(&self, other: &Self) -> bool;
     /// Whether it is in the same state as `other`; only tasks have one.
     fn same_state(&self, other: &Self) -> bool;
-    fn into_object(self) -> Object;
+    fn shared(self: Arc<Self>) -> Object;
+    fn into_object(self) -> Object {
+        Arc::new(self).shared()
+    }
 }
 
 macro_rules! row {
@@ -57,8 +61,8 @@ macro_rules! row {
             fn same_state(&self, _other: &Self) -> bool {
                 true $(&& self.$($state).+ == _other.$($state).+)?
             }
-            fn into_object(self) -> Object {
-                Object::from(self)
+            fn shared(self: Arc<Self>) -> Object {
+                Object::$kind(self)
             }
         }
     };

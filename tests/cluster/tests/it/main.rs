@@ -16,6 +16,7 @@ mod form;
 mod image_policy;
 mod images;
 mod jobs;
+mod large_state;
 mod leader;
 mod linearizable;
 mod lost;

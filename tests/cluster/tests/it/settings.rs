@@ -23,3 +23,23 @@ fn cluster_settings_survive_a_killed_daemon() {
     c.await_ready(1);
     assert_eq!(settings(&c), set);
 }
+
+#[test]
+fn agents_follow_a_changed_heartbeat_period() {
+    let c = Cluster::form(1, 1);
+    c.sleepers(0, "s", 2, &[]);
+    let tasks = || {
+        c.tasks(0, "s")
+            .into_iter()
+            .map(|task| task.id)
+            .collect::<Vec<_>>()
+    };
+    let before = tasks();
+    for (period, wait) in [("20s", 2), ("1s", 6)] {
+        c.hosts[0].docker_ok(&["swarm", "update", "--dispatcher-heartbeat", period]);
+        std::thread::sleep(std::time::Duration::from_secs(wait));
+    }
+    assert_eq!(tasks(), before, "a node was given up");
+    let log = c.hosts[1].log();
+    assert!(!log.contains("session ended"), "{log}");
+}

@@ -189,6 +189,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("tests-registry", &[]),
     ("tests-conformance", &["tests-harness"]),
     ("tests-cluster", &["tests-harness"]),
+    (
+        "tests-scale",
+        &["tests-harness", "api-wire", "raft-objects", "node-drivers-certs"],
+    ),
     ("tests-imports", &[]),
 ];
 

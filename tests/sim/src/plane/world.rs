@@ -34,6 +34,8 @@ pub struct World {
     leader_wakes: Option<Time>,
     /// Percent of decisions between which and their proposals something else is applied.
     pub jumble: usize,
+    /// At every so many log entries, what was updated by pieces is compared with what is computed anew.
+    pub audit_every: u64,
     /// Log entries, writes and refusals so far.
     pub entries: u64,
     pub writes: u64,
@@ -72,6 +74,7 @@ impl World {
             reports: Batch::default(),
             leader_wakes: Some(now),
             jumble: 0,
+            audit_every: 1,
             entries: 0,
             writes: 0,
             refusals: 0,
@@ -174,25 +177,28 @@ impl World {
             if host.connected {
                 let seen = host.sent.as_ref().map(|set| set.index);
                 if seen != Some(self.state.applied()) {
-                    let whole = assignments::of_node(&self.state, &host.agent.id);
                     let touched = std::mem::take(&mut host.touched);
                     let set = match host.sent.take() {
                         None => {
+                            let whole = assignments::of_node(&self.state, &host.agent.id);
                             host.agent.take(true, &whole.complete(), now);
                             host.agent.say_everything(now);
                             whole
                         }
                         Some(mut set) => {
-                            let before = set.clone();
                             let (id, applied) = (&host.agent.id, self.state.applied());
+                            let before = applied.is_multiple_of(self.audit_every).then(|| set.clone());
                             let changes = assignments::renew(&self.state, id, &mut set, &touched, applied);
-                            assert_eq!(set, whole, "what is renewed by pieces is the whole ({id})");
-                            let all = whole.since(&before);
-                            assert!(
-                                changes.len() == all.len()
-                                    && all.iter().all(|change| changes.contains(change)),
-                                "{changes:?} instead of {all:?}"
-                            );
+                            if let Some(before) = before {
+                                let whole = assignments::of_node(&self.state, id);
+                                assert_eq!(set, whole, "what is renewed by pieces is the whole ({id})");
+                                let all = whole.since(&before);
+                                assert!(
+                                    changes.len() == all.len()
+                                        && all.iter().all(|change| changes.contains(change)),
+                                    "{changes:?} instead of {all:?}"
+                                );
+                            }
                             host.agent.take(false, &changes, now);
                             set
                         }
@@ -319,16 +325,17 @@ impl World {
         match self.state.apply(index, proposal) {
             Outcome::Refused(_) => false,
             Outcome::Applied(events) => {
-                let concerns: Vec<_> = events.iter().map(concern::of).collect();
+                let concerns: Vec<_> = events
+                    .iter()
+                    .map(|event| concern::of(&self.state, event))
+                    .collect();
                 for host in self.hosts.values_mut() {
-                    let (id, sent) = (&host.agent.id, &host.sent);
-                    let on = sent.iter().flat_map(|set| set.network_entries.values());
-                    let on = on.filter_map(|entry| match entry.as_ref() {
-                        NetworkEntry::Network(network) => Some(network.id.clone()),
-                        _ => None,
-                    });
-                    let on = on.collect();
-                    let of_host = concerns.iter().filter(|concern| concern.is_of(id, &on));
+                    let topics = host
+                        .sent
+                        .as_ref()
+                        .map(assignments::Set::topics)
+                        .unwrap_or_default();
+                    let of_host = concerns.iter().filter(|concern| concern.is_of(&topics));
                     of_host.for_each(|concern| host.touched.add(concern));
                 }
                 for event in &events {

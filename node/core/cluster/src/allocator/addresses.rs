@@ -31,6 +31,8 @@ impl Quarantine {
 /// The networks' addresses as one step sees them; made for a network when it is first asked for.
 pub(crate) struct Pools<'m> {
     pools: BTreeMap<NetworkId, Pool>,
+    /// Not the draft: a holder that this step deletes is not in the quarantine yet, and nodes may still know it.
+    view: &'m State,
     quarantine: &'m mut Quarantine,
     acknowledged: u64,
 }
@@ -44,19 +46,20 @@ struct Pool {
 }
 
 impl<'m> Pools<'m> {
-    pub fn new(quarantine: &'m mut Quarantine, acknowledged: u64) -> Self {
+    pub fn new(view: &'m State, quarantine: &'m mut Quarantine, acknowledged: u64) -> Self {
         quarantine.wake(acknowledged);
         Self {
             pools: BTreeMap::new(),
+            view,
             quarantine,
             acknowledged,
         }
     }
 
     /// Attaches `holder` to `network` with a free address.
-    pub fn take(&mut self, state: &State, network: &Network, holder: &str) -> Result<Attachment, String> {
+    pub fn take(&mut self, network: &Network, holder: &str) -> Result<Attachment, String> {
         let name = &network.spec.annotations.name;
-        let (address, prefix_len) = self.pool(state, network).take().ok_or_else(|| {
+        let (address, prefix_len) = self.pool(network).take().ok_or_else(|| {
             let subnets: Vec<&str> = network.subnets.iter().map(|s| s.subnet.as_str()).collect();
             format!(
                 "could not find an available IP address on network {name} ({}): all are in use or not yet given up by every node",
@@ -70,12 +73,11 @@ impl<'m> Pools<'m> {
     /// The same with the address that a user asks for.
     pub fn take_this(
         &mut self,
-        state: &State,
         network: &Network,
         holder: &str,
         address: Ipv4Addr,
     ) -> Result<Attachment, String> {
-        let taken = self.pool(state, network).take_this(address);
+        let taken = self.pool(network).take_this(address);
         let prefix_len = taken.map_err(|why| refused(network, address.into(), why))?;
         Ok(attachment(network, address, prefix_len, holder))
     }
@@ -83,12 +85,11 @@ impl<'m> Pools<'m> {
     /// The attachment with the IPv6 address that a user asks for. If that one is taken, the attachment is given back.
     pub fn with_six(
         &mut self,
-        state: &State,
         network: &Network,
         attachment: Attachment,
         address: Ipv6Addr,
     ) -> Result<Attachment, String> {
-        let pool = self.pool(state, network);
+        let pool = self.pool(network);
         match pool.ipv6.take(address, attachment.address, &pool.used) {
             Ok(address6) => {
                 // Nobody gets the IPv4 address that goes with it meanwhile.
@@ -116,8 +117,8 @@ impl<'m> Pools<'m> {
         }
     }
 
-    fn pool(&mut self, state: &State, network: &Network) -> &mut Pool {
-        let survey = || survey(self.quarantine, self.acknowledged, state, network);
+    fn pool(&mut self, network: &Network) -> &mut Pool {
+        let survey = || survey(self.quarantine, self.acknowledged, self.view, network);
         self.pools.entry(network.id.clone()).or_insert_with(survey)
     }
 }
@@ -149,12 +150,17 @@ fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &N
             used.extend(attachment.address6.and_then(|address| ipv6.note(address)));
         }
     }
-    for service in state.services().iter() {
+    for service in state.services_of_network(&network.id) {
         let vips = service.endpoint.virtual_ips.iter();
         used.extend(vips.filter(|v| v.network == network.id).map(|v| v.address));
     }
-    for node in state.nodes().iter() {
-        used.extend(of(&network.id, &node.attachments));
+    if network.spec.ingress {
+        used.extend(
+            state
+                .nodes()
+                .iter()
+                .flat_map(|node| of(&network.id, &node.attachments)),
+        );
     }
     let resting = quarantine.resting.keys();
     for (_, address) in resting.filter(|(id, _)| *id == network.id) {

@@ -11,6 +11,8 @@ use std::time::Duration;
 const STOP_GRACE: Duration = Duration::from_secs(10);
 /// What nodes get even where the task itself is to be killed at once.
 const PATIENCE_MIN: Duration = Duration::from_secs(1);
+/// A task names so many of the nodes that did not acknowledge its end.
+const UNHEARD_MAX: usize = 16;
 
 /// The task is to be stopped and nodes may still send to it.
 pub(crate) fn is_draining(task: &Task) -> bool {
@@ -19,7 +21,7 @@ pub(crate) fn is_draining(task: &Task) -> bool {
 
 /// Lets tasks be stopped whose end every node has acknowledged. Answers when the next waits in vain.
 pub(crate) fn drain(draft: &mut Draft<'_>, memory: &Memory) -> Option<Time> {
-    let acknowledged = memory.acknowledged(draft.state());
+    let acknowledged = memory.acknowledgements.lowest().unwrap_or(u64::MAX);
     let mut wake_at = None;
     let ids: Vec<TaskId> = memory.draining.iter().cloned().collect();
     for id in ids {
@@ -33,8 +35,8 @@ pub(crate) fn drain(draft: &mut Draft<'_>, memory: &Memory) -> Option<Time> {
         if acknowledged >= task.meta.touched {
             draft.drained(&task, Vec::new());
         } else if until <= draft.now {
-            let unheard = memory.unheard(draft.state(), task.meta.touched);
-            draft.drained(&task, unheard);
+            let unheard = memory.acknowledgements.behind(task.meta.touched);
+            draft.drained(&task, unheard.take(UNHEARD_MAX).cloned().collect());
         } else {
             wake_at = earliest(wake_at, Some(until));
         }
@@ -88,7 +90,7 @@ mod tests {
             ..Default::default()
         };
         task.status.state = TaskState::Running;
-        task.spec.container_spec = Some(ContainerSpec {
+        std::sync::Arc::make_mut(&mut task.spec).container_spec = Some(ContainerSpec {
             stop_grace_period: grace.map(|g| g.as_nanos() as i64),
             ..Default::default()
         });
@@ -104,6 +106,11 @@ mod tests {
         apply(2, vec![Write::Create(Object::from(task))]);
         let mut memory = Memory::new(Time::default());
         memory.draining.insert("t".into());
+        for node in state.nodes().iter() {
+            memory
+                .acknowledgements
+                .set_up(&node.id, node.status.state == NodeState::Ready);
+        }
         (state, memory)
     }
 

@@ -4,6 +4,7 @@
 //! refuses a network that overlaps with another. Addresses are given by the leader's step, before a task gets its node.
 //! An address that was given back is not given again before every node has said that it knows nothing more of it.
 
+mod acknowledgements;
 mod addresses;
 mod deleted;
 mod drain;
@@ -18,6 +19,7 @@ pub use deleted::{holder, is_occupied};
 pub use networks::{INGRESS, SubnetRequest};
 pub use ports::{DYNAMIC, Error, endpoint, ports_of};
 
+pub(crate) use acknowledgements::Acknowledgements;
 pub(crate) use addresses::Pools;
 pub(crate) use deleted::forget_deleted;
 pub(crate) use drain::{drain, is_draining};

@@ -7,9 +7,10 @@ use shoal_raft_objects::network::PREDEFINED;
 use shoal_raft_objects::node::Membership;
 use shoal_raft_objects::service::NetworkAttachmentConfig;
 use shoal_raft_objects::{
-    Attachment, Endpoint, Network, NetworkId, Node, NodeNetwork, Service, ServiceId, VirtualIp,
+    Attachment, Endpoint, Network, NetworkId, Node, NodeId, NodeNetwork, Service, ServiceId, VirtualIp,
 };
 use shoal_raft_store::State;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// The cluster networks that the service's tasks are on, each with the names that they have there besides their own.
@@ -97,7 +98,7 @@ fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint
                 if endpoint.virtual_ips.iter().any(|vip| vip.network == network.id) {
                     continue;
                 }
-                match pools.take(state, network, service.id.as_str()) {
+                match pools.take(network, service.id.as_str()) {
                     Ok(attachment) => endpoint.virtual_ips.push(VirtualIp {
                         network: attachment.network,
                         address: attachment.address,
@@ -112,8 +113,12 @@ fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint
     endpoint
 }
 
-/// Every node has an address on the ingress network, because published ports are answered on each.
-pub(crate) fn nodes(draft: &mut Draft<'_>, pools: &mut Pools<'_>) {
+/// Every node has an address on the ingress network, because published ports are answered on each. Looks at `waiting`, and
+/// leaves those in it for which no address is free.
+pub(crate) fn nodes(draft: &mut Draft<'_>, pools: &mut Pools<'_>, waiting: &mut BTreeSet<NodeId>) {
+    if waiting.is_empty() {
+        return;
+    }
     let ingress = ingress(draft.state()).cloned();
     let wanted = ingress.as_ref().map(|n| &n.id);
     let fits = |node: &Node| match wanted {
@@ -121,11 +126,17 @@ pub(crate) fn nodes(draft: &mut Draft<'_>, pools: &mut Pools<'_>) {
         None => node.attachments.is_empty(),
     };
     let accepted = |node: &&Arc<Node>| node.membership == Membership::Accepted && !fits(node);
-    let due: Vec<Arc<Node>> = draft.state().nodes().iter().filter(accepted).cloned().collect();
+    let known = std::mem::take(waiting)
+        .into_iter()
+        .filter_map(|id| draft.state().node(&id));
+    let due: Vec<Arc<Node>> = known.filter(accepted).cloned().collect();
     for node in due {
         let attachment: Option<Attachment> = ingress
             .as_ref()
-            .and_then(|network| pools.take(draft.state(), network, node.id.as_str()).ok());
+            .and_then(|network| pools.take(network, node.id.as_str()).ok());
+        if attachment.is_none() && ingress.is_some() {
+            waiting.insert(node.id.clone());
+        }
         if attachment.is_none() && node.attachments.is_empty() {
             continue;
         }

@@ -3,10 +3,10 @@
 use super::addresses::Pools;
 use super::services::{named, networks, of_nodes};
 use crate::draft::Draft;
-use crate::memory::Memory;
 use crate::task::{PENDING, is_wanted};
 use shoal_raft_objects::{AttachedContainer, Attachment, Service, Task, TaskId, TaskState};
 use shoal_raft_store::State;
+use std::collections::BTreeSet;
 
 /// A task of this service waits for its attachments on networks before it is scheduled.
 pub(crate) fn needs_addresses(service: &Service) -> bool {
@@ -20,10 +20,11 @@ pub(crate) fn needs_addresses(service: &Service) -> bool {
 
 /// Gives attachments to every task that waits for them; the others learn why not. Tried again whenever something changes:
 /// an address that is given up is found at once.
-pub(crate) fn attach(draft: &mut Draft<'_>, waiting: &[TaskId], pools: &mut Pools<'_>) {
-    let changed: Vec<TaskId> = draft.changed_tasks().map(|t| t.id.clone()).collect();
-    let old = waiting.iter().filter(|id| !changed.contains(id));
-    let ids: Vec<TaskId> = old.chain(&changed).cloned().collect();
+pub(crate) fn attach(draft: &mut Draft<'_>, waiting: &BTreeSet<TaskId>, pools: &mut Pools<'_>) {
+    let new = draft
+        .changed_tasks()
+        .filter(|t| t.status.state == TaskState::New && !waiting.contains(&t.id));
+    let ids: Vec<TaskId> = waiting.iter().chain(new.map(|t| &t.id)).cloned().collect();
     for id in ids {
         let Some(task) = draft.state().task(&id).cloned() else {
             continue;
@@ -74,7 +75,7 @@ fn attachments(state: &State, pools: &mut Pools<'_>, task: &Task) -> Result<Vec<
     }
     let mut attachments: Vec<Attachment> = Vec::new();
     for (network, aliases) in networks(state, service)? {
-        match pools.take(state, &network, task.id.as_str()) {
+        match pools.take(&network, task.id.as_str()) {
             Ok(attachment) => attachments.push(Attachment {
                 aliases,
                 ..attachment
@@ -101,11 +102,11 @@ fn attachment(
         .network(&attached.network)
         .ok_or_else(|| format!("network {} not found", attached.network))?;
     let attachment = match attached.address {
-        Some(address) => pools.take_this(state, network, task.id.as_str(), address),
-        None => pools.take(state, network, task.id.as_str()),
+        Some(address) => pools.take_this(network, task.id.as_str(), address),
+        None => pools.take(network, task.id.as_str()),
     }?;
     let attachment = match attached.address6 {
-        Some(address) => pools.with_six(state, network, attachment, address)?,
+        Some(address) => pools.with_six(network, attachment, address)?,
         None => attachment,
     };
     Ok(Attachment {
@@ -114,10 +115,100 @@ fn attachment(
     })
 }
 
-impl Memory {
-    /// Tasks that have no addresses yet, for [`attach`].
-    pub(crate) fn waiting_for_addresses(&self, state: &State) -> Vec<TaskId> {
-        let new = |id: &&TaskId| state.task(id).is_some_and(|t| t.status.state == TaskState::New);
-        self.waiting.iter().filter(new).cloned().collect()
+#[cfg(test)]
+mod tests {
+    use crate::allocator::{SubnetRequest, networks};
+    use crate::{Memory, step};
+    use serde_json::json;
+    use shoal_raft_objects::network::OVERLAY;
+    use shoal_raft_objects::{
+        IdSource, NetworkSpec, Node, NodeState, Proposal, Service, TaskState, TaskStatus, Time, Write,
+    };
+    use shoal_raft_store::{Outcome, State};
+
+    struct Counter(u128);
+
+    impl IdSource for Counter {
+        fn next_u128(&mut self) -> u128 {
+            self.0 += 1;
+            self.0
+        }
+    }
+
+    struct Leader(State, Memory, Counter);
+
+    impl Leader {
+        fn apply(&mut self, proposal: &Proposal) {
+            let Outcome::Applied(events) = self.0.apply(self.0.applied() + 1, proposal) else {
+                panic!("{proposal:?} was refused");
+            };
+            events.iter().for_each(|event| self.1.observe(event, Time::ZERO));
+        }
+
+        /// Answers how many tasks hold an address after the step that follows.
+        fn write(&mut self, writes: Vec<Write>) -> usize {
+            self.apply(&Proposal {
+                writes,
+                ..Proposal::default()
+            });
+            for proposal in step(&self.0, Time::ZERO, &mut self.1, &mut self.2).proposals {
+                self.apply(&proposal);
+            }
+            self.0.tasks_of_network(&"net".into()).count()
+        }
+    }
+
+    #[test]
+    fn a_step_does_not_reuse_an_address_that_it_frees() {
+        let mut leader = Leader(State::default(), Memory::new(Time::ZERO), Counter(0));
+        let mut node = Node {
+            id: "n".into(),
+            ..Node::default()
+        };
+        node.status.state = NodeState::Ready;
+        let spec = NetworkSpec {
+            driver: OVERLAY.into(),
+            ..NetworkSpec::default()
+        };
+        // The gateway and one more.
+        let subnet = SubnetRequest {
+            subnet: "10.0.0.0/30".into(),
+            ..SubnetRequest::default()
+        };
+        let network = networks::network(&leader.0, "net".into(), spec, &[subnet], &[]).unwrap();
+        let spec = json!({
+            "Name": "s", "Mode": {"Replicated": {"Replicas": 1}}, "EndpointSpec": {"Mode": "dnsrr"},
+            "TaskTemplate": {"ContainerSpec": {"Image": "web"}, "Networks": [{"Target": "net"}]},
+        });
+        let service = Service {
+            id: "s".into(),
+            spec: serde_json::from_value(spec).unwrap(),
+            ..Service::default()
+        };
+        let objects = [node.into(), network.into(), service.into()];
+        assert_eq!(leader.write(objects.map(Write::Create).into()), 1);
+
+        let task = leader.0.tasks().iter().next().unwrap().id.clone();
+        let status = TaskStatus {
+            state: TaskState::Shutdown,
+            ..TaskStatus::default()
+        };
+        let ended = Write::Status {
+            task: task.clone(),
+            status,
+        };
+        assert_eq!(
+            leader.write(vec![
+                Write::Desired {
+                    task,
+                    desired: TaskState::Remove
+                },
+                ended
+            ]),
+            0
+        );
+        assert_eq!(leader.write(Vec::new()), 0, "the node has not heard of it");
+        leader.1.networks_applied(&"n".into(), leader.0.applied() + 1);
+        assert_eq!(leader.write(Vec::new()), 1);
     }
 }

@@ -15,10 +15,10 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
         return true;
     }
     let wanted = &service.spec.task_template;
-    if *wanted == task.spec {
+    if *wanted == *task.spec {
         return false;
     }
-    let (mut wanted, mut made) = (wanted.clone(), task.spec.clone());
+    let (mut wanted, mut made) = (wanted.clone(), TaskSpec::clone(&task.spec));
     defaults::complete_task(&mut wanted);
     defaults::complete_task(&mut made);
     if node.is_some_and(|node| constraint::satisfies(node, &wanted)) {

@@ -6,30 +6,23 @@ use crate::constraint;
 use crate::scheduler::filter::platform;
 use crate::step::earliest;
 use crate::task::{self, is_lost, is_wanted, shut_down};
-use shoal_raft_objects::{Availability, Membership, Node, NodeId, Service, TaskState, Time};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use shoal_raft_objects::{Availability, Membership, Node, Service, TaskState, Time};
+use std::collections::BTreeSet;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
     if update::stops_on_failures(scene, service) {
         return None;
     }
     let service = &*current(scene, service);
-    let nodes: BTreeMap<NodeId, Arc<Node>> = scene
-        .draft
-        .state()
-        .nodes()
-        .iter()
-        .map(|node| (node.id.clone(), node.clone()))
-        .collect();
+    let nodes = scene.draft.state().nodes().clone();
     let slots = slot::group(scene.tasks(&service.id));
-    let mut occupied = Vec::new();
+    let mut occupied = BTreeSet::new();
     for slot in &slots {
         let node = nodes.get(&slot.node).map(|n| &**n);
         match node {
             Some(node) if qualifies(service, node) => {
                 if slot.counts(service) {
-                    occupied.push(slot.node.clone());
+                    occupied.insert(slot.node.clone());
                     restart::replace_ended(scene, service, slot);
                 }
             }
@@ -40,14 +33,11 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
             _ => end(scene, slot, TaskState::Remove),
         }
     }
-    for node in nodes.values() {
+    for node in nodes.iter() {
         let new_here = node.spec.availability == Availability::Active && qualifies(service, node);
         if new_here && !occupied.contains(&node.id) {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
-            let before = scene.tasks(&service.id);
-            if before.iter().any(|old| restart::is_in_the_way(scene, &new, old)) {
-                new.desired = TaskState::Ready;
-            }
+            restart::hold_back(scene.draft.state(), &mut new);
             scene.draft.create_task(new);
         }
     }

@@ -47,10 +47,10 @@ pub(crate) fn replicated(
 /// Once on every node that qualifies.
 pub(crate) fn global(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
     retire_older(scene, service);
-    let nodes: Vec<_> = scene.draft.state().nodes().iter().cloned().collect();
+    let nodes = scene.draft.state().nodes().clone();
     let slots = slot::group(present(scene, service));
     for slot in &slots {
-        match nodes.iter().find(|node| node.id == slot.node) {
+        match nodes.get(&slot.node) {
             Some(node) if qualifies(service, node) => restart::replace_ended(scene, service, slot),
             _ => {
                 for task in slot.wanted().filter(|t| !is_over(t)) {
@@ -59,14 +59,13 @@ pub(crate) fn global(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Tim
             }
         }
     }
+    let counted = slots.iter().filter(|slot| slot.counts(service));
+    let occupied: BTreeSet<&NodeId> = counted.map(|slot| &slot.node).collect();
     for node in nodes
         .iter()
         .filter(|n| n.spec.availability == Availability::Active && qualifies(service, n))
     {
-        if !slots
-            .iter()
-            .any(|slot| slot.node == node.id && slot.counts(service))
-        {
+        if !occupied.contains(&node.id) {
             let new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
             scene.draft.create_task(new);
         }

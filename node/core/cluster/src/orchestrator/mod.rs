@@ -14,22 +14,23 @@ pub(crate) mod update;
 
 pub use dirty::is_dirty;
 pub use slot::Slot;
-pub(crate) use slot::group as slots;
+pub(crate) use slot::{group as slots, replica_tasks};
 
 use crate::draft::Draft;
-use crate::memory::Memory;
 use crate::step::earliest;
 use crate::task::{is_over, shut_down};
 use crate::{enforcer, reaper};
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{IdSource, Service, ServiceId, Task, TaskState, Time};
+use shoal_raft_objects::{IdSource, Service, ServiceId, Task, TaskId, TaskState, Time};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// What the parts of one service's reconciliation share.
 pub(crate) struct Scene<'d, 's> {
     pub draft: &'d mut Draft<'s>,
-    pub memory: &'d mut Memory,
+    /// When tasks of rolling updates were first seen running.
+    pub running: &'d mut BTreeMap<TaskId, Time>,
     pub ids: &'d mut dyn IdSource,
 }
 
@@ -55,25 +56,13 @@ impl Scene<'_, '_> {
     pub fn tasks(&self, service: &ServiceId) -> Vec<Arc<Task>> {
         self.draft.state().tasks_of_service(service).cloned().collect()
     }
-
-    pub fn tasks_of(&self, slot: &Slot, service: &ServiceId) -> Vec<Arc<Task>> {
-        let state = self.draft.state();
-        if slot.number != 0 {
-            return state.tasks_of_slot(service, slot.number).cloned().collect();
-        }
-        let of_node = state.tasks_of_node(&slot.node);
-        of_node
-            .filter(|task| task.service_id == *service)
-            .cloned()
-            .collect()
-    }
 }
 
 /// Brings one service a step further; answers when to look at it again if nothing happens until then.
 pub(crate) fn reconcile(
     draft: &mut Draft<'_>,
     id: &ServiceId,
-    memory: &mut Memory,
+    running: &mut BTreeMap<TaskId, Time>,
     ids: &mut dyn IdSource,
 ) -> Option<Time> {
     if id.is_empty() {
@@ -86,7 +75,7 @@ pub(crate) fn reconcile(
         return wake_at;
     };
     let mut wake_at = enforcer::abandon(draft, id);
-    let mut scene = Scene { draft, memory, ids };
+    let mut scene = Scene { draft, running, ids };
     let at = match service.spec.mode.kind() {
         ModeKind::Replicated { replicas } => replicated::reconcile(&mut scene, &service, replicas),
         ModeKind::Global => global::reconcile(&mut scene, &service),

@@ -81,14 +81,7 @@ fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, kept: &[Slot], replica
         .filter(|number| !taken.contains(number));
     for number in free.take(usize::try_from(missing).unwrap_or(usize::MAX)) {
         let mut new = task::new(service, number, NodeId::default(), scene.wall(), scene.ids);
-        let all = scene.draft.state().tasks_of_slot(&service.id, number);
-        // What was in this slot before may still be stopping.
-        if all
-            .into_iter()
-            .any(|old| restart::is_in_the_way(scene, &new, old))
-        {
-            new.desired = TaskState::Ready;
-        }
+        restart::hold_back(scene.draft.state(), &mut new);
         scene.draft.create_task(new);
     }
 }

@@ -1,12 +1,13 @@
 //! What ended is started again, as the restart policy says.
 
-use super::slot::Slot;
+use super::slot::{Slot, replica_tasks};
 use super::{Scene, nanos, update};
 use crate::enforcer::{self, Reason};
 use crate::step::earliest;
 use crate::task::{self, is_lost, is_over, is_wanted, shut_down};
 use shoal_raft_objects::service::RestartCondition;
 use shoal_raft_objects::{Service, Task, TaskState, Time};
+use shoal_raft_store::State;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -88,7 +89,7 @@ pub(crate) fn promote(scene: &mut Scene<'_, '_>, tasks: &[Arc<Task>]) -> Option<
         .filter(|t| t.desired == TaskState::Ready && !is_over(t))
     {
         let mut at = task.start_after.unwrap_or_default();
-        for before in tasks.iter().filter(|t| is_in_the_way(scene, task, t)) {
+        for before in in_the_way(scene.draft.state(), task) {
             let grace = before
                 .spec
                 .container_spec
@@ -119,14 +120,18 @@ pub(crate) fn after_waiting(task: &Task) -> TaskState {
     }
 }
 
-/// `old` still runs (or may) where `new` is to take its place.
-pub(crate) fn is_in_the_way(scene: &Scene<'_, '_>, new: &Task, old: &Task) -> bool {
-    old.slot == new.slot
-        && (new.slot != 0 || old.node_id == new.node_id)
-        && old.id != new.id
-        && !is_wanted(old)
-        && task::occupies(old)
-        && !is_lost(scene.draft.state().node(&old.node_id).map(|n| &**n))
+/// Tasks that still run (or may) where `new` is to take their place.
+fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a Arc<Task>> {
+    replica_tasks(state, new).filter(|old| {
+        !is_wanted(old) && task::occupies(old) && !is_lost(state.node(&old.node_id).map(|n| &**n))
+    })
+}
+
+/// Keeps `new` from starting while an earlier task of its replica is still stopping.
+pub(crate) fn hold_back(state: &State, new: &mut Task) {
+    if in_the_way(state, new).next().is_some() {
+        new.desired = TaskState::Ready;
+    }
 }
 
 fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Task, lost: bool) -> Task {

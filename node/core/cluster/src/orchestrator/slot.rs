@@ -4,6 +4,7 @@ use super::restart;
 use crate::task::{by_age, is_over, is_wanted};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{NodeId, Service, Task, TaskState};
+use shoal_raft_store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -35,6 +36,16 @@ pub(crate) fn group(tasks: Vec<Arc<Task>>) -> Vec<Slot> {
             Slot { number, node, tasks }
         })
         .collect()
+}
+
+/// All tasks of the replica that `task` belongs to.
+pub(crate) fn replica_tasks<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Arc<Task>> {
+    let global = (task.slot == 0).then(|| state.tasks_of_node(&task.node_id));
+    let global = global
+        .into_iter()
+        .flatten()
+        .filter(|other| other.service_id == task.service_id);
+    state.tasks_of_slot(&task.service_id, task.slot).chain(global)
 }
 
 impl Slot {

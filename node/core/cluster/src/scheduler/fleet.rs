@@ -4,10 +4,9 @@
 use super::filter::resources::Claim;
 use crate::draft::Draft;
 use crate::task::{is_over, is_wanted, occupies};
-use shoal_raft_objects::{Node, NodeId, ServiceId, Task};
+use shoal_raft_objects::{NodeId, ServiceId, Task};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// One node's load.
 #[derive(Clone, Default, Debug)]
@@ -43,55 +42,52 @@ impl Load {
     }
 }
 
-/// Loads of all nodes. What a step decides is added to them and taken off again: it counts for good once it is
-/// applied and its events have been observed.
+/// Loads of all nodes. What a step decides is added to them for that step only: it counts for good once it is applied.
 #[derive(Clone, Default, Debug)]
 pub struct Fleet {
     loads: BTreeMap<NodeId, Load>,
-    touched: BTreeSet<NodeId>,
+    /// By the number of tasks.
+    ranking: BTreeSet<(u64, NodeId)>,
+    /// Nodes whose load must be computed again.
+    stale: BTreeSet<NodeId>,
     none: Load,
 }
 
 impl Fleet {
     pub(crate) fn forget(&mut self, node: &NodeId) {
-        self.loads.remove(node);
+        self.stale.insert(node.clone());
     }
 
     pub(crate) fn load(&self, node: &NodeId) -> &Load {
         self.loads.get(node).unwrap_or(&self.none)
     }
 
-    /// Computes the loads that are missing, from the state as the draft has it.
-    pub(crate) fn refresh(&mut self, state: &State, nodes: &[Arc<Node>]) {
-        for node in nodes {
-            if !self.loads.contains_key(&node.id) {
-                self.loads.insert(node.id.clone(), load_of(state, &node.id));
+    /// All nodes, the one with the fewest tasks first.
+    pub(crate) fn emptiest_first(&self) -> impl Iterator<Item = &NodeId> {
+        self.ranking.iter().map(|(_, node)| node)
+    }
+
+    /// Brings the loads to what the draft says. Those that the draft has changed stay stale.
+    pub(crate) fn refresh(&mut self, draft: &Draft<'_>) {
+        let drafted = draft.changed_tasks().map(|task| task.node_id.clone()).collect();
+        for node in std::mem::replace(&mut self.stale, drafted).union(&self.stale) {
+            if let Some(old) = self.loads.remove(node) {
+                self.ranking.remove(&(old.tasks, node.clone()));
+            }
+            if draft.state().node(node).is_some() {
+                let load = load_of(draft.state(), node);
+                self.ranking.insert((load.tasks, node.clone()));
+                self.loads.insert(node.clone(), load);
             }
         }
     }
 
-    /// Nodes whose tasks this step has changed are counted as the draft has them.
-    pub(crate) fn overlay(&mut self, draft: &Draft<'_>) {
-        let changed: BTreeSet<_> = draft
-            .changed_tasks()
-            .filter(|task| !task.node_id.is_empty())
-            .map(|task| task.node_id.clone())
-            .collect();
-        for node in changed {
-            self.loads.insert(node.clone(), load_of(draft.state(), &node));
-            self.touched.insert(node);
-        }
-    }
-
     pub(crate) fn occupy(&mut self, task: &Task) {
-        self.loads.entry(task.node_id.clone()).or_default().add(task);
-        self.touched.insert(task.node_id.clone());
-    }
-
-    pub(crate) fn drop_overlay(&mut self) {
-        for node in std::mem::take(&mut self.touched) {
-            self.loads.remove(&node);
-        }
+        let load = self.loads.entry(task.node_id.clone()).or_default();
+        self.ranking.remove(&(load.tasks, task.node_id.clone()));
+        load.add(task);
+        self.ranking.insert((load.tasks, task.node_id.clone()));
+        self.forget(&task.node_id);
     }
 }
 

@@ -4,6 +4,8 @@
 //! taken again and again from a heap. Best means: no streak of recent failures of this service, then the fewest of its
 //! tasks, then that it has the [`volumes`], then the fewest tasks at all, then that it has the image. Spread preferences come
 //! before that. Whatever is in the view is placed at once; nothing waits for more to come.
+//!
+//! Nodes are asked emptiest first, and the search ends when enough of them are as good as any but for the image.
 
 mod failures;
 pub mod filter;
@@ -19,22 +21,23 @@ use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::task::{PENDING, is_wanted};
 use filter::Pipeline;
-use shoal_raft_objects::{Node, ServiceId, Task, TaskState};
+use shoal_raft_objects::{Node, ServiceId, Task, TaskId, TaskState};
 use shoal_raft_store::State;
 use spread::{Candidate, Tree};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Gives a node to every task that waits for one; a task that cannot have one is told why.
-pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory) {
-    let mut groups = waiting(draft, memory);
+/// So many more nodes than tasks are compared, for one that has the image.
+const SPARE_CANDIDATES: usize = 128;
+
+/// Gives a node to every task that waits for one; a task that cannot have one is told why. `changed` are this step's services.
+pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeSet<ServiceId>) {
+    let mut groups = waiting(draft, memory, changed);
     if groups.is_empty() {
         return;
     }
-    let nodes: Vec<Arc<Node>> = draft.state().nodes().iter().cloned().collect();
     memory.failures.forget_older(draft.now);
-    memory.fleet.refresh(draft.state(), &nodes);
-    memory.fleet.overlay(draft);
+    memory.fleet.refresh(draft);
     // First the tasks that only one node will do for: others could take their room.
     for tasks in groups.values_mut() {
         tasks.retain(|task| match volumes::binding(draft.state(), task) {
@@ -48,14 +51,14 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory) {
     for ((service, _), tasks) in groups {
         let (bound, free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| !t.node_id.is_empty());
         place_bound(draft, memory, &bound);
-        place_free(draft, memory, &nodes, &service, &free);
+        place_free(draft, memory, &service, &free);
     }
-    memory.fleet.drop_overlay();
 }
 
 type Groups = BTreeMap<(ServiceId, u64), Vec<Arc<Task>>>;
 
-fn waiting(draft: &Draft<'_>, memory: &Memory) -> Groups {
+/// The pending tasks for which the answer may be another than before.
+fn waiting(draft: &Draft<'_>, memory: &mut Memory, changed: &BTreeSet<ServiceId>) -> Groups {
     let mut groups = Groups::new();
     let mut add = |task: &Arc<Task>| {
         if task.status.state == TaskState::Pending && is_wanted(task) {
@@ -63,16 +66,22 @@ fn waiting(draft: &Draft<'_>, memory: &Memory) -> Groups {
             groups.entry(key).or_default().push(task.clone());
         }
     };
-    let changed: Vec<_> = draft.changed_tasks().map(|t| t.id.clone()).collect();
-    let old = memory.waiting.iter().filter(|id| !changed.contains(id));
-    for id in old.chain(&changed) {
-        if let Some(task) = draft.state().task(id) {
-            add(task);
+    draft.changed_tasks().for_each(&mut add);
+    let task = |(_, id): &(ServiceId, TaskId)| draft.state().task(id);
+    if std::mem::take(&mut memory.room_changed) {
+        memory.pending.iter().filter_map(task).for_each(add);
+    } else {
+        for service in changed {
+            let from = memory.pending.range((service.clone(), TaskId::default())..);
+            from.take_while(|(of, _)| of == service)
+                .filter_map(task)
+                .for_each(&mut add);
         }
     }
     // Slots in their order, so that what a user reads is in order too.
     for tasks in groups.values_mut() {
         tasks.sort_by(|a, b| (a.slot, &a.id).cmp(&(b.slot, &b.id)));
+        tasks.dedup_by(|a, b| a.id == b.id);
     }
     groups
 }
@@ -111,25 +120,33 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
     refuse(draft, task, &format!("{binding}; {reason}"), &reason);
 }
 
-fn place_free(
-    draft: &mut Draft<'_>,
-    memory: &mut Memory,
-    nodes: &[Arc<Node>],
-    service: &ServiceId,
-    tasks: &[Arc<Task>],
-) {
+fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, tasks: &[Arc<Task>]) {
     let Some(first) = tasks.first() else {
         return;
     };
     let mut pipeline = Pipeline::new(first);
     let mut tree = Tree::new(first);
-    for node in nodes {
+    let (mut admitted, mut ideal) = (Vec::new(), 0);
+    for node in memory
+        .fleet
+        .emptiest_first()
+        .filter_map(|id| draft.state().node(id))
+    {
         let load = memory.fleet.load(&node.id);
+        tree.count(node, load.of_service(service));
         if pipeline.admits(node, load) {
             let candidate = candidate(draft.state(), memory, service, first, node);
-            tree.add(node, candidate);
+            ideal += usize::from(candidate.is_ideal());
+            admitted.push((node, candidate));
         }
-        tree.count(node, memory.fleet.load(&node.id).of_service(service));
+        if tree.is_flat() && ideal >= tasks.len() + SPARE_CANDIDATES {
+            break;
+        }
+    }
+    // Among equals the lower id wins.
+    admitted.sort_by_key(|(node, _)| &node.id);
+    for (node, candidate) in admitted {
+        tree.add(node, candidate);
     }
     for task in tasks {
         let node = loop {

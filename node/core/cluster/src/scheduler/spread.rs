@@ -21,6 +21,13 @@ pub struct Candidate {
     pub lacks_image: bool,
 }
 
+impl Candidate {
+    /// No node with more tasks is better.
+    pub fn is_ideal(&self) -> bool {
+        (self.failures, self.of_service, self.missing_volumes) == (0, 0, 0)
+    }
+}
+
 pub struct Tree {
     labels: Vec<Label>,
     root: Branch,
@@ -57,6 +64,11 @@ impl Tree {
             root: Branch::default(),
             nodes: Vec::new(),
         }
+    }
+
+    /// There are no spread preferences.
+    pub fn is_flat(&self) -> bool {
+        self.labels.is_empty()
     }
 
     /// A node that can take a task.

@@ -99,7 +99,7 @@ fn delete_unused<T: Versioned>(view: &State, mut earlier: BTreeMap<&str, &T>) ->
     let tasks = view.tasks().iter().filter(|task| !is_over(task));
     for template in specs
         .map(|spec| &spec.task_template)
-        .chain(tasks.map(|task| &task.spec))
+        .chain(tasks.map(|task| &*task.spec))
     {
         // Usually the services account for every version, and no task is visited.
         if earlier.is_empty() {

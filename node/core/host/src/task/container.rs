@@ -54,7 +54,7 @@ pub fn check(service: &ServiceSpec) -> Result<(), String> {
             name: service.name.clone(),
             labels: service.labels.clone(),
         },
-        spec: service.task_template.clone(),
+        spec: service.task_template.clone().into(),
         ports: service.endpoint_spec.clone().unwrap_or_default().ports,
         ..Task::default()
     };

@@ -5,7 +5,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
-use shoal_node_core_cluster::manager_count;
+use shoal_node_core_cluster::{manager_count, mesh};
 use shoal_node_drivers_certs::{LEAF_VALIDITY_MIN, Root};
 use shoal_raft_objects::cluster::ExternalCa;
 use shoal_raft_objects::{Cluster, ClusterSpec};
@@ -141,6 +141,7 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
     }
     spec.autolock = given.encryption_config.auto_lock_managers;
     manager_count::wanted(&spec).map_err(|e| Error::invalid(e.to_string()))?;
+    mesh::limit(&spec).map_err(|e| Error::invalid(e.to_string()))?;
     Ok(spec)
 }
 

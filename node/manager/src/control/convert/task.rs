@@ -14,7 +14,7 @@ pub fn task(state: &State, task: &Task) -> api::Task {
         id: task.id.to_string(),
         meta: meta(&task.meta),
         annotations: annotations(&task.annotations),
-        spec: task_spec(task.spec.clone()),
+        spec: task_spec((*task.spec).clone()),
         service_id: task.service_id.to_string(),
         slot: slot(task),
         node_id: task.node_id.to_string(),

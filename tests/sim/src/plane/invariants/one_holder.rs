@@ -4,7 +4,6 @@
 use super::{Verdict, changed};
 use shoal_raft_objects::{NetworkId, TaskState};
 use shoal_raft_store::State;
-use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 pub fn check(before: &State, after: &State) -> Verdict {
@@ -15,47 +14,51 @@ pub fn check(before: &State, after: &State) -> Verdict {
             return Err(format!("{} has a node and no address on its network", task.id));
         }
     }
-    if changed(before, after).next().is_none() && before.services().len() == after.services().len() {
+    let addressed =
+        changed(before, after).any(|(old, new)| old.map_or(&[][..], |old| &old.networks) != new.networks);
+    let others = after
+        .services()
+        .iter()
+        .map(|s| s.meta)
+        .chain(after.nodes().iter().map(|n| n.meta));
+    let mut others = others.chain(after.networks().iter().map(|n| n.meta));
+    if !addressed && others.all(|meta| meta.touched != after.applied()) {
         return Ok(());
     }
-    let mut holders: BTreeMap<(NetworkId, Ipv4Addr), String> = BTreeMap::new();
-    let mut hold = |network: &NetworkId, address: Ipv4Addr, who: String| match holders
-        .insert((network.clone(), address), who.clone())
-    {
-        Some(other) => Err(format!("{address} is held by {other} and by {who}")),
-        None => Ok(()),
-    };
+    let mut holders: Vec<(Ipv4Addr, &NetworkId, &str)> = Vec::new();
     for network in after.networks().iter() {
         for subnet in &network.subnets {
-            hold(
-                &network.id,
+            holders.push((
                 subnet.gateway.parse().map_err(|_| "no gateway")?,
-                "the gateway".into(),
-            )?;
+                &network.id,
+                "the gateway",
+            ));
         }
     }
-    for task in after.tasks().iter().filter(|t| !t.status.state.is_terminal()) {
-        for attachment in &task.networks {
-            hold(
-                &attachment.network,
-                attachment.address,
-                format!("task {}", task.id),
-            )?;
-        }
+    for task in after.tasks().iter().filter(|t| !ended(t)) {
+        holders.extend(
+            task.networks
+                .iter()
+                .map(|on| (on.address, &on.network, task.id.as_str())),
+        );
     }
     for service in after.services().iter() {
-        for vip in &service.endpoint.virtual_ips {
-            hold(&vip.network, vip.address, format!("service {}", service.id))?;
-        }
+        let vips = service.endpoint.virtual_ips.iter();
+        holders.extend(vips.map(|vip| (vip.address, &vip.network, service.id.as_str())));
     }
     for node in after.nodes().iter() {
-        for attachment in &node.attachments {
-            hold(
-                &attachment.network,
-                attachment.address,
-                format!("node {}", node.id),
-            )?;
-        }
+        holders.extend(
+            node.attachments
+                .iter()
+                .map(|on| (on.address, &on.network, node.id.as_str())),
+        );
+    }
+    holders.sort_unstable();
+    if let Some([one, other]) = holders
+        .windows(2)
+        .find(|two| (two[0].0, two[0].1) == (two[1].0, two[1].1))
+    {
+        return Err(format!("{} is held by {} and by {}", one.0, one.2, other.2));
     }
     let vnis: Vec<_> = after.networks().iter().filter_map(|n| n.vni).collect();
     let mut unique = vnis.clone();

@@ -27,6 +27,6 @@ pub fn is_needed(state: &State, secret: &str) -> bool {
         .filter(|task| !task.status.state.is_terminal());
     let mut templates = specs
         .map(|spec| &spec.task_template)
-        .chain(tasks.map(|task| &task.spec));
+        .chain(tasks.map(|task| &*task.spec));
     templates.any(|template| template.secret_ids().any(|id| id == secret))
 }

@@ -2,9 +2,9 @@
 
 use super::{Host, World};
 use crate::plane::agents::Agent;
-use shoal_node_core_cluster::Memory;
 use shoal_node_core_cluster::allocator::{SubnetRequest, networks};
 use shoal_node_core_cluster::concern::Touched;
+use shoal_node_core_cluster::{Memory, mesh};
 use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::service::UpdateState;
@@ -13,6 +13,23 @@ use shoal_raft_objects::{
 };
 
 impl World {
+    /// From now on nodes are told of each other as in a large cluster.
+    pub fn end_full_mesh(&mut self) {
+        let Some(mut cluster) = self.state.cluster().map(|cluster| (**cluster).clone()) else {
+            return;
+        };
+        cluster
+            .spec
+            .annotations
+            .labels
+            .insert(mesh::LIMIT_LABEL.into(), "0".into());
+        let touched = cluster.meta.touched;
+        self.must(vec![Write::Update {
+            object: cluster.into(),
+            touched,
+        }]);
+    }
+
     pub fn join(&mut self, name: &str, role: Role) {
         let mut node = Node {
             id: name.into(),

@@ -126,6 +126,12 @@ fn calm(world: &mut World) {
     // Tasks that were lost with their hosts are reported now, and do not count against the last update.
     world.run(Duration::from_secs(5));
     for name in ["a", "b", "c", "g"] {
+        // More would not all get an address.
+        world.change(name, |s| {
+            if let Some(mode) = &mut s.spec.mode.replicated {
+                mode.replicas = mode.replicas.min(Some(7));
+            }
+        });
         update(world, name, "image=web cpus=0 deadline=2m");
     }
     world.run(Duration::from_secs(240));
@@ -155,7 +161,7 @@ fn converged(world: &World, seed: u64) {
             world.trace.join("\n")
         );
         assert!(
-            running.iter().all(|t| t.spec == service.spec.task_template),
+            running.iter().all(|t| *t.spec == service.spec.task_template),
             "seed {seed}: {} runs an old spec: {:?}",
             service.spec.name,
             service.update_status
@@ -210,6 +216,11 @@ fn join_mesh(world: &World, spec: &mut ServiceSpec) {
 fn live(seed: u64, steps: usize, jumble: usize) -> World {
     let mut world = World::new(seed, 5);
     world.jumble = jumble;
+    // An audit costs more than all invariants together.
+    world.audit_every = if steps > 1000 { 64 } else { 1 };
+    if seed % 4 >= 2 {
+        world.end_full_mesh();
+    }
     // Two of three seeds have networks, so narrow that addresses come back soon and are short at times.
     if !seed.is_multiple_of(3) {
         world.network("ingress", "10.0.0.0/26", true);

@@ -44,14 +44,10 @@ fn ended_early(scene: &mut Scene<'_, '_>, service: &Service, monitor: Duration) 
     let mut failed = Vec::new();
     for task in tasks.iter().filter(|task| task.by_update && is_wanted(task)) {
         if task.status.state == TaskState::Running {
-            scene
-                .memory
-                .running
-                .entry(task.id.clone())
-                .or_insert(task.meta.entered);
+            scene.running.entry(task.id.clone()).or_insert(task.meta.entered);
         } else if is_over(task) && task.status.state < TaskState::Orphaned {
             // Not seen running, perhaps by another leader: the doubt counts against the update.
-            let since = scene.memory.running.get(&task.id);
+            let since = scene.running.get(&task.id);
             let ran = since.map_or(Duration::ZERO, |since| task.meta.entered.since(*since));
             // A dirty task is one of an earlier update: its failure must not stop the rollback that removes it.
             if ran <= monitor && !scene.is_dirty(service, task) {

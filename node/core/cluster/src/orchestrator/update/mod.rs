@@ -179,10 +179,7 @@ fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, policy: &U
         for old in slot.wanted() {
             shut_down(scene.draft, old, TaskState::Shutdown);
         }
-        let in_the_way = |old: &Arc<Task>| restart::is_in_the_way(scene, &new, old);
-        if scene.tasks_of(slot, &service.id).iter().any(in_the_way) {
-            new.desired = TaskState::Ready;
-        }
+        restart::hold_back(scene.draft.state(), &mut new);
     }
     scene.draft.create_task(new);
 }

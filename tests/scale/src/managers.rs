@@ -1,0 +1,97 @@
+//! The real daemons: calls to their API, and what they use of the machine.
+
+use crate::agent::Invitation;
+use anyhow::{Context, Result, ensure};
+use serde_json::{Value, json};
+use shoal_tests_harness::{Host, request};
+use std::time::Duration;
+
+pub fn call(host: &Host, method: &str, path: &str, body: Option<&Value>) -> Result<Value> {
+    let answer = request(&host.socket(), method, path, body).with_context(|| format!("{method} {path}"))?;
+    ensure!(answer.status < 300, "{method} {path}: {}", answer.text());
+    Ok(serde_json::from_slice(&answer.body).unwrap_or_default())
+}
+
+pub fn get(host: &Host, path: &str) -> Result<Value> {
+    call(host, "GET", path, None)
+}
+
+pub fn list(host: &Host, path: &str) -> Result<Vec<Value>> {
+    Ok(serde_json::from_value(get(host, path)?)?)
+}
+
+pub fn addr(host: &Host) -> String {
+    format!("{}:2377", host.address)
+}
+
+/// The managers are drained, so that all tasks go to simulated agents.
+pub fn form(hosts: &[Host], heartbeat: Duration) -> Result<Invitation> {
+    let first = &hosts[0];
+    let spec = json!({"Dispatcher": {"HeartbeatPeriod": heartbeat.as_nanos() as u64}});
+    let init = json!({"ListenAddr": addr(first), "Availability": "drain", "Spec": spec});
+    call(first, "POST", "/swarm/init", Some(&init))?;
+    hosts[1..]
+        .iter()
+        .try_for_each(|host| join(host, first, "Manager"))?;
+    let swarm = get(first, "/swarm")?;
+    let text = |value: &Value| {
+        value
+            .as_str()
+            .map(str::to_owned)
+            .context("the swarm's token and root")
+    };
+    Ok(Invitation {
+        managers: hosts.iter().map(addr).collect(),
+        token: text(&swarm["JoinTokens"]["Worker"])?,
+        root_pem: text(&swarm["TLSInfo"]["TrustRoot"])?,
+    })
+}
+
+pub fn join(host: &Host, through: &Host, role: &str) -> Result<()> {
+    let token = &get(through, "/swarm")?["JoinTokens"][role];
+    let join = json!({"ListenAddr": addr(host), "RemoteAddrs": [addr(through)], "JoinToken": token, "Availability": "drain"});
+    call(host, "POST", "/swarm/join", Some(&join)).map(drop)
+}
+
+pub fn leader(hosts: &[Host]) -> Result<usize> {
+    let leads = |host: &Host| {
+        let node = get(host, &format!("/nodes/host{}", host.number));
+        node.is_ok_and(|node| node["ManagerStatus"]["Leader"] == true)
+    };
+    hosts.iter().position(leads).context("no manager leads")
+}
+
+pub fn create_service(host: &Host, name: &str, replicas: usize) -> Result<()> {
+    let container = json!({"Image": "web:1.0", "Args": ["serve", "--port", "8080"], "Env": ["LOG=info", "MODE=production"]});
+    let spec = json!({"Name": name, "Mode": {"Replicated": {"Replicas": replicas}}, "TaskTemplate": {"ContainerSpec": container}});
+    call(host, "POST", "/services/create", Some(&spec)).map(drop)
+}
+
+fn proc_file(host: &Host, name: &str) -> Result<String> {
+    let pid = host.daemon_pid().context("the daemon does not run")?;
+    Ok(std::fs::read_to_string(format!("/proc/{pid}/{name}"))?)
+}
+
+/// Of all together, so far.
+pub fn cpu_seconds(hosts: &[Host]) -> Result<f64> {
+    let mut ticks = 0.0;
+    for host in hosts {
+        // utime and stime in proc_pid_stat(5), in hundredths of a second.
+        for field in proc_file(host, "stat")?.split(' ').skip(13).take(2) {
+            ticks += field.parse::<f64>()?;
+        }
+    }
+    Ok(ticks / 100.0)
+}
+
+/// The most resident memory that any of them ever had.
+pub fn peak_mib(hosts: &[Host]) -> Result<f64> {
+    hosts.iter().try_fold(0.0, |most, host| {
+        let status = proc_file(host, "status")?;
+        let kib = status
+            .split_whitespace()
+            .skip_while(|word| *word != "VmHWM:")
+            .nth(1);
+        Ok(f64::max(most, kib.context("VmHWM")?.parse::<f64>()? / 1024.0))
+    })
+}
