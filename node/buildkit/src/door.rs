@@ -34,6 +34,7 @@ pub struct Settings {
     pub entitlements: Vec<&'static str>,
     /// The bounds of the build cache, for `buildx inspect`.
     pub space: Option<Space>,
+    pub history: crate::HistoryLimits,
     /// What `--add-host NAME:host-gateway` means; clients put it in themselves.
     pub host_gateway: Box<dyn Fn() -> Option<IpAddr> + Send + Sync>,
 }
@@ -66,7 +67,7 @@ impl BuildKit {
             jobs: Jobs::default(),
             references: Arc::default(),
             contexts: Contexts::open(&settings.directory.join("contexts"))?,
-            history: History::open(&settings.directory.join("history"))?,
+            history: History::open(&settings.directory.join("history"), settings.history)?,
             settings,
         };
         Ok(BuildKit {

@@ -18,23 +18,38 @@ use std::time::{Duration, SystemTime};
 use tokio::sync::broadcast;
 use tokio_util::task::TaskTracker;
 
-const RECORDS_MAX: usize = 50;
-const AGE_MAX: Duration = Duration::from_secs(48 * 3600);
 const LOG_TYPE: &str = "application/vnd.buildkit.status.v0";
 /// A client that lags behind further than this misses events.
 const EVENTS: usize = 256;
+
+/// How many finished builds are kept, and for how long. Pinned ones do not count.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct HistoryLimits {
+    pub records: usize,
+    pub age: Duration,
+}
+
+impl Default for HistoryLimits {
+    fn default() -> Self {
+        Self {
+            records: 50,
+            age: Duration::from_secs(48 * 3600),
+        }
+    }
+}
 
 pub(crate) struct History {
     /// Records on their way here. Closed, so that a wait ends when there are none.
     pub writes: TaskTracker,
     dir: PathBuf,
+    limits: HistoryLimits,
     records: Mutex<BTreeMap<String, BuildHistoryRecord>>,
     events: broadcast::Sender<BuildHistoryEvent>,
 }
 
 impl History {
     /// Blocks.
-    pub fn open(dir: &Path) -> io::Result<Arc<History>> {
+    pub fn open(dir: &Path, limits: HistoryLimits) -> io::Result<Arc<History>> {
         fs::create_dir_all(dir)?;
         let mut records = BTreeMap::new();
         let mut logs = Vec::new();
@@ -63,6 +78,7 @@ impl History {
         Ok(Arc::new(History {
             writes,
             dir: dir.to_owned(),
+            limits,
             records: Mutex::new(records),
             events: broadcast::Sender::new(EVENTS),
         }))
@@ -107,9 +123,9 @@ impl History {
                 .collect()
         };
         free.sort();
-        let surplus = free.len().saturating_sub(RECORDS_MAX);
+        let surplus = free.len().saturating_sub(self.limits.records);
         for (at, (completed, build)) in free.iter().enumerate() {
-            if at < surplus || completed.elapsed().is_ok_and(|age| age > AGE_MAX) {
+            if at < surplus || completed.elapsed().is_ok_and(|age| age > self.limits.age) {
                 self.remove(build);
             }
         }
@@ -256,6 +272,12 @@ fn described(path: &Path, media_type: &str) -> Option<Descriptor> {
 mod tests {
     use super::*;
 
+    const RECORDS_MAX: usize = 7;
+    const LIMITS: HistoryLimits = HistoryLimits {
+        records: RECORDS_MAX,
+        age: Duration::from_secs(3600),
+    };
+
     fn finished(history: &History, build: &str, age: Duration) {
         fs::write(history.log(build), build).expect("log");
         history.finished(BuildHistoryRecord {
@@ -276,7 +298,7 @@ mod tests {
     #[test]
     fn builds_are_kept_for_a_while() {
         let dir = tempfile::tempdir().expect("directory");
-        let history = History::open(dir.path()).expect("open");
+        let history = History::open(dir.path(), LIMITS).expect("open");
         finished(&history, "pinned", Duration::ZERO);
         assert!(history.pin("pinned", true));
         for number in 0..RECORDS_MAX as u64 + 2 {
@@ -286,18 +308,18 @@ mod tests {
                 Duration::from_secs(1000 - number),
             );
         }
-        finished(&history, "old", AGE_MAX * 2);
+        finished(&history, "old", LIMITS.age * 2);
         fs::write(dir.path().join("killed.log"), "half").expect("log");
         // The same after a restart.
-        let history = History::open(dir.path()).expect("open again");
+        let history = History::open(dir.path(), LIMITS).expect("open again");
         let kept = builds(&history);
         assert_eq!(
             (kept.len(), &kept[0][..], &kept[1][..]),
-            (RECORDS_MAX + 1, "pinned", "b51")
+            (RECORDS_MAX + 1, "pinned", "b08")
         );
         assert!(!kept.contains(&"b01".into()) && !dir.path().join("killed.log").exists());
-        let digest = format!("sha256:{}", hex::encode(Sha256::digest("b51")));
+        let digest = format!("sha256:{}", hex::encode(Sha256::digest("b08")));
         assert_eq!(history.blob(&digest).expect("log").1, 3);
-        assert!(history.remove("b51") && !history.remove("b51") && history.blob(&digest).is_none());
+        assert!(history.remove("b08") && !history.remove("b08") && history.blob(&digest).is_none());
     }
 }

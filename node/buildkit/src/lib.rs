@@ -37,4 +37,5 @@ mod table;
 mod workers;
 
 pub use door::{BuildKit, Settings};
+pub use history::HistoryLimits;
 pub use solver::Solver;

@@ -88,6 +88,8 @@ async fn serve_with(
         volume_drivers: VolumeDrivers::new(engine.volumes.clone()),
         generic: generic::parse(&config.node_generic_resources).map_err(anyhow::Error::msg)?,
         allowed: AllowList::parse(&config.service_allow).map_err(anyhow::Error::msg)?,
+        credential_helpers: shoal_node_tasks::CredentialHelpers::parse(&config.credential_helpers)
+            .map_err(anyhow::Error::msg)?,
         others: Arc::default(),
     });
     let authorization = Authorization::new(Plugins::default(), config.authorization_plugins.clone());

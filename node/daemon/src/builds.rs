@@ -175,6 +175,7 @@ pub fn buildkit(builder: Builder, cache: Arc<Builds>, engine: &Engine, daemon: &
         hostname: rustix::system::uname().nodename().to_string_lossy().into_owned(),
         entitlements: daemon.builder.entitlements.granted(),
         space: builder.space(),
+        history: daemon.builder.history.limits().map_err(anyhow::Error::msg)?,
         host_gateway: Box::new(move || networks.host_gateways().into_iter().next()),
     };
     BuildKit::open(Arc::new(builder), cache, settings).context("opening the history of builds")

@@ -7,6 +7,7 @@
 //! `node/daemon` builds it and hands it to the agent.
 
 mod attachments;
+mod credential_helpers;
 mod health;
 mod image;
 mod listening;
@@ -17,5 +18,6 @@ mod runner;
 mod volume_drivers;
 
 pub use attachments::Attachments;
+pub use credential_helpers::CredentialHelpers;
 pub use runner::TaskRunner;
 pub use volume_drivers::VolumeDrivers;

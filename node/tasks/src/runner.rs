@@ -42,6 +42,7 @@ pub struct TaskRunner {
     pub generic: Vec<GenericResource>,
     /// The options of `docker run` that services may use here.
     pub allowed: AllowList,
+    pub credential_helpers: crate::CredentialHelpers,
     /// The other nodes, while this one is in a cluster.
     pub others: Arc<RwLock<Option<Peers>>>,
 }

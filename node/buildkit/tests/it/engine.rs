@@ -60,6 +60,7 @@ impl Engine {
         let settings = Settings {
             entitlements: Vec::new(),
             space: None,
+            history: Default::default(),
             directory: dir.path().join("data"),
             id: "engine".into(),
             hostname: "host".into(),

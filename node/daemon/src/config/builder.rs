@@ -4,12 +4,16 @@ use super::size;
 use serde::Deserialize;
 use serde_json::Value;
 use shoal_node_builder::Space;
+use shoal_node_buildkit::HistoryLimits;
+use shoal_node_core_host::durations;
+use std::time::Duration;
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(default)]
 pub struct Builder {
     pub entitlements: Entitlements,
     pub gc: Collection,
+    pub history: History,
     #[serde(rename = "clusterCache")]
     pub cluster_cache: ClusterCache,
 }
@@ -45,6 +49,37 @@ pub struct Rule {
     pub reserved_space: Value,
     pub max_used_space: Value,
     pub min_free_space: Value,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct History {
+    #[serde(alias = "MaxEntries")]
+    max_entries: Option<usize>,
+    /// Seconds, or a duration as Go writes it.
+    #[serde(alias = "MaxAge")]
+    max_age: Value,
+}
+
+impl History {
+    pub fn limits(&self) -> Result<HistoryLimits, String> {
+        let default = HistoryLimits::default();
+        let written = |text: &str| match text.parse() {
+            Ok(seconds) => Some(Duration::from_secs(seconds)),
+            Err(_) => u64::try_from(durations::nanoseconds(text)?)
+                .ok()
+                .map(Duration::from_nanos),
+        };
+        let age = match &self.max_age {
+            Value::Null => Some(default.age),
+            Value::String(text) => written(text),
+            other => other.as_u64().map(Duration::from_secs),
+        };
+        Ok(HistoryLimits {
+            records: self.max_entries.unwrap_or(default.records),
+            age: age.ok_or_else(|| format!("invalid builder.history: maxAge cannot be {}", self.max_age))?,
+        })
+    }
 }
 
 /// What a client of buildx may give its steps with `--allow`.
@@ -129,6 +164,18 @@ fn bytes(value: &Value, disk: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn history_is_bounded_by_count_and_age() {
+        let limits = |text: &str| {
+            let limits = serde_json::from_str::<History>(text).expect(text).limits();
+            limits.map(|limits| (limits.records, limits.age.as_secs()))
+        };
+        assert_eq!(limits("{}"), Ok((50, 48 * 3600)));
+        assert_eq!(limits(r#"{"maxEntries": 5, "maxAge": "1h30m"}"#), Ok((5, 5400)));
+        assert_eq!(limits(r#"{"MaxEntries": 0, "MaxAge": 60}"#), Ok((0, 60)));
+        assert!(limits(r#"{"maxAge": "-1h"}"#).is_err());
+    }
 
     #[test]
     fn space_is_given_in_bytes_units_or_parts_of_the_disk() {

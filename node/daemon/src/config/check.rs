@@ -42,6 +42,8 @@ pub fn check(config: &Config) -> Result<(), String> {
     }
     shoal_node_core_host::task::generic::parse(&config.node_generic_resources)?;
     shoal_api_types::swarm::AllowList::parse(&config.service_allow)?;
+    shoal_node_tasks::CredentialHelpers::parse(&config.credential_helpers)?;
+    config.builder.history.limits()?;
     for mirror in &config.registry_mirrors {
         check_mirror(mirror)?;
     }

@@ -419,7 +419,7 @@ pub const KNOWN: &[Known] = &[
     file_works(
         "builder",
         Map,
-        "Space for the build cache (`gc`; default at most 60% of the disk, with 20% of it free), what `--allow` may grant (`entitlements`), and whose cache this node uses (`clusterCache`: all, managers or off; default all)",
+        "Space for the build cache (`gc`; default at most 60% of the disk, with 20% of it free), what `--allow` may grant (`entitlements`), how many finished builds are kept and how long (`history`: `maxEntries`, `maxAge`), and whose cache this node uses (`clusterCache`: all, managers or off; default all)",
     ),
     file("containerd-plugin-namespace", Text),
     file("nri-opts", Map),
@@ -437,6 +437,12 @@ pub const KNOWN: &[Known] = &[
         "service-allow",
         List,
         "Options of docker run that services may use on this node (privileged, gpus, device=/dev/dri*, pid, all)",
+    ),
+    works(
+        "credential-helper",
+        "credential-helpers",
+        List,
+        "Ask docker-credential-NAME for a login when a task's image cannot be pulled from this registry (HOST=NAME)",
     ),
     works(
         "oom-score-adjust",

@@ -4,6 +4,7 @@ use crate::run_options::{await_containers, await_error, shoal};
 use crate::service_options::create;
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Guests, Registry};
+use std::os::unix::fs::PermissionsExt;
 
 #[test]
 fn images_are_pinned_and_new_credentials_replace_no_task() {
@@ -45,6 +46,43 @@ fn images_are_pinned_and_new_credentials_replace_no_task() {
     docker("service update -d --with-registry-auth --replicas 2 stock");
     c.await_running(0, "stock", 2, soon);
     assert_eq!(c.tasks(0, "stock").len(), 2);
+}
+
+#[test]
+fn a_credential_helper_replaces_a_login_that_is_gone() {
+    let mut c = Cluster::form(1, 0);
+    let host = &mut c.hosts[0];
+    let Some(registry) = Registry::start(Guests::User, |program| host.command(program)) else {
+        return;
+    };
+    let (image, server) = (registry.name("app:1"), &registry.host);
+    for line in [
+        format!("login -u user -p secret {server}"),
+        format!("tag {IMAGE} {image}"),
+        format!("push {image}"),
+        format!("rmi {image} {IMAGE}"),
+        format!("logout {server}"),
+    ] {
+        host.docker_ok(&line.split(' ').collect::<Vec<_>>());
+    }
+    let helper = host.dir().join("docker-credential-cloud");
+    let script = format!("#!/bin/sh\n[ \"$1 $(cat)\" = 'get {server}' ] && cat \"$0.json\"\n");
+    std::fs::write(&helper, script).expect("a helper");
+    std::fs::set_permissions(&helper, PermissionsExt::from_mode(0o755)).expect("a program");
+    host.kill();
+    host.args = vec![format!("--credential-helper={server}=cloud")];
+    let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", host.dir().display());
+    host.vars = vec![("PATH".into(), path)];
+    host.start();
+    let rest = format!("-d --stop-signal KILL --restart-delay 200ms {image} sleep 1000");
+    shoal(
+        host,
+        &format!("service create --no-resolve-image --name web {rest}"),
+    );
+    await_error(host, "web", "docker-credential-cloud gave no login");
+    let login = r#"{"Username": "user", "Secret": "secret"}"#;
+    std::fs::write(helper.with_extension("json"), login).expect("a login");
+    await_containers(host, "web", 1);
 }
 
 #[test]
