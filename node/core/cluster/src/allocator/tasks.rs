@@ -170,9 +170,10 @@ mod tests {
             driver: OVERLAY.into(),
             ..NetworkSpec::default()
         };
-        // The gateway and one more.
         let subnet = SubnetRequest {
-            subnet: "10.0.0.0/30".into(),
+            subnet: "10.0.0.0/24".into(),
+            gateway: "10.0.0.1".into(),
+            ip_range: "10.0.0.2/32".into(),
             ..SubnetRequest::default()
         };
         let network = networks::network(&leader.0, "net".into(), spec, &[subnet], &[]).unwrap();
