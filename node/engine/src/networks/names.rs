@@ -32,7 +32,7 @@ pub(super) struct Seen {
 /// Which of several addresses comes first. Every question has a turn of its own: clients ask for both families in turn, and for
 /// several names, and would meet the same one each time if all questions had one turn together.
 struct Turns {
-    /// By the question's hash; where two share one, they disturb each other.
+    /// By the name's hash; where two names share one, they disturb each other.
     next: [AtomicUsize; TURNS],
     /// Another one for each container: many that ask once do not all get the first.
     hasher: RandomState,
@@ -48,8 +48,12 @@ impl Turns {
     }
 
     fn next(&self, message: &[u8]) -> usize {
-        let question = message.get(HEAD_BYTES..).unwrap_or_default().to_ascii_lowercase();
-        let at = self.hasher.hash_one(question) as usize % TURNS;
+        let question = message.get(HEAD_BYTES..).unwrap_or_default();
+        let name = question.split(|byte| *byte == 0).next().unwrap_or_default();
+        // The type's low byte, behind the name's end. Added and not hashed, so that A and AAAA never share a turn.
+        let kind = question.get(name.len() + 2).copied().unwrap_or_default();
+        let at =
+            (self.hasher.hash_one(name.to_ascii_lowercase()) as usize % TURNS + usize::from(kind)) % TURNS;
         self.next[at].fetch_add(1, Ordering::Relaxed)
     }
 }
@@ -180,6 +184,15 @@ mod tests {
     fn question(number: u8, kind: u8) -> Vec<u8> {
         let head = [0, number, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
         [&head[..], b"\x03web\0", &[0, kind, 0, 1]].concat()
+    }
+
+    #[test]
+    fn the_two_families_of_a_name_never_share_a_turn() {
+        for turns in (0..1000).map(|_| Turns::new()) {
+            let first = turns.next(&question(0, 1));
+            turns.next(&question(1, 28));
+            assert_eq!(turns.next(&question(2, 1)), first + 1);
+        }
     }
 
     #[test]
