@@ -5,14 +5,18 @@
 
 use shoal_tests_conformance::Engine;
 use shoal_tests_harness::{busybox_tar, run};
+use std::path::Path;
 use std::process::Command;
 
-fn compare(door: &str) {
+/// `config` is the client's folder, with its plugins.
+fn compare(door: &str, config: &Path) {
     let e = Engine::start();
     busybox_tar();
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/builds/compare.py");
     let python = std::env::var("SHOAL_TEST_PYTHON").unwrap_or_else(|_| "python3".into());
-    let out = run(Command::new(python).args([script, door, e.url()]));
+    let out = run(Command::new(python)
+        .args([script, door, e.url()])
+        .env("DOCKER_CONFIG", config));
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(
         out.status.success(),
@@ -24,14 +28,17 @@ fn compare(door: &str) {
 
 #[test]
 fn the_classic_builders_images_are_the_references() {
-    compare("classic");
+    compare("classic", tempfile::tempdir().expect("a folder").path());
 }
 
 #[test]
 fn images_of_buildkits_clients_are_the_references() {
-    let found = run(Command::new("docker").args(["buildx", "version"]));
-    match found.status.success() {
-        true => compare("buildkit"),
-        false => eprintln!("left out: docker has no buildx plugin"),
-    }
+    let Some(buildx) = std::env::var_os("SHOAL_TEST_BUILDX").filter(|path| !path.is_empty()) else {
+        return eprintln!("LEFT OUT: no docker-buildx plugin on this machine (tests/tools fetches one)");
+    };
+    let config = tempfile::tempdir().expect("a folder");
+    let plugins = config.path().join("cli-plugins");
+    std::fs::create_dir(&plugins).expect("a folder");
+    std::os::unix::fs::symlink(buildx, plugins.join("docker-buildx")).expect("a link");
+    compare("buildkit", config.path());
 }
