@@ -145,7 +145,10 @@ fn survives_its_leaders(builds: &[Option<PathBuf>]) {
     await_whole(&c, &[0, 1, 2], &client);
     c.hosts[1].docker_ok(&["service", "rm", "web", "probe"]);
     eventually("no task is left", LIMIT, || {
-        (0..3).all(|host| c.pids(host).is_empty()).then_some(())
+        c.hosts
+            .iter()
+            .all(|host| host.docker_ok(&["ps", "-q"]).is_empty())
+            .then_some(())
     });
 }
 
