@@ -210,7 +210,8 @@ def case(engine: Engine, door: str, path: Path, below: dict[str, str]) -> list[s
             build(engine, door, name, directory, given)
         except RuntimeError as error:
             last = str(error).strip().splitlines()[-1]
-            message = last.split("failed to solve: ")[-1].removeprefix("Error response from daemon: ")
+            # The client hears of an error on two calls, and words it by the one that ends first.
+            message = re.split("failed to (?:solve|run Build function): ", last)[-1].removeprefix("Error response from daemon: ")
             message = re.sub(r" \(\S+:\d+\)$", "", message)  # our classic door names the line
             return [f"error {re.sub(r'ref [^ ]+:|/var/lib[^ ]*/merged', '…', message)}"]
     lines = list(configuration(engine, name))
