@@ -88,7 +88,12 @@ pub fn overwrite_after(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> 
 
 /// Removes a directory with all that is in it; one that is gone already is no error.
 pub fn remove_directory(path: &Path) -> io::Result<()> {
-    unless_gone(fs::remove_dir_all(path))
+    // Not `fs::remove_dir_all`, which recurses: a container chooses how deep its directories are.
+    let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
+        return Err(ErrorKind::InvalidInput.into());
+    };
+    let parent = File::open(Path::new(".").join(parent));
+    unless_gone(parent.and_then(|parent| Ok(crate::tree::remove(parent, name.as_bytes())?)))
 }
 
 fn unless_gone(removed: io::Result<()>) -> io::Result<()> {

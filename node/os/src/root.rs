@@ -13,6 +13,7 @@ use rustix::fs::{Mode, OFlags, fstat, mkdirat, openat, openat2, readlinkat};
 use rustix::io::Errno;
 use rustix::path::Arg;
 
+use crate::beneath::DEPTH_MAX;
 use crate::descriptor::kind;
 
 /// Renames and mounts elsewhere make the kernel unsure of a path with `..` in it; it is asked again, not for ever.
@@ -68,7 +69,7 @@ pub fn read(root: impl AsFd, path: impl Arg, bytes_max: u64) -> io::Result<Optio
 
 /// A directory, made with its parents if it is missing, also where a link leads. The umask counts for `mode`.
 pub fn make_directory(root: impl AsFd, path: impl AsRef<Path>, mode: u32) -> Result<OwnedFd, Errno> {
-    directory_within(root.as_fd(), path.as_ref(), mode, LINKS_MAX)
+    directory_within(root.as_fd(), path.as_ref(), mode, LINKS_MAX, 0)
 }
 
 /// Something that is no directory, made as an empty file (0644, parents 0755) if it is missing.
@@ -76,7 +77,14 @@ pub fn make_file(root: impl AsFd, path: impl AsRef<Path>) -> Result<OwnedFd, Err
     file_within(root.as_fd(), path.as_ref(), LINKS_MAX)
 }
 
-fn directory_within(root: BorrowedFd<'_>, path: &Path, mode: u32, links: u32) -> Result<OwnedFd, Errno> {
+/// `depth` counts the directories that wait for this one to be made, which bounds the recursion.
+fn directory_within(
+    root: BorrowedFd<'_>,
+    path: &Path,
+    mode: u32,
+    links: u32,
+    depth: usize,
+) -> Result<OwnedFd, Errno> {
     match open(root, path, OFlags::PATH | OFlags::DIRECTORY) {
         Err(Errno::NOENT) => {}
         other => return other,
@@ -84,8 +92,11 @@ fn directory_within(root: BorrowedFd<'_>, path: &Path, mode: u32, links: u32) ->
     if links == 0 {
         return Err(Errno::LOOP);
     }
+    if depth >= DEPTH_MAX {
+        return Err(Errno::NAMETOOLONG);
+    }
     let (parent, name) = split(path).ok_or(Errno::NOENT)?;
-    let directory = directory_within(root, parent, mode, links)?;
+    let directory = directory_within(root, parent, mode, links, depth + 1)?;
     match mkdirat(&directory, name, Mode::from_raw_mode(mode)) {
         Ok(()) | Err(Errno::EXIST) => {}
         Err(error) => return Err(error),
@@ -94,7 +105,7 @@ fn directory_within(root: BorrowedFd<'_>, path: &Path, mode: u32, links: u32) ->
         // A link that leads nowhere yet: what it names is made.
         Err(Errno::NOENT) => {
             let target = link_target(&directory, parent, name)?;
-            directory_within(root, &target, mode, links - 1)
+            directory_within(root, &target, mode, links - 1, depth)
         }
         other => other,
     }
@@ -109,7 +120,7 @@ fn file_within(root: BorrowedFd<'_>, path: &Path, links: u32) -> Result<OwnedFd,
         return Err(Errno::LOOP);
     }
     let (parent, name) = split(path).ok_or(Errno::NOENT)?;
-    let directory = directory_within(root, parent, 0o755, links)?;
+    let directory = directory_within(root, parent, 0o755, links, 0)?;
     let flags = OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::WRONLY;
     match openat(&directory, name, flags, Mode::from_raw_mode(0o644)) {
         Ok(_) | Err(Errno::EXIST) => {}

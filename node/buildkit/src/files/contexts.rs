@@ -101,7 +101,7 @@ impl Contexts {
             let number = entry.file_name().to_str().and_then(|name| name.parse().ok());
             let index = read_index(&entry.path()).filter(|index| !boot.is_empty() && index.boot == boot);
             let (Some(number), Some(index)) = (number, index) else {
-                fs::remove_dir_all(entry.path())?;
+                shoal_node_os::file::remove_directory(&entry.path())?;
                 continue;
             };
             table.next = table.next.max(number + 1);
@@ -237,9 +237,7 @@ impl Contexts {
     fn discard(&self, number: u64) {
         self.table.lock().copies.retain(|copy| copy.number != number);
         let path = self.path(number);
-        if let Err(error) = fs::remove_dir_all(&path)
-            && error.kind() != io::ErrorKind::NotFound
-        {
+        if let Err(error) = shoal_node_os::file::remove_directory(&path) {
             tracing::warn!(path = %path.display(), %error, "could not remove the copy of a build context");
         }
     }

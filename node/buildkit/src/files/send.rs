@@ -7,6 +7,7 @@ use bytes::Bytes;
 use rustix::fs::{AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, openat, readlinkat, statat};
 use shoal_api_buildkit::files::{Packet, Stat, packet::Type};
 use shoal_node_builder::{Directory, Error, Result};
+use shoal_node_os::beneath::DEPTH_MAX;
 use shoal_node_os::root::open_with;
 use std::fs::File;
 use std::io::{self, Read};
@@ -102,6 +103,11 @@ fn walk(
     path: &[u8],
     tell: &mut dyn FnMut(&[u8], Stat) -> io::Result<()>,
 ) -> io::Result<()> {
+    if path.split(|byte| *byte == b'/').count() > DEPTH_MAX {
+        return Err(io::Error::other(format!(
+            "directories are nested more than {DEPTH_MAX} deep"
+        )));
+    }
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         let name = entry?.file_name().to_bytes().to_vec();

@@ -133,7 +133,7 @@ impl Volumes {
             file::rename(&draft, &path).map_err(|e| Error::storage("create volume", &path, e))
         });
         if let Err(error) = made {
-            let _ = fs::remove_dir_all(&draft);
+            let _ = file::remove_directory(&draft);
             return Err(error);
         }
         let volume = self.volume(name, record);
@@ -303,7 +303,7 @@ fn delete_later(path: PathBuf) {
             tracing::warn!("{} is still mounted and stays", data.display());
             return;
         }
-        if let Err(error) = fs::remove_dir_all(&path) {
+        if let Err(error) = file::remove_directory(&path) {
             // Tried again at the next start.
             tracing::warn!("cannot remove {}: {error}", path.display());
         }

@@ -59,7 +59,7 @@ impl Trash {
                 let path = entry.path();
                 let directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
                 let removed = if directory {
-                    fs::remove_dir_all(&path)
+                    shoal_node_os::file::remove_directory(&path)
                 } else {
                     fs::remove_file(&path)
                 };
