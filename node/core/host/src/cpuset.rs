@@ -7,7 +7,7 @@ const NUMBER_MAX: u32 = 8192;
 /// The numbers of a list, or Docker's words for what is wrong with it.
 pub fn parse(text: &str) -> Result<BTreeSet<u32>, String> {
     let bad = || format!("invalid format: {text}");
-    let mut out = BTreeSet::new();
+    let mut ranges = Vec::new();
     for part in text.split(',') {
         let (first, last) = part.split_once('-').unwrap_or((part, part));
         let number = |word: &str| match word.bytes().all(|b| b.is_ascii_digit()) {
@@ -21,7 +21,14 @@ pub fn parse(text: &str) -> Result<BTreeSet<u32>, String> {
         if first > last {
             return Err(bad());
         }
-        out.extend(first..=last);
+        ranges.push((first, last));
+    }
+    // Each number is inserted once, however often ranges repeat it.
+    ranges.sort_unstable();
+    let mut out = BTreeSet::new();
+    for (first, last) in ranges {
+        let next = out.last().map_or(0, |highest| highest + 1);
+        out.extend(first.max(next)..=last);
     }
     Ok(out)
 }

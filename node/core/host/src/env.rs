@@ -1,5 +1,7 @@
 //! The environment of a container's first process.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 fn key(entry: &str) -> &str {
@@ -9,30 +11,35 @@ fn key(entry: &str) -> &str {
 /// `base` overridden by `wanted`, in Docker's order: base entries keep their place, new ones follow; an entry without
 /// `=` takes the variable away.
 pub fn merge(base: &[String], wanted: &[String]) -> Vec<String> {
-    let mut out: Vec<String> = base.to_vec();
+    let mut out: Vec<Option<&String>> = base.iter().map(Some).collect();
+    // The places of each variable, the first one last. A search for each entry would take quadratic time.
+    let mut places: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (at, entry) in base.iter().enumerate().rev() {
+        places.entry(key(entry)).or_default().push(at);
+    }
     for entry in wanted {
-        let place = out.iter().position(|e| key(e) == key(entry));
-        match (entry.contains('='), place) {
-            (true, Some(i)) => out[i] = entry.clone(),
-            (true, None) => out.push(entry.clone()),
-            (false, Some(i)) => {
-                out.remove(i);
+        let places = places.entry(key(entry)).or_default();
+        match (entry.contains('='), places.last().copied()) {
+            (true, Some(at)) => out[at] = Some(entry),
+            (true, None) => {
+                places.push(out.len());
+                out.push(Some(entry));
+            }
+            (false, Some(at)) => {
+                places.pop();
+                out[at] = None;
             }
             (false, None) => {}
         }
     }
-    out
+    out.into_iter().flatten().cloned().collect()
 }
 
 /// As stored in a container's configuration at create: the container's own, then what only the image sets.
 pub fn with_image(container: &[String], image: &[String]) -> Vec<String> {
-    let mut out = container.to_vec();
-    for entry in image {
-        if !out.iter().any(|e| key(e) == key(entry)) {
-            out.push(entry.clone());
-        }
-    }
-    out
+    let mut keys: BTreeSet<&str> = container.iter().map(|entry| key(entry)).collect();
+    let added = image.iter().filter(|entry| keys.insert(key(entry)));
+    container.iter().chain(added).cloned().collect()
 }
 
 /// The process's environment: Docker's defaults and what legacy links tell, overridden by the configuration; `HOME` where

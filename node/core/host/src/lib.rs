@@ -43,4 +43,5 @@ pub mod subids;
 pub mod tarball;
 pub mod task;
 pub mod taskstep;
+pub mod templates;
 pub mod users;

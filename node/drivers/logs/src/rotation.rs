@@ -53,7 +53,9 @@ pub(crate) fn shift(path: &Path, max_file: u32) -> io::Result<()> {
     if last > 0 {
         remove(&nth_packed(path, last))?;
     }
-    for n in (0..last).rev() {
+    // Only the files that exist move: `max_file` can be billions.
+    let is_free = |n: &u32| !nth(path, *n).exists() && !nth_packed(path, *n).exists();
+    for n in (0..(1..last).find(is_free).unwrap_or(last)).rev() {
         rename(&nth(path, n), &nth(path, n + 1))?;
         if n > 0 {
             rename(&nth_packed(path, n), &nth_packed(path, n + 1))?;

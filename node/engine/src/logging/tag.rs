@@ -3,6 +3,7 @@
 use crate::containers::Record;
 use gotmpl::{MissingKey, Template, Value};
 use serde_json::json;
+use shoal_node_core_host::templates::Budget;
 
 const NAME: &str = "log-tag";
 
@@ -24,14 +25,13 @@ pub fn tag(record: &Record, text: &str) -> Result<String, String> {
             None => format!("template: {NAME}:1: {text}"),
         }
     };
+    let budget = Budget::default();
     let template = Template::new(NAME)
         .missing_key(MissingKey::Error)
-        .func("lower", |args: &[Value]| text_of(args, str::to_lowercase))
-        .func("upper", |args: &[Value]| text_of(args, str::to_uppercase))
-        .parse(text)
-        .map_err(bad)?;
+        .func("lower", budget.metered(|args| text_of(args, str::to_lowercase)))
+        .func("upper", budget.metered(|args| text_of(args, str::to_uppercase)));
     let data = gotmpl::to_value(&words(record)).map_err(|e| e.to_string())?;
-    template.execute_to_string(&data).map_err(bad)
+    budget.expand(template, text, &data).map_err(bad)
 }
 
 fn text_of(args: &[Value], change: impl Fn(&str) -> String) -> gotmpl::Result<Value> {

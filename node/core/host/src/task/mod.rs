@@ -11,6 +11,7 @@ mod template;
 
 pub use container::{OWN_NETWORKS, TASK_ID, TaskNetworks, check, grace_seconds, image_name, request};
 pub use files::{TaskFile, files};
+pub use template::volume_name;
 
 use shoal_raft_objects::{ContainerSpec, Task};
 

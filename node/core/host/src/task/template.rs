@@ -1,17 +1,18 @@
 //! Go templates in a service's environment, host name and mounts: `{{.Task.Slot}}`, `{{.Node.Hostname}}`, …
 
+use crate::templates::Budget;
 use gotmpl::{MissingKey, Template, TemplateError, Value};
 use shoal_raft_objects::{ContainerSpec, Task};
 use std::collections::BTreeMap;
 
-/// Bounds on one expansion: passes through loops, and bytes of output.
-const ITERATIONS_MAX: u64 = 10_000;
-const OUTPUT_BYTES_MAX: usize = 4 << 20;
+/// For a volume's name, which the leader expands for each task that it places.
+const NAME_BUDGET: usize = 4_096;
 
 /// The names that a template may use, for one task.
 pub struct Context {
     data: Value,
     unknown_name: MissingKey,
+    budget: Budget,
 }
 
 /// What `secret`, `config` and `env` answer in a template that is a secret or a config itself: the first two by the name
@@ -33,6 +34,7 @@ impl Context {
         Ok(Context {
             data,
             unknown_name: MissingKey::Error,
+            budget: Budget::default(),
         })
     }
 
@@ -104,16 +106,25 @@ impl Context {
     fn template(&self) -> Template {
         Template::new("expansion")
             .missing_key(self.unknown_name)
-            .max_range_iters(ITERATIONS_MAX)
-            .func("join", join)
+            .func("join", self.budget.metered(join))
             .func("index", index)
     }
 
     fn run(&self, template: Template, text: &str) -> Result<String, TemplateError> {
-        let mut output = Bounded(String::new());
-        template.parse(text)?.execute_fmt(&mut output, &self.data)?;
-        Ok(output.0)
+        self.budget.expand(template, text, &self.data)
     }
+}
+
+/// The name of a task's volume on the node `hostname`. `None` if the template fails, or is too costly for a name.
+pub fn volume_name(task: &Task, hostname: &str, source: &str) -> Option<String> {
+    if source.len() > NAME_BUDGET {
+        return None;
+    }
+    let context = Context {
+        budget: Budget::new(NAME_BUDGET),
+        ..Context::of(task, hostname).ok()?.lenient()
+    };
+    context.run(context.template(), source).ok()
 }
 
 /// `join SEPARATOR TEXT…`
@@ -132,17 +143,6 @@ fn index(args: &[Value]) -> Result<Value, TemplateError> {
     };
     let found = keys.iter().try_fold(map, |map, key| map.field(key.as_str()?));
     Ok(found.cloned().unwrap_or_else(|| "".into()))
-}
-
-struct Bounded(String);
-
-impl std::fmt::Write for Bounded {
-    fn write_str(&mut self, text: &str) -> std::fmt::Result {
-        if self.0.len() + text.len() > OUTPUT_BYTES_MAX {
-            return Err(std::fmt::Error);
-        }
-        self.0.write_str(text)
-    }
 }
 
 #[cfg(test)]
