@@ -1,11 +1,27 @@
 //! Decoding a request's JSON, with failures in the words of Go's decoder, which clients show and tests match.
 
+use crate::bounds;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 use shoal_api_types::go::{Json, decode_value};
 
+/// How many fields or items of one value are tried in the search for the one with the wrong type.
+const PROBES_MAX: usize = 1_000;
+
 /// Reads exactly one value.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    let value = parse(bytes)?;
+    bounds::check_labels(&value).map_err(|error| error.to_string())?;
+    typed(value, bytes)
+}
+
+/// The same without the limits on labels.
+pub(crate) fn decode_update<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+    typed(parse(bytes)?, bytes)
+}
+
+fn parse(bytes: &[u8]) -> Result<Json, String> {
+    bounds::check_values(bytes).map_err(|error| error.to_string())?;
     if bytes.iter().all(u8::is_ascii_whitespace) {
         return Err("invalid JSON: got EOF while reading request body".into());
     }
@@ -19,10 +35,13 @@ pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
         return Err("unexpected content after JSON".into());
     }
     // As Go: nothing is set by a null.
-    let value = match value {
+    Ok(match value {
         Json::Null => Json::Object(Vec::new()),
         value => value,
-    };
+    })
+}
+
+fn typed<T: DeserializeOwned>(value: Json, bytes: &[u8]) -> Result<T, String> {
     T::deserialize(value).map_err(|_| {
         // Only this path pays for it. The text has been read once, so it can be read again.
         let value: Value = serde_json::from_slice(bytes).unwrap_or_default();
@@ -105,7 +124,7 @@ fn mismatch<T: DeserializeOwned>(value: &Value) -> String {
     'deeper: for _ in 0..16 {
         match culprit {
             Value::Object(members) => {
-                for (key, member) in members {
+                for (key, member) in members.iter().take(PROBES_MAX) {
                     path.push(key.clone());
                     if let Some(why) = refusal::<T>(&wrap(&path, member)) {
                         (culprit, reason) = (member, why);
@@ -115,7 +134,7 @@ fn mismatch<T: DeserializeOwned>(value: &Value) -> String {
                 }
             }
             Value::Array(items) => {
-                for item in items {
+                for item in items.iter().take(PROBES_MAX) {
                     path.push("[]".into());
                     if let Some(why) = refusal::<T>(&wrap(&path, item)) {
                         (culprit, reason) = (item, why);

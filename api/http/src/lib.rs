@@ -11,6 +11,7 @@ mod access;
 mod authorize;
 mod backends;
 mod body;
+mod bounds;
 mod connection;
 mod filters;
 mod forward;

@@ -12,11 +12,13 @@ use crate::routes;
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use axum::response::{IntoResponse, Response};
+use futures_util::FutureExt;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, StatusCode, Uri, header};
 use hyper::body::Body as _;
 use shoal_api_backend::{ApiVersion, Authorizer, Route};
 use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tower::ServiceExt;
 
@@ -66,7 +68,22 @@ impl<S: Send + Sync> FromRequestParts<S> for Version {
 }
 
 impl Router {
-    pub(crate) async fn answer(&self, mut request: Request<Body>, origin: Origin) -> Response {
+    /// A panic fails its own request and nothing else. The panic hook has logged it.
+    pub(crate) async fn answer(&self, request: Request<Body>, origin: Origin) -> Response {
+        let caught = AssertUnwindSafe(self.respond(request, origin))
+            .catch_unwind()
+            .await;
+        caught.unwrap_or_else(|_| {
+            let mut response = reply::error(
+                StatusCode::INTERNAL_SERVER_ERROR,
+                "internal error: see the daemon's log",
+            );
+            self.add_headers(&mut response);
+            response
+        })
+    }
+
+    async fn respond(&self, mut request: Request<Body>, origin: Origin) -> Response {
         // A cluster call was asked about where the client made it. A call to this engine is this node's to judge as well.
         let judged = origin
             .peer

@@ -13,6 +13,7 @@ pub mod exec;
 pub mod filters;
 pub mod go;
 pub mod image;
+pub mod limits;
 pub mod message;
 pub mod mount;
 pub mod network;

@@ -1,11 +1,17 @@
 //! gRPC over a connection that a client opened with `POST /grpc`.
 
+use futures_util::FutureExt;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use shoal_api_backend::Duplex;
+use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::time::Duration;
+use tonic::Status;
+use tonic::body::Body;
 use tonic::service::Routes;
+use tower::ServiceExt;
 
 const STREAMS_MAX: u32 = 250;
 const WINDOW: u32 = 1 << 20;
@@ -24,8 +30,31 @@ pub(crate) async fn serve(connection: Box<dyn Duplex>, routes: Routes) {
         .max_header_list_size(HEADERS_BYTES_MAX)
         .keep_alive_interval(PING_EVERY)
         .keep_alive_timeout(PING_EVERY);
-    let service = TowerToHyperService::new(routes.prepare());
+    let routes = routes.prepare();
+    let call =
+        move |request: hyper::Request<hyper::body::Incoming>| catch_panic(routes.clone().oneshot(request));
+    let service = TowerToHyperService::new(tower::service_fn(call));
     if let Err(reason) = http.serve_connection(TokioIo::new(connection), service).await {
         tracing::debug!(%reason, "a connection for BuildKit's protocol ended early");
+    }
+}
+
+/// A panic fails its own call, with a status that says so.
+async fn catch_panic(
+    call: impl Future<Output = Result<hyper::Response<Body>, Infallible>>,
+) -> Result<hyper::Response<Body>, Infallible> {
+    let caught = AssertUnwindSafe(call).catch_unwind().await;
+    caught.unwrap_or_else(|_| Ok(Status::internal("internal error: see the daemon's log").into_http()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_panic_becomes_the_status_internal() {
+        let Ok(response) = catch_panic(async { panic!("a bug") }).await;
+        let status = Status::from_header_map(response.headers()).unwrap();
+        assert_eq!(status.code(), tonic::Code::Internal);
     }
 }

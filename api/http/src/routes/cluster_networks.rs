@@ -3,6 +3,7 @@
 
 use super::{Api, Routes};
 use crate::body;
+use crate::bounds;
 use crate::filters;
 use crate::params::Params;
 use crate::reply::{self, Answer};
@@ -37,6 +38,7 @@ async fn inspect(State(api): Api, Path(id): Path<String>, params: Params) -> Ans
 
 async fn create(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     let request: NetworkCreateRequest = body::json(&headers, body).await?;
+    bounds::check_subnets(&request)?;
     let created = api.swarm.control()?.create_network(request).await?;
     Ok(reply::json_with(StatusCode::CREATED, &created))
 }

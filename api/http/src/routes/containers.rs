@@ -2,6 +2,7 @@
 
 use super::{Api, Routes};
 use crate::body;
+use crate::bounds;
 use crate::filters;
 use crate::gates;
 use crate::params::Params;
@@ -95,6 +96,7 @@ async fn create(
     body: Body,
 ) -> Answer {
     let mut request: CreateRequest = body::json(&headers, body).await?;
+    bounds::check_container(&request)?;
     // Nobody can tell a list that was not sent from one that is null.
     request.config.on_build = request.config.on_build.filter(|list| !list.is_nil());
     if request == CreateRequest::default() {

@@ -2,6 +2,7 @@
 
 use super::{Api, Routes};
 use crate::body;
+use crate::bounds;
 use crate::filters;
 use crate::gates;
 use crate::params::Params;
@@ -72,6 +73,7 @@ async fn inspect(State(api): Api, Path(id): Path<String>, params: Params) -> Ans
 async fn create(State(api): Api, Version(version): Version, headers: HeaderMap, body: Body) -> Answer {
     let mut request: NetworkCreateRequest = body::json_or_default(&headers, body).await?;
     gates::network(&mut request, version);
+    bounds::check_subnets(&request)?;
     Ok(reply::json_with(
         StatusCode::CREATED,
         &api.networks.create(request).await?,

@@ -34,7 +34,7 @@ async fn update(
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
-    let spec: NodeSpec = body::json(&headers, body).await?;
+    let spec: NodeSpec = body::json_update(&headers, body).await?;
     api.swarm
         .control()?
         .update_node(&id, params.version("node")?, spec)

@@ -46,7 +46,7 @@ async fn update_secret(
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
-    let spec: SecretSpec = body::json(&headers, body).await?;
+    let spec: SecretSpec = body::json_update(&headers, body).await?;
     api.swarm
         .control()?
         .update_secret(&id, params.version("secret")?, spec)
@@ -81,7 +81,7 @@ async fn update_config(
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
-    let spec: ConfigSpec = body::json(&headers, body).await?;
+    let spec: ConfigSpec = body::json_update(&headers, body).await?;
     api.swarm
         .control()?
         .update_config(&id, params.version("config")?, spec)

@@ -69,7 +69,7 @@ async fn update(
     headers: HeaderMap,
     body: Body,
 ) -> Answer {
-    let mut spec: ServiceSpec = body::json(&headers, body).await?;
+    let mut spec: ServiceSpec = body::json_update(&headers, body).await?;
     gates::service(&mut spec, version);
     let options = UpdateService {
         version: params.version("service")?,

@@ -50,7 +50,7 @@ async fn leave(State(api): Api, params: Params) -> Answer {
 }
 
 async fn update(State(api): Api, params: Params, headers: HeaderMap, body: Body) -> Answer {
-    let spec: Spec = body::json(&headers, body).await?;
+    let spec: Spec = body::json_update(&headers, body).await?;
     let options = UpdateSwarm {
         version: params.version("swarm")?,
         rotate_worker_token: params.flag("rotateWorkerToken"),

@@ -9,6 +9,7 @@ mod forwarding;
 mod gates;
 mod hostile;
 mod leaving;
+mod limits;
 mod listeners;
 mod mutated;
 mod stock_cli;

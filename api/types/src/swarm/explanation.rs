@@ -11,6 +11,8 @@ pub struct ServiceExplanation {
     /// The message of the last update; empty if there was none.
     pub update: String,
     pub waiting: Vec<WaitingReplica>,
+    /// Replicas that have failed and get no further attempt.
+    pub failed: Vec<WaitingReplica>,
     /// Every node, by name.
     pub nodes: Vec<NodeVerdict>,
     /// Sentences about volumes that hold replicas, and about earlier versions of secrets and configs.
@@ -30,7 +32,7 @@ pub struct WaitingReplica {
     pub last_error: String,
 }
 
-/// Whether a node could take one more task of the service.
+/// Whether a node could take the replicas that wait for a node or, if none does, one more.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct NodeVerdict {

@@ -85,7 +85,15 @@ impl Handle {
         let (reply, answer) = oneshot::channel();
         let gone = || system(format!("container {} is gone", self.inner.id));
         self.inner.inbox.send(input(reply)).await.map_err(|_| gone())?;
-        answer.await.map_err(|_| gone())?
+        answer.await.map_err(
+            |_| match self.inner.inbox.is_closed() || self.inner.view.borrow().gone {
+                true => gone(),
+                false => system(format!(
+                    "internal error in container {}: see the daemon's log",
+                    self.inner.id
+                )),
+            },
+        )?
     }
 
     /// Tells the actor something without waiting for an answer.

@@ -33,6 +33,8 @@ impl Containers for Fake {
     }
     async fn inspect(&self, id: &str, _: bool) -> Result<ContainerInspect> {
         match id {
+            // Unwinds like a panic, without the hook that another test counts panics with.
+            "panics" => std::panic::resume_unwind(Box::new("a bug")),
             "golden" => Ok(decode_value(golden("container_inspect")).unwrap()),
             id => known(id).map(|()| ContainerInspect {
                 id: id.into(),

@@ -20,10 +20,12 @@ use super::handle::View;
 use super::record::{Record, Run};
 use crate::clock;
 use crate::error::Error;
+use futures_util::FutureExt;
 use shoal_node_core_host::lifecycle::{self, Refusal};
 use shoal_node_drivers_shim::{Exit, Shim};
 use std::collections::VecDeque;
 use std::future::Future;
+use std::panic::AssertUnwindSafe;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -75,7 +77,16 @@ impl Actor {
                 },
                 () = tokio::time::sleep(wake.unwrap_or_default()), if wake.is_some() => Input::Tick,
             };
-            Box::pin(self.handle(input)).await;
+            // A panic fails the one request. The container must stay reachable for the next, such as its removal.
+            if Box::pin(AssertUnwindSafe(self.handle(input)).catch_unwind())
+                .await
+                .is_err()
+            {
+                tracing::error!(id = %self.record.id, "could not handle a request for a container: panic");
+                if self.process.is_none() {
+                    Box::pin(self.recover()).await;
+                }
+            }
             if self.view.borrow().gone {
                 return;
             }
