@@ -100,7 +100,7 @@ impl Builder {
     /// Runs what is not in the cache. Returns when all steps are done.
     pub async fn solve(&self, job: Job) -> Result<Solved> {
         let prepared = tokio::select! {
-            prepared = self.prepare(&job) => prepared?,
+            prepared = crate::catch_panic(self.prepare(&job)) => prepared?,
             () = job.cancel.cancelled() => return Err(Error::canceled()),
         };
         self.run(&job, prepared).await

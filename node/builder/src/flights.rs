@@ -57,7 +57,7 @@ impl Flights {
         });
         running.insert(key.to_owned(), Arc::downgrade(&flight));
         tokio::spawn(async move {
-            let made = work.await;
+            let made = crate::catch_panic(work).await;
             // Nobody joins a step that is over.
             let _ = sender.send(Some(made));
             transcript.end();

@@ -75,3 +75,13 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
         Err(error) => Err(Error::system(format!("a worker ended: {error}"))),
     }
 }
+
+/// Turns a panic into an error. Otherwise the client would see its build end without a reason, or never end.
+async fn catch_panic<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    let caught = futures_util::FutureExt::catch_unwind(std::panic::AssertUnwindSafe(work)).await;
+    caught.unwrap_or_else(|_| {
+        Err(Error::system(
+            "internal error in the builder: see the daemon's log",
+        ))
+    })
+}

@@ -6,16 +6,18 @@
 mod link;
 mod publish;
 mod reuse;
+mod tasks;
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use futures_util::FutureExt;
-use futures_util::future::{BoxFuture, Shared, try_join, try_join_all};
+use futures_util::future::{try_join, try_join_all};
 use shoal_node_core_build::{Input, Layer, Op, Patterns, ResultImage, Source, Step, StepId, key};
 use shoal_node_drivers_images::{Digest, Sealed};
 
 use self::reuse::Reuse;
+use self::tasks::{Outcome, Tasks};
 use crate::builder::{Builder, Built, Inner, Solved};
 use crate::error::{Error, Kind, Location, Result};
 use crate::files::{Files, checksum};
@@ -39,7 +41,7 @@ struct Done {
     _layer: Option<Sealed>,
 }
 
-type Running = Shared<BoxFuture<'static, Result<Done>>>;
+type Running = Outcome<Done>;
 
 struct Solving {
     inner: Arc<Inner>,
@@ -65,7 +67,7 @@ impl Builder {
             Arc::new(solving).all(job).await
         };
         let done = tokio::select! {
-            done = work => done,
+            done = crate::catch_panic(work) => done,
             () = job.cancel.cancelled() => Err(Error::canceled()),
         };
         if done.is_err() {
@@ -80,6 +82,7 @@ impl Solving {
     async fn all(self: Arc<Self>, job: &Job) -> Result<Solved> {
         let graph = &self.prepared.graph;
         let mut running: Vec<Running> = Vec::with_capacity(graph.steps.len());
+        let mut tasks = Tasks::new();
         for step in &graph.steps {
             self.prepared.vertices.announce(self.vertex(step)).await;
             let parent = step.parent.and_then(|id| running.get(id)).cloned();
@@ -89,11 +92,13 @@ impl Solving {
             });
             let inputs = inputs.collect();
             let work = self.clone().step_unless_imported(step.id, parent, inputs);
-            running.push(work.boxed().shared());
+            running.push(tasks.add(work.boxed()));
         }
         let results = graph.results.iter().map(|result| self.result(result, &running));
         let results = try_join_all(results).boxed();
-        let mut results = self.while_pushing(job, &running, results).await?;
+        let mut results = tasks
+            .run(self.while_pushing(job, &running, results).boxed())
+            .await?;
         self.complete_skipped(&running).await;
         self.export_caches(job, &mut results).await?;
         Ok(Solved { results })

@@ -1,14 +1,27 @@
 //! Any image as a cache, also one that another builder made: its history says which instructions made its layers.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use shoal_node_core_build::{Layer, Op, ResultImage, Step, StepId};
 use shoal_node_drivers_images::{Digest, Image, Images};
 
 use crate::flights::Made;
 
+/// The first entries of a result's history. The steps of a result share one list.
+pub(crate) struct History {
+    texts: Arc<[String]>,
+    len: usize,
+}
+
+impl History {
+    pub fn texts(&self) -> &[String] {
+        &self.texts[..self.len]
+    }
+}
+
 /// For each step of a result the history of an image that has its layer as its last.
-pub(crate) fn histories(results: &[ResultImage]) -> HashMap<StepId, Vec<String>> {
+pub(crate) fn histories(results: &[ResultImage]) -> HashMap<StepId, History> {
     let mut histories = HashMap::new();
     for result in results {
         let unknown = Layer {
@@ -16,7 +29,11 @@ pub(crate) fn histories(results: &[ResultImage]) -> HashMap<StepId, Vec<String>>
             created: String::new(),
         };
         let file = result.finish(&vec![unknown; result.layers.len()]);
-        let texts: Vec<&String> = file.history.iter().map(|entry| &entry.created_by).collect();
+        let texts: Arc<[String]> = file
+            .history
+            .iter()
+            .map(|entry| entry.created_by.clone())
+            .collect();
         let layers = file
             .history
             .iter()
@@ -25,7 +42,13 @@ pub(crate) fn histories(results: &[ResultImage]) -> HashMap<StepId, Vec<String>>
         let ends: Vec<usize> = layers.map(|(at, _)| at).collect();
         let own = ends.len().saturating_sub(result.layers.len());
         for (step, end) in result.layers.iter().zip(&ends[own..]) {
-            histories.insert(*step, texts[..=*end].iter().map(|text| (*text).clone()).collect());
+            histories.insert(
+                *step,
+                History {
+                    texts: texts.clone(),
+                    len: end + 1,
+                },
+            );
         }
     }
     histories

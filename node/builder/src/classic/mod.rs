@@ -75,7 +75,7 @@ impl Builds {
             true => Told::Trace(Arc::new(Trace::new(messages.clone()))),
             false => Told::Text(Arc::new(Text::new(messages.clone(), quiet, request.remove))),
         };
-        let done = self.build(request, &told, cancel).await;
+        let done = crate::catch_panic(self.build(request, &told, cancel)).await;
         let last = match done {
             Ok(Some(id)) if buildkit => vec![Ok(trace::image(&id))],
             Ok(Some(id)) if quiet => vec![Ok(text::line(format!("{id}\n")))],

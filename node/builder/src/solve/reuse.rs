@@ -17,7 +17,7 @@ use shoal_node_drivers_images::{Digest, Images};
 
 use super::{Done, Running, Solving};
 use crate::cache::export::Finished;
-use crate::cache::history::{histories, layer_of};
+use crate::cache::history::{History, histories, layer_of};
 use crate::cache::import::Imported;
 use crate::cache::index::Entry;
 use crate::cache::peers::Holders;
@@ -30,7 +30,7 @@ use crate::progress::Vertex;
 /// What one build takes from caches, and what it has for them.
 pub(super) struct Reuse {
     imported: Vec<Imported>,
-    histories: HashMap<StepId, Vec<String>>,
+    histories: HashMap<StepId, History>,
     /// Of the steps that read other stages.
     lineages: HashMap<StepId, String>,
     /// False if a stage has to run anew, or all stages are exported.
@@ -136,7 +136,7 @@ impl Solving {
     }
 
     fn of_histories(&self, step: &Step, parent: Option<&Digest>) -> Option<Made> {
-        let wanted = self.reuse.histories.get(&step.id)?;
+        let wanted = self.reuse.histories.get(&step.id)?.texts();
         let mut images = self.reuse.imported.iter().filter_map(Imported::plain_image);
         images.find_map(|image| layer_of(&self.inner.images, image, step, parent, wanted))
     }

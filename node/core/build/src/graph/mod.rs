@@ -14,6 +14,7 @@ use crate::options::Options;
 use crate::outline::Outline;
 use crate::stage_table::StageTable;
 use crate::step::{Source, Step, StepId};
+use shoal_api_types::limits;
 use shoal_node_core_image::Platform;
 use stage::Builder;
 use std::collections::{BTreeMap, BTreeSet};
@@ -101,6 +102,8 @@ impl Graph {
 
 /// Finds the target and what it needs.
 pub fn stages(dockerfile: &Dockerfile, options: &Options) -> Result<Stages, Error> {
+    let platforms = limits::PLATFORMS.check(options.platforms.len());
+    platforms.map_err(|error| Error::new(error.to_string()))?;
     let mut stages = Stages {
         images: BTreeMap::new(),
         dockerfile: dockerfile.clone(),

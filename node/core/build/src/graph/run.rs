@@ -304,7 +304,7 @@ impl Builder<'_> {
         let step = match base {
             Base::Scratch => None,
             Base::Files(name) => return Ok(Source::Named(name.clone())),
-            Base::Stage(number) => cursor.states[*number].as_ref().and_then(|state| state.top),
+            Base::Stage(number) => cursor.tops[*number],
             Base::Image(name) => {
                 let shown = format!("FROM {}", self.image(name)?.shown);
                 self.image_step(name, shown, lines)?

@@ -61,8 +61,8 @@ pub struct StageCursor<'a> {
     pub stage: &'a Stage,
     pub number: usize,
     pub table: &'a StageTable,
-    /// The stages before.
-    pub states: &'a [Option<State>],
+    /// The last step of each stage before.
+    pub tops: &'a [Option<StepId>],
     done: usize,
     total: usize,
     no_cache: bool,
@@ -104,8 +104,13 @@ impl<'a> Builder<'a> {
         };
         self.graph.outline = Outline::default();
         let mut states: Vec<Option<State>> = vec![None; table.stages.len()];
+        let mut tops = vec![None; table.stages.len()];
         for (number, stage) in table.stages.iter().enumerate().filter(|(_, stage)| stage.needed) {
-            let state = self.stage(table, number, stage, &states)?;
+            let below = self
+                .inherit(table, number, &mut states)
+                .map_err(|e| e.at(stage.from.lines))?;
+            let state = self.stage(table, number, below, &tops)?;
+            tops[number] = state.top;
             states[number] = Some(state);
         }
         if let Some(state) = states[table.target].take() {
@@ -113,6 +118,30 @@ impl<'a> Builder<'a> {
             self.graph.results.push(result);
         }
         Ok(())
+    }
+
+    /// The state of the stage that stage `number` starts from, if it starts from one. The last stage that needs it takes it
+    /// without a copy, so the cost of a chain of stages is linear.
+    fn inherit(
+        &mut self,
+        table: &StageTable,
+        number: usize,
+        states: &mut [Option<State>],
+    ) -> Result<Option<State>, Error> {
+        let Base::Stage(below) = table.stages[number].base else {
+            return Ok(None);
+        };
+        let mut later = table.stages[number + 1..].iter();
+        let state =
+            if below == table.target || later.any(|stage| stage.needed && stage.base == Base::Stage(below)) {
+                self.spend(states[below].as_ref().map_or(0, State::size))?;
+                states[below].clone()
+            } else {
+                states[below].take()
+            };
+        let mut state = state.ok_or_else(|| Error::new("a stage has no base"))?;
+        state.file.config.on_build = Default::default();
+        Ok(Some(state))
     }
 
     fn result(&mut self, table: &StageTable, state: State) -> ResultImage {
@@ -144,9 +173,10 @@ impl<'a> Builder<'a> {
         &mut self,
         table: &StageTable,
         number: usize,
-        stage: &Stage,
-        states: &[Option<State>],
+        below: Option<State>,
+        tops: &[Option<StepId>],
     ) -> Result<State, Error> {
+        let stage = &table.stages[number];
         let lines = stage.from.lines;
         let layer = |resolved: &&ResolvedInstruction| {
             matches!(
@@ -159,7 +189,7 @@ impl<'a> Builder<'a> {
             stage,
             number,
             table,
-            states,
+            tops,
             done: 0,
             total: stage.instructions.iter().filter(layer).count() + usize::from(own),
             no_cache: match &self.options.no_cache {
@@ -168,15 +198,9 @@ impl<'a> Builder<'a> {
                 NoCache::Stages(names) => names.iter().any(|name| name.eq_ignore_ascii_case(&stage.name)),
             },
         };
-        let mut state = match &stage.base {
-            Base::Stage(below) => {
-                let below = states[*below].clone();
-                let mut state = below.ok_or_else(|| Error::new("a stage has no base").at(lines))?;
-                state.file.config.on_build = Default::default();
-                self.spend(state.size()).map_err(|e| e.at(lines))?;
-                state
-            }
-            base => self.base(base, &mut cursor).map_err(|e| e.at(lines))?,
+        let mut state = match below {
+            Some(state) => state,
+            None => self.base(&stage.base, &mut cursor).map_err(|e| e.at(lines))?,
         };
         if state.env.get("PATH").is_none() {
             state.env.set("PATH", PATH);
