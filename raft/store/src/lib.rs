@@ -12,10 +12,12 @@
 
 mod apply;
 mod read;
+mod released;
 pub mod snapshot;
 mod state;
 mod table;
 
 pub use apply::Outcome;
+pub use released::Release;
 pub use state::State;
 pub use table::{Row, Table};

@@ -3,10 +3,11 @@
 //! ```text
 //! chunk  = body, first 8 bytes of sha256(body)
 //! body   = codec::encode(Part)
-//! Part   = Begin { format, applied, clock } · Objects([..])* · End { chunks, objects, digest of all bodies }
+//! Part   = Begin { format, applied, clock, released } · Objects([..])* · End { chunks, objects, digest of all bodies }
 //! ```
 //! A chunk is closed as soon as it reaches the size asked for, so it exceeds that by at most one object.
 
+use crate::released::{Release, SNAPSHOT_RELEASES_MAX};
 use crate::state::State;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
@@ -36,6 +37,8 @@ enum Part {
         applied: u64,
         #[serde(default)]
         clock: Time,
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        released: Vec<Release>,
     },
     Objects(Vec<Object>),
     End {
@@ -51,6 +54,11 @@ pub fn encode(state: &State, chunk_bytes: usize) -> impl Iterator<Item = Result<
         objects: state.objects(),
         applied: state.applied,
         clock: state.clock,
+        released: state
+            .released_after(0)
+            .take(SNAPSHOT_RELEASES_MAX)
+            .cloned()
+            .collect(),
         chunk_bytes,
         digest: Sha256::new(),
         chunks: 0,
@@ -63,6 +71,7 @@ struct Encoder<I> {
     objects: I,
     applied: u64,
     clock: Time,
+    released: Vec<Release>,
     chunk_bytes: usize,
     digest: Sha256,
     chunks: u64,
@@ -77,6 +86,7 @@ impl<I: Iterator<Item = Object>> Encoder<I> {
                 format: FORMAT,
                 applied: self.applied,
                 clock: self.clock,
+                released: std::mem::take(&mut self.released),
             });
         }
         let empty = Part::Objects(Vec::new());
@@ -138,9 +148,15 @@ impl Decoder {
         }
         match codec::decode(body)? {
             Part::Begin { format, .. } if format != FORMAT => return Err(Error::Format { found: format }),
-            Part::Begin { applied, clock, .. } if self.chunks == 0 => {
+            Part::Begin {
+                applied,
+                clock,
+                released,
+                ..
+            } if self.chunks == 0 => {
                 self.state.applied = applied;
                 self.state.clock = clock;
+                self.state.released = released.into_iter().collect();
             }
             Part::Objects(objects) if self.chunks > 0 => {
                 for object in objects {

@@ -1,7 +1,8 @@
 //! All tables together.
 
+use crate::released::Release;
 use crate::table::{Index, Row, Table, TaskIndex};
-use imbl::OrdMap;
+use imbl::{OrdMap, OrdSet};
 use shoal_raft_objects::{
     Cluster, Config, Kind, Network, NetworkId, Node, NodeId, Object, RaftId, Secret, Service, ServiceId,
     Task, TaskSpec, Time,
@@ -25,6 +26,7 @@ pub struct State {
     pub(crate) task_index: TaskIndex,
     pub(crate) services_by_network: Index<NetworkId, ServiceId>,
     pub(crate) raft_ids: OrdMap<RaftId, NodeId>,
+    pub(crate) released: OrdSet<Release>,
 }
 
 /// A kind's table, for code that treats all kinds alike.
@@ -61,12 +63,16 @@ impl Holds<Service> for State {
         let old = self.services.put(&row);
         self.services_by_network
             .update(&row.id, (old.as_deref(), Some(&row)), Service::networks);
+        if let Some(old) = old {
+            self.release_virtual_ips(&old, Some(&row));
+        }
         row
     }
     fn take(&mut self, id: &ServiceId) -> Option<Arc<Service>> {
         let row = self.services.take(id)?;
         self.services_by_network
             .update(id, (Some(&*row), None), Service::networks);
+        self.release_virtual_ips(&row, None);
         Some(row)
     }
 }
@@ -87,6 +93,7 @@ impl Holds<Task> for State {
     fn take(&mut self, id: &<Task as Row>::Id) -> Option<Arc<Task>> {
         let row = self.tasks.take(id)?;
         self.task_index.update(id, (Some(&row), None));
+        self.release_attachments(&row.networks);
         Some(row)
     }
 }
@@ -105,7 +112,9 @@ impl Holds<Node> for State {
     }
     fn take(&mut self, id: &NodeId) -> Option<Arc<Node>> {
         self.forget_raft_id(id);
-        self.nodes.take(id)
+        let row = self.nodes.take(id)?;
+        self.release_attachments(&row.attachments);
+        Some(row)
     }
 }
 

@@ -49,8 +49,12 @@ pub fn leaf() -> Leaf {
 }
 
 fn text(found: &ServiceExplanation, rows_max: usize) -> String {
+    let failed = match found.failed.len() {
+        0 => String::new(),
+        count => format!(", {count} failed"),
+    };
     let mut out = format!(
-        "{}: {} running, {} waiting\n",
+        "{}: {} running, {} waiting{failed}\n",
         found.name,
         found.running,
         found.waiting.len()
@@ -61,7 +65,12 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
     let sections: [(&str, Vec<String>); 3] = [
         (
             "REPLICA\tSTATE\tREASON",
-            found.waiting.iter().map(replica_row).collect(),
+            found
+                .waiting
+                .iter()
+                .chain(&found.failed)
+                .map(replica_row)
+                .collect(),
         ),
         (
             "NODE\tTASKS\tFREE CPUS\tFREE MEMORY\tONE MORE FITS",

@@ -5,13 +5,20 @@
 //! the view: one write per object, based on the version in the view.
 
 use crate::decision::Packer;
+use crate::task::spec_bytes;
 use shoal_raft_objects::{
     Kind, NetworkId, Node, NodeId, Now, Object, Proposal, Refusal, Service, ServiceId, Task, TaskId,
     TaskState, Time, Write,
 };
 use shoal_raft_store::{Outcome, State};
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// Writes in one batch, and their size. A batch of `BATCH_MIN` is allowed whatever its size.
+const BATCH_MAX: usize = 1_000;
+const BATCH_MIN: usize = 4;
+const BATCH_BYTES_MAX: u64 = 4 << 20;
 
 /// Writes of one key go into one proposal: a slot's old and new task change together or not at all. The order is that
 /// of the proposals: nodes, then each service with its slots, then networks.
@@ -31,6 +38,16 @@ pub(crate) struct Draft<'a> {
     pub wall: Time,
     changed: BTreeSet<(Group, Kind, String)>,
     appended: Vec<Write>,
+    batch: Batch,
+}
+
+/// The writes of one decider for one service.
+#[derive(Default)]
+struct Batch {
+    service: ServiceId,
+    writes: usize,
+    /// Computed late, since most batches are small.
+    max: OnceCell<usize>,
 }
 
 impl<'a> Draft<'a> {
@@ -43,12 +60,32 @@ impl<'a> Draft<'a> {
             wall,
             changed: BTreeSet::new(),
             appended: Vec::new(),
+            batch: Batch::default(),
         }
     }
 
     /// The view with all decisions so far.
     pub fn state(&self) -> &State {
         &self.state
+    }
+
+    /// Begins a batch of writes to the tasks of `service`.
+    pub fn begin_batch(&mut self, service: &ServiceId) {
+        self.batch = Batch {
+            service: service.clone(),
+            ..Batch::default()
+        };
+    }
+
+    /// Whether the batch is full. A loop over tasks then leaves the rest for the next step, which the events of the batch
+    /// bring about. In between, other services get their turn and users' changes take effect.
+    pub fn is_full(&self) -> bool {
+        let max = || {
+            let service = self.state.service(&self.batch.service);
+            let bytes = service.map_or(1, |service| spec_bytes(&service.spec));
+            BATCH_MAX.min((BATCH_BYTES_MAX / bytes) as usize)
+        };
+        self.batch.writes >= BATCH_MIN && self.batch.writes >= *self.batch.max.get_or_init(max)
     }
 
     pub fn create_task(&mut self, task: Task) {
@@ -202,6 +239,7 @@ impl<'a> Draft<'a> {
         match self.state.apply(index, &proposal) {
             Outcome::Applied(events) if events.is_empty() => {}
             Outcome::Applied(_) => {
+                self.batch.writes += 1;
                 self.changed.insert(key);
             }
             // Only a bug here could ask for the impossible; the state refuses it, and so would the cluster.

@@ -2,13 +2,14 @@
 //!
 //! The answer comes from the scheduler's own filters, asked over the present state. Nothing of it is stored.
 
-use crate::orchestrator::{self, Slot};
+use crate::orchestrator::{self, Slot, growth};
 use crate::scheduler::filter::Pipeline;
 use crate::scheduler::load_of;
-use crate::scheduler::volumes::{self, Affinity};
+use crate::scheduler::volumes::{self, Affinity, Binding};
 use crate::secret_versions::{Versioned, successor};
 use crate::{allocator, task};
 use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
+use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{Config, Secret, Service, Task, TaskState};
 use shoal_raft_store::State;
 
@@ -18,6 +19,14 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
     notes.extend(version_notes::<Secret>(state, service));
     notes.extend(version_notes::<Config>(state, service));
+    notes.extend(growth_note(state, service, slots.len() as u64));
+    let (wanted, ended): (Vec<_>, Vec<_>) = slots.iter().partition(|slot| slot.wanted().next().is_some());
+    let not_running = |slots: Vec<&Slot>| {
+        slots
+            .into_iter()
+            .filter_map(|slot| waiting(state, slot))
+            .collect()
+    };
     ServiceExplanation {
         name: service.spec.name.clone(),
         running: slots.iter().filter(|slot| slot.is_running()).count() as u64,
@@ -26,8 +35,9 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
             .as_ref()
             .map(|status| status.message.clone())
             .unwrap_or_default(),
-        waiting: slots.iter().filter_map(|slot| waiting(state, slot)).collect(),
-        nodes: verdicts(state, service),
+        waiting: not_running(wanted),
+        failed: not_running(ended),
+        nodes: verdicts(state, service, &bindings(state, &slots)),
         notes,
     }
 }
@@ -50,7 +60,17 @@ fn waiting(state: &State, slot: &Slot) -> Option<WaitingReplica> {
     })
 }
 
-fn verdicts(state: &State, service: &Service) -> Vec<NodeVerdict> {
+/// The bindings of the replicas that wait for a node, if volumes bind all of them.
+fn bindings(state: &State, slots: &[Slot]) -> Vec<Binding> {
+    let unassigned = slots
+        .iter()
+        .flat_map(Slot::wanted)
+        .filter(|task| !task::is_assigned(task));
+    let all: Option<Vec<Binding>> = unassigned.map(|task| volumes::binding(state, task)).collect();
+    all.unwrap_or_default()
+}
+
+fn verdicts(state: &State, service: &Service, bindings: &[Binding]) -> Vec<NodeVerdict> {
     let next = Task {
         service_id: service.id.clone(),
         spec: service.spec.task_template.clone().into(),
@@ -60,13 +80,19 @@ fn verdicts(state: &State, service: &Service) -> Vec<NodeVerdict> {
     let pipeline = Pipeline::new(&next);
     let verdicts = state.nodes().iter().map(|node| {
         let (has, load) = (&node.description, load_of(state, &node.id));
+        let elsewhere = bindings
+            .first()
+            .filter(|_| !bindings.iter().any(|binding| binding.allows(node)));
         NodeVerdict {
             id: node.id.to_string(),
             name: node.display_name().to_owned(),
             tasks: load.of_service(&service.id),
             unreserved_nano_cpus: has.nano_cpus.saturating_sub(load.claimed.nano_cpus).max(0),
             unreserved_memory_bytes: has.memory_bytes.saturating_sub(load.claimed.memory_bytes).max(0),
-            reasons: pipeline.reasons(node, &load).collect(),
+            reasons: pipeline
+                .reasons(node, &load)
+                .chain(elsewhere.map(Binding::to_string))
+                .collect(),
         }
     });
     let mut verdicts: Vec<_> = verdicts.collect();
@@ -87,6 +113,16 @@ fn volume_note(state: &State, slot: &Slot) -> Option<String> {
         "{note} To start it elsewhere without the data, {drain}label the service {}=none.",
         volumes::LABEL
     ))
+}
+
+fn growth_note(state: &State, service: &Service, slots: u64) -> Option<String> {
+    let ModeKind::Replicated { replicas } = service.spec.mode.kind() else {
+        return None;
+    };
+    (replicas > slots && growth::allowed(state, service, slots, replicas) == 0).then(|| {
+        let missing = replicas - slots;
+        format!("{missing} replicas have no task yet: too many tasks wait for a node, or the service is at a limit.")
+    })
 }
 
 fn version_notes<T: Versioned>(state: &State, service: &Service) -> impl Iterator<Item = String> {

@@ -79,7 +79,8 @@ impl Memory {
 pub fn grace(state: &State) -> Duration {
     let nanos = state.cluster().map_or(0, |c| c.spec.heartbeat_grace);
     match u64::try_from(nanos) {
-        Ok(nanos) if nanos > 0 => Duration::from_nanos(nanos),
+        // Below this no heartbeat arrives in time, and the leader would do nothing but mark nodes down and up.
+        Ok(nanos) if nanos > 0 => Duration::from_nanos(nanos).max(Duration::from_millis(300)),
         _ => Duration::from_secs(4),
     }
 }

@@ -6,12 +6,10 @@ use crate::allocator::{Acknowledgements, Quarantine, is_draining};
 use crate::scheduler::{Failures, Fleet};
 use crate::task::{is_assigned, is_over};
 use crate::{liveness, secret_versions};
-use shoal_raft_objects::{
-    Attachment, Event, NetworkId, NodeId, Object, ServiceId, Task, TaskId, TaskState, Time, VirtualIp,
-};
+use shoal_raft_objects::{Event, NodeId, Object, ServiceId, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::ops::Bound;
 
 #[derive(Clone, Debug)]
 pub struct Memory {
@@ -46,8 +44,10 @@ pub struct Memory {
     pub(crate) draining: BTreeSet<TaskId>,
     /// Addresses that were given up and must not be given yet.
     pub(crate) quarantine: Quarantine,
-    /// The same, since the last step.
-    released: Vec<(NetworkId, IpAddr)>,
+    /// Services that lack an address. They are looked at again when the quarantine frees one.
+    pub(crate) unallocated: BTreeSet<ServiceId>,
+    /// The last service of a step that left others waiting.
+    pub(crate) resume_after: Option<ServiceId>,
     pub(crate) acknowledgements: Acknowledgements,
     writes_max: usize,
 }
@@ -73,7 +73,8 @@ impl Memory {
             running: BTreeMap::new(),
             draining: BTreeSet::new(),
             quarantine: Quarantine::default(),
-            released: Vec::new(),
+            unallocated: BTreeSet::new(),
+            resume_after: None,
             acknowledgements: Acknowledgements::default(),
             writes_max: crate::PROPOSAL_WRITES_MAX,
         }
@@ -86,13 +87,10 @@ impl Memory {
             Object::Task(task) => self.observe_task(task, event, now),
             Object::Service(service) => {
                 self.services.insert(service.id.clone());
-                self.observe_endpoint(event);
+                self.unallocated.remove(&service.id);
             }
             Object::Node(node) => {
                 self.nodes.insert(node.id.clone());
-                if let Event::Deleted(Object::Node(node)) = event {
-                    self.release(&node.attachments);
-                }
             }
             // The history limit, the grace: settings of the cluster concern everything.
             Object::Cluster(new) => {
@@ -152,6 +150,19 @@ impl Memory {
         view.tasks().iter().for_each(|task| self.enqueue(task));
     }
 
+    /// Takes the changed services in turn, so that large ones, which change in every step, keep none waiting.
+    pub(crate) fn next_service(&mut self) -> Option<ServiceId> {
+        let after = self
+            .resume_after
+            .as_ref()
+            .map_or(Bound::Unbounded, Bound::Excluded);
+        let mut later = self.services.range::<ServiceId, _>((after, Bound::Unbounded));
+        let id = later.next().or(self.services.first())?.clone();
+        self.services.remove(&id);
+        self.resume_after = Some(id.clone());
+        Some(id)
+    }
+
     /// Notes what the task waits for, if anything.
     fn enqueue(&mut self, task: &Task) {
         match task.status.state {
@@ -162,37 +173,6 @@ impl Memory {
         if is_draining(task) {
             self.draining.insert(task.id.clone());
         }
-    }
-
-    /// What was given up before this view rests until every node has seen the view.
-    pub(crate) fn quarantine_released(&mut self, applied: u64) {
-        for (network, address) in std::mem::take(&mut self.released) {
-            self.quarantine.rest(&network, address, applied);
-        }
-    }
-
-    fn release(&mut self, attachments: &[Attachment]) {
-        for attachment in attachments {
-            let six = attachment.address6.map(IpAddr::V6);
-            let both = std::iter::once(IpAddr::V4(attachment.address)).chain(six);
-            self.released
-                .extend(both.map(|address| (attachment.network.clone(), address)));
-        }
-    }
-
-    fn observe_endpoint(&mut self, event: &Event) {
-        let (old, new) = match event {
-            Event::Updated {
-                old: Object::Service(old),
-                new: Object::Service(new),
-            } => (old, Some(new)),
-            Event::Deleted(Object::Service(old)) => (old, None),
-            _ => return,
-        };
-        let kept = |vip: &&VirtualIp| new.is_some_and(|new| new.endpoint.virtual_ips.contains(vip));
-        let gone = old.endpoint.virtual_ips.iter().filter(|vip| !kept(vip));
-        self.released
-            .extend(gone.map(|vip| (vip.network.clone(), IpAddr::V4(vip.address))));
     }
 
     fn observe_task(&mut self, task: &Task, event: &Event, now: Time) {
@@ -214,10 +194,7 @@ impl Memory {
         self.pending.remove(&(task.service_id.clone(), task.id.clone()));
         self.draining.remove(&task.id);
         match event {
-            Event::Deleted(_) => {
-                self.running.remove(&task.id);
-                self.release(&task.networks);
-            }
+            Event::Deleted(_) => drop(self.running.remove(&task.id)),
             _ => self.enqueue(task),
         }
         let failed = |t: &Task| matches!(t.status.state, TaskState::Failed | TaskState::Rejected);

@@ -14,11 +14,15 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
     if tasks.iter().all(|task| is_wanted(task)) {
         return;
     }
+    draft.begin_batch(service);
     let service = draft.state().service(service).cloned();
     let specs = service
         .iter()
         .flat_map(|service| service.previous_spec.iter().chain([&service.spec]));
     for slot in orchestrator::slots(tasks) {
+        if draft.is_full() {
+            break;
+        }
         let mut left = slot.tasks.len();
         let (removed, history): (Vec<_>, Vec<_>) = slot
             .tasks
@@ -34,18 +38,21 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
         let Ok(limit) = usize::try_from(limit) else {
             continue;
         };
+        if left <= limit {
+            continue;
+        }
         // A replica that has ended and is meant to stay ended is known by its last task.
         let rested = slot.rested();
         // These tell on which node the replica's volumes are, now and after a rollback.
         let with_volumes = specs
             .clone()
             .filter_map(|spec| volumes::last_user(slot.tasks.iter(), &spec.task_template));
-        let needed = with_volumes.chain(rested);
+        let needed: Vec<_> = with_volumes.chain(rested).collect();
         for task in history.into_iter().filter(|t| is_over(t) && !is_wanted(t)) {
             if left <= limit {
                 break;
             }
-            if needed.clone().any(|needed| needed.id == task.id) {
+            if needed.iter().any(|needed| needed.id == task.id) {
                 continue;
             }
             draft.delete_task(task);

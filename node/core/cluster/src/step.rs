@@ -25,8 +25,10 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
     nodes.extend(draft.changed_nodes());
     note_nodes(view, draft.state(), memory, &nodes);
 
-    memory.quarantine_released(view.applied());
     let acknowledged = memory.acknowledgements.lowest().unwrap_or(view.applied());
+    if memory.quarantine.update(view, acknowledged) {
+        memory.services.append(&mut memory.unallocated);
+    }
     let mut quarantine = std::mem::take(&mut memory.quarantine);
     let mut pools = allocator::Pools::new(view, &mut quarantine, acknowledged);
     allocator::nodes(&mut draft, &mut pools, &mut memory.unattached);
@@ -37,19 +39,26 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
     }
     let mut services = BTreeSet::new();
     while draft.changes() < CHANGES_MAX
-        && let Some(id) = memory.services.pop_first()
+        && let Some(id) = memory.next_service()
     {
-        allocator::allocate(&mut draft, &mut pools, &id);
+        if !allocator::allocate(&mut draft, &mut pools, &id) {
+            memory.unallocated.insert(id.clone());
+        }
         match orchestrator::reconcile(&mut draft, &id, &mut memory.running, ids) {
             Some(at) => memory.timers.insert(id.clone(), at),
             None => memory.timers.remove(&id),
         };
         services.insert(id);
     }
-    if !memory.services.is_empty() {
+    if memory.services.is_empty() {
+        memory.resume_after = None;
+    } else {
         wake_at = Some(draft.now);
     }
-    allocator::attach(&mut draft, &memory.unaddressed, &mut pools);
+    wake_at = earliest(
+        wake_at,
+        allocator::attach(&mut draft, &memory.unaddressed, &mut pools),
+    );
     allocator::forget_deleted(&mut draft);
     memory.quarantine = quarantine;
     wake_at = earliest(wake_at, allocator::drain(&mut draft, memory));

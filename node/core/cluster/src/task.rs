@@ -4,7 +4,8 @@ use crate::allocator;
 use crate::draft::Draft;
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
-    Annotations, IdSource, Node, NodeId, NodeState, Service, Task, TaskId, TaskState, Time,
+    Annotations, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, Task, TaskId, TaskState, Time,
+    codec,
 };
 use shoal_raft_store::State;
 
@@ -77,6 +78,11 @@ pub(crate) fn new(service: &Service, slot: u64, node: NodeId, wall: Time, ids: &
         task.status.message = PENDING.into();
     }
     task
+}
+
+/// The size of a stored spec. Each task of the service takes about as much.
+pub(crate) fn spec_bytes(spec: &ServiceSpec) -> u64 {
+    codec::encode(spec).map_or(1, |bytes| bytes.len() as u64)
 }
 
 /// The task shall end. One that no node has ever seen ends at once.

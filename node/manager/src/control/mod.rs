@@ -15,6 +15,7 @@ mod task;
 use crate::manager::Manager;
 use shoal_api_backend::{ControlPlane, Error, Result};
 use shoal_api_types::Filters;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Clone)]
@@ -52,4 +53,9 @@ fn only<T>(what: &str, asked: &str, mut found: Vec<T>) -> Result<T> {
 
 fn label<'a>(labels: &'a std::collections::BTreeMap<String, String>) -> impl Fn(&str) -> Option<&'a str> {
     |key| labels.get(key).map(String::as_str)
+}
+
+/// Checks the labels of an update against the limits.
+fn check_labels(labels: &BTreeMap<String, String>, before: &BTreeMap<String, String>) -> Result<()> {
+    shoal_api_types::limits::check_labels(labels, before).map_err(|e| Error::invalid(e.to_string()))
 }

@@ -62,6 +62,10 @@ macro_rules! secrets_and_configs {
                 } else {
                     given.spec = convert::$from(&spec)?;
                 }
+                super::check_labels(
+                    &given.spec.annotations.labels,
+                    &known.spec.annotations.labels,
+                )?;
                 given.id = $Id::draw(&mut Ids);
                 let same_data = given.spec.data == known.spec.data;
                 let writes = update(&state, known, version, given, same_data)?;

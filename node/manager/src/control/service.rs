@@ -45,6 +45,7 @@ impl Services for Control {
         _query_registry: bool,
     ) -> Result<api::ServiceCreateResponse> {
         let auth = Some(registry_auth).filter(|auth| !auth.is_empty());
+        within_limits(&spec, None)?;
         let mut spec = convert::spec_from(spec, auth)?;
         if spec.name.is_empty() {
             spec.name = self.free_name().await?;
@@ -118,6 +119,7 @@ impl Control {
                     &options.registry_auth_from,
                     &service,
                 )?;
+                within_limits(&spec, Some(&service.spec))?;
                 let mut spec = convert::spec_from(spec, auth)?;
                 super::networks::resolve(&state, &mut spec)?;
                 check(&self.manager.ledger, &state, &spec, Some(&service.spec)).await?;
@@ -141,6 +143,7 @@ impl Control {
                 })?;
                 validate::references(&state, &changed.spec.task_template)
                     .map_err(|e| invalid_argument(&e.to_string()))?;
+                require_ingress(&state, &changed.spec, Some(&service.spec))?;
                 // A job has no rolling update that would ever complete the rollback.
                 changed.update_status = (!is_job(&changed.spec)).then(|| UpdateStatus {
                     state: UpdateState::RollbackStarted,
@@ -196,12 +199,13 @@ fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
     let same = old.task_template == new.task_template && old.mode == new.mode;
     if !same && old.task_template.force_update == new.task_template.force_update {
-        new.task_template.force_update += 1;
+        new.task_template.force_update = new.task_template.force_update.wrapping_add(1);
     }
 }
 
 async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
     validate::service(spec).map_err(|e| invalid_argument(&e.to_string()))?;
+    require_ingress(state, spec, old)?;
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
         old.task_template == spec.task_template && old.endpoint_spec == spec.endpoint_spec
@@ -215,6 +219,20 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
         }
     }
     Ok(())
+}
+
+fn within_limits(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
+    validate::service_limits(spec, old).map_err(|e| invalid_argument(&e.to_string()))
+}
+
+fn require_ingress(state: &State, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
+    validate::ingress(state, spec, old).map_err(|e| {
+        error::rpc(
+            shoal_api_backend::Class::InvalidParameter,
+            "FailedPrecondition",
+            e,
+        )
+    })
 }
 
 /// Somebody else's port is refused when it is asked for, not when a task would need it.

@@ -88,15 +88,14 @@ fn objects(view: &State) -> usize {
 async fn decide(view: State, now: Now, mut memory: Memory) -> (Decision, Memory) {
     let inline = objects(&view) <= INLINE_OBJECTS_MAX;
     let deciding = move || (step(&view, now, &mut memory, &mut Ids), memory);
-    if inline {
-        return deciding();
-    }
-    tokio::task::spawn_blocking(deciding)
-        .await
-        .unwrap_or_else(|error| {
-            tracing::error!(%error, "a step of the leader failed");
-            (Decision::default(), Memory::new(now.clock))
-        })
+    let decided = match inline {
+        true => std::panic::catch_unwind(std::panic::AssertUnwindSafe(deciding)).ok(),
+        false => tokio::task::spawn_blocking(deciding).await.ok(),
+    };
+    decided.unwrap_or_else(|| {
+        tracing::error!("could not complete a step of the leader: panic");
+        (Decision::default(), Memory::new(now.clock))
+    })
 }
 
 /// A stop that could not wait for every node is told of: their clients may have been sent to nobody.

@@ -286,6 +286,8 @@ fn ingress(new: &Proposal) -> std::result::Result<Network, networks::Error> {
 }
 
 fn pool(request: &InitRequest) -> Result<(Vec<String>, u32)> {
+    let within = shoal_api_types::limits::SUBNETS.check(request.default_addr_pool.len());
+    within.map_err(|e| Error::invalid(e.to_string()))?;
     let mut pool = Vec::new();
     for text in request.default_addr_pool.iter() {
         let net: ipnet::Ipv4Net = text

@@ -14,9 +14,23 @@ pub struct Quarantine {
     resting: BTreeMap<(NetworkId, IpAddr), u64>,
     /// The address that was given last, by network: the search goes on behind it.
     last: BTreeMap<NetworkId, Ipv4Addr>,
+    /// Releases up to this log index are in `resting`, or have left it.
+    seen: u64,
 }
 
 impl Quarantine {
+    /// Takes in the addresses that `view` has released, also under earlier leaders, and frees those that every node has
+    /// dropped. Returns whether any was freed.
+    pub(crate) fn update(&mut self, view: &State, acknowledged: u64) -> bool {
+        let seen = std::mem::replace(&mut self.seen, view.applied());
+        for (index, network, address) in view.released_after(seen) {
+            self.rest(network, *address, view.applied().min(*index));
+        }
+        let resting = self.resting.len();
+        self.wake(acknowledged);
+        self.resting.len() < resting
+    }
+
     pub fn rest(&mut self, network: &NetworkId, address: IpAddr, since: u64) {
         let since_known = self.resting.entry((network.clone(), address)).or_default();
         *since_known = (*since_known).max(since);
@@ -47,13 +61,17 @@ struct Pool {
 
 impl<'m> Pools<'m> {
     pub fn new(view: &'m State, quarantine: &'m mut Quarantine, acknowledged: u64) -> Self {
-        quarantine.wake(acknowledged);
         Self {
             pools: BTreeMap::new(),
             view,
             quarantine,
             acknowledged,
         }
+    }
+
+    /// Whether addresses are held back for a node that has reported nothing to this leader yet.
+    pub fn awaits_first_reports(&self) -> bool {
+        self.acknowledged == 0 && !self.quarantine.resting.is_empty()
     }
 
     /// Attaches `holder` to `network` with a free address.

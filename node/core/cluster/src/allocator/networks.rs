@@ -90,13 +90,14 @@ pub fn network(
         let net: IpNet = match (request.subnet.as_str(), v6) {
             ("", true) => local(state, vni).into(),
             ("", false) => {
-                let free = |net: &Ipv4Net| {
-                    !taken(&IpNet::V4(*net), &own)
-                        && !avoid.iter().any(|o| overlaps(&IpNet::V4(*net), &IpNet::V4(*o)))
-                };
+                let theirs = used.iter().chain(&own).filter_map(|net| match net {
+                    IpNet::V4(net) => Some(*net),
+                    IpNet::V6(_) => None,
+                });
+                let blocked: Vec<Ipv4Net> = theirs.chain(avoid.iter().copied()).collect();
                 let picked = match spec.ingress {
-                    true => pick_ingress(&pools, size, free),
-                    false => pick(&pools, size, free),
+                    true => pick_ingress(&pools, size, &blocked),
+                    false => pick(&pools, size, &blocked),
                 };
                 picked.ok_or(Error::Exhausted)?.into()
             }
@@ -133,23 +134,36 @@ fn local(state: &State, vni: u32) -> Ipv6Net {
 }
 
 /// The first part of the pools that is free.
-fn pick(pools: &[String], size: u32, free: impl Fn(&Ipv4Net) -> bool) -> Option<Ipv4Net> {
-    let size = prefix_len(size);
-    parsed(pools)
-        .filter_map(|pool| pool.subnets(size.max(pool.prefix_len())).ok())
-        .flatten()
-        .find(|net| free(net))
+fn pick(pools: &[String], size: u32, blocked: &[Ipv4Net]) -> Option<Ipv4Net> {
+    parsed(pools).find_map(|pool| free_parts(pool, prefix_len(size), blocked).next())
+}
+
+/// The parts of `pool` that overlap nothing in `blocked`. A large blocked subnet is skipped at once, not part by part.
+fn free_parts(pool: Ipv4Net, len: u8, blocked: &[Ipv4Net]) -> impl Iterator<Item = Ipv4Net> {
+    let mut next = Some(pool.network());
+    std::iter::from_fn(move || {
+        loop {
+            let part = Ipv4Net::new(next.filter(|at| pool.contains(at))?, len.max(pool.prefix_len())).ok()?;
+            let other = blocked
+                .iter()
+                .find(|other| overlaps(&part.into(), &(**other).into()));
+            let end = other.map_or(part.broadcast(), |other| other.broadcast().max(part.broadcast()));
+            next = u32::from(end).checked_add(1).map(Into::into);
+            if other.is_none() {
+                return Some(part);
+            }
+        }
+    })
 }
 
 /// The last free part of the pools, large enough for every task of the cluster that publishes a port: a sixteenth of a
 /// pool, or the 65,533 addresses that marks of connections tell apart. In the default pool that is 10.255.0.0/16, where
 /// Docker had this network while it was that large.
-fn pick_ingress(pools: &[String], size: u32, free: impl Fn(&Ipv4Net) -> bool) -> Option<Ipv4Net> {
+fn pick_ingress(pools: &[String], size: u32, blocked: &[Ipv4Net]) -> Option<Ipv4Net> {
     let size = prefix_len(size);
     let parts = |pool: Ipv4Net| {
         let len = (pool.prefix_len() + 4).min(size).max(INGRESS_PREFIX_LEN);
-        let parts = pool.subnets(len.max(pool.prefix_len())).ok()?;
-        parts.filter(|net| free(net)).last()
+        free_parts(pool, len, blocked).last()
     };
     parsed(pools).find_map(parts)
 }
@@ -264,9 +278,15 @@ mod tests {
 
     fn picked(pools: &[&str], size: u32, used: &[&str]) -> Option<String> {
         let pools: Vec<String> = pools.iter().map(|p| (*p).to_owned()).collect();
-        let used: Vec<IpNet> = used.iter().map(|net| net.parse().unwrap()).collect();
-        let free = |net: &Ipv4Net| !used.iter().any(|other| overlaps(&IpNet::V4(*net), other));
-        pick_ingress(&pools, size, free).map(|net| net.to_string())
+        let used: Vec<Ipv4Net> = used.iter().map(|net| net.parse().unwrap()).collect();
+        pick_ingress(&pools, size, &used).map(|net| net.to_string())
+    }
+
+    #[test]
+    fn a_large_used_subnet_is_skipped_at_once() {
+        let pick = |used: &str| pick(&["0.0.0.0/0".into()], 29, &[used.parse().unwrap()]);
+        assert_eq!(pick("0.0.0.0/1").unwrap().to_string(), "128.0.0.0/29");
+        assert_eq!(pick("0.0.0.0/0"), None);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use shoal_raft_objects::{Endpoint, EndpointSpec, PortConfig, Service, ServiceId};
 use shoal_raft_store::State;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
 /// Docker's range for ports that the cluster chooses.
@@ -43,48 +43,47 @@ pub fn endpoint(
 ) -> Result<Endpoint, Error> {
     let spec = spec.cloned().unwrap_or_default();
     let mut ports = Vec::with_capacity(spec.ports.len());
-    let mut given: BTreeSet<(String, u16)> = BTreeSet::new();
+    let holders = Holders::new(state, service, &spec);
+    let own: BTreeSet<&PortConfig> = current.ports.iter().collect();
+    let mut dynamic: BTreeMap<(&str, u16), u16> = BTreeMap::new();
+    for port in &current.ports {
+        if is_ingress(port) && DYNAMIC.contains(&port.published_port) {
+            dynamic
+                .entry((protocol(port), port.target_port))
+                .or_insert(port.published_port);
+        }
+    }
+    let mut given: BTreeSet<(&str, u16)> = spec
+        .ports
+        .iter()
+        .map(|p| (protocol(p), p.published_port))
+        .collect();
+    let mut untried: BTreeMap<&str, RangeInclusive<u16>> = BTreeMap::new();
     for asked in &spec.ports {
-        let mut port = normal(asked);
+        let (mut port, protocol) = (normal(asked), protocol(asked));
         // What it has already stays its own, though an earlier version gave it to two.
         if port.published_port != 0
-            && !current.ports.contains(&port)
-            && let Some((holder, mode)) = holder(state, service, &port)
+            && !own.contains(&port)
+            && let Some((holder, ingress)) = holders.find(protocol, port.published_port, is_ingress(&port))
         {
             return Err(Error::Taken {
                 port: port.published_port,
                 service: holder.spec.name.clone(),
                 id: holder.id.clone(),
-                mode,
+                mode: if ingress { "ingress" } else { "host" }.into(),
             });
         }
-        if port.publish_mode == "ingress" {
-            let taken = |number: u16| {
-                let asked = PortConfig {
-                    published_port: number,
-                    ..port.clone()
-                };
-                given.contains(&(port.protocol.clone(), number)) || holder(state, service, &asked).is_some()
+        if is_ingress(&port) && port.published_port == 0 {
+            let free = |number: &u16| {
+                !given.contains(&(protocol, *number)) && holders.find(protocol, *number, true).is_none()
             };
-            if port.published_port == 0 {
-                let kept = current
-                    .ports
-                    .iter()
-                    .find(|p| {
-                        p.publish_mode == "ingress"
-                            && p.protocol == port.protocol
-                            && p.target_port == port.target_port
-                            && DYNAMIC.contains(&p.published_port)
-                    })
-                    .map(|p| p.published_port)
-                    .filter(|number| !taken(*number));
-                port.published_port = kept
-                    .or_else(|| DYNAMIC.clone().find(|number| !taken(*number)))
-                    .ok_or_else(|| Error::Exhausted {
-                        protocol: port.protocol.clone(),
-                    })?;
-            }
-            given.insert((port.protocol.clone(), port.published_port));
+            let kept = dynamic.get(&(protocol, port.target_port)).copied().filter(free);
+            port.published_port = kept
+                .or_else(|| untried.entry(protocol).or_insert(DYNAMIC).find(free))
+                .ok_or_else(|| Error::Exhausted {
+                    protocol: protocol.into(),
+                })?;
+            given.insert((protocol, port.published_port));
         }
         ports.push(port);
     }
@@ -117,21 +116,49 @@ fn normal(port: &PortConfig) -> PortConfig {
     port
 }
 
-/// The other service that has this port where `port` would be answered, and how: on every node through ingress, or on the
-/// nodes of its tasks. There two services may have one port: the scheduler keeps their tasks apart.
-fn holder<'a>(state: &'a State, service: &ServiceId, port: &PortConfig) -> Option<(&'a Service, String)> {
-    let mut others = state.services().iter().filter(|other| other.id != *service);
-    others.find_map(|other| {
-        // What it asks for counts from the moment that it is asked for.
-        let asked = other.spec.endpoint_spec.iter().flat_map(|e| &e.ports).map(normal);
-        let mut all = other.endpoint.ports.iter().cloned().chain(asked);
-        let taken = all.find(|theirs| {
-            theirs.published_port == port.published_port
-                && theirs.protocol == port.protocol
-                && (theirs.publish_mode == "ingress" || port.publish_mode == "ingress")
-        });
-        taken.map(|theirs| (&**other, theirs.publish_mode))
-    })
+fn protocol(port: &PortConfig) -> &str {
+    if port.protocol.is_empty() {
+        "tcp"
+    } else {
+        &port.protocol
+    }
+}
+
+fn is_ingress(port: &PortConfig) -> bool {
+    matches!(port.publish_mode.as_str(), "" | "ingress")
+}
+
+/// The other services by protocol, published port, and whether that is an ingress port.
+struct Holders<'a>(BTreeMap<(&'a str, u16, bool), &'a Service>);
+
+impl<'a> Holders<'a> {
+    /// Of the ports that `spec` could come to have.
+    fn new(state: &'a State, service: &ServiceId, spec: &EndpointSpec) -> Self {
+        let mut holders = BTreeMap::new();
+        let numbers: BTreeSet<u16> = spec.ports.iter().map(|port| port.published_port).collect();
+        let any_dynamic = numbers.contains(&0);
+        let services = state.services().iter().take_while(|_| !numbers.is_empty());
+        for other in services.filter(|other| other.id != *service) {
+            // What it asks for counts from the moment that it is asked for.
+            let asked = other.spec.endpoint_spec.iter().flat_map(|e| &e.ports);
+            for port in other.endpoint.ports.iter().chain(asked) {
+                let number = port.published_port;
+                if numbers.contains(&number) || (any_dynamic && DYNAMIC.contains(&number)) {
+                    holders
+                        .entry((protocol(port), number, is_ingress(port)))
+                        .or_insert(&**other);
+                }
+            }
+        }
+        Self(holders)
+    }
+
+    /// The service that is in the way, and whether with an ingress port. Two services may have one port in host mode: the
+    /// scheduler keeps their tasks apart.
+    fn find(&self, protocol: &'a str, number: u16, ingress: bool) -> Option<(&'a Service, bool)> {
+        let holder = |theirs: bool| Some((*self.0.get(&(protocol, number, theirs))?, theirs));
+        holder(true).or_else(|| holder(false).filter(|_| ingress))
+    }
 }
 
 #[cfg(test)]

@@ -63,17 +63,19 @@ pub(super) fn ingress(state: &State) -> Option<&Arc<Network>> {
 }
 
 /// Gives a service what its spec asks for. What is impossible was refused when it was asked for; if it got through in a
-/// race, the service keeps what it had and says why.
-pub(crate) fn allocate(draft: &mut Draft<'_>, pools: &mut Pools<'_>, id: &ServiceId) {
+/// race, the service keeps what it had and says why. Returns whether it has everything.
+pub(crate) fn allocate(draft: &mut Draft<'_>, pools: &mut Pools<'_>, id: &ServiceId) -> bool {
     let Some(service) = draft.state().service(id).cloned() else {
-        return;
+        return true;
     };
     let endpoint = endpoint(draft.state(), pools, &service);
+    let complete = endpoint.err.is_empty();
     if endpoint != service.endpoint {
         let mut service = Service::clone(&service);
         service.endpoint = endpoint;
         draft.update_service(service);
     }
+    complete
 }
 
 fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint {

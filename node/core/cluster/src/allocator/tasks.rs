@@ -3,10 +3,15 @@
 use super::addresses::Pools;
 use super::services::{named, networks, of_nodes};
 use crate::draft::Draft;
+use crate::step::earliest;
 use crate::task::{PENDING, is_wanted};
-use shoal_raft_objects::{AttachedContainer, Attachment, Service, Task, TaskId, TaskState};
+use shoal_raft_objects::{AttachedContainer, Attachment, Service, ServiceId, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long a user's container waits for the nodes' first reports to a new leader, which may free its address.
+const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A task of this service waits for its attachments on networks before it is scheduled.
 pub(crate) fn needs_addresses(service: &Service) -> bool {
@@ -19,17 +24,30 @@ pub(crate) fn needs_addresses(service: &Service) -> bool {
 }
 
 /// Gives attachments to every task that waits for them; the others learn why not. Tried again whenever something changes:
-/// an address that is given up is found at once.
-pub(crate) fn attach(draft: &mut Draft<'_>, waiting: &BTreeSet<TaskId>, pools: &mut Pools<'_>) {
+/// an address that is given up is found at once. Returns when to try again if nothing changes.
+pub(crate) fn attach(
+    draft: &mut Draft<'_>,
+    waiting: &BTreeSet<TaskId>,
+    pools: &mut Pools<'_>,
+) -> Option<Time> {
     let new = draft
         .changed_tasks()
         .filter(|t| t.status.state == TaskState::New && !waiting.contains(&t.id));
     let ids: Vec<TaskId> = waiting.iter().chain(new.map(|t| &t.id)).cloned().collect();
+    // Searching a full subnet is slow, and ends the same for every task of a service.
+    let mut failed: BTreeMap<ServiceId, String> = BTreeMap::new();
+    let mut wake_at = None;
     for id in ids {
         let Some(task) = draft.state().task(&id).cloned() else {
             continue;
         };
         if task.status.state != TaskState::New || !is_wanted(&task) {
+            continue;
+        }
+        let known = failed.get(&task.service_id);
+        // The tasks of a removed service are about to be removed too.
+        let removed = task.attached.is_none() && draft.state().service(&task.service_id).is_none();
+        if removed || known == Some(&task.status.err) {
             continue;
         }
         let mut task = Task::clone(&task);
@@ -38,8 +56,13 @@ pub(crate) fn attach(draft: &mut Draft<'_>, waiting: &BTreeSet<TaskId>, pools: &
             Some(attached) => {
                 attachment(draft.state(), pools, &task, attached).map(|attachment| vec![attachment])
             }
-            None => attachments(draft.state(), pools, &task),
+            None => match known {
+                Some(error) => Err(error.clone()),
+                None => attachments(draft.state(), pools, &task)
+                    .inspect_err(|error| drop(failed.insert(task.service_id.clone(), error.clone()))),
+            },
         };
+        let until = task.meta.changed.after(FIRST_REPORTS_TIMEOUT);
         match given {
             // The container is there already; from now on it is found.
             Ok(attachments) if attached.is_some() => {
@@ -57,12 +80,18 @@ pub(crate) fn attach(draft: &mut Draft<'_>, waiting: &BTreeSet<TaskId>, pools: &
                 task.status.message = PENDING.into();
                 task.status.err.clear();
             }
+            // An error would fail the container's start.
+            Err(_) if attached.is_some() && pools.awaits_first_reports() && until > draft.now => {
+                wake_at = earliest(wake_at, Some(until));
+                continue;
+            }
             Err(error) if task.status.err == error => continue,
             Err(error) => task.status.err = error,
         }
         task.status.timestamp = draft.wall;
         draft.update_task(task);
     }
+    wake_at
 }
 
 fn attachments(state: &State, pools: &mut Pools<'_>, task: &Task) -> Result<Vec<Attachment>, String> {
@@ -124,7 +153,7 @@ mod tests {
     use shoal_raft_objects::{
         IdSource, NetworkSpec, Node, NodeState, Proposal, Service, TaskState, TaskStatus, Time, Write,
     };
-    use shoal_raft_store::{Outcome, State};
+    use shoal_raft_store::{Outcome, State, snapshot};
 
     struct Counter(u128);
 
@@ -159,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_does_not_reuse_an_address_that_it_frees() {
+    fn no_leader_reuses_an_address_that_a_node_knows() {
         let mut leader = Leader(State::default(), Memory::new(Time::ZERO), Counter(0));
         let mut node = Node {
             id: "n".into(),
@@ -209,6 +238,14 @@ mod tests {
             0
         );
         assert_eq!(leader.write(Vec::new()), 0, "the node has not heard of it");
+
+        // Another manager, which has the state from a snapshot, takes over.
+        let mut restored = snapshot::Decoder::default();
+        for chunk in snapshot::encode(&leader.0, 1 << 16) {
+            restored.push(&chunk.unwrap()).unwrap();
+        }
+        leader = Leader(restored.finish().unwrap(), Memory::new(Time::ZERO), leader.2);
+        assert_eq!(leader.write(Vec::new()), 0, "the new leader holds it back too");
         leader.1.networks_applied(&"n".into(), leader.0.applied() + 1);
         assert_eq!(leader.write(Vec::new()), 1);
     }

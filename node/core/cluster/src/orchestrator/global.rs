@@ -35,7 +35,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
     }
     for node in nodes.iter() {
         let new_here = node.spec.availability == Availability::Active && qualifies(service, node);
-        if new_here && !occupied.contains(&node.id) {
+        if new_here && !occupied.contains(&node.id) && !scene.draft.is_full() {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
             restart::hold_back(scene.draft.state(), &mut new);
             scene.draft.create_task(new);
@@ -65,6 +65,9 @@ pub(crate) fn qualifies(service: &Service, node: &Node) -> bool {
 }
 
 fn end(scene: &mut Scene<'_, '_>, slot: &Slot, desired: TaskState) {
+    if scene.draft.is_full() {
+        return;
+    }
     for task in &slot.tasks {
         if is_wanted(task) || (desired == TaskState::Remove && task.desired < desired) {
             shut_down(scene.draft, task, desired);

@@ -1,7 +1,7 @@
 //! Jobs: tasks that run to their end and are not started again once they succeeded.
 
 use super::slot;
-use super::{Scene, restart};
+use super::{Scene, growth, restart};
 use crate::orchestrator::global::qualifies;
 use crate::task::{self, is_over, is_wanted, shut_down};
 use shoal_raft_objects::{Availability, NodeId, Service, Task, TaskState, Time};
@@ -33,11 +33,15 @@ pub(crate) fn replicated(
     let taken: BTreeSet<u64> = slots.iter().map(|slot| slot.number).collect();
     // A slot whose task failed for good is not a completion, but its number is used.
     let given_up = (taken.len() as u64).saturating_sub(completed + active);
-    let missing = total.saturating_sub(completed + active + given_up).min(room);
+    let missing =
+        growth::allowed(scene.draft.state(), service, completed + active + given_up, total).min(room);
     for number in (1..)
         .filter(|n| !taken.contains(n))
         .take(usize::try_from(missing).unwrap_or(usize::MAX))
     {
+        if scene.draft.is_full() {
+            break;
+        }
         let new = task::new(service, number, NodeId::default(), scene.wall(), scene.ids);
         scene.draft.create_task(new);
     }
@@ -65,7 +69,7 @@ pub(crate) fn global(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Tim
         .iter()
         .filter(|n| n.spec.availability == Availability::Active && qualifies(service, n))
     {
-        if !occupied.contains(&node.id) {
+        if !occupied.contains(&node.id) && !scene.draft.is_full() {
             let new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
             scene.draft.create_task(new);
         }
@@ -82,6 +86,9 @@ fn present(scene: &Scene<'_, '_>, service: &Service) -> Vec<Arc<Task>> {
 /// Tasks of an earlier run of the job give way to the new one.
 fn retire_older(scene: &mut Scene<'_, '_>, service: &Service) {
     for task in scene.tasks(&service.id) {
+        if scene.draft.is_full() {
+            break;
+        }
         let older = task.job_iteration != Some(service.job_iteration);
         if older && task.desired < TaskState::Remove && (is_wanted(&task) || is_over(&task)) {
             shut_down(scene.draft, &task, TaskState::Remove);

@@ -6,6 +6,7 @@
 
 mod dirty;
 mod global;
+pub(crate) mod growth;
 mod job;
 mod replicated;
 mod restart;
@@ -68,6 +69,7 @@ pub(crate) fn reconcile(
     if id.is_empty() {
         return attachments(draft, id);
     }
+    draft.begin_batch(id);
     let Some(service) = draft.state().service(id).cloned() else {
         orphaned_service(draft, id);
         let wake_at = enforcer::abandon(draft, id);
@@ -108,6 +110,9 @@ fn attachments(draft: &mut Draft<'_>, none: &ServiceId) -> Option<Time> {
 fn orphaned_service(draft: &mut Draft<'_>, id: &ServiceId) {
     let tasks: Vec<_> = draft.state().tasks_of_service(id).cloned().collect();
     for task in tasks.iter().filter(|task| task.desired < TaskState::Remove) {
+        if draft.is_full() {
+            break;
+        }
         shut_down(draft, task, TaskState::Remove);
     }
 }

@@ -1,7 +1,7 @@
 //! A replicated service: so many slots, wherever they fit.
 
 use super::slot::{self, Slot};
-use super::{Scene, current, restart, update};
+use super::{Scene, current, growth, restart, update};
 use crate::step::earliest;
 use crate::task::{self, shut_down};
 use shoal_raft_objects::{NodeId, Service, TaskState, Time};
@@ -15,6 +15,9 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
     let slots = slot::group(scene.tasks(&service.id));
     let (kept, surplus) = keep(slots, service, replicas);
     for slot in &surplus {
+        if scene.draft.is_full() {
+            break;
+        }
         for task in slot.tasks.iter().filter(|t| t.desired < TaskState::Remove) {
             shut_down(scene.draft, task, TaskState::Remove);
         }
@@ -64,7 +67,7 @@ fn keep(slots: Vec<Slot>, service: &Service, replicas: u64) -> (Vec<Slot>, Vec<S
 /// New tasks in free slots: first in those with a history, which may have volumes somewhere, then in the lowest.
 fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, kept: &[Slot], replicas: u64) {
     let taken: BTreeSet<u64> = kept.iter().map(|slot| slot.number).collect();
-    let missing = replicas.saturating_sub(taken.len() as u64);
+    let missing = growth::allowed(scene.draft.state(), service, taken.len() as u64, replicas);
     if missing == 0 {
         return;
     }
@@ -80,6 +83,9 @@ fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, kept: &[Slot], replica
         .chain(unknown)
         .filter(|number| !taken.contains(number));
     for number in free.take(usize::try_from(missing).unwrap_or(usize::MAX)) {
+        if scene.draft.is_full() {
+            break;
+        }
         let mut new = task::new(service, number, NodeId::default(), scene.wall(), scene.ids);
         restart::hold_back(scene.draft.state(), &mut new);
         scene.draft.create_task(new);

@@ -37,6 +37,9 @@ pub(crate) fn allowed(task: &Task) -> bool {
 
 /// Replaces every task of the slot that has ended, and every one that may not stay where it is.
 pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot) {
+    if scene.draft.is_full() {
+        return;
+    }
     for old in slot.wanted() {
         let node = scene.draft.state().node(&old.node_id).cloned();
         let placed = task::is_assigned(old);

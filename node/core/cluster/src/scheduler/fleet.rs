@@ -4,7 +4,7 @@
 use super::filter::resources::Claim;
 use crate::draft::Draft;
 use crate::task::{is_over, is_wanted, occupies};
-use shoal_raft_objects::{NodeId, ServiceId, Task};
+use shoal_raft_objects::{NodeId, ServiceId, Task, TaskId};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -93,10 +93,15 @@ impl Fleet {
 
 /// A task that is bound to its node but not yet assigned does not count there: it is what is being placed.
 pub(crate) fn load_of(state: &State, node: &NodeId) -> Load {
+    load_without(state, node, &BTreeSet::new())
+}
+
+/// The load once the tasks `gone` have ended.
+pub(crate) fn load_without(state: &State, node: &NodeId, gone: &BTreeSet<&TaskId>) -> Load {
     let mut load = Load::default();
     for task in state
         .tasks_of_node(node)
-        .filter(|task| crate::task::is_assigned(task) && task.attached.is_none())
+        .filter(|task| crate::task::is_assigned(task) && task.attached.is_none() && !gone.contains(&task.id))
     {
         load.add(task);
     }

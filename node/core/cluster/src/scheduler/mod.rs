@@ -11,21 +11,22 @@ mod failures;
 pub mod filter;
 mod fleet;
 mod spread;
+mod volume_names;
 pub(crate) mod volumes;
 
 pub use failures::Failures;
-pub(crate) use fleet::load_of;
 pub use fleet::{Fleet, Load};
+pub(crate) use fleet::{load_of, load_without};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::task::{PENDING, is_wanted};
 use filter::Pipeline;
 use shoal_raft_objects::{Node, ServiceId, Task, TaskId, TaskState};
-use shoal_raft_store::State;
 use spread::{Candidate, Tree};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use volume_names::VolumeName;
 
 /// So many more nodes than tasks are compared, for one that has the image.
 const SPARE_CANDIDATES: usize = 128;
@@ -39,20 +40,33 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
     memory.failures.forget_older(draft.now);
     memory.fleet.refresh(draft);
     // First the tasks that only one node will do for: others could take their room.
-    for tasks in groups.values_mut() {
-        tasks.retain(|task| match volumes::binding(draft.state(), task) {
-            Some(binding) => {
-                place_with_volume(draft, memory, task, &binding);
-                false
-            }
-            None => true,
+    for ((service, _), tasks) in &mut groups {
+        let mut with_volumes = Vec::new();
+        tasks.retain(|task| {
+            let binding = volumes::binding(draft.state(), task);
+            binding
+                .map(|binding| with_volumes.push((task.clone(), binding)))
+                .is_none()
         });
+        with_volumes.sort_by_key(|(_, binding)| binding.nodes.len());
+        draft.begin_batch(service);
+        for (task, binding) in &with_volumes {
+            if !is_postponed(draft, task) {
+                place_with_volume(draft, memory, task, binding);
+            }
+        }
     }
     for ((service, _), tasks) in groups {
+        draft.begin_batch(&service);
         let (bound, free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| !t.node_id.is_empty());
         place_bound(draft, memory, &bound);
         place_free(draft, memory, &service, &free);
     }
+}
+
+/// A task that has been told why it waits can wait for the next step. A new one always gets a node or a reason.
+fn is_postponed(draft: &Draft<'_>, task: &Task) -> bool {
+    !task.status.err.is_empty() && draft.is_full()
 }
 
 type Groups = BTreeMap<(ServiceId, u64), Vec<Arc<Task>>>;
@@ -78,6 +92,8 @@ fn waiting(draft: &Draft<'_>, memory: &mut Memory, changed: &BTreeSet<ServiceId>
                 .for_each(&mut add);
         }
     }
+    // The tasks of a removed service are removed in batches, and must not start meanwhile.
+    groups.retain(|(service, _), _| draft.state().service(service).is_some());
     // Slots in their order, so that what a user reads is in order too.
     for tasks in groups.values_mut() {
         tasks.sort_by(|a, b| (a.slot, &a.id).cmp(&(b.slot, &b.id)));
@@ -89,6 +105,9 @@ fn waiting(draft: &Draft<'_>, memory: &mut Memory, changed: &BTreeSet<ServiceId>
 /// Tasks of global services have their node already; it only has to let them in.
 fn place_bound(draft: &mut Draft<'_>, memory: &mut Memory, tasks: &[Arc<Task>]) {
     for task in tasks {
+        if is_postponed(draft, task) {
+            continue;
+        }
         let Some(node) = draft.state().node(&task.node_id).cloned() else {
             continue;
         };
@@ -103,19 +122,23 @@ fn place_bound(draft: &mut Draft<'_>, memory: &mut Memory, tasks: &[Arc<Task>]) 
 }
 
 fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, binding: &volumes::Binding) {
-    let Some(node) = &binding.node else {
+    if binding.nodes.is_empty() {
         return refuse(draft, task, &binding.to_string(), "");
-    };
+    }
     let mut pipeline = Pipeline::new(task);
-    let reason = if !pipeline.admits(node, memory.fleet.load(&node.id)) {
-        pipeline.explain_nodes()
-    } else if volumes::still_in_use(draft.state(), task, node) {
-        format!(
-            "{}: the replica's last task has not stopped yet",
-            node.display_name()
-        )
-    } else {
-        return assign(draft, memory, task, node);
+    let admitted = binding
+        .nodes
+        .iter()
+        .filter(|node| pipeline.admits(node, memory.fleet.load(&node.id)));
+    let reason = match admitted.min_by_key(|node| memory.fleet.load(&node.id).of_service(&task.service_id)) {
+        None => pipeline.explain_nodes(),
+        Some(node) if volumes::still_in_use(draft.state(), task, node) => {
+            format!(
+                "{}: the replica's last task has not stopped yet",
+                node.display_name()
+            )
+        }
+        Some(node) => return assign(draft, memory, task, node),
     };
     refuse(draft, task, &format!("{binding}; {reason}"), &reason);
 }
@@ -126,6 +149,7 @@ fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, t
     };
     let mut pipeline = Pipeline::new(first);
     let mut tree = Tree::new(first);
+    let volumes = volumes::preferred(draft.state(), first);
     let (mut admitted, mut ideal) = (Vec::new(), 0);
     for node in memory
         .fleet
@@ -135,7 +159,7 @@ fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, t
         let load = memory.fleet.load(&node.id);
         tree.count(node, load.of_service(service));
         if pipeline.admits(node, load) {
-            let candidate = candidate(draft.state(), memory, service, first, node);
+            let candidate = candidate(memory, first, &volumes, node);
             ideal += usize::from(candidate.is_ideal());
             admitted.push((node, candidate));
         }
@@ -148,7 +172,11 @@ fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, t
     for (node, candidate) in admitted {
         tree.add(node, candidate);
     }
+    let mut reasons = None;
     for task in tasks {
+        if is_postponed(draft, task) {
+            continue;
+        }
         let node = loop {
             match tree.best() {
                 None => break None,
@@ -160,19 +188,23 @@ fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, t
         match node {
             Some(node) => {
                 assign(draft, memory, task, &node);
-                tree.replace_best(candidate(draft.state(), memory, service, task, &node));
+                tree.replace_best(candidate(memory, task, &volumes, &node));
             }
-            None => refuse(draft, task, &pipeline.explain(), &pipeline.explain_nodes()),
+            None => {
+                let (summary, by_node) =
+                    reasons.get_or_insert_with(|| (pipeline.explain(), pipeline.explain_nodes()));
+                refuse(draft, task, summary, by_node);
+            }
         }
     }
 }
 
-fn candidate(state: &State, memory: &Memory, service: &ServiceId, task: &Task, node: &Node) -> Candidate {
-    let load = memory.fleet.load(&node.id);
+fn candidate(memory: &Memory, task: &Task, volumes: &[VolumeName], node: &Node) -> Candidate {
+    let (service, load) = (&task.service_id, memory.fleet.load(&node.id));
     Candidate {
         failures: memory.failures.penalty(&node.id, service, task.spec_version),
         of_service: load.of_service(service),
-        missing_volumes: volumes::missing(state, task, node),
+        missing_volumes: volumes.iter().filter(|name| !name.is_on(node)).count(),
         total: load.total(),
         lacks_image: image(task).is_some_and(|image| !node.holds_image(image)),
     }

@@ -3,6 +3,7 @@
 //! With spread preferences the nodes hang in a tree, one level for each preference, a branch for each value of its
 //! label; at every level the branch with the fewest tasks of the service is filled first. Without, the tree is one leaf.
 
+use shoal_api_types::limits::PREFERENCES;
 use shoal_raft_objects::{Node, Task};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -58,6 +59,8 @@ impl Tree {
             .iter()
             .filter_map(|p| p.spread.as_ref())
             .filter_map(|s| label(&s.spread_descriptor))
+            // The tree is walked by recursion, and an earlier version may have stored any number.
+            .take(PREFERENCES.max as usize)
             .collect();
         Self {
             labels,

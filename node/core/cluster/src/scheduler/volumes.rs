@@ -1,13 +1,14 @@
 //! A replica stays on the node that has its local volumes. Any other node would make empty volumes of the same names.
 //!
 //! The node is read off the slot's history: it is that of the last task that ran with the volume, which the reaper keeps. A slot
-//! without such a task only prefers nodes that say that they have the volume.
+//! without such a task goes by the volumes that nodes report. A name with the slot in it can only be this replica's, and binds it.
+//! Any other name only makes nodes preferred.
 
 use super::filter::platform;
+use super::volume_names::{VolumeName, sources};
 use crate::constraint;
 use crate::task::{by_age, is_wanted, occupies};
 use crate::validate::{Invalid, invalid};
-use shoal_api_types::mount::Mount;
 use shoal_raft_objects::{Availability, Node, ServiceSpec, Task, TaskSpec, TaskState, VolumeStorage};
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -47,39 +48,86 @@ impl Affinity {
     }
 }
 
-/// The one node that a task may run on, because of a volume.
+/// The nodes that a task may run on, because of a volume.
 pub(crate) struct Binding {
-    pub volume: String,
-    /// `None` if the node was removed.
-    pub node: Option<Arc<Node>>,
+    volume: String,
+    /// None if the node was removed. Several if the slot has no history and several report its volume.
+    pub nodes: Vec<Arc<Node>>,
+}
+
+impl Binding {
+    fn new(volume: &VolumeName, nodes: Vec<Arc<Node>>) -> Self {
+        Self {
+            volume: volume.shown(nodes.first().map(|node| &**node)),
+            nodes,
+        }
+    }
+
+    pub fn allows(&self, node: &Node) -> bool {
+        self.nodes.iter().any(|own| own.id == node.id)
+    }
 }
 
 impl std::fmt::Display for Binding {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let node = self.node.as_deref().map_or("a removed node", Node::display_name);
-        write!(f, "volume {} is on {node}", self.volume)
+        let node = self
+            .nodes
+            .first()
+            .map_or("a removed node", |node| node.display_name());
+        write!(f, "volume {} is on {node}", self.volume)?;
+        match self.nodes.len() {
+            0 | 1 => Ok(()),
+            count => write!(f, " and {} more", count - 1),
+        }
     }
 }
 
 pub(crate) fn binding(state: &State, task: &Task) -> Option<Binding> {
+    sources(&task.spec).next()?;
     let affinity = Affinity::of(state, task);
     if task.slot == 0 || affinity == Affinity::None {
         return None;
     }
-    let last = last_user(state.tasks_of_slot(&task.service_id, task.slot), &task.spec)?;
+    let binds = |node: &Node| affinity == Affinity::Strict || !is_ruled_out(node, task);
+    let mut names = VolumeName::all(task, &task.spec);
+    let Some(last) = last_user(state.tasks_of_slot(&task.service_id, task.slot), &task.spec) else {
+        names.retain(|name| name.per_replica);
+        return by_reports(state, &names, binds);
+    };
     let node = state.node(&last.node_id);
     // A spec does not show that a volume was made beforehand, on NFS or by a plugin. Its node does.
-    let is_external = |name: &str| node.is_some_and(|node| node.holds_volume(name, VolumeStorage::External));
-    let volume = local(&task.spec).find(|name| mounts(last, name) && !is_external(name))?;
-    let ruled_out = node.is_none_or(|node| {
-        node.spec.availability == Availability::Drain
-            || !constraint::satisfies(node, &task.spec)
-            || !platform::supports(node, &task.spec)
-    });
-    (affinity == Affinity::Strict || !ruled_out).then(|| Binding {
-        volume: volume.to_owned(),
-        node: node.cloned(),
-    })
+    let is_external = |name: &VolumeName| {
+        node.is_some_and(|node| node.holds_volume(&name.on(node), VolumeStorage::External))
+    };
+    let used = VolumeName::all(last, &last.spec);
+    let volume = names
+        .iter()
+        .find(|name| name.is_among(&used) && !is_external(name))?;
+    let bound = node.map_or(affinity == Affinity::Strict, |node| binds(node));
+    bound.then(|| Binding::new(volume, node.into_iter().cloned().collect()))
+}
+
+/// The nodes that report most of these volumes, if any reports one.
+fn by_reports(state: &State, names: &[VolumeName], binds: impl Fn(&Node) -> bool) -> Option<Binding> {
+    names.first()?;
+    let counted = state
+        .nodes()
+        .iter()
+        .map(|node| (names.iter().filter(|name| name.is_on(node)).count(), node));
+    let holders: Vec<_> = counted
+        .filter(|(count, node)| *count > 0 && binds(node))
+        .collect();
+    let most = holders.iter().map(|(count, _)| *count).max()?;
+    let best = holders.into_iter().filter(|(count, _)| *count == most);
+    let nodes: Vec<Arc<Node>> = best.map(|(_, node)| node.clone()).collect();
+    let volume = names.iter().find(|name| name.is_on(&nodes[0]))?;
+    Some(Binding::new(volume, nodes))
+}
+
+fn is_ruled_out(node: &Node, task: &Task) -> bool {
+    node.spec.availability == Availability::Drain
+        || !constraint::satisfies(node, &task.spec)
+        || !platform::supports(node, &task.spec)
 }
 
 /// The newest task of a slot whose container has run with a local volume of `spec`.
@@ -87,8 +135,17 @@ pub(crate) fn last_user<'a>(
     slot: impl Iterator<Item = &'a Arc<Task>>,
     spec: &TaskSpec,
 ) -> Option<&'a Arc<Task>> {
-    slot.filter(|task| task.status.container.is_some() && local(spec).any(|name| mounts(task, name)))
+    slot.filter(|task| task.status.container.is_some() && shares_volume(task, spec))
         .max_by(|a, b| by_age(a, b))
+}
+
+fn shares_volume(task: &Task, spec: &TaskSpec) -> bool {
+    // Within a slot the same template gives the same name, so most tasks need no expansion.
+    if sources(spec).any(|source| sources(&task.spec).any(|own| own == source)) {
+        return true;
+    }
+    let own = VolumeName::all(task, &task.spec);
+    VolumeName::all(task, spec).iter().any(|name| name.is_among(&own))
 }
 
 /// Whether `task` would start beside the task that it replaces. A node that was cut off returns with that one still running, and
@@ -99,33 +156,9 @@ pub(super) fn still_in_use(state: &State, task: &Task, node: &Node) -> bool {
         && slot.any(|old| old.node_id == node.id && !is_wanted(old) && occupies(old))
 }
 
-/// How many of the task's volumes the node would have to create.
-pub(super) fn missing(state: &State, task: &Task, node: &Node) -> usize {
-    let missing = local(&task.spec).filter(|name| !node.holds_volume(name, VolumeStorage::Local));
-    missing
-        .filter(|_| Affinity::of(state, task) != Affinity::None)
-        .count()
-}
-
-fn mounts(task: &Task, volume: &str) -> bool {
-    local(&task.spec).any(|name| name == volume)
-}
-
-/// Names of the volumes that outlive a task and are on one node only. Templates are not expanded: within a slot the same
-/// template gives the same name.
-fn local(spec: &TaskSpec) -> impl Iterator<Item = &str> {
-    spec.mounts()
-        .filter(|mount| is_local(mount))
-        .map(|mount| mount.source.as_str())
-}
-
-fn is_local(mount: &Mount) -> bool {
-    let driver = mount
-        .volume_options
-        .as_ref()
-        .and_then(|options| options.driver_config.as_ref());
-    let name = &mount.source;
-    let of_one_task = name.is_empty() || name.contains(".Task.ID") || name.contains(".Task.Name");
-    let on_node = driver.is_none_or(|d| VolumeStorage::of(&d.name, d.options.keys()) == VolumeStorage::Local);
-    mount.kind == "volume" && !of_one_task && on_node
+/// The volumes that make a node preferred for the tasks of `task`'s version that nothing binds.
+pub(super) fn preferred(state: &State, task: &Task) -> Vec<VolumeName> {
+    let mut names = VolumeName::all(task, &task.spec);
+    names.retain(|name| !name.per_replica && Affinity::of(state, task) != Affinity::None);
+    names
 }

@@ -2,15 +2,17 @@
 
 mod choices;
 mod container;
+mod limits;
 mod names;
 mod network;
 mod references;
 mod service;
 
 pub use choices::choices;
+pub use limits::service_limits;
 pub use names::{object_name, service_name};
 pub use network::network;
-pub use references::references;
+pub use references::{ingress, references};
 pub use service::{Fixed, change, service, task};
 
 /// The request is wrong (400). The text is the whole message.

@@ -79,6 +79,7 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
     }
     if !given.annotations.labels.is_nil() {
         spec.annotations.labels = given.annotations.labels.clone().into_map();
+        crate::control::check_labels(&spec.annotations.labels, &base.annotations.labels)?;
     }
     spec.worker_forwarding = !matches!(
         spec.annotations.labels.get(FORWARDING_LABEL).map(String::as_str),

@@ -138,6 +138,13 @@ pub(super) fn explain(world: &World, name: &str, out: &mut String) {
             replica.name, replica.state, replica.reason, replica.last_error
         );
     }
+    for replica in found.failed {
+        let _ = writeln!(
+            out,
+            "{} has failed: {} [{}]",
+            replica.name, replica.reason, replica.last_error
+        );
+    }
     for node in found.nodes.iter().filter(|node| !node.reasons.is_empty()) {
         let _ = writeln!(out, "{}: {}", node.name, node.reasons.join("; "));
     }

@@ -1,4 +1,5 @@
 mod clocks;
+mod huge;
 mod random;
 mod restarts;
 mod start_first;

@@ -26,11 +26,13 @@ pub(super) fn service(name: &str, image: &str, replicas: u64) -> ServiceSpec {
 }
 
 /// Changes of a service, as stories write them.
-const OPTIONS: [&str; 10] = [
+const OPTIONS: [&str; 12] = [
     "volume=data",
     "volume=data affinity=strict",
     "volume=other affinity=sticky",
+    "volume=data{{.Task.Slot}}",
     "affinity=none",
+    "cpus=3 order=start-first",
     "image=unhealthy deadline=3s",
     "image=slow deadline=6s",
     "cpus=9 deadline=2s",

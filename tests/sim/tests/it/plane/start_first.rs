@@ -1,7 +1,8 @@
-//! A start-first update whose tasks do not live: the old ones never stop.
+//! A start-first update stops no old task early: not if the new ones die, and not while a node has room.
 
 use super::random::service;
 use shoal_raft_objects::{ServiceId, TaskId, TaskState};
+use shoal_tests_sim::plane::story;
 use shoal_tests_sim::plane::world::World;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -37,6 +38,30 @@ fn old_tasks_run_on_while_new_ones_die() {
             running(&world, &id),
             old,
             "{action}: nothing else is left running"
+        );
+    }
+}
+
+#[test]
+fn one_spare_node_keeps_an_update_start_first() {
+    for parallelism in [0, 1, 2] {
+        let mut world = World::new(1, 4);
+        let create = format!("create web replicas=3 port=80 order=start-first parallelism={parallelism}");
+        for line in [&create, "run 5s", "update web force=1"] {
+            story::command(&mut world, line, &mut String::new());
+        }
+        let id = world.service("web").expect("the service").id;
+        let done = world.run_until(Duration::from_secs(60), |world| {
+            assert!(
+                running(world, &id).len() >= 3,
+                "parallelism {parallelism}: a replica was stopped first"
+            );
+            let status = world.service("web").and_then(|service| service.update_status);
+            status.is_some_and(|status| status.completed_at.is_some())
+        });
+        assert!(
+            done.is_some(),
+            "parallelism {parallelism}: the update never ended"
         );
     }
 }

@@ -4,6 +4,7 @@
 //! update has taken in hand holds a task marked `by_update`; until that task runs (and for the configured delay
 //! after), it occupies one of `parallelism` lanes. Scaling during an update changes the set of slots and nothing else.
 
+mod blocked;
 mod deadline;
 mod failures;
 mod policy;
@@ -40,12 +41,17 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     let service = &*current(scene, service);
     let policy = UpdatePolicy::of(service);
     let mut progress = Progress::default();
-    let mut dirty = Vec::new();
+    let (mut dirty, mut refused) = (Vec::new(), Vec::new());
     for slot in slots {
         match look(scene, service, slot) {
             Look::Dirty => dirty.push(slot),
             Look::Clean => {}
-            Look::Taken(new) => progress.follow(scene, service, &policy, slot, new),
+            Look::Taken(new) => {
+                if blocked::is_refused(slot, &new) {
+                    refused.push((slot, new.clone()));
+                }
+                progress.follow(scene, service, &policy, slot, new);
+            }
         }
     }
     if is_paused(service) {
@@ -66,13 +72,24 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
     } else if left == 0 && !progress.monitoring {
         status::complete(scene, service);
     }
+    for (slot, new) in blocked::by_old_tasks(scene.draft.state(), slots, refused) {
+        if scene.draft.is_full() {
+            break;
+        }
+        // A task cannot be held back once it is wanted running, so another takes its place. It leaves no history.
+        replace(scene, service, slot, false);
+        shut_down(scene.draft, &new, TaskState::Remove);
+    }
     // What does not run loses nothing by being replaced first.
     dirty.sort_by_key(|slot| (slot.is_running(), slot.number));
     for slot in dirty
         .into_iter()
         .take(policy.lanes.saturating_sub(progress.busy_lanes))
     {
-        replace(scene, service, slot, &policy);
+        if scene.draft.is_full() {
+            break;
+        }
+        replace(scene, service, slot, policy.start_first);
     }
     progress.wake_at
 }
@@ -160,7 +177,7 @@ fn retire_others(scene: &mut Scene<'_, '_>, slot: &Slot, new: &Task) {
     }
 }
 
-fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, policy: &UpdatePolicy) {
+fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, start_first: bool) {
     let node = if slot.number == 0 {
         slot.node.clone()
     } else {
@@ -170,7 +187,7 @@ fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, policy: &U
     new.by_update = true;
     // Only what runs can be left running meanwhile.
     let running = slot.wanted().find(|task| task.status.state == TaskState::Running);
-    if let Some(running) = running.filter(|_| policy.start_first) {
+    if let Some(running) = running.filter(|_| start_first) {
         // What an update before this one had begun is not waited for: two at a time, never three.
         for old in slot.wanted().filter(|old| old.id != running.id) {
             shut_down(scene.draft, old, TaskState::Shutdown);
