@@ -18,6 +18,7 @@ mod errors;
 mod events;
 mod examples;
 mod exec;
+mod extremes;
 mod fuzz;
 mod http;
 mod images;
