@@ -1,0 +1,107 @@
+"""Runs parts of the host tier in as few boots as they allow. Called by ./run with BASE DISK LOGS [PART...]."""
+
+import os
+import re
+import sys
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import cluster
+from machine import Files, Machine, MachineError
+
+
+@dataclass(frozen=True)
+class Case:
+    name: str
+    kernel: str
+    own_boot: bool
+    timeout: int
+
+    @staticmethod
+    def read(path: Path) -> "Case":
+        header = dict(re.findall(r"^# (kernel|boot|timeout): (.*)$", path.read_text(), re.MULTILINE))
+        return Case(path.stem, header.get("kernel", ""), header.get("boot") == "own", int(header.get("timeout", 600)))
+
+
+class Host:
+    """The machine for single-host cases. It is replaced when a case needs another kernel line or a fresh boot."""
+
+    def __init__(self, files: Files) -> None:
+        self.files = files
+        self.machine: Machine | None = None
+        self.kernel = ""
+
+    def close(self) -> None:
+        if self.machine:
+            self.machine.close()
+        self.machine = None
+
+    def prepare(self, case: Case) -> Machine:
+        if self.machine and not case.own_boot and case.kernel == self.kernel and self.machine.run("clean_up").passed:
+            return self.machine
+        self.close()
+        self.machine, self.kernel = Machine(self.files, case.name.replace("_", "-"), case.kernel), case.kernel
+        self.machine.await_boot()
+        if not self.machine.run("load_images").passed:
+            self.machine.save_journal(case.name)
+            raise MachineError("could not import the images")
+        return self.machine
+
+    def run(self, case: Case) -> bool:
+        try:
+            passed = run_case(self.prepare(case), case)
+        except MachineError:
+            self.close()
+            raise
+        if case.own_boot:
+            self.close()
+        return passed
+
+
+def run_case(machine: Machine, case: Case) -> bool:
+    results = [machine.run(f"boot=1; run_case {case.name}", case.timeout)]
+    while "@@reboot" in results[-1].lines:
+        took = machine.reboot()
+        results.append(machine.run(f"boot={len(results) + 1} shutdown_ms={took}; run_case {case.name}", case.timeout))
+    complete = "@@end" in results[-1].lines and any(line.startswith("ok: ") for r in results for line in r.lines)
+    if not complete:
+        print("  FAILED: the case exited early or checked nothing")
+    passed = complete and all(result.passed for result in results)
+    if not passed:
+        machine.save_journal(case.name)
+    return passed
+
+
+def report(name: str, part: Callable[[], bool]) -> bool:
+    print(f"== {name}", flush=True)
+    began = time.monotonic()
+    try:
+        passed = part()
+    except MachineError as error:
+        print(f"  FAILED: {error}")
+        passed = False
+    print(f"== {name} {'passed' if passed else 'FAILED'} in {time.monotonic() - began:.0f} s", flush=True)
+    return passed
+
+
+def main() -> int:
+    files = Files(*(Path(argument).resolve() for argument in sys.argv[1:4]))
+    files.logs.mkdir(parents=True, exist_ok=True)
+    folder = Path(os.environ["SHOAL_CASES"])
+    parts = sys.argv[4:] or [*sorted(path.stem for path in folder.glob("*.sh")), "cluster"]
+    cases = [Case.read(folder / f"{name}.sh") for name in parts if name != "cluster"]
+    cases.sort(key=lambda case: (case.own_boot, case.kernel))
+    host = Host(files)
+    failed = [case.name for case in cases if not report(case.name, partial(host.run, case))]
+    host.close()
+    if "cluster" in parts and not report("cluster", partial(cluster.run, files)):
+        failed.append("cluster")
+    print(f"failed: {' '.join(failed)}" if failed else f"all {len(parts)} parts passed")
+    return 1 if failed else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
