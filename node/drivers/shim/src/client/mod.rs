@@ -6,6 +6,7 @@ mod descriptors;
 mod error;
 mod exec;
 mod launcher;
+mod relocations;
 mod shim;
 mod spawn;
 
@@ -14,4 +15,5 @@ pub use descriptors::raise_descriptors;
 pub use error::Error;
 pub use exec::ExecHandle;
 pub use launcher::Launcher;
+pub use relocations::release_relocations;
 pub use shim::Shim;
