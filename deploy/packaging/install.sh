@@ -7,6 +7,7 @@
 # It leaves a copy of itself in /usr/local/share/shoal, for removing.
 set -eu
 # free_to_start
+# docker_stand_in
 
 prefix=/usr/local
 units=/etc/systemd/system
@@ -41,6 +42,7 @@ add() {
   # What the older version had and this one has not.
   if [ $first = no ]; then grep -vxFf "$own/files.new" "$own/files" | xargs -r rm -f; fi
   mv -f "$own/files.new" "$own/files"
+  add_stand_in "$prefix"
   groupadd --force --system docker
 
   if ! with_systemd; then
@@ -61,7 +63,11 @@ add() {
 
 remove() {
   [ -e "$own/files" ] || die "nothing was installed by this script"
-  if with_systemd; then systemctl disable --quiet --now shoald.service shoald.socket; fi
+  if with_systemd; then
+    systemctl disable --quiet --now shoald.service shoald.socket
+    systemctl stop shoal-shutdown.service
+  fi
+  remove_stand_in "$prefix"
   xargs rm -f <"$own/files"
   rm -rf "$own" "$prefix/share/doc/shoal"
   if with_systemd; then systemctl daemon-reload; fi

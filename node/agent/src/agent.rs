@@ -207,10 +207,15 @@ impl Agent {
         self.worker.stopped().await;
     }
 
-    /// Says good-bye, stops, and removes every container of a task: the node is leaving its cluster.
-    pub async fn leave(&self) {
+    /// Ends the session with a message that makes the managers mark this node down at once and replace its tasks.
+    pub async fn say_goodbye(&self) {
         self.leaving.cancel();
         let _ = tokio::time::timeout(FAREWELL, self.session_over.cancelled()).await;
+    }
+
+    /// Says good-bye, stops, and removes every container of a task: the node is leaving its cluster.
+    pub async fn leave(&self) {
+        self.say_goodbye().await;
         let mut ids = self.worker.ids();
         self.stop().await;
         match self.shared.executor.tasks().await {

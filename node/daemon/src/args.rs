@@ -10,6 +10,7 @@ pub struct Args {
     pub options: Map<String, Value>,
     pub config_file: Option<String>,
     pub validate: bool,
+    pub stop_containers: bool,
 }
 
 pub fn command() -> Command {
@@ -109,6 +110,7 @@ pub fn read(matches: &ArgMatches) -> Result<Args, String> {
         };
         match known.flag {
             "config-file" => args.config_file = value.as_str().map(str::to_owned),
+            "stop-containers" => args.stop_containers = value == Value::Bool(true),
             "validate" => args.validate = value == Value::Bool(true),
             _ => {
                 args.options.insert(known.key.to_owned(), value);

@@ -9,7 +9,7 @@ use crate::listen::{self, Sockets};
 use crate::networks::AllNetworks;
 use crate::offered_images::OfferedImages;
 use crate::signals::{Action, Signals};
-use crate::{metrics, systemd_notify};
+use crate::{host_shutdown, metrics, systemd_notify};
 use anyhow::{Context, Result, anyhow};
 use shoal_api_http::{Backends, Serving, router, serve};
 use shoal_api_types::swarm::AllowList;
@@ -59,6 +59,7 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     let attachments = Attachments::new(shoal_node_manager::is_member(&config.data_root.join("swarm")));
     engine.cluster = Some(attachments.as_cluster());
     let engine = Engine::start(engine).await.map_err(|e| anyhow!("{e}"))?;
+    host_shutdown::save_data_root(config);
     let ended = serve_with(engine.clone(), attachments, signals, &loaded, sockets).await;
     // Also when the daemon could not serve.
     engine.release().await;
@@ -183,13 +184,16 @@ async fn serve_with(
 
     tokio::spawn(swarm.clone().keep_resuming());
     systemd_notify::notify(systemd_notify::READY);
-    let signals = attend(signals, loaded, &engine, &authorization).await;
+    let (signals, host_stops) = attend(signals, loaded, &engine, &authorization).await;
     systemd_notify::notify(systemd_notify::STOPPING);
     let done = CancellationToken::new();
     tokio::spawn(signals.impatient(done.clone()));
     tracing::info!("shutting down");
     shutdown.cancel();
-    swarm.shutdown().await;
+    match host_stops {
+        true => host_shutdown::stop_node(&swarm, &engine).await,
+        false => swarm.shutdown().await,
+    }
     engine.shutdown().await;
     serving.wait().await;
     done.cancel();
@@ -197,16 +201,17 @@ async fn serve_with(
     Ok(())
 }
 
-/// Serves signals until one of them ends the daemon.
+/// Serves signals until one of them ends the daemon. Also returns whether the host is shutting down.
 async fn attend(
     mut signals: Signals,
     loaded: &Loaded,
     engine: &Engine,
     authorization: &Authorization,
-) -> Signals {
+) -> (Signals, bool) {
     loop {
         match signals.next().await {
-            Action::Stop => return signals,
+            Action::Stop => return (signals, host_shutdown::is_in_progress().await),
+            Action::HostShutdown => return (signals, true),
             Action::Reload => {
                 tracing::info!("reloading the configuration");
                 systemd_notify::notify(systemd_notify::RELOADING);

@@ -105,6 +105,9 @@ impl asked::AgentHandle for LocalAgent {
     fn renew(&self) {
         self.agent.renew();
     }
+    async fn say_goodbye(&self) {
+        self.agent.say_goodbye().await;
+    }
     async fn stop(&self) {
         self.agent.stop().await;
     }

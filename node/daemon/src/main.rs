@@ -10,6 +10,7 @@ mod builds;
 mod cluster_cache;
 mod config;
 mod host;
+mod host_shutdown;
 mod listen;
 mod logging;
 mod metrics;
@@ -27,7 +28,20 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     let matches = args::command().get_matches();
-    let loaded = match args::read(&matches).map_err(anyhow::Error::msg).and_then(|args| {
+    let args = args::read(&matches).map_err(anyhow::Error::msg);
+    if let Ok(args) = &args
+        && args.stop_containers
+        && !args.validate
+    {
+        return match host_shutdown::stop_containers(args) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(e) => {
+                eprintln!("could not stop containers: {e:#}");
+                ExitCode::FAILURE
+            }
+        };
+    }
+    let loaded = match args.and_then(|args| {
         let validate = args.validate;
         let loaded = config::load(&args)?;
         Ok((loaded, validate))
@@ -67,6 +81,7 @@ fn start(loaded: Loaded) -> anyhow::Result<()> {
     if let Err(e) = shoal_node_drivers_shim::raise_descriptors() {
         tracing::warn!("raise the limit of descriptors to the hard limit: {e}");
     }
+    shoal_node_drivers_shim::release_relocations();
     // Before anything is touched: a wrong socket must not leave a half-started daemon.
     let sockets = listen::sockets(&loaded.config)?;
     let pidfile = Some(&loaded.config.pidfile).filter(|path| !path.as_os_str().is_empty());

@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
 
 pub const READY: &str = "READY=1";
 pub const RELOADING: &str = "RELOADING=1";
@@ -15,6 +16,12 @@ pub fn notify(state: &str) {
     {
         tracing::warn!(%error, "systemd could not be told {state}");
     }
+}
+
+/// Raises `TimeoutStopSec`, where it is shorter, for the stop that is in progress.
+pub fn extend_timeout(timeout: Duration) {
+    let micros = u64::try_from(timeout.as_micros()).unwrap_or(u64::MAX);
+    notify(&format!("EXTEND_TIMEOUT_USEC={micros}"));
 }
 
 fn send(socket: &OsStr, state: &str) -> std::io::Result<()> {

@@ -46,7 +46,7 @@ mod volumes;
 pub use config::{
     Bridge, Config, DEFAULT_BRIDGE, Defaults, ImageGc, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault,
 };
-pub use containers::{Containers, Handle, Supplied, TaskFiles, View};
+pub use containers::{Containers, Handle, Supplied, TaskFiles, View, stop_without_daemon};
 pub use engine::Engine;
 pub use events::Events;
 pub use execs::Execs;

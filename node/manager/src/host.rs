@@ -72,6 +72,8 @@ pub trait AgentHandle: Send + Sync + 'static {
     fn removed(&self) -> watch::Receiver<Option<String>>;
     /// Fetch a new certificate now.
     fn renew(&self);
+    /// Ends the session so that the managers mark this node down at once.
+    async fn say_goodbye(&self);
     /// Containers are left as they are.
     async fn stop(&self);
     /// Says good-bye, stops, and removes every container of a task.

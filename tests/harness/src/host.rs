@@ -162,10 +162,19 @@ impl Host {
 
     /// SIGTERM, then wait for the end. Returns the exit code.
     pub fn stop(&mut self) -> Option<i32> {
+        self.end_with(nix::sys::signal::Signal::SIGTERM)
+    }
+
+    /// Ends the daemon as a shutdown of the host does, which stops the containers. Returns the exit code.
+    pub fn shut_down(&mut self) -> Option<i32> {
+        self.end_with(nix::sys::signal::Signal::SIGPWR)
+    }
+
+    fn end_with(&mut self, signal: nix::sys::signal::Signal) -> Option<i32> {
         self.remember();
         let mut daemon = self.daemon.take()?;
         let pid = nix::unistd::Pid::from_raw(i32::try_from(daemon.id()).expect("a pid"));
-        let _ = nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGTERM);
+        let _ = nix::sys::signal::kill(pid, signal);
         daemon.wait().ok().and_then(|s| s.code())
     }
 

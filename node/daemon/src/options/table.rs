@@ -41,6 +41,12 @@ pub const KNOWN: &[Known] = &[
         "Daemon configuration file (default /etc/shoal/daemon.json)",
     ),
     works("validate", "", Bool, "Validate daemon configuration and exit"),
+    works(
+        "stop-containers",
+        "",
+        Bool,
+        "Stop the containers that a stopped daemon left running, and exit",
+    ),
     letter(
         'G',
         works(

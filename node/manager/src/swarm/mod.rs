@@ -4,6 +4,7 @@ mod backup;
 mod discovery;
 mod engines;
 mod follow;
+mod host_shutdown;
 mod info;
 mod init;
 mod join;

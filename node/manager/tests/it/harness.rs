@@ -83,6 +83,9 @@ impl AgentHandle for Handle {
     fn renew(&self) {
         self.0.renew();
     }
+    async fn say_goodbye(&self) {
+        self.0.say_goodbye().await;
+    }
     async fn stop(&self) {
         self.0.stop().await;
     }

@@ -13,6 +13,7 @@ mod encrypted;
 mod faults;
 mod foreground;
 mod form;
+mod host_shutdown;
 mod image_policy;
 mod images;
 mod jobs;

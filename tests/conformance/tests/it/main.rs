@@ -19,6 +19,7 @@ mod events;
 mod examples;
 mod exec;
 mod fuzz;
+mod host_shutdown;
 mod http;
 mod images;
 mod kill_matrix;

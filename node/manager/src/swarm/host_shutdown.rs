@@ -1,0 +1,49 @@
+//! Announcing to the cluster that this node's host shuts down.
+
+use super::Swarm;
+use super::membership::Membership;
+use shoal_raft_objects::NodeState;
+use std::time::Duration;
+
+/// Without a quorum the announcement cannot be stored, and the host must not wait for one.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// Time for the other nodes to stop sending new connections to this node's tasks.
+const REROUTE_DELAY: Duration = Duration::from_millis(300);
+
+impl Swarm {
+    /// Has the managers mark this node down, so that they replace its tasks without waiting for missed heartbeats. The node
+    /// stays a member. Its agent is stopped afterwards and starts no further container.
+    pub async fn announce_host_shutdown(&self) {
+        let Some(membership) = self.membership() else {
+            return;
+        };
+        let Some(agent) = membership.agent() else { return };
+        let announce = async {
+            agent.say_goodbye().await;
+            await_marked_down(&membership).await;
+        };
+        match tokio::time::timeout(ANNOUNCE_TIMEOUT, announce).await {
+            Ok(()) => tokio::time::sleep(REROUTE_DELAY).await,
+            Err(_) => tracing::warn!("could not announce the shutdown to the leader: timed out"),
+        }
+        agent.stop().await;
+    }
+}
+
+/// A manager holds its own agent's session, so the announcement is lost if the manager stops before the log has it.
+async fn await_marked_down(membership: &Membership) {
+    let Some(manager) = membership.manager() else {
+        return;
+    };
+    let id = membership.credentials.identity().node;
+    let is_up = || {
+        let state = manager.ledger.state();
+        state
+            .node(&id)
+            .is_some_and(|node| node.status.state != NodeState::Down)
+    };
+    while is_up() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
