@@ -96,6 +96,7 @@ impl Engine {
     /// The last thing a daemon does: unless containers run on, it gives back what they need of the kernel, its control
     /// group, nftables rules and bridges. A group that `--cgroup-parent` names is the user's.
     pub async fn release(&self) {
+        self.containers.actors.logs.flush().await;
         let (services, own) = (self.containers.actors.clone(), format!("/shoal-{}", self.sid()));
         let released = blocking(move || {
             let live = |handle: &crate::containers::Handle| handle.view().phase().is_live();
@@ -165,6 +166,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
     let parent = cgroup_parent(config, &hierarchy, home.sid());
     let groups = ControlGroups::new(hierarchy, parent);
     let registries = crate::images::registries(config)?;
+    let proxies = registries.proxies.clone();
     let images = Images::open(&config.data_root, registries).map_err(crate::images::error)?;
     let homes = ["snapshots", "volumes"].map(|name| config.data_root.join(name));
     let quotas = Quotas::open(&config.data_root, &homes).map(Arc::new);
@@ -243,10 +245,11 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         groups: groups.clone(),
         execs: execs.clone(),
         images: images.clone(),
-        logs: Maintenance::new(events.clone()),
+        logs: Maintenance::new(events.clone(), proxies, &config.data_root),
         events: events.clone(),
         directories,
     });
+    actors.logs.resume_removed();
     let creator = Creator {
         checks: Checks {
             groups: groups.clone(),

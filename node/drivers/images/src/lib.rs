@@ -42,7 +42,7 @@ pub use images::peers::{Ask, Brought, Exchange, Meeting, Offer, Piece, Pieces, T
 pub use images::repository::Repository;
 pub use images::sealed::{Held, Sealed};
 pub use progress::{Progress, Sink};
-pub use registry::{Hit, Proxies, RegistryConfig, Remote};
+pub use registry::{Hit, Proxies, ProxyKind, RegistryConfig, Remote};
 pub use shoal_api_types::auth::AuthConfig;
 pub use shoal_api_types::image::ImageConfig;
 pub use spec::config::{ConfigFile, History, RootFs};

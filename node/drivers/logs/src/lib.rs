@@ -7,7 +7,7 @@
 //! It never starts a thread, never uses an async runtime (readers block: call them from a blocking thread)
 //! and never repairs or deletes a log other than by the rotation that was asked for.
 //!
-//! Where a log goes elsewhere, [`delivery`] has a sink for each driver; only those wait for a network.
+//! Where a log goes elsewhere, `delivery` has a sink for each driver; only those wait for a network.
 //!
 //! Called by `node/shim` (writer) and `node/engine` (reader, options, compression).
 //!
@@ -17,6 +17,7 @@
 
 mod compress;
 mod cutter;
+#[cfg(feature = "tls")]
 pub mod delivery;
 mod error;
 mod follow;
@@ -36,7 +37,7 @@ pub use error::{Error, Result};
 pub use follow::Stop;
 pub use json::attributes;
 pub use options::{Format, OptionError, Rotation};
-pub use reader::{ReadOptions, Reader, read};
+pub use reader::{ReadOptions, Reader, last_number, read};
 pub use record::{Entry, Line, Partial, Stream, Time};
 pub use stamp::{parse_rfc3339, rfc3339_nano, rfc3339_nano_fixed};
 pub use writer::{Lost, Writer};

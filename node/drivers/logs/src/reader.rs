@@ -60,6 +60,23 @@ pub fn read(path: &Path, format: Format, options: ReadOptions) -> Result<Reader>
     })
 }
 
+/// The number of the last record of a log in the `local` format; 0 if it has none.
+pub fn last_number(path: &Path) -> Result<u64> {
+    let last = |tail| {
+        let options = ReadOptions {
+            tail,
+            ..ReadOptions::default()
+        };
+        read(path, Format::Local, options)?.last().transpose()
+    };
+    // A file whose end a power cut tore off can only be read from its start.
+    let entry = match last(Some(1))? {
+        None => last(None)?,
+        found => found,
+    };
+    Ok(entry.map_or(0, |entry| entry.number))
+}
+
 /// Gives the records in order, blocking between them when it follows. An error ends it.
 #[derive(Debug)]
 pub struct Reader {
@@ -106,16 +123,25 @@ impl Reader {
 
     /// Gives `take` the records of one stretch of the log, waiting for it if there is none yet and the reader follows. False
     /// when the log is over and all of it was given.
-    pub fn step(&mut self, mut take: impl FnMut(&Line<'_>)) -> Result<bool> {
+    pub fn step(&mut self, take: impl FnMut(&Line<'_>)) -> Result<bool> {
+        self.step_with(true, take)
+    }
+
+    /// Like [`step`](Self::step), but returns true without a record where that would wait.
+    pub fn try_step(&mut self, take: impl FnMut(&Line<'_>)) -> Result<bool> {
+        self.step_with(false, take)
+    }
+
+    fn step_with(&mut self, wait: bool, mut take: impl FnMut(&Line<'_>)) -> Result<bool> {
         if self.ended {
             return Ok(false);
         }
-        let step = self.advance(&mut take);
+        let step = self.advance(wait, &mut take);
         self.ended = !matches!(step, Ok(true));
         step.map_err(|e| Error::new("read", &self.path, e))
     }
 
-    fn advance(&mut self, take: &mut impl FnMut(&Line<'_>)) -> io::Result<bool> {
+    fn advance(&mut self, wait: bool, take: &mut impl FnMut(&Line<'_>)) -> io::Result<bool> {
         loop {
             let mut given = false;
             while let Some(record) = self.window.record() {
@@ -146,6 +172,9 @@ impl Reader {
                         return Ok(false);
                     }
                     continue;
+                }
+                if !wait {
+                    return Ok(true);
                 }
                 self.wait()?;
             }

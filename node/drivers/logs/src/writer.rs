@@ -188,7 +188,11 @@ impl Writer {
                 self.torn = true;
                 match self.format {
                     Format::Json => self.size += batch.bytes.len() as u64,
-                    Format::Local => drop(self.file.set_len(self.size)),
+                    Format::Local => {
+                        // A gap in the numbers would make a reader count these records as lost a second time.
+                        self.number -= batch.records;
+                        drop(self.file.set_len(self.size));
+                    }
                 }
             }
         }

@@ -1,141 +1,218 @@
-//! Sends a container's log on: a thread that reads what the shim has written and hands it to the driver's sink. How far it
-//! has come is noted beside the log, so that a daemon that was away goes on there; what the ring lost meanwhile is counted.
+//! Which logs are being sent to a service. A container has one sender thread while it runs, and afterwards until all its
+//! records are sent: through its restarts, the daemon's restarts, and its removal.
 
-use shoal_node_drivers_logs::delivery::{Sink, sink};
-use shoal_node_drivers_logs::{Entry, Format, ReadOptions, Reader, Stop, read};
-use std::collections::BTreeMap;
+use super::losses::Losses;
+use super::progress::Progress;
+use super::sender::Sender;
+use super::spool::Spool;
+use parking_lot::{Condvar, Mutex};
+use serde::{Deserialize, Serialize};
+use shoal_node_drivers_logs::delivery::{About, Proxies};
+use shoal_node_drivers_logs::{Stop, last_number};
+use std::collections::{BTreeMap, HashMap};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// A number: the last record that the sink has taken.
-const SENT: &str = "sent";
-/// Noted at most this often: what was sent since is sent again after a daemon was killed.
-const NOTE_EVERY: Duration = Duration::from_secs(1);
-const PAUSE_MIN: Duration = Duration::from_millis(100);
-const PAUSE_MAX: Duration = Duration::from_secs(5);
-/// After the container's end a sink that does not answer is waited for this long; the rest is sent after the next start.
-const LAST_WAIT: Duration = Duration::from_secs(10);
-
-pub(super) struct Delivery {
+/// All that is needed to send a container's log, even without the container.
+#[derive(PartialEq, Serialize, Deserialize)]
+pub(super) struct Job {
     pub driver: String,
-    pub about: shoal_node_drivers_logs::delivery::About,
     pub options: BTreeMap<String, String>,
-    /// The log.
-    pub path: PathBuf,
+    pub about: About,
+    /// Of the container's events.
+    pub attributes: BTreeMap<String, String>,
 }
 
-/// Ends a delivery once what is written has been sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Phase {
+    Running,
+    Stopped,
+    /// `last` is the number of the log's last record.
+    Removed {
+        at: Instant,
+        last: u64,
+    },
+}
+
+/// What a sender is to do.
 #[derive(Clone)]
-pub(super) struct Ending {
-    stop: Stop,
-    over: Arc<AtomicBool>,
+pub(super) struct Order {
+    pub job: Arc<Job>,
+    pub path: PathBuf,
+    pub phase: Phase,
+    /// Counts changes.
+    pub version: u64,
 }
 
-impl Ending {
-    pub fn end(&self) {
-        self.over.store(true, Ordering::Release);
-        self.stop.stop();
+/// Shared by a sender and those who change its order.
+pub(super) struct Control {
+    /// With the handle of the reader that follows the log.
+    state: Mutex<(Order, Option<Stop>)>,
+    changed: Condvar,
+    pub failing: AtomicBool,
+}
+
+impl Control {
+    pub fn order(&self) -> Order {
+        self.state.lock().0.clone()
+    }
+
+    /// Waits for an order after `version`. Returns whether there is one.
+    pub fn wait(&self, version: u64, timeout: Duration) -> bool {
+        let mut state = self.state.lock();
+        self.changed
+            .wait_while_for(&mut state, |state| state.0.version == version, timeout);
+        state.0.version != version
+    }
+
+    /// Ends a following reader at the first order after `version`.
+    pub fn stop_on_change(&self, version: u64, stop: Stop) {
+        let mut state = self.state.lock();
+        match state.0.version == version {
+            true => state.1 = Some(stop),
+            false => stop.stop(),
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Order)) {
+        let mut state = self.state.lock();
+        change(&mut state.0);
+        state.0.version += 1;
+        if let Some(stop) = state.1.take() {
+            stop.stop();
+        }
+        self.changed.notify_all();
     }
 }
 
-impl Delivery {
-    /// Starts it. `lost` hears of records that were overwritten before they could be sent.
-    pub fn start(self, lost: impl Fn(u64) + Send + 'static) -> Result<Ending, String> {
-        let sink = sink(&self.driver, &self.options, self.about.clone())?;
-        let options = ReadOptions {
-            follow: true,
-            ..ReadOptions::default()
-        };
-        let reader = read(&self.path, Format::Local, options).map_err(|e| e.to_string())?;
-        let ending = Ending {
-            stop: reader.stopper(),
-            over: Arc::default(),
-        };
-        let note = self.path.with_file_name(SENT);
-        let over = ending.over.clone();
-        std::thread::Builder::new()
-            .name("log-delivery".into())
-            .stack_size(256 << 10)
-            .spawn(move || run(&self.driver, sink, reader, &note, &over, lost))
-            .map_err(|e| e.to_string())?;
-        Ok(ending)
-    }
+pub(super) struct Deliveries {
+    pub losses: Losses,
+    pub proxies: Proxies,
+    spool: Spool,
+    /// By container id.
+    senders: Mutex<HashMap<String, Arc<Control>>>,
 }
 
-fn run(
-    driver: &str,
-    mut sink: Box<dyn Sink>,
-    reader: Reader,
-    note: &Path,
-    over: &AtomicBool,
-    lost: impl Fn(u64),
-) {
-    let mut sent: u64 = std::fs::read_to_string(note)
-        .ok()
-        .and_then(|text| text.trim().parse().ok())
-        .unwrap_or(0);
-    let mut noted = (sent, Instant::now());
-    let keep = |sent: u64| {
-        // A container that is removed at its end has no place for it any more.
-        if let Err(error) = std::fs::write(note, sent.to_string())
-            && error.kind() != std::io::ErrorKind::NotFound
+impl Deliveries {
+    pub fn new(losses: Losses, proxies: Proxies, data_root: &Path) -> Arc<Deliveries> {
+        Arc::new(Deliveries {
+            losses,
+            proxies,
+            spool: Spool::new(data_root),
+            senders: Mutex::default(),
+        })
+    }
+
+    /// Gives the container's sender this order, and starts one if there is none.
+    pub fn order(self: &Arc<Self>, job: Job, path: PathBuf, phase: Phase) -> io::Result<()> {
+        let (id, job) = (job.about.id.clone(), Arc::new(job));
+        let mut senders = self.senders.lock();
+        if let Some(control) = senders.get(&id) {
+            control.change(|order| (order.job, order.path, order.phase) = (job, path, phase));
+            return Ok(());
+        }
+        let progress = Progress::open(&path)?;
+        let order = Order {
+            job: job.clone(),
+            path,
+            phase,
+            version: 0,
+        };
+        let control = Arc::new(Control {
+            state: Mutex::new((order, None)),
+            changed: Condvar::new(),
+            failing: AtomicBool::new(false),
+        });
+        let sender = Sender::new(self.clone(), control.clone(), job, progress);
+        let thread = std::thread::Builder::new().name("log-delivery".into());
+        thread.stack_size(512 << 10).spawn(move || sender.run())?;
+        senders.insert(id, control);
+        Ok(())
+    }
+
+    /// The container's process has ended, and its log is complete.
+    pub fn stopped(&self, id: &str) {
+        if let Some(control) = self.senders.lock().get(id) {
+            control.change(|order| order.phase = Phase::Stopped);
+        }
+    }
+
+    /// At the daemon's start, for a container that does not run: sends what an earlier daemon did not.
+    pub fn resume(self: &Arc<Self>, job: Job, path: PathBuf) -> io::Result<()> {
+        let (last, mut progress) = (last_record(&path)?, Progress::open(&path)?);
+        if last > progress.sent() {
+            return self.order(job, path, Phase::Stopped);
+        }
+        if last < progress.sent() {
+            // A power cut took the end of the log. The next records get those numbers again, and must not be skipped.
+            progress.set(last);
+        }
+        Ok(())
+    }
+
+    /// Called before the container's directory is deleted: keeps what is not sent yet.
+    pub fn remove(self: &Arc<Self>, job: Job, path: PathBuf) -> io::Result<()> {
+        let last = last_record(&path)?;
+        if last <= Progress::open(&path)?.sent() {
+            return Ok(());
+        }
+        // Without the spool, the sender counts what it can no longer read.
+        let path = self.spool.keep(&job, &path).unwrap_or_else(|error| {
+            tracing::warn!(id = job.about.id, %error, "could not keep the unsent log of a removed container");
+            path
+        });
+        self.order(
+            job,
+            path,
+            Phase::Removed {
+                at: Instant::now(),
+                last,
+            },
+        )
+    }
+
+    /// At the daemon's start: goes on with the logs of removed containers.
+    pub fn resume_removed(self: &Arc<Self>) {
+        for (job, path) in self.spool.list() {
+            let (id, at) = (job.about.id.clone(), Instant::now());
+            let started =
+                last_record(&path).and_then(|last| self.order(job, path, Phase::Removed { at, last }));
+            if let Err(error) = started {
+                tracing::warn!(id, %error, "could not send the log of a removed container");
+            }
+        }
+    }
+
+    /// Called by a sender that has completed `done`. Returns whether it may end, which it may not if there is a newer order.
+    pub fn retire(&self, done: &Order) -> bool {
+        let id = &done.job.about.id;
+        let mut senders = self.senders.lock();
+        if senders
+            .get(id)
+            .is_some_and(|control| control.order().version != done.version)
         {
-            tracing::warn!(path = %note.display(), %error, "what was sent of a log cannot be noted");
+            return false;
         }
-    };
-    for entry in reader {
-        let entry = match entry {
-            Ok(entry) => entry,
-            Err(error) => {
-                tracing::warn!(%error, "a log cannot be sent on");
-                break;
-            }
+        senders.remove(id);
+        drop(senders);
+        if let Phase::Removed { .. } = done.phase {
+            self.spool.discard(id);
+        }
+        true
+    }
+
+    /// Whether the last records of an ended container are on their way to a service that accepts them.
+    pub fn is_finishing(&self) -> bool {
+        let finishing = |control: &Arc<Control>| {
+            control.order().phase != Phase::Running && !control.failing.load(Ordering::Relaxed)
         };
-        if entry.number <= sent {
-            continue;
-        }
-        if entry.number > sent + 1 && sent > 0 {
-            lost(entry.number - sent - 1);
-        }
-        if !deliver(driver, &mut *sink, &entry, over) {
-            break;
-        }
-        sent = entry.number;
-        if noted.1.elapsed() >= NOTE_EVERY {
-            keep(sent);
-            noted = (sent, Instant::now());
-        }
-    }
-    if let Err(error) = sink.finish() {
-        tracing::warn!(driver, %error, "the end of a log was not sent");
-    }
-    if noted.0 != sent {
-        keep(sent);
+        self.senders.lock().values().any(finishing)
     }
 }
 
-/// Until the sink has taken it; false if that is given up.
-fn deliver(driver: &str, sink: &mut dyn Sink, entry: &Entry, over: &AtomicBool) -> bool {
-    let mut pause = PAUSE_MIN;
-    let mut waited = Duration::ZERO;
-    loop {
-        let error = match sink.send(entry) {
-            Ok(()) => return true,
-            Err(error) => error,
-        };
-        if pause == PAUSE_MIN {
-            tracing::warn!(driver, %error, "a log's sink does not take records; tried again");
-        }
-        if over.load(Ordering::Acquire) {
-            waited += pause;
-            if waited > LAST_WAIT {
-                tracing::warn!(driver, %error, "the end of a log was not sent");
-                return false;
-            }
-        }
-        std::thread::sleep(pause);
-        pause = (pause * 2).min(PAUSE_MAX);
-    }
+pub(super) fn last_record(path: &Path) -> io::Result<u64> {
+    last_number(path).map_err(io::Error::other)
 }

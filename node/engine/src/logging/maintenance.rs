@@ -1,15 +1,22 @@
-//! What the daemon does for the log of a running container: compresses what was rotated, says what was lost.
+//! What the daemon does for the log of a container: sends it to its service, compresses what was rotated, reports what was lost.
 
 use super::LogSetup;
-use super::deliver::Delivery;
+use super::deliver::{Deliveries, Job, Phase};
+use super::losses::{Loss, Losses};
 use crate::containers::{Record, attributes};
 use crate::events::Events;
+use shoal_node_drivers_images as images;
 use shoal_node_drivers_logs as logs;
+use shoal_node_drivers_logs::delivery::{Proxies, Proxy, ProxyKind};
 use shoal_node_drivers_shim::{LogTarget, Shim};
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// How long a daemon that shuts down waits for the last records of stopped containers. Its next start sends the rest.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One for all containers. Cheap to clone.
 #[derive(Clone)]
@@ -18,9 +25,7 @@ pub(crate) struct Maintenance {
 }
 
 struct Inner {
-    events: Events,
-    lost_records: AtomicU64,
-    lost_bytes: AtomicU64,
+    deliveries: Arc<Deliveries>,
     packer: parking_lot::Mutex<Packer>,
 }
 
@@ -32,12 +37,10 @@ struct Packer {
 }
 
 impl Maintenance {
-    pub fn new(events: Events) -> Maintenance {
+    pub fn new(events: Events, proxies: images::Proxies, data_root: &Path) -> Maintenance {
         Maintenance {
             inner: Arc::new(Inner {
-                events,
-                lost_records: AtomicU64::new(0),
-                lost_bytes: AtomicU64::new(0),
+                deliveries: Deliveries::new(Losses::new(events), for_log_drivers(proxies), data_root),
                 packer: parking_lot::Mutex::default(),
             }),
         }
@@ -45,8 +48,58 @@ impl Maintenance {
 
     /// Records and bytes that containers printed and no log has kept, since this daemon started.
     pub fn lost(&self) -> (u64, u64) {
-        let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
-        (read(&self.inner.lost_records), read(&self.inner.lost_bytes))
+        self.inner.deliveries.losses.totals()
+    }
+
+    /// The container's process has ended.
+    pub fn end(&self, id: &str) {
+        self.inner.deliveries.stopped(id);
+    }
+
+    /// At the daemon's start, for a container that does not run.
+    pub fn resume(&self, record: &Record, dir: &Path) {
+        if let Some((path, _)) = super::file(record, dir) {
+            self.deliver(record, path, Deliveries::resume);
+        }
+    }
+
+    /// At the daemon's start, before containers are recovered. Blocks.
+    pub fn resume_removed(&self) {
+        self.inner.deliveries.resume_removed();
+    }
+
+    /// Called before the container's directory is deleted. Blocks.
+    pub fn remove(&self, record: &Record, dir: &Path) {
+        if let Some((path, _)) = super::file(record, dir) {
+            self.deliver(record, path, Deliveries::remove);
+        }
+    }
+
+    /// Called before the daemon exits.
+    pub async fn flush(&self) {
+        let started = Instant::now();
+        while self.inner.deliveries.is_finishing() && started.elapsed() < FLUSH_TIMEOUT {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    }
+
+    /// Calls `act` if the container's driver sends its log elsewhere, and the container has been started.
+    fn deliver(
+        &self,
+        record: &Record,
+        path: PathBuf,
+        act: impl FnOnce(&Arc<Deliveries>, Job, PathBuf) -> io::Result<()>,
+    ) {
+        let sends = super::NETWORK.contains(&record.host.log_config.kind.as_str());
+        if !sends || !path.parent().is_some_and(Path::exists) {
+            return;
+        }
+        let job = super::job(record).map_err(io::Error::other);
+        if let Err(error) =
+            job.and_then(|job| job.map_or(Ok(()), |job| act(&self.inner.deliveries, job, path)))
+        {
+            tracing::warn!(id = record.id, %error, "could not start log delivery");
+        }
     }
 
     /// From now on until the process ends.
@@ -54,25 +107,8 @@ impl Maintenance {
         let LogTarget::File { path, .. } = &plan.target else {
             return;
         };
-        let ending = plan.deliver.as_ref().and_then(|(driver, about)| {
-            let delivery = Delivery {
-                driver: driver.clone(),
-                about: about.clone(),
-                options: record
-                    .host
-                    .log_config
-                    .config
-                    .clone()
-                    .into_map()
-                    .into_iter()
-                    .collect(),
-                path: path.clone(),
-            };
-            let (maintenance, record) = (self.clone(), record.clone());
-            let started = delivery.start(move |records| maintenance.lost_some(&record, records, 0));
-            started
-                .inspect_err(|why| tracing::warn!(driver, why, "a log is not sent on"))
-                .ok()
+        self.deliver(record, path.clone(), |deliveries, job, path| {
+            deliveries.order(job, path, Phase::Running)
         });
         let (maintenance, record, compress) =
             (self.clone(), record.clone(), plan.compress.then(|| path.clone()));
@@ -92,29 +128,24 @@ impl Maintenance {
                     now.lost_bytes.saturating_sub(seen.1.lost_bytes),
                 );
                 if records > 0 {
-                    maintenance.lost_some(&record, records, bytes);
+                    let loss = Loss {
+                        records,
+                        bytes,
+                        reason: "unwritten",
+                        error: "the log file could not be written",
+                    };
+                    maintenance
+                        .inner
+                        .deliveries
+                        .losses
+                        .report(&record.id, &attributes(&record), loss);
                 }
                 seen = (now.rotated, now);
                 if heard.changed().await.is_err() {
-                    if let Some(ending) = ending {
-                        ending.end();
-                    }
                     return;
                 }
             }
         });
-    }
-
-    fn lost_some(&self, record: &Record, records: u64, bytes: u64) {
-        self.inner.lost_records.fetch_add(records, Ordering::Relaxed);
-        self.inner.lost_bytes.fetch_add(bytes, Ordering::Relaxed);
-        tracing::warn!(id = %record.id, records, bytes, "output of a container could not be logged and is lost");
-        let mut attributes = attributes(record);
-        attributes.insert("records".into(), records.to_string());
-        attributes.insert("bytes".into(), bytes.to_string());
-        self.inner
-            .events
-            .publish("container", "log_lost", &record.id, attributes);
     }
 
     fn pack(&self, path: PathBuf) {
@@ -152,4 +183,20 @@ impl Maintenance {
             }
         }
     }
+}
+
+/// Log services are reached through the same proxies as registries.
+fn for_log_drivers(proxies: images::Proxies) -> Proxies {
+    Proxies::new(move |url| {
+        let proxy = proxies.for_url(url)?;
+        Some(Proxy {
+            kind: match proxy.kind {
+                images::ProxyKind::Http => ProxyKind::Http,
+                images::ProxyKind::Https => ProxyKind::Https,
+                images::ProxyKind::Socks5 => ProxyKind::Socks5,
+            },
+            address: proxy.uri.authority()?.to_string(),
+            user: proxy.user.clone(),
+        })
+    })
 }

@@ -3,10 +3,15 @@
 
 mod attributes;
 mod deliver;
+mod losses;
 mod maintenance;
 mod options;
+mod progress;
 mod retention;
+mod sender;
+mod spool;
 mod tag;
+mod tag_functions;
 
 pub(crate) use maintenance::Maintenance;
 pub use options::check;
@@ -18,7 +23,7 @@ use crate::error::{Error, Result, system};
 use options::NETWORK;
 use retention::Kept;
 use shoal_node_drivers_logs::Format;
-use shoal_node_drivers_logs::delivery::{self, About};
+use shoal_node_drivers_logs::delivery::{self, About, Proxies};
 use shoal_node_drivers_shim::LogTarget;
 use std::path::{Path, PathBuf};
 
@@ -26,6 +31,8 @@ use std::path::{Path, PathBuf};
 /// json-file has no limit.
 pub const DEFAULT_MAX_SIZE: u64 = 20_000_000;
 pub const DEFAULT_MAX_FILE: u32 = 5;
+/// The name of a log in the `local` format.
+const FILE: &str = "container.log";
 
 /// A container's log, for one start.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,8 +40,6 @@ pub struct LogSetup {
     pub target: LogTarget,
     /// Rotated files are to be compressed.
     pub compress: bool,
-    /// What is written is sent on, by this driver.
-    pub deliver: Option<(String, About)>,
 }
 
 /// Reads the configuration. Docker makes the driver at each start, so most mistakes are found here and not at the create.
@@ -52,20 +57,15 @@ fn understood(record: &Record, dir: &Path) -> Result<LogSetup, String> {
         return Ok(LogSetup {
             target: LogTarget::None,
             compress: false,
-            deliver: None,
         });
     };
     let get = |key: &str| log.config.get(key).map(String::as_str);
-    let deliver = match NETWORK.contains(&log.kind.as_str()) {
-        true => Some((log.kind.clone(), about(record)?)),
-        false => None,
-    };
-    if let Some((driver, about)) = &deliver {
-        let options = log.config.clone().into_map().into_iter().collect();
-        delivery::sink(driver, &options, about.clone())?;
+    let job = job(record)?;
+    if let Some(job) = &job {
+        delivery::sink(&job.driver, &job.options, job.about.clone(), &Proxies::default())?;
     }
     let (kept, attrs) = match format {
-        _ if deliver.is_some() => (retention::cache(get)?.0, String::new()),
+        _ if job.is_some() => (retention::cache(get)?.0, String::new()),
         Format::Json => (
             Kept::json_file(get)?,
             attributes::json(record, tag::tag(record, get("tag").unwrap_or(""))?)?,
@@ -81,17 +81,30 @@ fn understood(record: &Record, dir: &Path) -> Result<LogSetup, String> {
             attrs,
         },
         compress: kept.compress,
-        deliver,
     })
 }
 
+/// `None` for a driver that sends nothing.
+fn job(record: &Record) -> Result<Option<deliver::Job>, String> {
+    let log = &record.host.log_config;
+    if !NETWORK.contains(&log.kind.as_str()) {
+        return Ok(None);
+    }
+    Ok(Some(deliver::Job {
+        driver: log.kind.clone(),
+        options: log.config.clone().into_map(),
+        about: about(record)?,
+        attributes: crate::containers::attributes(record),
+    }))
+}
+
 fn about(record: &Record) -> Result<About, String> {
-    let wanted = record
-        .host
-        .log_config
+    let log = &record.host.log_config;
+    // Only splunk takes an empty tag for none.
+    let wanted = log
         .config
         .get("tag")
-        .filter(|tag| !tag.is_empty());
+        .filter(|tag| !tag.is_empty() || log.kind == "splunk");
     let command = std::iter::once(&record.path).chain(&record.args);
     Ok(About {
         id: record.id.clone(),
@@ -125,10 +138,8 @@ pub fn readable(record: &Record, dir: &Path) -> Option<(PathBuf, Format)> {
 pub fn file(record: &Record, dir: &Path) -> Option<(PathBuf, Format)> {
     match record.host.log_config.kind.as_str() {
         "none" => None,
-        "local" => Some((dir.join("local-logs").join("container.log"), Format::Local)),
-        kind if NETWORK.contains(&kind) => {
-            Some((dir.join("cached-logs").join("container.log"), Format::Local))
-        }
+        "local" => Some((dir.join("local-logs").join(FILE), Format::Local)),
+        kind if NETWORK.contains(&kind) => Some((dir.join("cached-logs").join(FILE), Format::Local)),
         _ => Some((record.log_path(dir), Format::Json)),
     }
 }

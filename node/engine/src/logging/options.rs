@@ -2,7 +2,7 @@
 
 use super::retention::{boolean, size};
 use crate::error::{Result, invalid};
-use shoal_node_drivers_logs::delivery::{self, About};
+use shoal_node_drivers_logs::delivery::{self, About, Proxies};
 use std::collections::BTreeMap;
 
 /// Drivers that send a log elsewhere.
@@ -146,7 +146,7 @@ pub fn check(driver: &str, options: &BTreeMap<String, String>) -> Result<()> {
         driver,
         "syslog" | "gelf" | "fluentd" | "awslogs" | "gcplogs" | "splunk"
     ) {
-        delivery::sink(driver, options, About::default()).map_err(invalid)?;
+        delivery::sink(driver, options, About::default(), &Proxies::default()).map_err(invalid)?;
     }
     Ok(())
 }

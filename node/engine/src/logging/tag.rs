@@ -1,10 +1,13 @@
 //! The `tag` option: a Go template over what Docker tells log drivers of a container.
 
 use crate::containers::Record;
-use gotmpl::{MissingKey, Template, Value};
+use gotmpl::{MissingKey, Template, TemplateError};
+use regex::Regex;
 use serde_json::json;
 
 const NAME: &str = "log-tag";
+/// The fields that are maps, in which a missing key is no error.
+const MAPS: [&str; 3] = ["ContainerLabels", "Config", "ExtraAttributes"];
 
 /// The tag that `text` makes; an empty text makes none.
 pub fn tag(record: &Record, text: &str) -> Result<String, String> {
@@ -14,7 +17,7 @@ pub fn tag(record: &Record, text: &str) -> Result<String, String> {
     if !text.contains("{{") {
         return Ok(text.to_owned());
     }
-    let bad = |e: gotmpl::TemplateError| {
+    let bad = |e: TemplateError| {
         let text = e.to_string();
         match text.strip_prefix("map has no entry for key: ") {
             Some(key) => format!(
@@ -24,23 +27,33 @@ pub fn tag(record: &Record, text: &str) -> Result<String, String> {
             None => format!("template: {NAME}:1: {text}"),
         }
     };
-    let template = Template::new(NAME)
-        .missing_key(MissingKey::Error)
-        .func("lower", |args: &[Value]| text_of(args, str::to_lowercase))
-        .func("upper", |args: &[Value]| text_of(args, str::to_uppercase))
-        .parse(text)
+    let mut text = text.to_owned();
+    if text.contains(".ExtraAttributes") {
+        // In Go a method whose one argument a template can only give as nil; here a field.
+        let call = Regex::new(r"\.ExtraAttributes[ \t\r\n]+nil").map_err(|e| e.to_string())?;
+        text = call.replace_all(&text, ".ExtraAttributes").into_owned();
+    }
+    let template = super::tag_functions::add(Template::new(NAME))
+        .parse(&text)
         .map_err(bad)?;
-    let data = gotmpl::to_value(&words(record)).map_err(|e| e.to_string())?;
-    template.execute_to_string(&data).map_err(bad)
-}
-
-fn text_of(args: &[Value], change: impl Fn(&str) -> String) -> gotmpl::Result<Value> {
-    let text = args.first().map(ToString::to_string).unwrap_or_default();
-    Ok(Value::String(change(&text).into()))
+    let mut fields = words(record)?;
+    let data = |fields: &serde_json::Value| gotmpl::to_value(fields).map_err(|e| e.to_string());
+    let tag = template.execute_to_string(&data(&fields)?).map_err(bad)?;
+    // The library cannot tell an unknown field from a missing key. Without the maps, only the first can occur.
+    for map in MAPS {
+        fields[map] = serde_json::Value::Null;
+    }
+    match template
+        .missing_key(MissingKey::Error)
+        .execute_to_string(&data(&fields)?)
+    {
+        Err(error @ TemplateError::MissingKey { .. }) => Err(bad(error)),
+        _ => Ok(tag),
+    }
 }
 
 /// Docker's methods and fields of the same names.
-fn words(record: &Record) -> serde_json::Value {
+fn words(record: &Record) -> Result<serde_json::Value, String> {
     let short = |id: &str| {
         id.trim_start_matches("sha256:")
             .chars()
@@ -51,7 +64,10 @@ fn words(record: &Record) -> serde_json::Value {
         .chain(&record.args)
         .cloned()
         .collect::<Vec<_>>();
-    json!({
+    let created =
+        std::time::UNIX_EPOCH + std::time::Duration::from_nanos(record.created.0.max(0).unsigned_abs());
+    let created = shoal_node_drivers_logs::rfc3339_nano(created);
+    Ok(json!({
         "ID": short(&record.id),
         "FullID": record.id,
         "Name": record.name,
@@ -59,7 +75,7 @@ fn words(record: &Record) -> serde_json::Value {
         "ImageFullID": record.image_id,
         "ImageName": record.config.image,
         "DaemonName": "docker",
-        "Hostname": record.config.hostname,
+        "Hostname": crate::host::Host::name_now(),
         "Command": command.join(" "),
         "ContainerID": record.id,
         "ContainerName": format!("/{}", record.name),
@@ -70,7 +86,10 @@ fn words(record: &Record) -> serde_json::Value {
         "ContainerEnv": record.config.env.0,
         "ContainerLabels": record.config.labels.clone().into_map(),
         "Config": record.host.log_config.config.clone().into_map(),
-    })
+        "ContainerCreated": created.replace('T', " ").replace('Z', " +0000 UTC"),
+        "LogPath": "",
+        "ExtraAttributes": super::attributes::extra(record, str::to_owned)?,
+    }))
 }
 
 #[cfg(test)]
@@ -86,6 +105,9 @@ mod tests {
             ..Record::default()
         };
         record.config.image = "img:1".into();
+        record.config.hostname = "of-the-container".into();
+        record.config.labels.insert("team", "<a>".to_owned());
+        record.host.log_config.config.insert("labels", "team".to_owned());
         for (text, want) in [
             ("", ""),
             ("plain", "plain"),
@@ -96,6 +118,23 @@ mod tests {
                 "img:1 fedcba987654 sha256:fedcba9876543210",
             ),
             ("{{.DaemonName}}{{upper .Name}}", "dockerWEB"),
+            (r#"{{index (split .ImageName ":") 0}}"#, "img"),
+            (
+                r#"{{join (split "abc" "") "-"}} {{title "a-b c_d"}}"#,
+                "a-b-c A-B C_d",
+            ),
+            (
+                "{{pad (truncate .FullID 3) 1 2}}|{{truncate .Name 9}}",
+                " 012  |web",
+            ),
+            ("{{json .ContainerLabels}}", r#"{"team":"<a>"}"#),
+            (
+                r#"{{.ContainerLabels.none}}|{{index .ContainerLabels "none"}}|"#,
+                "<no value>||",
+            ),
+            ("{{with .ContainerLabels}}{{or .none .team}}{{end}}", "<a>"),
+            ("{{(.ExtraAttributes nil).team}}", "<a>"),
+            ("{{.Hostname}}", &crate::host::Host::name_now()),
         ] {
             assert_eq!(tag(&record, text), Ok(want.to_string()), "{text}");
         }

@@ -26,6 +26,7 @@ mod knobs;
 mod large;
 mod life;
 mod links;
+mod log_delivery;
 mod log_drivers;
 mod logs;
 mod metrics;

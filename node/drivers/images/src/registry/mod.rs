@@ -25,7 +25,7 @@ mod upload;
 pub use config::RegistryConfig;
 pub(crate) use endpoints::Endpoints;
 pub(crate) use login::login;
-pub use proxy::Proxies;
+pub use proxy::{Kind as ProxyKind, Proxies};
 pub use remote_file::Remote;
 pub use search::Hit;
 pub(crate) use search::search;

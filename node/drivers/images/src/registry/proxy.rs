@@ -24,7 +24,7 @@ pub struct Proxies {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Proxy {
+pub struct Proxy {
     pub kind: Kind,
     /// Where it is.
     pub uri: Uri,
@@ -38,7 +38,7 @@ pub(super) struct Proxy {
 
 /// How a proxy itself is spoken to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub enum Kind {
     Http,
     Https,
     Socks5,
@@ -73,6 +73,11 @@ impl Proxies {
     pub(super) fn have_tls(&self) -> bool {
         let mut all = self.http.iter().chain(&self.https);
         all.any(|proxy| proxy.kind == Kind::Https)
+    }
+
+    /// The proxy for a URL, for the daemon's other HTTP clients.
+    pub fn for_url(&self, url: &str) -> Option<&Proxy> {
+        self.of(&url.parse().ok()?)
     }
 
     pub(super) fn of(&self, uri: &Uri) -> Option<&Proxy> {

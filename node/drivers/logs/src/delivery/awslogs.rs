@@ -1,20 +1,32 @@
-//! Amazon CloudWatch Logs. Credentials come from the daemon's environment or its shared credentials file, not from the machine
-//! that it runs on.
+//! Amazon CloudWatch Logs.
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
-use ring::{digest, hmac};
 use serde_json::{Value, json};
 
-use super::batch::Service;
-use super::http::{Answer, Endpoint};
+use super::aws_credentials::{self, Keys, sign};
+use super::http::{self, Answer, Endpoint};
 use super::tls::Trust;
-use super::{About, text};
+use super::{About, Proxies, Sent, Sink, text};
 use crate::record::Entry;
-use crate::stamp::civil_parts;
+
+/// What the service adds to each event's size.
+const EVENT_OVERHEAD: usize = 26;
+/// The events of one request must be less than 24 hours apart.
+const SPAN_MILLIS: u64 = 24 * 60 * 60 * 1000;
+/// Errors with status 400 or 403 that end without a change to the request.
+const TEMPORARY: [&str; 7] = [
+    "Throttling",
+    "LimitExceeded",
+    "OperationAborted",
+    "ServiceUnavailable",
+    "ExpiredToken",
+    "RequestExpired",
+    "Signature expired",
+];
+const NOT_FOUND: &str = "ResourceNotFoundException";
 
 #[derive(Debug)]
 pub(super) struct Awslogs {
@@ -26,18 +38,17 @@ pub(super) struct Awslogs {
     make_stream: bool,
     /// `json/emf` or empty.
     format: String,
+    batch_delay: Duration,
     keys: Option<Keys>,
-}
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct Keys {
-    id: String,
-    secret: String,
-    token: String,
+    load_keys: fn() -> io::Result<Keys>,
 }
 
 impl Awslogs {
-    pub fn new(options: &BTreeMap<String, String>, about: About) -> Result<Awslogs, String> {
+    pub fn new(
+        options: &BTreeMap<String, String>,
+        about: About,
+        proxies: &Proxies,
+    ) -> Result<Awslogs, String> {
         let get = |key: &str| options.get(key).map(String::as_str).unwrap_or("");
         let truth = |key: &str, default| match get(key) {
             "" => Ok(default),
@@ -66,10 +77,11 @@ impl Awslogs {
             }
         }
         let url = match get("awslogs-endpoint") {
+            "" if region.starts_with("cn-") => format!("https://logs.{region}.amazonaws.com.cn"),
             "" => format!("https://logs.{region}.amazonaws.com"),
             url => url.to_owned(),
         };
-        let endpoint = Endpoint::new(&url, Trust::default());
+        let endpoint = Endpoint::new(&url, Trust::default(), proxies);
         let endpoint =
             endpoint.ok_or_else(|| format!("invalid value for log opt 'awslogs-endpoint': {url}"))?;
         let stream = match (get("awslogs-stream"), get("tag")) {
@@ -89,19 +101,38 @@ impl Awslogs {
                 format @ ("" | "json/emf") => format.to_owned(),
                 other => return Err(format!("unsupported log format '{other}'")),
             },
+            batch_delay: match get("awslogs-force-flush-interval-seconds").parse::<u32>() {
+                Ok(seconds @ 1..) => Duration::from_secs(seconds.into()),
+                _ => http::BATCH_DELAY,
+            },
             keys: None,
+            load_keys: aws_credentials::keys,
         })
     }
 
+    /// After a failure the credentials are read again, and the request is repeated if they have been rotated.
     fn call(&mut self, action: &str, body: &Value) -> io::Result<Answer> {
-        let keys = match &self.keys {
-            Some(keys) => keys.clone(),
-            None => self.keys.insert(keys()?).clone(),
-        };
+        let mut keys = self.keys.take().map_or_else(self.load_keys, Ok)?;
+        let mut answer = self.call_with(&keys, action, body)?;
+        if answer.status != 200 {
+            let current = (self.load_keys)()?;
+            if current != keys {
+                keys = current;
+                answer = self.call_with(&keys, action, body)?;
+            }
+        }
+        self.keys = Some(keys);
+        match answer.is_final() && TEMPORARY.iter().any(|name| answer.body.contains(name)) {
+            true => Err(answer.error()),
+            false => Ok(answer),
+        }
+    }
+
+    fn call_with(&self, keys: &Keys, action: &str, body: &Value) -> io::Result<Answer> {
         let body = body.to_string();
         let target = format!("Logs_20140328.{action}");
         let signed = sign(
-            &keys,
+            keys,
             &self.region,
             &self.endpoint.authority,
             &target,
@@ -123,246 +154,183 @@ impl Awslogs {
         self.endpoint.post("/", &headers, body.as_bytes())
     }
 
-    /// Makes what is missing. Somebody else may have made it meanwhile.
-    fn make(&mut self) -> io::Result<()> {
-        let (group, stream) = (self.group.clone(), self.stream.clone());
-        let mut wanted = Vec::new();
-        if self.make_group {
-            wanted.push(("CreateLogGroup", json!({"logGroupName": group})));
-        }
+    /// Creates the stream, and the group only if that is missing: few roles may create groups. Returns a failure's response.
+    fn create_stream(&mut self) -> io::Result<Option<Answer>> {
+        let group = json!({"logGroupName": self.group});
+        let stream = json!({"logGroupName": self.group, "logStreamName": self.stream});
+        let failure = |answer: Answer| {
+            let exists = answer.status == 200 || answer.body.contains("ResourceAlreadyExistsException");
+            (!exists).then_some(answer)
+        };
         if self.make_stream {
-            wanted.push((
-                "CreateLogStream",
-                json!({"logGroupName": group, "logStreamName": stream}),
-            ));
-        }
-        for (action, body) in wanted {
-            let answer = self.call(action, &body)?;
-            if answer.status != 200 && !answer.body.contains("ResourceAlreadyExistsException") {
-                return Err(answer.refusal());
+            match failure(self.call("CreateLogStream", &stream)?) {
+                Some(answer) if self.make_group && answer.body.contains(NOT_FOUND) => {}
+                result => return Ok(result),
             }
         }
-        Ok(())
-    }
-}
-
-impl Service for Awslogs {
-    const BYTES_MAX: usize = 512 << 10;
-
-    fn post(&mut self, entries: &[Entry]) -> io::Result<()> {
-        let mut events: Vec<(u64, String)> = entries
-            .iter()
-            .filter(|entry| !text(entry).is_empty())
-            .map(|entry| {
-                let since = entry.time.duration_since(UNIX_EPOCH).unwrap_or_default();
-                // A record has 16 KiB at most, an event may have 256.
-                (
-                    u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
-                    text(entry).into_owned(),
-                )
-            })
-            .collect();
-        if events.is_empty() {
-            return Ok(());
+        match failure(self.call("CreateLogGroup", &group)?) {
+            None if self.make_stream => Ok(failure(self.call("CreateLogStream", &stream)?)),
+            result => Ok(result),
         }
-        // The service wants them in order; both streams of a container may come a little mixed.
-        events.sort_by_key(|(time, _)| *time);
-        let events = events
-            .into_iter()
-            .map(|(time, line)| json!({"timestamp": time, "message": line}));
+    }
+
+    fn post(&mut self, entries: &[Entry]) -> io::Result<Sent> {
+        // The service refuses empty events, and wants the others in order; stdout and stderr may be slightly mixed.
+        let mut events: Vec<&Entry> = entries.iter().filter(|entry| !text(entry).is_empty()).collect();
+        if events.is_empty() {
+            return Ok(Sent::accepted(entries.len()));
+        }
+        events.sort_by_key(|entry| millis(entry));
+        let event = |entry: &&Entry| json!({"timestamp": millis(entry), "message": text(entry)});
         let body = json!({
-            "logGroupName": self.group, "logStreamName": self.stream, "logEvents": events.collect::<Vec<_>>()
+            "logGroupName": self.group, "logStreamName": self.stream, "logEvents": events.iter().map(event).collect::<Vec<_>>()
         });
         let mut answer = self.call("PutLogEvents", &body)?;
-        if answer.status == 400
-            && answer.body.contains("ResourceNotFoundException")
-            && (self.make_group || self.make_stream)
-        {
-            self.make()?;
+        if answer.body.contains(NOT_FOUND) && (self.make_group || self.make_stream) {
+            if let Some(failure) = self.create_stream()? {
+                return failure.outcome(entries);
+            }
             answer = self.call("PutLogEvents", &body)?;
-        }
-        match answer.status {
-            200 => Ok(()),
-            _ => {
-                // They may have been renewed.
-                self.keys = None;
-                Err(answer.refusal())
+            if self.make_stream && answer.body.contains(NOT_FOUND) {
+                // A new stream is not visible everywhere at once.
+                return Err(answer.error());
             }
         }
-    }
-}
-
-/// From the environment, else from the shared file.
-fn keys() -> io::Result<Keys> {
-    let set = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
-    if let (Some(id), Some(secret)) = (set("AWS_ACCESS_KEY_ID"), set("AWS_SECRET_ACCESS_KEY")) {
-        let token = set("AWS_SESSION_TOKEN").unwrap_or_default();
-        return Ok(Keys { id, secret, token });
-    }
-    let path = set("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from);
-    let path = path.or_else(|| Some(PathBuf::from(set("HOME")?).join(".aws/credentials")));
-    let read = path.and_then(|path| std::fs::read(path).ok());
-    let text = read
-        .and_then(|bytes| shoal_api_types::text::decode(bytes).ok())
-        .unwrap_or_default();
-    let profile = set("AWS_PROFILE").unwrap_or_else(|| "default".into());
-    keys_in(&text, &profile).ok_or_else(|| {
-        io::Error::other(
-            "no credentials for AWS: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the daemon, or write them into its \
-             ~/.aws/credentials",
-        )
-    })
-}
-
-/// The credentials file: sections in brackets, `name = value`.
-fn keys_in(text: &str, profile: &str) -> Option<Keys> {
-    let mut section = "";
-    let mut found = BTreeMap::new();
-    for line in text.lines().map(str::trim) {
-        if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
-            section = name.trim();
-        } else if let (true, Some((key, value))) = (section == profile, line.split_once('=')) {
-            found.insert(key.trim().to_ascii_lowercase(), value.trim().to_owned());
+        if answer.status != 200 {
+            return answer.outcome(entries);
         }
+        // A success may still reject events at both ends for their time.
+        let rejected = answer.json()["rejectedLogEventsInfo"].take();
+        let index = |key: &str| rejected[key].as_u64();
+        let first = index("tooOldLogEventEndIndex").max(index("expiredLogEventEndIndex"));
+        let stored = first.unwrap_or(0)..index("tooNewLogEventStartIndex").unwrap_or(u64::MAX);
+        let refused = (0..).zip(events).filter(|(index, _)| !stored.contains(index));
+        let reason = format!("the service rejected events that are too old or too new: {rejected}");
+        Ok(Sent::partly(
+            entries.len(),
+            refused.map(|(_, entry)| entry),
+            reason,
+        ))
     }
-    Some(Keys {
-        id: found.remove("aws_access_key_id")?,
-        secret: found.remove("aws_secret_access_key")?,
-        token: found.remove("aws_session_token").unwrap_or_default(),
-    })
 }
 
-struct Signed {
-    date: String,
-    authorization: String,
+impl Sink for Awslogs {
+    fn send(&mut self, entries: &[Entry]) -> io::Result<Sent> {
+        http::send_batch(&entries[..batch_length(entries)], |batch| self.post(batch))
+    }
+
+    fn batch_delay(&self) -> Duration {
+        self.batch_delay
+    }
 }
 
-/// AWS's signature, version 4, of a request with these headers to `/`.
-fn sign(keys: &Keys, region: &str, host: &str, target: &str, body: &str, now: SystemTime) -> Signed {
-    let (year, month, day, hour, minute, second) = civil_parts(now);
-    let today = format!("{year:04}{month:02}{day:02}");
-    let date = format!("{today}T{hour:02}{minute:02}{second:02}Z");
-    let hash = |text: &str| hex(digest::digest(&digest::SHA256, text.as_bytes()).as_ref());
-    let mut headers = vec![
-        ("content-type", "application/x-amz-json-1.1"),
-        ("host", host),
-        ("x-amz-date", &date),
-        ("x-amz-target", target),
-    ];
-    if !keys.token.is_empty() {
-        headers.insert(3, ("x-amz-security-token", &keys.token));
-    }
-    let names = headers
-        .iter()
-        .map(|(name, _)| *name)
-        .collect::<Vec<_>>()
-        .join(";");
-    let lines: String = headers
-        .iter()
-        .map(|(name, value)| format!("{name}:{value}\n"))
-        .collect();
-    let request = format!("POST\n/\n\n{lines}\n{names}\n{}", hash(body));
-    let scope = format!("{today}/{region}/logs/aws4_request");
-    let text = format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{}", hash(&request));
-    let mac = |key: &[u8], text: &str| {
-        let key = hmac::Key::new(hmac::HMAC_SHA256, key);
-        hmac::sign(&key, text.as_bytes()).as_ref().to_vec()
+fn millis(entry: &Entry) -> u64 {
+    crate::record::nanos(entry.time) / 1_000_000
+}
+
+/// How many records one request may have. The size is that of the text as sent, where an invalid byte takes three.
+fn batch_length(entries: &[Entry]) -> usize {
+    let count = http::fitting(entries, |entry| text(entry).len() + EVENT_OVERHEAD);
+    let (mut earliest, mut latest) = (u64::MAX, 0);
+    let within_span = |entry: &&Entry| {
+        (earliest, latest) = (earliest.min(millis(entry)), latest.max(millis(entry)));
+        latest - earliest < SPAN_MILLIS
     };
-    let mut key = format!("AWS4{}", keys.secret).into_bytes();
-    for part in [&today, region, "logs", "aws4_request"] {
-        key = mac(&key, part);
-    }
-    let signature = hex(&mac(&key, &text));
-    Signed {
-        authorization: format!(
-            "AWS4-HMAC-SHA256 Credential={}/{scope}, SignedHeaders={names}, Signature={signature}",
-            keys.id
-        ),
-        date,
-    }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    entries[..count].iter().take_while(within_span).count()
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::mock;
     use super::*;
-    use std::time::Duration;
+    use std::sync::mpsc::Receiver;
 
-    #[test]
-    fn keys_are_found_in_the_shared_file() {
-        let text = "[other]\r\naws_access_key_id = no\r\n\r\n[default]\r\naws_access_key_id=AK\r\naws_secret_access_key = S/k=\r\n";
-        let keys = keys_in(text, "default").expect("there");
-        assert_eq!((keys.id.as_str(), keys.secret.as_str()), ("AK", "S/k="));
-        assert_eq!(keys_in(text, "other"), None);
-    }
+    const MISSING: (u16, &str) = (400, r#"{"__type":"ResourceNotFoundException"}"#);
+    const OK: (u16, &str) = (200, "{}");
 
-    #[test]
-    fn a_missing_stream_is_made_and_records_come_in_order() {
-        let missing = r#"{"__type":"ResourceNotFoundException"}"#;
-        let (url, asked) =
-            super::super::http::mock::serve(Box::leak(Box::new([(400, missing), (200, "{}"), (200, "{}")])));
-        let option = |key: &str, value: &str| (format!("awslogs-{key}"), value.to_owned());
-        let options = BTreeMap::from([
-            option("group", "g"),
-            option("region", "eu-west-1"),
-            option("endpoint", &url),
+    /// A sink for a mock with these responses. It never reads credentials from the environment.
+    fn sink(responses: &[(u16, &'static str)]) -> (Awslogs, Receiver<String>) {
+        let (url, requests) = mock::serve(responses);
+        let options = mock::options(&[
+            ("awslogs-group", "g"),
+            ("awslogs-region", "eu-west-1"),
+            ("awslogs-endpoint", &url),
+            ("awslogs-create-group", "true"),
         ]);
         let about = About {
             id: "c1".into(),
             tag: "ignored unless asked for".into(),
             ..About::default()
         };
-        let mut service = Awslogs::new(&options, about).expect("understood");
-        service.keys = keys_in(
-            "[default]\naws_access_key_id=AK\naws_secret_access_key=S",
-            "default",
-        );
-        let entry = |seconds, line: &str| Entry {
-            time: UNIX_EPOCH + Duration::from_secs(seconds),
-            stream: crate::record::Stream::Stdout,
-            line: line.into(),
-            partial: false,
-            piece: None,
-            number: 1,
+        let mut sink = Awslogs::new(&options, about, &Proxies::default()).expect("valid");
+        sink.load_keys = || {
+            let file = "[default]\naws_access_key_id=AK\naws_secret_access_key=S";
+            Ok(aws_credentials::keys_in(file, "default").expect("keys"))
         };
-        service
-            .post(&[entry(2, "two\n"), entry(1, "one\n"), entry(3, "\n")])
-            .expect("taken");
-        let bodies: Vec<(String, Value)> = asked
-            .iter()
-            .map(|text| {
-                let (head, body) = text.split_once("\r\n\r\n").expect("a head");
-                let action = head.split("Logs_20140328.").nth(1).expect("a target");
-                let action = action.lines().next().unwrap_or_default().to_owned();
-                (action, serde_json::from_str(body).expect("JSON"))
-            })
-            .collect();
-        let actions: Vec<&str> = bodies.iter().map(|(action, _)| action.as_str()).collect();
-        assert_eq!(actions, ["PutLogEvents", "CreateLogStream", "PutLogEvents"]);
-        assert_eq!(bodies[1].1, json!({"logGroupName": "g", "logStreamName": "c1"}));
-        let events = json!([{"timestamp": 1000, "message": "one"}, {"timestamp": 2000, "message": "two"}]);
-        assert_eq!(bodies[2].1["logEvents"], events);
+        (sink, requests)
     }
 
-    /// The signature was worked out by a script of its own.
-    #[test]
-    fn requests_are_signed_as_the_service_checks_it() {
-        let keys = Keys {
-            id: "AK".into(),
-            secret: "S".into(),
-            token: String::new(),
+    fn calls(requests: Receiver<String>) -> (Vec<String>, Vec<Value>) {
+        let call = |text: String| {
+            let (head, body) = text.split_once("\r\n\r\n").expect("a head");
+            let action = head.split("Logs_20140328.").nth(1).expect("a target");
+            let action = action.lines().next().unwrap_or_default().to_owned();
+            (action, serde_json::from_str::<Value>(body).expect("JSON"))
         };
-        let now = UNIX_EPOCH + Duration::from_secs(1_709_210_096);
-        let one = sign(&keys, "eu-west-1", "h", "T", "{}", now);
-        assert_eq!(one.date, "20240229T123456Z");
+        requests.into_iter().map(call).unzip()
+    }
+
+    #[test]
+    fn a_missing_stream_is_made_and_records_come_in_order() {
+        let (mut sink, requests) = sink(&[MISSING, OK, OK]);
+        let mut entries = mock::entries(&["one", "two", ""]);
+        entries.swap(0, 1);
+        assert_eq!(sink.send(&entries).expect("sent"), Sent::accepted(3));
+        let (actions, bodies) = calls(requests);
+        assert_eq!(actions, ["PutLogEvents", "CreateLogStream", "PutLogEvents"]);
+        assert_eq!(bodies[1], json!({"logGroupName": "g", "logStreamName": "c1"}));
+        let events = json!([{"timestamp": 1000, "message": "one"}, {"timestamp": 2000, "message": "two"}]);
+        assert_eq!(bodies[2]["logEvents"], events);
+    }
+
+    #[test]
+    fn the_group_is_created_only_if_it_is_missing() {
+        let (mut sink, requests) = sink(&[MISSING, MISSING, OK, OK, OK]);
         assert_eq!(
-            one.authorization,
-            "AWS4-HMAC-SHA256 Credential=AK/20240229/eu-west-1/logs/aws4_request, \
-             SignedHeaders=content-type;host;x-amz-date;x-amz-target, \
-             Signature=76e79dc9979c73e64b01a87e2d0bc52ae19bddce72030677d9163abc4f4484fe"
+            sink.send(&mock::entries(&["a"])).expect("sent"),
+            Sent::accepted(1)
         );
+        assert_eq!(
+            calls(requests).0[1..4],
+            ["CreateLogStream", "CreateLogGroup", "CreateLogStream"]
+        );
+    }
+
+    #[test]
+    fn throttling_is_retried_and_rejected_events_are_counted() {
+        let rejected =
+            r#"{"rejectedLogEventsInfo":{"tooOldLogEventEndIndex":2,"tooNewLogEventStartIndex":3}}"#;
+        let (mut sink, _requests) = sink(&[
+            (400, r#"{"__type":"ThrottlingException"}"#),
+            (400, r#"{"__type":"AccessDeniedException"}"#),
+            (200, rejected),
+        ]);
+        let entries = mock::entries(&["a", "b", "c", "d"]);
+        sink.send(&entries).expect_err("temporary");
+        assert_eq!(mock::counts(sink.send(&entries).expect("final")), (4, 4));
+        assert_eq!(mock::counts(sink.send(&entries).expect("final")), (4, 3));
+    }
+
+    #[test]
+    fn batches_keep_to_the_limits_of_the_service() {
+        let mut entries = mock::entries(&["a", "b", "c"]);
+        entries[2].time += Duration::from_millis(SPAN_MILLIS);
+        assert_eq!(batch_length(&entries), 2);
+        let mut binary = mock::entries(&["x"; 100]);
+        for entry in &mut binary {
+            entry.line = vec![0xff; 16 << 10];
+        }
+        assert!(batch_length(&binary) * (3 * (16 << 10) + EVENT_OVERHEAD) <= 1 << 20);
+        assert!(batch_length(&mock::entries(&vec!["x"; 20_000])) <= 10_000);
     }
 }

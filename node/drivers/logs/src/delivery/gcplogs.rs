@@ -13,10 +13,9 @@ use rustls::pki_types::pem::PemObject;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::batch::Service;
-use super::http::Endpoint;
+use super::http::{self, Answer, Endpoint};
 use super::tls::Trust;
-use super::{About, text};
+use super::{About, Proxies, Sent, Sink, text};
 use crate::record::Entry;
 use crate::stamp::rfc3339_nano;
 
@@ -32,6 +31,8 @@ pub(super) struct Gcplogs {
     /// What is told of the container and its host in each record.
     about: Value,
     token: Option<(String, Instant)>,
+    account: fn() -> io::Result<Account>,
+    proxies: Proxies,
 }
 
 /// A service account's key file.
@@ -43,11 +44,20 @@ struct Account {
 }
 
 impl Gcplogs {
-    pub fn new(options: &BTreeMap<String, String>, about: About) -> Result<Gcplogs, String> {
-        Self::at(URL, options, about)
+    pub fn new(
+        options: &BTreeMap<String, String>,
+        about: About,
+        proxies: &Proxies,
+    ) -> Result<Gcplogs, String> {
+        Self::at(URL, options, about, proxies)
     }
 
-    fn at(url: &str, options: &BTreeMap<String, String>, about: About) -> Result<Gcplogs, String> {
+    fn at(
+        url: &str,
+        options: &BTreeMap<String, String>,
+        about: About,
+        proxies: &Proxies,
+    ) -> Result<Gcplogs, String> {
         let get = |key: &str| options.get(key).map(String::as_str).unwrap_or("");
         let project = match get("gcp-project") {
             "" => std::env::var("GOOGLE_CLOUD_PROJECT").unwrap_or_default(),
@@ -84,10 +94,12 @@ impl Gcplogs {
             told["instance"][key] = json!(value);
         }
         Ok(Gcplogs {
-            endpoint: Endpoint::new(url, Trust::default()).ok_or("the service has no address")?,
+            endpoint: Endpoint::new(url, Trust::default(), proxies).ok_or("the service has no address")?,
             project,
             about: told,
             token: None,
+            account,
+            proxies: proxies.clone(),
         })
     }
 
@@ -96,16 +108,33 @@ impl Gcplogs {
         payload["message"] = json!(text(entry));
         json!({"timestamp": rfc3339_nano(entry.time), "jsonPayload": payload})
     }
-}
 
-impl Service for Gcplogs {
-    const BYTES_MAX: usize = 512 << 10;
+    fn post(&mut self, entries: &[Entry]) -> io::Result<Sent> {
+        let mut answer = self.write(entries)?;
+        if answer.status == 401 {
+            // The token may have been revoked.
+            self.token = None;
+            answer = self.write(entries)?;
+        }
+        // With `partialSuccess` the service stores the valid entries and lists the others by index.
+        let response = answer.json();
+        let mut details = response["error"]["details"].as_array().into_iter().flatten();
+        match details.find_map(|detail| detail["logEntryErrors"].as_object()) {
+            Some(errors) if answer.is_final() => {
+                let refused = errors
+                    .keys()
+                    .filter_map(|index| entries.get(index.parse::<usize>().ok()?));
+                Ok(Sent::partly(entries.len(), refused, answer.error()))
+            }
+            _ => answer.outcome(entries),
+        }
+    }
 
-    fn post(&mut self, entries: &[Entry]) -> io::Result<()> {
+    fn write(&mut self, entries: &[Entry]) -> io::Result<Answer> {
         let token = match &self.token {
             Some((token, since)) if since.elapsed() < TOKEN_USE => token.clone(),
             _ => {
-                let token = account()?.token(SystemTime::now())?;
+                let token = (self.account)()?.token(SystemTime::now(), &self.proxies)?;
                 self.token = Some((token.clone(), Instant::now()));
                 token
             }
@@ -113,6 +142,7 @@ impl Service for Gcplogs {
         let body = json!({
             "logName": format!("projects/{}/logs/gcplogs-docker-driver", self.project),
             "resource": {"type": "global", "labels": {"project_id": self.project}},
+            "partialSuccess": true,
             "entries": entries.iter().map(|entry| self.entry(entry)).collect::<Vec<_>>()
         });
         let authorization = format!("Bearer {token}");
@@ -120,16 +150,20 @@ impl Service for Gcplogs {
             ("Authorization", authorization.as_str()),
             ("Content-Type", "application/json"),
         ];
-        let answer = self
-            .endpoint
-            .post("/v2/entries:write", &headers, body.to_string().as_bytes())?;
-        match answer.status {
-            200 => Ok(()),
-            _ => {
-                self.token = None;
-                Err(answer.refusal())
-            }
-        }
+        self.endpoint
+            .post("/v2/entries:write", &headers, body.to_string().as_bytes())
+    }
+}
+
+impl Sink for Gcplogs {
+    fn send(&mut self, entries: &[Entry]) -> io::Result<Sent> {
+        let overhead = self.about.to_string().len();
+        let count = http::fitting(entries, |entry| overhead + text(entry).len());
+        http::send_batch(&entries[..count], |batch| self.post(batch))
+    }
+
+    fn batch_delay(&self) -> Duration {
+        http::BATCH_DELAY
     }
 }
 
@@ -148,12 +182,12 @@ fn account() -> io::Result<Account> {
 
 impl Account {
     /// Exchanges a signed claim for a token.
-    fn token(&self, now: SystemTime) -> io::Result<String> {
+    fn token(&self, now: SystemTime, proxies: &Proxies) -> io::Result<String> {
         let at = self.token_uri.find("://").map_or(0, |at| at + 3);
         let path = self.token_uri[at..]
             .find('/')
             .map_or(self.token_uri.len(), |slash| at + slash);
-        let endpoint = Endpoint::new(&self.token_uri[..path], Trust::default());
+        let endpoint = Endpoint::new(&self.token_uri[..path], Trust::default(), proxies);
         let endpoint = endpoint
             .ok_or_else(|| io::Error::other(format!("{:?} is no address for tokens", self.token_uri)))?;
         let assertion = self.assertion(now)?;
@@ -161,10 +195,9 @@ impl Account {
             format!("grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion={assertion}");
         let headers = [("Content-Type", "application/x-www-form-urlencoded")];
         let answer = endpoint.post(&self.token_uri[path..], &headers, body.as_bytes())?;
-        let told: Value = serde_json::from_str(&answer.body).unwrap_or_default();
-        match told["access_token"].as_str() {
+        match answer.json()["access_token"].as_str() {
             Some(token) if answer.status == 200 => Ok(token.to_owned()),
-            _ => Err(answer.refusal()),
+            _ => Err(answer.error()),
         }
     }
 
@@ -197,9 +230,29 @@ impl Account {
 
 #[cfg(test)]
 mod tests {
-    use super::super::http::mock;
+    use super::super::mock;
     use super::*;
     use crate::record::Stream;
+
+    /// A sink for the mock at `url` that never reads an account from the environment.
+    fn with_token(url: &str, options: &BTreeMap<String, String>, about: About) -> Gcplogs {
+        let mut sink = Gcplogs::at(url, options, about, &Proxies::default()).expect("valid");
+        sink.token = Some(("T".into(), Instant::now()));
+        sink.account = || Err(io::Error::other("no account"));
+        sink
+    }
+
+    #[test]
+    fn only_invalid_entries_are_dropped() {
+        let partial = r#"{"error":{"details":[{"logEntryErrors":{"1":{"code":3}}}]}}"#;
+        let (url, _asked) = mock::serve(&[(400, partial), (403, "{}"), (401, "{}")]);
+        let mut sink = with_token(&url, &mock::options(&[("gcp-project", "p")]), About::default());
+        let entries = mock::entries(&["a", "b", "c"]);
+        assert_eq!(mock::counts(sink.send(&entries).expect("final")), (3, 1));
+        assert_eq!(mock::counts(sink.send(&entries).expect("final")), (3, 3));
+        let error = sink.send(&entries).expect_err("a new token is needed");
+        assert_eq!(error.to_string(), "no account");
+    }
 
     #[test]
     fn records_are_written_with_what_is_known_of_the_container() {
@@ -212,8 +265,7 @@ mod tests {
             name: "web".into(),
             ..About::default()
         };
-        let mut service = Gcplogs::at(&url, &options, about).expect("understood");
-        service.token = Some(("T".into(), Instant::now()));
+        let mut service = with_token(&url, &options, about);
         let entry = Entry {
             time: UNIX_EPOCH + Duration::from_millis(1500),
             stream: Stream::Stdout,
@@ -222,7 +274,7 @@ mod tests {
             piece: None,
             number: 1,
         };
-        service.post(&[entry]).expect("taken");
+        service.send(&[entry]).expect("taken");
         let text = asked.recv().expect("asked");
         let (head, body) = text.split_once("\r\n\r\n").expect("a head");
         assert!(
@@ -254,7 +306,10 @@ mod tests {
             private_key: String::from_utf8(made.stdout).expect("PEM"),
             token_uri: format!("{url}/token"),
         };
-        assert_eq!(account.token(UNIX_EPOCH).expect("given"), "T");
+        assert_eq!(
+            account.token(UNIX_EPOCH, &Proxies::default()).expect("given"),
+            "T"
+        );
         let text = asked.recv().expect("asked");
         assert!(text.starts_with("POST /token "), "{text}");
         let assertion = text.split("assertion=").nth(1).expect("a claim");

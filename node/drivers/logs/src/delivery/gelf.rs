@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::net::{TcpStream, UdpSocket};
 use std::time::UNIX_EPOCH;
 
 use flate2::Compression;
 use flate2::write::{GzEncoder, ZlibEncoder};
 use serde_json::{Map, Value, json};
 
-use super::{About, Sink, dial, scheme, text};
+use super::datagram::Datagrams;
+use super::stream::{ByteStream, Target, Transport};
+use super::{About, Sent, Sink, scheme, text};
 use crate::record::{Entry, Stream};
 
 /// Of a datagram, header included; fits every path.
@@ -24,14 +25,15 @@ enum Packing {
 }
 
 pub(super) struct Gelf {
-    udp: bool,
-    address: String,
+    transport: Transport,
+    encoder: Encoder,
+    sent: u64,
+}
+
+struct Encoder {
     packing: Packing,
     level: Compression,
     about: About,
-    tcp: Option<TcpStream>,
-    socket: Option<UdpSocket>,
-    sent: u64,
 }
 
 impl Gelf {
@@ -84,17 +86,21 @@ impl Gelf {
             },
         };
         Ok(Gelf {
-            udp,
-            address: host.into(),
-            packing,
-            level: u32::try_from(level).map_or_else(|_| Compression::default(), Compression::new),
-            about,
-            tcp: None,
-            socket: None,
+            transport: match udp {
+                true => Transport::Datagrams(Datagrams::udp(host)),
+                false => Transport::Stream(ByteStream::new(Target::Tcp(host.into()))),
+            },
+            encoder: Encoder {
+                packing,
+                level: u32::try_from(level).map_or_else(|_| Compression::default(), Compression::new),
+                about,
+            },
             sent: 0,
         })
     }
+}
 
+impl Encoder {
     fn message(&self, entry: &Entry) -> Vec<u8> {
         let about = &self.about;
         let since = entry.time.duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -139,12 +145,15 @@ impl Gelf {
     }
 }
 
-/// One datagram, or several with a header that says how they belong together.
-fn chunks(packed: &[u8], id: u64) -> Vec<Vec<u8>> {
+/// One datagram, or several with a header that says how they belong together. `None` if the message is too long for that.
+fn chunks(packed: &[u8], id: u64) -> Option<Vec<Vec<u8>>> {
     if packed.len() <= CHUNK {
-        return vec![packed.to_vec()];
+        return Some(vec![packed.to_vec()]);
     }
-    let pieces: Vec<&[u8]> = packed.chunks(CHUNK - 12).take(CHUNKS_MAX).collect();
+    let pieces: Vec<&[u8]> = packed.chunks(CHUNK - 12).collect();
+    if pieces.len() > CHUNKS_MAX {
+        return None;
+    }
     let count = pieces.len() as u8;
     let numbered = (0u8..).zip(pieces);
     let chunk = |(n, piece): (u8, &[u8])| {
@@ -154,48 +163,35 @@ fn chunks(packed: &[u8], id: u64) -> Vec<Vec<u8>> {
         out.extend_from_slice(piece);
         out
     };
-    numbered.map(chunk).collect()
+    Some(numbered.map(chunk).collect())
 }
 
 impl Sink for Gelf {
-    fn send(&mut self, entry: &Entry) -> io::Result<()> {
-        // An empty message is no GELF.
-        if text(entry).is_empty() {
-            return Ok(());
-        }
-        let mut message = self.message(entry);
-        if !self.udp {
-            message.push(0);
-            let mut stream = match self.tcp.take() {
-                Some(stream) => stream,
-                None => dial(&self.address)?,
-            };
-            stream.write_all(&message)?;
-            self.tcp = Some(stream);
-            return Ok(());
-        }
-        let packed = self.pack(&message)?;
-        let socket = match self.socket.take() {
-            Some(socket) => socket,
-            None => {
-                let socket = UdpSocket::bind("0.0.0.0:0")?;
-                match socket.connect(&self.address) {
-                    Ok(()) => socket,
-                    Err(_) => {
-                        let socket = UdpSocket::bind("[::]:0")?;
-                        socket.connect(&self.address)?;
-                        socket
-                    }
+    fn send(&mut self, entries: &[Entry]) -> io::Result<Sent> {
+        // GELF does not allow an empty message.
+        let (encoder, entry) = (&self.encoder, &entries[0]);
+        match &mut self.transport {
+            Transport::Stream(stream) => stream.send(entries, |entry, out| {
+                if !text(entry).is_empty() {
+                    out.extend(encoder.message(entry));
+                    out.push(0);
+                }
+            }),
+            Transport::Datagrams(_) if text(entry).is_empty() => Ok(Sent::accepted(1)),
+            Transport::Datagrams(socket) => {
+                self.sent += 1;
+                let id = crate::record::nanos(entry.time)
+                    ^ self.sent.rotate_left(40)
+                    ^ u64::from(std::process::id());
+                match chunks(&encoder.pack(&encoder.message(entry))?, id) {
+                    Some(chunks) => socket.send(&entries[..1], &chunks),
+                    None => Ok(Sent::refused(
+                        &entries[..1],
+                        "the message needs more than 128 GELF chunks",
+                    )),
                 }
             }
-        };
-        self.sent += 1;
-        let id = crate::record::nanos(entry.time) ^ self.sent.rotate_left(40) ^ u64::from(std::process::id());
-        for chunk in chunks(&packed, id) {
-            socket.send(&chunk)?;
         }
-        self.socket = Some(socket);
-        Ok(())
     }
 }
 
@@ -205,8 +201,9 @@ mod tests {
 
     #[test]
     fn long_messages_come_in_chunks() {
-        assert_eq!(chunks(&[7; 1420], 1).len(), 1);
-        let parts = chunks(&[7; 5000], 0x0102);
+        assert_eq!(chunks(&[7; 1420], 1).expect("fits").len(), 1);
+        assert_eq!(chunks(&vec![7; CHUNK * CHUNKS_MAX], 1), None);
+        let parts = chunks(&[7; 5000], 0x0102).expect("fits");
         assert_eq!(parts.len(), 4);
         assert_eq!(&parts[3][..12], [0x1e, 0x0f, 0, 0, 0, 0, 0, 0, 1, 2, 3, 4]);
         assert_eq!(parts.iter().map(|p| p.len() - 12).sum::<usize>(), 5000);

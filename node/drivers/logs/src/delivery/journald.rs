@@ -1,10 +1,10 @@
 //! systemd's journal, by its native protocol.
 
 use std::io;
-use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
-use super::{About, SEND_LIMIT, Sink, text};
+use super::datagram::Datagrams;
+use super::{About, Sent, Sink, text};
 use crate::record::{Entry, Stream};
 use crate::stamp::rfc3339_nano;
 
@@ -12,7 +12,7 @@ const SOCKET: &str = "/run/systemd/journal/socket";
 
 pub(super) struct Journald {
     about: About,
-    socket: Option<UnixDatagram>,
+    socket: Datagrams,
 }
 
 impl Journald {
@@ -20,7 +20,10 @@ impl Journald {
         if !Path::new(SOCKET).exists() {
             return Err("journald is not enabled on this host".into());
         }
-        Ok(Journald { about, socket: None })
+        Ok(Journald {
+            about,
+            socket: Datagrams::unix(SOCKET),
+        })
     }
 
     fn message(&self, entry: &Entry) -> Vec<u8> {
@@ -85,18 +88,8 @@ fn name(key: &str) -> String {
 }
 
 impl Sink for Journald {
-    fn send(&mut self, entry: &Entry) -> io::Result<()> {
-        let socket = match self.socket.take() {
-            Some(socket) => socket,
-            None => {
-                let socket = UnixDatagram::unbound()?;
-                socket.connect(SOCKET)?;
-                socket.set_write_timeout(Some(SEND_LIMIT))?;
-                socket
-            }
-        };
-        socket.send(&self.message(entry))?;
-        self.socket = Some(socket);
-        Ok(())
+    fn send(&mut self, entries: &[Entry]) -> io::Result<Sent> {
+        let message = self.message(&entries[0]);
+        self.socket.send(&entries[..1], &[message])
     }
 }

@@ -1,21 +1,20 @@
 //! Drivers that send a log elsewhere: one file each, all of the same shape. They run in the daemon, each on a thread that may
 //! wait for its sink; the container never does, since the shim writes to a bounded file that is read here.
 
-#[cfg(feature = "tls")]
+mod aws_credentials;
 mod awslogs;
-#[cfg(feature = "tls")]
-mod batch;
+mod datagram;
 mod fluentd;
-#[cfg(feature = "tls")]
 mod gcplogs;
 mod gelf;
-#[cfg(feature = "tls")]
 mod http;
 mod journald;
-#[cfg(feature = "tls")]
+#[cfg(test)]
+mod mock;
+mod proxy;
 mod splunk;
+mod stream;
 mod syslog;
-#[cfg(feature = "tls")]
 mod tls;
 
 use std::collections::BTreeMap;
@@ -23,11 +22,14 @@ use std::io;
 use std::time::Duration;
 
 use crate::record::Entry;
+pub use proxy::{Proxies, Proxy, ProxyKind};
 
-pub(crate) const SEND_LIMIT: Duration = Duration::from_secs(5);
+/// For connecting, and for a write that makes no progress.
+const SEND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What a sink is told of the container besides its output.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub struct About {
     pub id: String,
     /// Without a slash.
@@ -44,38 +46,80 @@ pub struct About {
     pub extra: BTreeMap<String, String>,
 }
 
-/// Takes records, one after another.
+/// A connection to a log service. It queues nothing: the log file is the queue.
 pub trait Sink: Send {
-    /// Sends it, connecting when there is no connection. After an error it was perhaps not sent, and may be sent again.
-    fn send(&mut self, entry: &Entry) -> io::Result<()>;
+    /// Sends one or more records from the start of `entries`, which is not empty, and returns when the service has them or
+    /// has refused them for good. An error is temporary: the next call must start with the same records.
+    fn send(&mut self, entries: &[Entry]) -> io::Result<Sent>;
 
-    /// After the last record: returns when all have been sent, or with why not.
-    fn finish(&mut self) -> io::Result<()> {
-        Ok(())
+    /// How long a record should wait for others to share a request with.
+    fn batch_delay(&self) -> Duration {
+        Duration::ZERO
     }
 }
 
-/// The sink that options describe. The text is Docker's refusal.
-pub fn sink(driver: &str, options: &BTreeMap<String, String>, about: About) -> Result<Box<dyn Sink>, String> {
-    match driver {
-        "syslog" => syslog::Syslog::new(options, about).map(|s| Box::new(s) as Box<dyn Sink>),
-        "gelf" => gelf::Gelf::new(options, about).map(|s| Box::new(s) as Box<dyn Sink>),
-        "fluentd" => fluentd::Fluentd::new(options, about).map(|s| Box::new(s) as Box<dyn Sink>),
-        "journald" => journald::Journald::new(about).map(|s| Box::new(s) as Box<dyn Sink>),
-        #[cfg(feature = "tls")]
-        "awslogs" => {
-            awslogs::Awslogs::new(options, about).map(|s| Box::new(batch::Batched::new(s)) as Box<dyn Sink>)
+/// The result of one [`Sink::send`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Sent {
+    /// Records that need not be sent again, counted from the first. At least one.
+    pub records: usize,
+    /// Those among them that will never arrive.
+    pub refused: Option<Refused>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refused {
+    pub records: u64,
+    pub bytes: u64,
+    pub reason: String,
+}
+
+impl Sent {
+    fn accepted(records: usize) -> Sent {
+        Sent {
+            records,
+            refused: None,
         }
-        #[cfg(feature = "tls")]
-        "gcplogs" => {
-            gcplogs::Gcplogs::new(options, about).map(|s| Box::new(batch::Batched::new(s)) as Box<dyn Sink>)
-        }
-        #[cfg(feature = "tls")]
-        "splunk" => {
-            splunk::Splunk::new(options, about).map(|s| Box::new(batch::Batched::new(s)) as Box<dyn Sink>)
-        }
-        other => Err(format!("no log driver named '{other}'")),
     }
+
+    fn refused(entries: &[Entry], reason: impl ToString) -> Sent {
+        Sent::partly(entries.len(), entries, reason)
+    }
+
+    fn partly<'a>(
+        records: usize,
+        refused: impl IntoIterator<Item = &'a Entry>,
+        reason: impl ToString,
+    ) -> Sent {
+        let sizes: Vec<u64> = refused.into_iter().map(|entry| entry.line.len() as u64).collect();
+        Sent {
+            records,
+            refused: (!sizes.is_empty()).then(|| Refused {
+                records: sizes.len() as u64,
+                bytes: sizes.iter().sum(),
+                reason: reason.to_string(),
+            }),
+        }
+    }
+}
+
+/// The sink that options describe. It connects at the first record. The text is Docker's refusal.
+pub fn sink(
+    driver: &str,
+    options: &BTreeMap<String, String>,
+    about: About,
+    proxies: &Proxies,
+) -> Result<Box<dyn Sink>, String> {
+    Ok(match driver {
+        "syslog" => Box::new(syslog::Syslog::new(options, about)?),
+        "gelf" => Box::new(gelf::Gelf::new(options, about)?),
+        "fluentd" => Box::new(fluentd::Fluentd::new(options, about)?),
+        "journald" => Box::new(journald::Journald::new(about)?),
+        "awslogs" => Box::new(awslogs::Awslogs::new(options, about, proxies)?),
+        "gcplogs" => Box::new(gcplogs::Gcplogs::new(options, about, proxies)?),
+        "splunk" => Box::new(splunk::Splunk::new(options, about, proxies)?),
+        other => return Err(format!("no log driver named '{other}'")),
+    })
 }
 
 /// The line without its newline, as text.
@@ -88,18 +132,29 @@ fn dial(address: &str) -> io::Result<std::net::TcpStream> {
     use std::net::ToSocketAddrs;
     let mut last = io::Error::new(io::ErrorKind::NotFound, format!("{address} has no address"));
     for address in address.to_socket_addrs()? {
-        match std::net::TcpStream::connect_timeout(&address, SEND_LIMIT) {
+        match std::net::TcpStream::connect_timeout(&address, SEND_TIMEOUT) {
             Ok(stream) => {
-                stream.set_write_timeout(Some(SEND_LIMIT))?;
+                stream.set_write_timeout(Some(SEND_TIMEOUT))?;
+                stream.set_read_timeout(Some(SEND_TIMEOUT))?;
+                stream.set_nodelay(true)?;
                 return Ok(stream);
             }
             Err(error) => last = error,
         }
     }
-    Err(last)
+    Err(io::Error::new(
+        last.kind(),
+        format!("connect to {address}: {last}"),
+    ))
 }
 
 /// Splits `proto://rest`.
 fn scheme(address: &str) -> Option<(&str, &str)> {
     address.split_once("://")
+}
+
+/// The host of `host:port`, without the brackets of an IPv6 address.
+fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_start_matches('[').trim_end_matches(']')
 }

@@ -2,16 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::time::UNIX_EPOCH;
+use std::time::{Duration, UNIX_EPOCH};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Map, Value, json};
 
-use super::batch::Service;
-use super::http::Endpoint;
+use super::http::{self, Endpoint};
 use super::tls::Trust;
-use super::{About, text};
+use super::{About, Proxies, Sent, Sink, text};
 use crate::record::Entry;
 
 const PATH: &str = "/services/collector/event/1.0";
@@ -35,7 +34,11 @@ pub(super) struct Splunk {
 }
 
 impl Splunk {
-    pub fn new(options: &BTreeMap<String, String>, about: About) -> Result<Splunk, String> {
+    pub fn new(
+        options: &BTreeMap<String, String>,
+        about: About,
+        proxies: &Proxies,
+    ) -> Result<Splunk, String> {
         let get = |key: &str| options.get(key).map(String::as_str).unwrap_or("");
         let truth = |key: &str| match get(key) {
             "" => Ok(false),
@@ -53,7 +56,7 @@ impl Splunk {
             anybody: truth("splunk-insecureskipverify")?,
             ..Trust::default()
         };
-        let endpoint = Endpoint::new(get("splunk-url"), trust)
+        let endpoint = Endpoint::new(get("splunk-url"), trust, proxies)
             .ok_or("splunk: expected format scheme://dns_name_or_ip:port for splunk-url")?;
         if truth("splunk-index-acknowledgment")? {
             return Err("splunk: splunk-index-acknowledgment is not supported by this daemon".into());
@@ -136,16 +139,34 @@ impl Splunk {
     }
 }
 
-impl Service for Splunk {
-    const BYTES_MAX: usize = 512 << 10;
+impl Sink for Splunk {
+    fn send(&mut self, entries: &[Entry]) -> io::Result<Sent> {
+        http::send_batch(entries, |batch| self.post(batch))
+    }
 
-    fn post(&mut self, entries: &[Entry]) -> io::Result<()> {
+    fn batch_delay(&self) -> Duration {
+        http::BATCH_DELAY
+    }
+}
+
+impl Splunk {
+    fn post(&self, entries: &[Entry]) -> io::Result<Sent> {
         let mut body = Vec::new();
-        for entry in entries.iter().filter(|entry| !text(entry).trim().is_empty()) {
-            serde_json::to_writer(&mut body, &self.event(entry))?;
+        // For each event, the index of its record. The collector refuses blank events.
+        let mut events = Vec::new();
+        let mut records = 0;
+        for entry in entries {
+            if body.len() >= http::BATCH_BYTES {
+                break;
+            }
+            if !text(entry).trim().is_empty() {
+                serde_json::to_writer(&mut body, &self.event(entry))?;
+                events.push(records);
+            }
+            records += 1;
         }
-        if body.is_empty() {
-            return Ok(());
+        if events.is_empty() {
+            return Ok(Sent::accepted(records));
         }
         let mut headers = vec![
             ("Authorization", self.authorization.as_str()),
@@ -158,52 +179,46 @@ impl Service for Splunk {
             headers.push(("Content-Encoding", "gzip"));
         }
         let answer = self.endpoint.post(PATH, &headers, &body)?;
-        match answer.status {
-            200..=299 => Ok(()),
-            _ => Err(answer.refusal()),
+        // The collector has indexed the events before an invalid one, and none after it.
+        let invalid = answer.json()["invalid-event-number"].as_u64();
+        match invalid.and_then(|number| events.get(usize::try_from(number).ok()?)) {
+            Some(&index) if answer.status == 400 => {
+                Ok(Sent::partly(index + 1, [&entries[index]], answer.error()))
+            }
+            _ => answer.outcome(&entries[..records]),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::batch::Batched;
-    use super::super::{Sink, http::mock};
+    use super::super::mock;
     use super::*;
-    use crate::record::Stream;
-    use std::time::Duration;
 
-    #[test]
-    fn records_come_in_batches_until_they_are_taken() {
-        let (url, asked) = mock::serve(&[(503, "busy"), (200, "{}")]);
-        let option = |key: &str, value: &str| (format!("splunk-{key}"), value.to_owned());
-        let options = BTreeMap::from([
-            option("url", &url),
-            option("token", "T"),
-            option("format", "json"),
-            option("index", "i"),
+    fn sink(url: &str) -> Splunk {
+        let options = mock::options(&[
+            ("splunk-url", url),
+            ("splunk-token", "T"),
+            ("splunk-format", "json"),
+            ("splunk-index", "i"),
         ]);
         let about = About {
             hostname: "h".into(),
             tag: "t".into(),
             ..About::default()
         };
-        let mut sink = Batched::new(Splunk::new(&options, about).expect("understood"));
-        for (number, line) in [(1, "{\"a\":1}\n"), (2, "plain\n")] {
-            let entry = Entry {
-                time: UNIX_EPOCH + Duration::from_micros(1_500_000 * number),
-                stream: Stream::Stderr,
-                line: line.into(),
-                partial: false,
-                piece: None,
-                number,
-            };
-            sink.send(&entry).expect("taken");
-        }
-        sink.finish().expect("sent");
+        Splunk::new(&options, about, &Proxies::default()).expect("valid")
+    }
+
+    #[test]
+    fn records_come_in_batches_until_they_are_taken() {
+        let (url, asked) = mock::serve(&[(503, "busy"), (429, "slow down"), (200, "{}")]);
+        let (mut sink, entries) = (sink(&url), mock::entries(&["{\"a\":1}", "plain"]));
+        sink.send(&entries).expect_err("temporary");
+        sink.send(&entries).expect_err("temporary");
+        assert_eq!(sink.send(&entries).expect("sent"), Sent::accepted(2));
         let all: Vec<String> = asked.iter().collect();
-        assert_eq!(all.len(), 2);
-        let (head, body) = all[1].split_once("\r\n\r\n").expect("a head");
+        let (head, body) = all[2].split_once("\r\n\r\n").expect("a head");
         assert!(
             head.starts_with("POST /services/collector/event/1.0 ")
                 && head.contains("Authorization: Splunk T"),
@@ -213,14 +228,25 @@ mod tests {
             .into_iter()
             .collect::<Result<_, _>>()
             .expect("JSON");
-        let event = |time: &str, line: Value| json!({"host": "h", "index": "i", "time": time, "event": {"line": line, "source": "stderr", "tag": "t"}});
+        let event = |time: &str, line: Value| json!({"host": "h", "index": "i", "time": time, "event": {"line": line, "source": "stdout", "tag": "t"}});
         assert_eq!(
             events,
             [
-                event("1.500000", json!({"a": 1})),
-                event("3.000000", json!("plain"))
+                event("1.000000", json!({"a": 1})),
+                event("2.000000", json!("plain"))
             ]
         );
+    }
+
+    #[test]
+    fn only_what_the_collector_refuses_is_dropped() {
+        let invalid = r#"{"code":6,"invalid-event-number":1}"#;
+        let (url, _asked) = mock::serve(&[(403, "wrong token"), (400, invalid), (413, ""), (200, "{}")]);
+        let (mut sink, entries) = (sink(&url), mock::entries(&["a", " ", "b", "c"]));
+        let mut send = || mock::counts(sink.send(&entries).expect("a final response"));
+        assert_eq!(send(), (4, 4));
+        assert_eq!(send(), (3, 1));
+        assert_eq!(send(), (2, 0), "half of a batch that is too large");
     }
 
     #[test]
@@ -230,7 +256,7 @@ mod tests {
                 .iter()
                 .map(|(k, v)| (k.to_string(), v.to_string()))
                 .collect();
-            Splunk::new(&options, About::default()).expect_err("refused")
+            Splunk::new(&options, About::default(), &Proxies::default()).expect_err("refused")
         };
         assert_eq!(refused(&[]), "splunk: splunk-url is expected");
         let url = ("splunk-url", "https://s:8088/path");

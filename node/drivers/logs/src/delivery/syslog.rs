@@ -1,12 +1,13 @@
 //! Syslog, over UDP, TCP or a unix socket, in Docker's four formats.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
-use std::net::{TcpStream, UdpSocket};
-use std::os::unix::net::{UnixDatagram, UnixStream};
-use std::time::SystemTime;
+use std::io;
+use std::time::{Duration, SystemTime};
 
-use super::{About, SEND_LIMIT, Sink, dial, scheme, text};
+use super::datagram::Datagrams;
+use super::stream::{ByteStream, Target, Transport};
+use super::tls::Trust;
+use super::{About, Sent, Sink, scheme, text};
 use crate::record::{Entry, Stream};
 use crate::stamp::{civil_parts, rfc3339_nano_fixed};
 
@@ -18,15 +19,6 @@ const MONTHS: [&str; 12] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
 ];
 
-#[derive(Debug)]
-enum Target {
-    Udp(String),
-    Tcp(String),
-    #[cfg(feature = "tls")]
-    Tls(String, super::tls::Trust),
-    Unix(String),
-}
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Format {
     Unix,
@@ -35,34 +27,34 @@ enum Format {
     Rfc5424Micro,
 }
 
-enum Connection {
-    Udp(UdpSocket),
-    Tcp(TcpStream),
-    #[cfg(feature = "tls")]
-    Tls(Box<super::tls::Stream>),
-    Datagram(UnixDatagram),
-    Stream(UnixStream),
+pub(super) struct Syslog {
+    transport: Transport,
+    /// The path of a unix socket, which may be of either type.
+    unix: Option<String>,
+    encoder: Encoder,
 }
 
-pub(super) struct Syslog {
-    target: Target,
+struct Encoder {
     format: Format,
+    /// Each message is preceded by its length (RFC 5425, section 4.3).
+    octet_counting: bool,
     facility: u8,
     about: About,
-    connection: Option<Connection>,
 }
 
 impl Syslog {
     pub fn new(options: &BTreeMap<String, String>, about: About) -> Result<Syslog, String> {
         let get = |key: &str| options.get(key).map(String::as_str).unwrap_or("");
-        let target = match scheme(get("syslog-address")) {
-            None if get("syslog-address").is_empty() => Target::Unix("/dev/log".into()),
-            Some(("udp", rest)) => Target::Udp(with_port(rest, 514)),
-            Some(("tcp", rest)) => Target::Tcp(with_port(rest, 514)),
-            Some(("unix" | "unixgram", path)) => Target::Unix(path.into()),
-            #[cfg(feature = "tls")]
+        let address = match get("syslog-address") {
+            "" => Some(("unix", "/dev/log")),
+            address => scheme(address),
+        };
+        let transport = match address {
+            Some(("udp", rest)) => Transport::Datagrams(Datagrams::udp(&with_port(rest, 514))),
+            Some(("tcp", rest)) => Transport::Stream(ByteStream::new(Target::Tcp(with_port(rest, 514)))),
+            Some(("unix" | "unixgram", path)) => Transport::Datagrams(Datagrams::unix(path)),
             Some(("tcp+tls", rest)) => {
-                let trust = super::tls::Trust {
+                let trust = Trust {
                     authority: get("syslog-tls-ca-cert").into(),
                     certificate: get("syslog-tls-cert").into(),
                     key: get("syslog-tls-key").into(),
@@ -70,7 +62,7 @@ impl Syslog {
                     anybody: options.contains_key("syslog-tls-skip-verify"),
                     ..Default::default()
                 };
-                Target::Tls(with_port(rest, 514), trust)
+                Transport::Stream(ByteStream::new(Target::Tls(with_port(rest, 514), trust)))
             }
             Some((other, _)) => return Err(format!("unsupported scheme: '{other}'")),
             None => return Err("unsupported scheme: ''".into()),
@@ -93,23 +85,40 @@ impl Syslog {
             "rfc5424micro" => Format::Rfc5424Micro,
             _ => return Err("Invalid syslog format".into()),
         };
+        let (kind, rest) = address.unwrap_or_default();
         Ok(Syslog {
-            target,
-            format,
-            facility,
-            about,
-            connection: None,
+            transport,
+            unix: kind.starts_with("unix").then(|| rest.to_owned()),
+            encoder: Encoder {
+                format,
+                octet_counting: kind == "tcp+tls" && matches!(format, Format::Rfc5424 | Format::Rfc5424Micro),
+                facility,
+                about,
+            },
         })
     }
+}
 
-    fn message(&self, entry: &Entry) -> String {
+impl Encoder {
+    fn frame(&self, entry: &Entry) -> Vec<u8> {
+        let message = self.message(entry, local_time);
+        match self.octet_counting {
+            true => format!("{} {message}", message.len()).into_bytes(),
+            false => message.into_bytes(),
+        }
+    }
+
+    fn message(&self, entry: &Entry, local: fn(SystemTime) -> SystemTime) -> String {
         let level = if entry.stream == Stream::Stderr { 3 } else { 6 };
         let priority = self.facility * 8 + level;
         let (tag, host, pid) = (&self.about.tag, &self.about.hostname, std::process::id());
         let text = text(entry);
         match self.format {
-            Format::Unix => format!("<{priority}>{} {tag}[{pid}]: {text}\n", short(entry.time)),
-            Format::Rfc3164 => format!("<{priority}>{} {host} {tag}[{pid}]: {text}\n", short(entry.time)),
+            Format::Unix => format!("<{priority}>{} {tag}[{pid}]: {text}\n", short(local(entry.time))),
+            Format::Rfc3164 => format!(
+                "<{priority}>{} {host} {tag}[{pid}]: {text}\n",
+                short(local(entry.time))
+            ),
             Format::Rfc5424 | Format::Rfc5424Micro => {
                 let mut time = rfc3339_nano_fixed(entry.time);
                 time.truncate(if self.format == Format::Rfc5424 { 19 } else { 26 });
@@ -117,58 +126,40 @@ impl Syslog {
             }
         }
     }
+}
 
-    fn connect(&self) -> io::Result<Connection> {
-        match &self.target {
-            Target::Udp(address) => {
-                let socket = UdpSocket::bind("[::]:0").or_else(|_| UdpSocket::bind("0.0.0.0:0"))?;
-                if socket.connect(address).is_err() {
-                    let socket = UdpSocket::bind("0.0.0.0:0")?;
-                    socket.connect(address)?;
-                    return Ok(Connection::Udp(socket));
+impl Sink for Syslog {
+    fn send(&mut self, entries: &[Entry]) -> io::Result<Sent> {
+        let encoder = &self.encoder;
+        let sent = match &mut self.transport {
+            Transport::Stream(stream) => stream.send(entries, |entry, out| out.extend(encoder.frame(entry))),
+            Transport::Datagrams(socket) => socket.send(&entries[..1], &[encoder.frame(&entries[0])]),
+        };
+        match (&sent, &self.unix) {
+            (Err(error), Some(path)) if error.raw_os_error() == Some(nix::libc::EPROTOTYPE) => {
+                if let Transport::Stream(_) = self.transport {
+                    self.transport = Transport::Datagrams(Datagrams::unix(path));
+                    return sent;
                 }
-                Ok(Connection::Udp(socket))
+                self.transport = Transport::Stream(ByteStream::new(Target::Unix(path.clone())));
+                self.send(entries)
             }
-            Target::Tcp(address) => dial(address).map(Connection::Tcp),
-            #[cfg(feature = "tls")]
-            Target::Tls(address, trust) => trust
-                .connect(address)
-                .map(|stream| Connection::Tls(Box::new(stream))),
-            Target::Unix(path) => {
-                let datagram = UnixDatagram::unbound()?;
-                if datagram.connect(path).is_ok() {
-                    datagram.set_write_timeout(Some(SEND_LIMIT))?;
-                    return Ok(Connection::Datagram(datagram));
-                }
-                let stream = UnixStream::connect(path)?;
-                stream.set_write_timeout(Some(SEND_LIMIT))?;
-                Ok(Connection::Stream(stream))
-            }
+            _ => sent,
         }
     }
 }
 
-impl Sink for Syslog {
-    fn send(&mut self, entry: &Entry) -> io::Result<()> {
-        let message = self.message(entry);
-        let mut connection = match self.connection.take() {
-            Some(connection) => connection,
-            None => self.connect()?,
-        };
-        match &mut connection {
-            Connection::Udp(socket) => drop(socket.send(message.as_bytes())?),
-            Connection::Datagram(socket) => drop(socket.send(message.as_bytes())?),
-            Connection::Tcp(stream) => stream.write_all(message.as_bytes())?,
-            #[cfg(feature = "tls")]
-            Connection::Tls(stream) => {
-                stream.write_all(message.as_bytes())?;
-                stream.flush()?;
-            }
-            Connection::Stream(stream) => stream.write_all(message.as_bytes())?,
-        }
-        self.connection = Some(connection);
-        Ok(())
+/// Shifts a time by the host's UTC offset at that moment. The older formats carry no zone, and servers read them as local time.
+fn local_time(time: SystemTime) -> SystemTime {
+    let offset = chrono::DateTime::<chrono::Local>::from(time)
+        .offset()
+        .local_minus_utc();
+    let shift = Duration::from_secs(offset.unsigned_abs().into());
+    match offset < 0 {
+        true => time.checked_sub(shift),
+        false => time.checked_add(shift),
     }
+    .unwrap_or(time)
 }
 
 fn with_port(host: &str, port: u16) -> String {
@@ -188,7 +179,8 @@ fn short(time: SystemTime) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::{Duration, UNIX_EPOCH};
+    use std::io::Read;
+    use std::time::UNIX_EPOCH;
 
     #[test]
     fn formats() {
@@ -207,8 +199,8 @@ mod tests {
         };
         let pid = std::process::id();
         for (format, want) in [
-            ("", format!("<27>Feb 29 12:34:56 t[{pid}]: hello\n")),
-            ("rfc3164", format!("<27>Feb 29 12:34:56 h t[{pid}]: hello\n")),
+            ("", format!("<27>Feb 29 13:34:56 t[{pid}]: hello\n")),
+            ("rfc3164", format!("<27>Feb 29 13:34:56 h t[{pid}]: hello\n")),
             (
                 "rfc5424",
                 format!("<27>1 2024-02-29T12:34:56Z h t {pid} t - hello\n"),
@@ -220,7 +212,12 @@ mod tests {
         ] {
             let options = BTreeMap::from([("syslog-format".to_string(), format.to_string())]);
             let syslog = Syslog::new(&options, about.clone()).expect("made");
-            assert_eq!(syslog.message(&entry), want);
+            assert_eq!(
+                syslog
+                    .encoder
+                    .message(&entry, |time| time + Duration::from_secs(3600)),
+                want
+            );
         }
         let refused = |key: &str, value: &str| {
             let options = BTreeMap::from([(key.to_string(), value.to_string())]);
@@ -229,5 +226,28 @@ mod tests {
         assert_eq!(refused("syslog-address", "foo://x"), "unsupported scheme: 'foo'");
         assert_eq!(refused("syslog-facility", "nope"), "invalid syslog facility");
         assert_eq!(refused("syslog-format", "nope"), "Invalid syslog format");
+    }
+
+    #[test]
+    fn a_unix_stream_socket_is_detected() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("log");
+        let listener = std::os::unix::net::UnixListener::bind(&path).expect("a socket");
+        let server = std::thread::spawn(move || {
+            let mut text = String::new();
+            listener
+                .accept()
+                .expect("a client")
+                .0
+                .read_to_string(&mut text)
+                .expect("text");
+            text
+        });
+        let options = BTreeMap::from([("syslog-address".to_owned(), format!("unix://{}", path.display()))]);
+        let mut syslog = Syslog::new(&options, About::default()).expect("valid");
+        let entries = super::super::mock::entries(&["one", "two"]);
+        assert_eq!(syslog.send(&entries).expect("sent"), Sent::accepted(2));
+        drop(syslog);
+        assert_eq!(server.join().expect("received").lines().count(), 2);
     }
 }

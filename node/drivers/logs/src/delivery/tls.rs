@@ -1,7 +1,6 @@
 //! TLS towards a sink, on a blocking connection.
 
-use std::io;
-use std::net::TcpStream;
+use std::io::{self, Read, Write};
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
@@ -9,7 +8,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use shoal_api_tls as tls;
 
-use super::dial;
+use super::host_of;
 
 /// Whom to trust, as a driver's options say it. The files are read at the first connection.
 #[derive(Debug, Default)]
@@ -24,11 +23,13 @@ pub(super) struct Trust {
     pub config: OnceLock<Arc<ClientConfig>>,
 }
 
-pub(super) type Stream = StreamOwned<ClientConnection, TcpStream>;
-
 impl Trust {
-    /// `address` is `host:port`.
-    pub fn connect(&self, address: &str) -> io::Result<Stream> {
+    /// Completes the handshake on a connection to `address`, which is `host:port`.
+    pub fn handshake<S: Read + Write>(
+        &self,
+        address: &str,
+        mut socket: S,
+    ) -> io::Result<StreamOwned<ClientConnection, S>> {
         let config = match self.config.get() {
             Some(config) => config.clone(),
             None => {
@@ -36,12 +37,18 @@ impl Trust {
                 self.config.get_or_init(|| made).clone()
             }
         };
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let name = if self.name.is_empty() { host } else { &self.name };
-        let name = name.trim_start_matches('[').trim_end_matches(']').to_owned();
-        let name = ServerName::try_from(name).map_err(io::Error::other)?;
-        let session = ClientConnection::new(config, name).map_err(io::Error::other)?;
-        Ok(StreamOwned::new(session, dial(address)?))
+        let name = if self.name.is_empty() {
+            host_of(address)
+        } else {
+            &self.name
+        };
+        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+        let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
+        while session.is_handshaking() {
+            let failed = |error| io::Error::other(format!("TLS handshake with {address}: {error}"));
+            session.complete_io(&mut socket).map_err(failed)?;
+        }
+        Ok(StreamOwned::new(session, socket))
     }
 
     fn read(&self) -> io::Result<ClientConfig> {

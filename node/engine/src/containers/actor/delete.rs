@@ -41,7 +41,12 @@ impl Actor {
         }
         let (dir, run_dir) = (self.dir.clone(), self.run_dir.clone());
         let trash = self.services.directories.tmp.join(format!("gone-{id}"));
-        let cleared = tokio::task::spawn_blocking(move || clear(&dir, &run_dir, &trash)).await;
+        let (logs, record) = (self.services.logs.clone(), self.record.clone());
+        let cleared = tokio::task::spawn_blocking(move || {
+            logs.remove(&record, &dir);
+            clear(&dir, &run_dir, &trash)
+        })
+        .await;
         let failure = match cleared {
             Ok(Ok(())) => None,
             Ok(Err(e)) => Some(e.to_string()),

@@ -98,6 +98,7 @@ impl Actor {
     pub(super) fn drop_process(&mut self) {
         self.unwatched();
         self.process = None;
+        self.services.logs.end(&self.record.id);
         self.services.execs.table.container_ended(&self.record.id);
     }
 

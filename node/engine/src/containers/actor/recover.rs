@@ -11,6 +11,7 @@ impl Actor {
     pub(super) async fn recover(&mut self) {
         self.find().await;
         if self.process.is_none() {
+            self.services.logs.resume(&self.record, &self.dir);
             self.unwatched();
             self.publish();
         }
