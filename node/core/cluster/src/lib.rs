@@ -25,7 +25,7 @@ mod memory;
 pub mod mesh;
 mod network_entries;
 pub mod orchestrator;
-mod port_options;
+pub mod port_options;
 mod reaper;
 pub mod recovery;
 pub mod reports;

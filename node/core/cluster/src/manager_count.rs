@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The cluster's label that holds the number.
 pub const COUNT_LABEL: &str = "io.shoal.managers";
-/// A node whose label of this name is `false` is promoted by users only.
+/// A node whose label of this name is anything but `true` is promoted by users only.
 pub const PROMOTE_LABEL: &str = "io.shoal.promote";
 /// Longer than a reboot takes.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
@@ -51,7 +51,7 @@ pub fn next_change(view: &State, members: &dyn Members, now: Time) -> Option<Nod
                 .spec
                 .labels
                 .get(PROMOTE_LABEL)
-                .is_none_or(|value| value != "false")
+                .is_none_or(|value| value == "true")
             && node.description.feature_level() >= cluster.required_levels.of(Role::Manager)
     });
     let longest_up = candidates.iter().min_by_key(|node| node.status.since)?;

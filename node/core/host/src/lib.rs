@@ -2,7 +2,8 @@
 //! `caps`, `seccomp`, `users`, `subids`, `env`), how Docker's little languages read (`binds`, `ports`, `devices`, `cpuset`, `cdi`, `sizes`, `durations`, `signals`), how it is
 //! named and described (`names`, `status`, `ps`), how it is reached (`ipam`, `netplan`, `bridgeopts`, `dns`, `resolvconf`, `links`), what a cluster's task
 //! needs next (`taskstep`) and which container it becomes (`task`), where its image is taken from (`imagesource`), which images may go (`image_gc`), what an archive
-//! holds (`tarball`), what of a setting may be shown (`masked`).
+//! holds (`tarball`), what of a setting may be shown (`masked`), which labels are Shoal's own (`labels`), how a volume's options differ
+//! (`volume_options`).
 //!
 //! Every function here is pure: time, chance and the contents of files are arguments. Nothing here sees a clock, a
 //! file, a socket, a thread or a random number. `node/engine`, `node/agent` and the drivers' callers use it; it knows
@@ -22,6 +23,7 @@ pub mod health;
 pub mod image_gc;
 pub mod imagesource;
 pub mod ipam;
+pub mod labels;
 pub mod lifecycle;
 pub mod links;
 pub mod masked;
@@ -44,3 +46,4 @@ pub mod tarball;
 pub mod task;
 pub mod taskstep;
 pub mod users;
+pub mod volume_options;

@@ -84,6 +84,7 @@ pub fn merge(
             "option \"exec-opts\": control groups are made by the daemon itself, not by systemd".into(),
         );
     }
+    warnings.extend(shoal_node_core_host::labels::engine_warnings(&config.labels));
     Ok(Loaded {
         config,
         args: args.clone(),

@@ -114,7 +114,7 @@ impl Plugin {
         let status = answer.status().as_u16();
         let body = answer.into_body();
         if status != 200 {
-            let message = match serde_json::from_slice::<ErrorAnswer>(&body) {
+            let message = match decode::<ErrorAnswer>(&body) {
                 Ok(answer) if !answer.err.is_empty() => answer.err,
                 _ => String::from_utf8_lossy(&body[..body.len().min(4096)])
                     .trim()
@@ -126,8 +126,7 @@ impl Plugin {
                 message,
             });
         }
-        // Written by Go's encoder as a rule, for Go's decoder: `null` is an answer without a word.
-        shoal_api_types::decode(&body).map_err(|e| self.answer(method, e))
+        decode(&body).map_err(|e| self.answer(method, e))
     }
 
     async fn send(&self, method: &str, body: Bytes, again: bool) -> Result<http::Response<Bytes>> {
@@ -167,4 +166,15 @@ impl Plugin {
             why: why.to_string(),
         }
     }
+}
+
+/// Reads a body as Go's decoder does, which plugins are written for: only the first JSON value counts, and `null` is an empty
+/// response.
+fn decode<A: DeserializeOwned>(body: &[u8]) -> serde_json::Result<A> {
+    let mut values = serde_json::Deserializer::from_slice(body).into_iter::<serde::de::IgnoredAny>();
+    let end = match values.next() {
+        Some(Ok(_)) => values.byte_offset(),
+        _ => body.len(),
+    };
+    shoal_api_types::decode(&body[..end])
 }

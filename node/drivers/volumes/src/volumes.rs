@@ -33,6 +33,8 @@ pub struct Volume {
     pub options: BTreeMap<String, String>,
     /// What containers see: `…/volumes/<name>/_data`.
     pub mountpoint: PathBuf,
+    /// False for a volume of an earlier build, which services may be using with other options than it has.
+    pub checks_options: bool,
 }
 
 /// What stands in `volume.json`.
@@ -43,6 +45,7 @@ struct Record {
     created_at: String,
     labels: BTreeMap<String, String>,
     options: BTreeMap<String, String>,
+    checks_options: bool,
 }
 
 /// A cheap handle.
@@ -122,6 +125,7 @@ impl Volumes {
             created_at,
             labels,
             options,
+            checks_options: true,
         };
         let draft = self.root.join(format!("{UNFINISHED}new-{name}"));
         let made = self.make(&draft, &record).and_then(|()| {
@@ -279,6 +283,7 @@ impl Volumes {
             created_at: record.created_at,
             labels: record.labels,
             options: record.options,
+            checks_options: record.checks_options,
             mountpoint: self.root.join(name).join("_data"),
         }
     }

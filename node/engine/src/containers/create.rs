@@ -17,7 +17,7 @@ use shoal_api_backend::CreateContainer;
 use shoal_api_types::container::{CreateRequest, CreateResponse, HostConfig};
 use shoal_api_types::image::OciPlatform;
 use shoal_api_types::network::EndpointSettings;
-use shoal_node_core_host::{binds, names, signals};
+use shoal_node_core_host::{binds, labels, names, signals};
 use shoal_node_drivers_images::{Image, Images};
 use shoal_node_drivers_runtime::quota::Quotas;
 use std::collections::BTreeMap;
@@ -107,6 +107,11 @@ impl Creator {
         let legacy = mode == "bridge" && networks.contains_key("bridge");
         self.name_links(&mut host_config, legacy)?;
         let stop_signal = signals::number(&config.stop_signal).unwrap_or(15);
+        match of_task {
+            true => self.volumes.check_task_mounts(&host_config.mounts).await?,
+            // Only warnings: labels also come from images, which the user may be unable to change.
+            false => warnings.extend(labels::container_warnings(&config, &host_config)),
+        }
         let resolved = mounts::resolve(self, id, &config, &host_config).await?;
         let record = Record {
             id: id.into(),

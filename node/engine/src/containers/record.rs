@@ -87,9 +87,6 @@ pub struct HealthRun {
     pub log: VecDeque<HealthcheckResult>,
 }
 
-/// `--label` or `--annotation` of this name and `true`: restart the container when its health check fails.
-pub const RESTART_UNHEALTHY: &str = "shoal.restart-unhealthy";
-
 const CONFIG: &str = "config.json";
 const STATE: &str = "state.json";
 pub const EXIT: &str = "exit.json";
@@ -101,7 +98,7 @@ impl Record {
             policy: Policy::parse(&policy.name, policy.maximum_retry_count).unwrap_or_default(),
             auto_remove: self.host.auto_remove,
             stop_signal: self.stop_signal,
-            restart_unhealthy: self.asks_for(RESTART_UNHEALTHY),
+            restart_unhealthy: self.asks_for(shoal_node_core_host::labels::RESTART_UNHEALTHY),
         }
     }
 

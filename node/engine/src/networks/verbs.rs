@@ -11,6 +11,7 @@ use async_trait::async_trait;
 use shoal_api_backend as api;
 use shoal_api_types::network::*;
 use shoal_api_types::{Filters, Slice};
+use shoal_node_core_host::labels::{self, Place};
 use shoal_node_drivers_network::Until;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -142,6 +143,12 @@ impl api::Networks for Networks {
         if name.is_empty() {
             return Err(invalid("invalid name: name is empty"));
         }
+        labels::check(
+            Place::Network,
+            &request.labels.clone().into_map(),
+            &BTreeMap::new(),
+        )
+        .map_err(invalid)?;
         if name.contains('/') {
             return Err(invalid(format!("invalid network name: {name:?}")));
         }

@@ -23,11 +23,12 @@ const SHORT: Call = Call {
     limit: Duration::from_secs(60),
     again: true,
 };
-/// To be listed or shown a volume does not wait for a plugin that is gone.
+/// A request that does not wait for a plugin that is gone.
 const LOOK: Call = Call {
-    limit: Duration::from_secs(10),
     again: false,
+    ..SHORT
 };
+const REMOVE: Call = Call { again: false, ..LONG };
 
 /// How long somebody who wants to make or use a volume waits for a plugin that is not there: it may be about to start.
 const SOON: Duration = Duration::from_secs(5);
@@ -41,6 +42,8 @@ pub struct Known {
     pub driver: String,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
+    /// Whether a task that asks for other options is refused. Set when this node has created the volume with `options`.
+    pub checks_options: bool,
 }
 
 /// What the plugin says of one.
@@ -104,7 +107,7 @@ impl Foreign {
     pub async fn lookup(&self, name: &str) -> Result<Option<Known>> {
         if let Some(known) = self.get(name) {
             let lost = match self.plugin(&known.driver).await {
-                Ok(plugin) => has(&plugin, name).await == Some(false),
+                Ok(plugin) => matches!(get(&plugin, name).await, Ok(None)),
                 Err(_) => false,
             };
             if !lost {
@@ -112,16 +115,21 @@ impl Foreign {
             }
             self.change(|all| all.remove(name))?;
         }
+        let mut timed_out = None;
         for plugin in self.plugins.all(INTERFACE).await {
-            if has(&plugin, name).await == Some(true) {
-                let driver = plugin.name().to_owned();
-                return Ok(Some(Known {
-                    driver,
-                    ..Known::default()
-                }));
+            match get(&plugin, name).await {
+                Ok(Some(_)) => {
+                    return Ok(Some(Known {
+                        driver: plugin.name().to_owned(),
+                        ..Known::default()
+                    }));
+                }
+                Err(error @ plugins::Error::TimedOut { .. }) => timed_out = Some(error),
+                Ok(None) | Err(_) => {}
             }
         }
-        Ok(None)
+        // "No such volume" would make a forced removal succeed.
+        timed_out.map_or(Ok(None), |error| Err(system(format!("get {name}: {error}"))))
     }
 
     /// From now on one of ours.
@@ -148,24 +156,25 @@ impl Foreign {
     }
 
     /// The plugin makes it unless it has it; then it is written down.
-    pub async fn create(&self, name: &str, known: Known) -> Result<()> {
+    pub async fn create(&self, name: &str, mut known: Known) -> Result<()> {
         let plugin = self.plugin(&known.driver).await?;
-        let look = serde_json::json!({"Name": name});
-        let there = ask(&plugin, "Get", &look, LOOK).await.is_ok();
-        if !there {
+        if !matches!(get(&plugin, name).await, Ok(Some(_))) {
             let request = serde_json::json!({"Name": name, "Opts": known.options});
             ask(&plugin, "Create", &request, LONG).await?;
+            known.checks_options = true;
         }
         self.change(|all| all.insert(name.into(), known))
     }
 
+    /// Succeeds only if the plugin has removed it. The caller has looked it up, so one that the plugin has lost is forgotten.
     pub async fn remove(&self, name: &str, driver: &str) -> Result<()> {
         let plugin = self.plugin(driver).await?;
-        let which = serde_json::json!({"Name": name});
-        // One that the plugin has lost needs no removing.
-        if ask(&plugin, "Get", &which, LOOK).await.is_ok() {
-            ask(&plugin, "Remove", &which, LONG).await?;
-        }
+        ask(&plugin, "Remove", &serde_json::json!({"Name": name}), REMOVE).await?;
+        self.forget(name)
+    }
+
+    /// Deletes our record of it, whatever the plugin has.
+    pub fn forget(&self, name: &str) -> Result<()> {
         self.change(|all| all.remove(name))
     }
 
@@ -192,33 +201,41 @@ impl Foreign {
     /// What the plugin says of it; `None` if it does not answer or does not know it.
     pub async fn look(&self, name: &str, driver: &str) -> Option<Seen> {
         let plugin = self.plugin(driver).await.ok()?;
-        let which = serde_json::json!({"Name": name});
-        ask(&plugin, "Get", &which, LOOK).await.ok()?.volume
+        get(&plugin, name).await.ok()?
     }
 
-    /// What each plugin that is in use keeps, of ours or not.
-    pub async fn list(&self) -> Vec<(String, Seen)> {
-        let mut drivers = self.drivers();
+    /// The volumes of every installed plugin, ours or not, and a warning for each plugin that could not list its own.
+    pub async fn list(&self) -> (Vec<(String, Seen)>, Vec<String>) {
+        let mut drivers = self.installed().await;
         drivers.extend(self.known.lock().values().map(|known| known.driver.clone()));
         drivers.sort();
         drivers.dedup();
-        let mut out = Vec::new();
-        for driver in drivers {
-            let listed = async {
-                let plugin = self.plugin(&driver).await?;
-                ask(&plugin, "List", &serde_json::json!({}), LOOK).await
-            };
-            match listed.await {
-                Ok(answer) => {
-                    let volumes = answer.volumes.unwrap_or_default();
-                    out.extend(volumes.into_iter().map(|seen| (driver.clone(), seen)));
-                }
+        let lists = drivers.iter().map(|driver| async move {
+            let plugin = self.plugin(driver).await?;
+            ask(&plugin, "List", &serde_json::json!({}), LOOK).await
+        });
+        let lists = futures_util::future::join_all(lists).await;
+        let (mut volumes, mut warnings) = (Vec::new(), Vec::new());
+        for (driver, list) in drivers.iter().zip(lists) {
+            match list {
+                Ok(answer) => volumes.extend(
+                    answer
+                        .volumes
+                        .into_iter()
+                        .flatten()
+                        .map(|seen| (driver.clone(), seen)),
+                ),
                 Err(error) => {
-                    tracing::warn!(driver, error = error.message, "a plugin cannot list its volumes")
+                    tracing::warn!(
+                        driver,
+                        error = error.message,
+                        "could not list the volumes of a plugin"
+                    );
+                    warnings.push(format!("list {driver}: {}", error.message));
                 }
             }
         }
-        out
+        (volumes, warnings)
     }
 
     /// `local` or `global`.
@@ -260,14 +277,17 @@ impl Foreign {
     }
 }
 
-/// Whether the plugin has a volume; None if it does not say.
-async fn has(plugin: &Plugin, name: &str) -> Option<bool> {
+/// `None` if the plugin says that it has no such volume. The protocol has no code for that: any `Err` counts, and so does a
+/// response without `Volume`.
+async fn get(plugin: &Plugin, name: &str) -> plugins::Result<Option<Seen>> {
     let method = format!("{INTERFACE}.Get");
     let which = serde_json::json!({"Name": name});
     match plugin.call::<_, Answer>(&method, &which, LOOK).await {
-        Ok(answer) => Some(answer.volume.is_some() && answer.err.is_none_or(|why| why.is_empty())),
-        Err(plugins::Error::Refused { .. }) => Some(false),
-        Err(_) => None,
+        Ok(answer) => Ok(answer
+            .volume
+            .filter(|_| answer.err.is_none_or(|why| why.is_empty()))),
+        Err(plugins::Error::Refused { .. }) => Ok(None),
+        Err(error) => Err(error),
     }
 }
 

@@ -3,6 +3,7 @@
 mod foreign;
 mod mounted;
 mod table;
+mod task_options;
 mod verbs;
 mod view;
 

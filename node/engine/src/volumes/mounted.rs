@@ -9,6 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
+/// How long a plugin that hangs may delay the daemon's start, for each volume.
+const RECOVERY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+
 /// Who uses which volume now. One change at a time for each volume: a plugin may be slow.
 #[derive(Clone, Default)]
 pub struct Users {
@@ -126,8 +129,9 @@ impl VolumeTable {
         for name in volumes(record) {
             let place = match self.foreign().get(&name) {
                 Some(known) => {
-                    let seen = self.foreign().look(&name, &known.driver).await;
-                    seen.map(|seen| seen.mountpoint.into())
+                    let seen =
+                        tokio::time::timeout(RECOVERY_TIMEOUT, self.foreign().look(&name, &known.driver));
+                    seen.await.ok().flatten().map(|seen| seen.mountpoint.into())
                 }
                 None if self.driver().is_mount(&name) => Some(self.path(&name)),
                 None => continue,

@@ -48,6 +48,8 @@ pub struct Volume {
     pub options: BTreeMap<String, String>,
     /// Empty where only a plugin knows.
     pub mountpoint: String,
+    /// Whether a task that asks for other options is refused.
+    pub checks_options: bool,
 }
 
 impl From<shoal_node_drivers_volumes::Volume> for Volume {
@@ -59,6 +61,7 @@ impl From<shoal_node_drivers_volumes::Volume> for Volume {
             created_at: volume.created_at,
             labels: volume.labels,
             options: volume.options,
+            checks_options: volume.checks_options,
         }
     }
 }
@@ -188,6 +191,7 @@ impl VolumeTable {
                 driver: request.driver,
                 labels: request.labels,
                 options: request.options,
+                checks_options: false,
             };
             let made = self.foreign.create(name, known.clone()).await;
             made.map_err(|e| Error::new(e.class, format!("create {name}: {}", e.message)))?;
@@ -232,12 +236,16 @@ impl VolumeTable {
 
     /// Removes it unless somebody other than `except` uses it.
     pub async fn remove_unused(&self, name: &str, except: &str) -> Result<()> {
+        let unused = || match self.users_of(name, except) {
+            users if users.is_empty() => Ok(()),
+            users => Err(volume_in_use_error(name, &users.join(", "))),
+        };
+        unused()?;
+        // Not under the lock: a plugin may take a minute to answer.
+        let found = self.find(name).await?;
         let _turn = self.changing.lock().await;
-        let users = self.users_of(name, except);
-        if !users.is_empty() {
-            return Err(volume_in_use_error(name, &users.join(", ")));
-        }
-        let volume = self.find(name).await?;
+        unused()?;
+        let volume = self.get(name).unwrap_or(found);
         if volume.driver == LOCAL {
             let (driver, owned) = (self.driver.clone(), name.to_string());
             blocking(move || driver.remove(&owned).map_err(error)).await?;
@@ -360,6 +368,7 @@ fn foreign(name: &str, known: Known) -> Volume {
         labels: known.labels,
         options: known.options,
         mountpoint: String::new(),
+        checks_options: known.checks_options,
     }
 }
 

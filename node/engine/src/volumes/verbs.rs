@@ -10,6 +10,7 @@ use async_trait::async_trait;
 use shoal_api_backend as api;
 use shoal_api_types::volume::*;
 use shoal_api_types::{Dict, Filters, Slice};
+use shoal_node_core_host::labels::{self, Place};
 use std::collections::BTreeMap;
 
 #[derive(Clone)]
@@ -93,14 +94,20 @@ impl Volumes {
         out
     }
 
-    /// What plugins keep: ours, and what else they list.
-    async fn others(&self, ours: &[&table::Volume]) -> Vec<Volume> {
-        let listed = self.table.foreign().list().await;
+    /// What plugins keep: ours, and what else they list. With warnings for the client.
+    async fn others(&self, ours: &[&table::Volume]) -> (Vec<Volume>, Vec<String>) {
+        let (listed, mut warnings) = self.table.foreign().list().await;
         let mut scopes: BTreeMap<String, String> = BTreeMap::new();
         let mut out: Vec<Volume> = ours.iter().map(|v| self.show(v)).collect();
         for (driver, seen) in listed {
             match out.iter_mut().find(|v| v.name == seen.name && v.driver == driver) {
                 Some(shown) => complete(shown, seen),
+                None if self.table.get(&seen.name).is_ok() => {
+                    warnings.push(format!(
+                        "volume {} of driver {driver} is hidden by another of that name",
+                        seen.name
+                    ));
+                }
                 None => {
                     let mut shown = Volume {
                         name: seen.name.clone(),
@@ -120,7 +127,7 @@ impl Volumes {
             }
             shown.scope = scopes[&shown.driver].clone();
         }
-        out
+        (out, warnings)
     }
 }
 
@@ -154,13 +161,12 @@ impl api::Volumes for Volumes {
         let ours = self.table.list();
         let (local, others): (Vec<_>, Vec<_>) = ours.iter().partition(|v| v.driver == LOCAL);
         let mut volumes: Vec<Volume> = local.into_iter().map(|v| self.show(v)).collect();
-        if !others.is_empty() || !self.table.foreign().drivers().is_empty() {
-            volumes.extend(self.others(&others).await);
-        }
+        let (others, warnings) = self.others(&others).await;
+        volumes.extend(others);
         volumes.retain(passes);
         Ok(VolumeListResponse {
             volumes,
-            warnings: Slice::nil(),
+            warnings: Slice((!warnings.is_empty()).then_some(warnings)),
         })
     }
 
@@ -177,6 +183,12 @@ impl api::Volumes for Volumes {
             }
             name => name.to_string(),
         };
+        let stored = self
+            .table
+            .get(&name)
+            .map(|volume| volume.labels)
+            .unwrap_or_default();
+        labels::check(Place::Volume, &labels, &stored).map_err(invalid)?;
         let wanted = VolumeRequest {
             driver: request.driver,
             labels,
@@ -192,7 +204,17 @@ impl api::Volumes for Volumes {
 
     async fn remove(&self, name: &str, force: bool) -> Result<()> {
         match self.table.remove_unused(name, "").await {
-            Err(e) if force && e.class == api::Class::NotFound => Ok(()),
+            Err(e) if force && e.class != api::Class::Conflict => {
+                // As in Docker, force is the way to get rid of a volume whose plugin is gone or broken.
+                if self.table.foreign().get(name).is_some() {
+                    self.table.foreign().forget(name)?;
+                }
+                if e.class == api::Class::NotFound {
+                    Ok(())
+                } else {
+                    Err(e)
+                }
+            }
             done => done,
         }
     }

@@ -64,6 +64,7 @@ impl ClusterSettings for Control {
             labels: request.labels.into_map(),
             expires: request.ttl.map(|ttl| now().after(Duration::from_nanos(ttl))),
         };
+        super::labels::check(super::labels::Place::Node, &claims.labels)?;
         let feature = "a join token with labels or an expiry";
         require(&self.manager.ledger, Scope::Managers, FeatureLevel::V1, feature).await?;
         match Token::derive(&self.cluster().await?.tokens, role, &claims) {

@@ -5,12 +5,14 @@ mod attachments;
 mod cluster;
 pub(crate) mod convert;
 mod examine;
+mod labels;
 mod logs;
 mod networks;
 mod node;
 mod secrets_and_configs;
 mod service;
 mod task;
+mod volume_options;
 
 use crate::manager::Manager;
 use shoal_api_backend::{ControlPlane, Error, Result};

@@ -66,6 +66,7 @@ impl ClusterNetworks for Control {
 
     async fn create_network(&self, request: NetworkCreateRequest) -> Result<NetworkCreateResponse> {
         let (spec, subnets) = convert::spec_from(&request)?;
+        super::labels::check(super::labels::Place::Network, &spec.annotations.labels)?;
         let name = spec.annotations.name.clone();
         if PREDEFINED.contains(&name.as_str()) {
             return Err(Error::forbidden(format!(

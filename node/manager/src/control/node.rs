@@ -43,6 +43,7 @@ impl Nodes for Control {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;
         let mut spec = convert::spec_from(&spec)?;
+        super::labels::check_change(super::labels::Place::Node, &spec.labels, &node.spec.labels)?;
         if spec.role == Role::Worker && node.spec.role == Role::Manager {
             let members = Members(self.manager.ledger.consensus().members());
             roles::may_demote(&state, &members, &node).map_err(error::precondition)?;

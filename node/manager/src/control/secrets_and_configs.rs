@@ -2,6 +2,7 @@
 
 use super::convert::service::invalid_argument;
 use super::convert::{annotations_from, secrets_and_configs as convert};
+use super::labels::{self, Place};
 use super::{Control, known_filters, label, only};
 use crate::error;
 use crate::ids::Ids;
@@ -40,6 +41,7 @@ macro_rules! secrets_and_configs {
                 let spec = convert::$from(&spec)?;
                 validate::object_name(&spec.annotations.name)
                     .map_err(|e| invalid_argument(&e.to_string()))?;
+                labels::check(Place::$Object, &spec.annotations.labels)?;
                 let id = $Id::draw(&mut Ids);
                 let object = $Object {
                     id: id.clone(),
@@ -62,6 +64,8 @@ macro_rules! secrets_and_configs {
                 } else {
                     given.spec = convert::$from(&spec)?;
                 }
+                let stored = &known.spec.annotations.labels;
+                labels::check_change(Place::$Object, &given.spec.annotations.labels, stored)?;
                 given.id = $Id::draw(&mut Ids);
                 let same_data = given.spec.data == known.spec.data;
                 let writes = update(&state, known, version, given, same_data)?;

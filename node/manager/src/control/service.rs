@@ -1,7 +1,7 @@
 //! `/services`.
 
 use super::convert::service::{self as convert, invalid_argument};
-use super::{Control, known_filters, label, only};
+use super::{Control, known_filters, label, labels, only};
 use crate::error;
 use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
@@ -54,7 +54,7 @@ impl Services for Control {
         self.manager.ledger.decide_and_write(decide).await?;
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
-            warnings: Slice::nil(),
+            warnings: labels::service_warnings(&spec, None),
         })
     }
 
@@ -64,10 +64,14 @@ impl Services for Control {
         options: UpdateService,
         spec: api::ServiceSpec,
     ) -> Result<api::ServiceUpdateResponse> {
+        let old = find_service(&self.manager.ledger.state(), id).ok();
         let decide = |state| self.change(state, id, &options, spec.clone());
         self.manager.ledger.decide_and_write(decide).await?;
         Ok(api::ServiceUpdateResponse {
-            warnings: Slice::nil(),
+            warnings: match options.rollback.as_str() {
+                "previous" => Slice::nil(),
+                _ => labels::service_warnings(&spec, old.as_ref().map(|old| &old.spec)),
+            },
         })
     }
 
@@ -124,6 +128,7 @@ impl Control {
                 endpoint(&state, &service.id, &spec, &service.endpoint)?;
                 validate::change(&service, &spec)
                     .map_err(|e| error::rpc(shoal_api_backend::Class::NotImplemented, "Unimplemented", e))?;
+                super::volume_options::check(&state, &service, &spec)?;
                 convert::carry_over(&service.spec, &mut spec);
                 runs_anew(&service.spec, &mut spec);
                 // After this write the leader would take an earlier version for the user's choice.
@@ -201,7 +206,8 @@ fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
 }
 
 async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
-    validate::service(spec).map_err(|e| invalid_argument(&e.to_string()))?;
+    let new_labels = labels::check_service(spec, old)?;
+    validate::service(&new_labels).map_err(|e| invalid_argument(&e.to_string()))?;
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
         old.task_template == spec.task_template && old.endpoint_spec == spec.endpoint_spec

@@ -25,7 +25,7 @@ pub fn welcome(state: &State, grace: Duration) -> Welcome {
         managers: state.managers().count() as u64,
         heartbeat_ms: u64::try_from(spec.heartbeat_period / 1_000_000).unwrap_or(1000),
         grace_ms: u64::try_from(grace.as_millis()).unwrap_or(u64::MAX),
-        worker_forwarding: spec.worker_forwarding,
+        worker_forwarding: shoal_node_core_host::labels::worker_forwarding(&spec.annotations.labels),
     }
 }
 

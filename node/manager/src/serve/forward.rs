@@ -53,7 +53,7 @@ pub(super) fn may_forward(caller: &Identity, manager: &Manager, relayed: bool) -
             .ledger
             .state()
             .cluster()
-            .is_some_and(|c| c.spec.worker_forwarding)
+            .is_some_and(|c| shoal_node_core_host::labels::worker_forwarding(&c.spec.annotations.labels))
     };
     match caller.role {
         Role::Worker if relayed || !allowed() => Err(Status::permission_denied(

@@ -6,6 +6,7 @@ use crate::SwarmError;
 use crate::control::convert::cluster::info;
 use shoal_api_types::Slice;
 use shoal_api_types::swarm as api;
+use shoal_node_core_host::labels::{self, Place};
 
 impl Swarm {
     /// The `Swarm` header of `_ping`: `inactive`, `error`, `locked`, `active/manager` or `active/worker`. Asked for every request,
@@ -66,6 +67,13 @@ fn of(membership: &Membership) -> api::Info {
         shown.managers = count(managers.len());
         shown.remote_managers = peers(managers);
         shown.cluster = state.cluster().map(|c| info(c));
+        for problem in state
+            .cluster()
+            .iter()
+            .flat_map(|c| labels::problems(Place::Swarm, &c.spec.annotations.labels))
+        {
+            shown.warnings.push(format!("WARNING: {}", problem.message));
+        }
         if state.cluster().is_none() {
             // A manager that has not heard from the others since it was started.
             shown.local_node_state = "pending".to_owned();

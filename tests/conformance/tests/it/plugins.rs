@@ -38,9 +38,11 @@ impl Plugin {
             sockets.join(format!("{name}.sock")),
             outside.join("tmp").join(&name),
         );
-        let process = Command::new("python3")
+        let process = e
+            .command_of("python3")
             .args(["-c", PLUGIN])
             .args([&socket, &root, &PathBuf::from("/tmp").join(&name)])
+            .arg(if e.is_reference() { "public" } else { "private" })
             .stdin(Stdio::piped())
             .spawn()
             .expect("python3");
@@ -56,6 +58,22 @@ impl Plugin {
             root,
             stays: e.is_reference(),
         }
+    }
+
+    /// Sends a request as another host would.
+    fn call(&self, method: &str, volume: &str) {
+        shoal_tests_harness::run_ok(
+            Command::new("curl")
+                .args([
+                    "-sS",
+                    "--fail",
+                    "-d",
+                    &json!({"Name": volume}).to_string(),
+                    "--unix-socket",
+                ])
+                .arg(format!("/run/docker/plugins/{}.sock", self.name))
+                .arg(format!("http://plugin/VolumeDriver.{method}")),
+        );
     }
 
     fn asked(&self, method: &str) -> usize {
@@ -219,26 +237,7 @@ fn volumes_of_a_shared_storage_are_found_by_name() {
     let e = Engine::start();
     let plugin = Plugin::start(&e, "shared");
     let name = e.name("data");
-    // As another host does it.
-    let far = |method: &str| {
-        let answer = Command::new("curl")
-            .args([
-                "-sS",
-                "--fail",
-                "-d",
-                &json!({"Name": name}).to_string(),
-                "--unix-socket",
-            ])
-            .arg(format!("/run/docker/plugins/{}.sock", plugin.name))
-            .arg(format!("http://plugin/VolumeDriver.{method}"))
-            .output()
-            .expect("curl");
-        assert!(
-            answer.status.success(),
-            "{}",
-            String::from_utf8_lossy(&answer.stderr)
-        );
-    };
+    let far = |method: &str| plugin.call(method, &name);
     if e.is_reference() {
         return;
     }
@@ -287,4 +286,55 @@ fn a_daemon_that_was_killed_knows_its_plugins_volumes_again() {
     }
     assert_eq!((plugin.asked("Mount"), plugin.asked("Unmount")), (1, 1));
     e.ok(&["volume", "rm", &name]);
+}
+
+#[test]
+fn a_fresh_node_lists_the_volumes_of_its_plugins() {
+    let e = Engine::start();
+    if e.is_reference() {
+        return;
+    }
+    let plugin = Plugin::start(&e, "fresh");
+    plugin.call("Create", "made-elsewhere");
+    assert_eq!(e.ok(&["volume", "ls", "-q"]), "made-elsewhere");
+}
+
+#[test]
+fn unusual_responses_to_get_do_not_skip_create() {
+    let e = Engine::start();
+    if e.is_reference() {
+        return;
+    }
+    let plugin = Plugin::start(&e, "odd");
+    e.ok(&["volume", "create", "-d", &plugin.name, "v-terse"]);
+    assert_eq!(plugin.asked("Create"), 1, "a response without Volume");
+    e.ok(&["volume", "create", "-d", &plugin.name, "v-trailing"]);
+    plugin.call("Remove", "v-trailing");
+    e.ok(&["volume", "create", "-d", &plugin.name, "v-trailing"]);
+    assert_eq!(plugin.asked("Create"), 3, "a response with two JSON values");
+}
+
+#[test]
+fn a_removal_succeeds_only_if_the_plugin_removes() {
+    let e = Engine::start();
+    if e.is_reference() {
+        return;
+    }
+    let mut plugin = Plugin::start(&e, "slow");
+    e.ok(&["volume", "create", "-d", &plugin.name, "kept"]);
+    e.ok(&["volume", "create", "-d", &plugin.name, "-o", "slow=1", "slow"]);
+    e.ok(&["volume", "rm", "slow"]);
+    assert_eq!(plugin.asked("Remove"), 1);
+
+    // A plugin that crashed leaves its socket.
+    plugin.process.kill().expect("killed");
+    plugin.process.wait().expect("ended");
+    let (code, _, error) = e.code(&["volume", "rm", "kept"]);
+    std::fs::remove_file(format!("/run/docker/plugins/{}.sock", plugin.name)).expect("the socket");
+    std::fs::remove_file(plugin.root.with_extension("log")).expect("the log");
+    std::fs::remove_dir_all(&plugin.root).expect("the volumes");
+    assert!(code != 0 && error.contains("cannot reach plugin"), "{error}");
+    assert_eq!(e.ok(&["volume", "ls", "-q"]), "kept");
+    e.ok(&["volume", "rm", "--force", "kept"]);
+    assert_eq!(e.ok(&["volume", "ls", "-q"]), "");
 }

@@ -1,6 +1,6 @@
-# A volume plugin for tests: python3 -c ... SOCKET ROOT ROOT-AS-THE-ENGINE-SEES-IT; ends, and leaves nothing, with its input
-import http.server,json,os,shutil,socketserver,sys,threading
-sock,root,shown=sys.argv[1:4]
+# A volume plugin for tests: python3 -c ... SOCKET ROOT ROOT-AS-THE-ENGINE-SEES-IT private|public; ends, and leaves nothing, with its input
+import http.server,json,os,shutil,socket,socketserver,struct,sys,threading,time
+sock,root,shown,scope=sys.argv[1:5]
 os.makedirs(root,exist_ok=True)
 vols={}; log=open(root+".log","a",buffering=1)
 class H(http.server.BaseHTTPRequestHandler):
@@ -17,13 +17,18 @@ class H(http.server.BaseHTTPRequestHandler):
         else: b=s.rfile.read(int(s.headers.get("Content-Length") or 0))
         q=json.loads(b or b"{}"); m=s.path[1:]; n=q.get("Name"); a={"Err":""}
         log.write(m+" "+json.dumps(q,sort_keys=True)+"\n")
-        if m=="Plugin.Activate": a={"Implements":["VolumeDriver"]}
+        if m=="VolumeDriver.Get" and vols.get(n,{}).pop("slow",None): time.sleep(11)
+        if m=="Plugin.Activate":
+            # The daemons of all tests find this socket. A private plugin serves only the one in its network namespace.
+            pid=struct.unpack("3i",s.connection.getsockopt(socket.SOL_SOCKET,socket.SO_PEERCRED,12))[0]
+            ours=scope=="public" or os.path.samefile(f"/proc/{pid}/ns/net","/proc/self/ns/net")
+            a={"Implements":["VolumeDriver"] if ours else []}
         elif m=="VolumeDriver.Capabilities": a={"Capabilities":{"Scope":"global"}}
         elif m=="VolumeDriver.Create":
             if (q.get("Opts") or {}).get("fail"): a={"Err":"told to fail"}
             else: vols[n]=q.get("Opts") or {}; os.makedirs(f"{root}/{n}",exist_ok=True)
         elif m=="VolumeDriver.List": a={"Volumes":[{"Name":v,"Mountpoint":f"{shown}/{v}"} for v in vols],"Err":""}
-        elif n not in vols: a={"Err":"no such volume"}
+        elif n not in vols: a={} if n.endswith("-terse") else {"Err":"no such volume"}
         elif m=="VolumeDriver.Remove":
             if vols[n].pop("sticky",None): a={"Err":"cannot let go"}
             else: vols.pop(n)
@@ -31,7 +36,7 @@ class H(http.server.BaseHTTPRequestHandler):
             a={"Mountpoint":f"{shown}/{n}","Err":""}
             if m.endswith("Mount") and vols[n].get("nomount"): a={"Err":"will not mount"}
         elif m=="VolumeDriver.Get": a={"Volume":{"Name":n,"Mountpoint":f"{shown}/{n}","Status":{"hello":"world"},"CreatedAt":"2020-01-02T03:04:05Z"},"Err":""}
-        d=json.dumps(a).encode(); s.send_response(200); s.send_header("Content-Type","application/json"); s.send_header("Content-Length",str(len(d))); s.end_headers(); s.wfile.write(d)
+        d=json.dumps(a).encode()+(b"\n{}" if str(n).endswith("-trailing") else b""); s.send_response(200); s.send_header("Content-Type","application/json"); s.send_header("Content-Length",str(len(d))); s.end_headers(); s.wfile.write(d)
 class S(socketserver.ThreadingMixIn,socketserver.UnixStreamServer): daemon_threads=True
 try: os.unlink(sock)
 except OSError: pass

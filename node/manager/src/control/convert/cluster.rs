@@ -5,7 +5,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
-use shoal_node_core_cluster::{manager_count, mesh};
+use shoal_node_core_cluster::manager_count;
+use shoal_node_core_host::labels::{self, Place};
 use shoal_node_drivers_certs::{LEAF_VALIDITY_MIN, Root};
 use shoal_raft_objects::cluster::ExternalCa;
 use shoal_raft_objects::{Cluster, ClusterSpec};
@@ -35,9 +36,6 @@ pub fn tls_info(trusted_pem: &str, issuer_subject: &[u8], issuer_public_key: &[u
         cert_issuer_public_key: STANDARD.encode(issuer_public_key),
     }
 }
-
-/// What says whether workers may forward: a label, so that the stock CLI can set it.
-pub const FORWARDING_LABEL: &str = "io.shoal.worker-forwarding";
 
 pub fn spec(spec: &ClusterSpec) -> api::Spec {
     api::Spec {
@@ -80,10 +78,9 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
     if !given.annotations.labels.is_nil() {
         spec.annotations.labels = given.annotations.labels.clone().into_map();
     }
-    spec.worker_forwarding = !matches!(
-        spec.annotations.labels.get(FORWARDING_LABEL).map(String::as_str),
-        Some("false" | "off" | "0")
-    );
+    labels::check(Place::Swarm, &spec.annotations.labels, &base.annotations.labels)
+        .map_err(Error::invalid)?;
+    spec.worker_forwarding = labels::worker_forwarding(&spec.annotations.labels);
     if let Some(limit) = given.orchestration.task_history_retention_limit {
         spec.task_history_limit = limit;
     }
@@ -140,8 +137,6 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
         spec.task_log_driver = Some(super::as_stored(driver)?);
     }
     spec.autolock = given.encryption_config.auto_lock_managers;
-    manager_count::wanted(&spec).map_err(|e| Error::invalid(e.to_string()))?;
-    mesh::limit(&spec).map_err(|e| Error::invalid(e.to_string()))?;
     Ok(spec)
 }
 
