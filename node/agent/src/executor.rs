@@ -90,7 +90,14 @@ pub trait Executor: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Compares the host with what was applied last. Answers what differs, in words.
+    /// Returns the prepared container of a task that may take long to count as running. It is reported with the state
+    /// `starting`, so that the task's names resolve meanwhile.
+    async fn starting_container(&self, task: &Task) -> Option<ContainerStatus> {
+        let _ = task;
+        None
+    }
+
+    /// Compares the host with what was applied last, and probes the paths to other nodes. Answers what is wrong, in words.
     async fn examine(&self) -> Result<Vec<String>, TaskError> {
         Ok(Vec::new())
     }

@@ -71,7 +71,11 @@ impl Runner {
             let step = taskstep::step(state, wanted.desired(), wanted.assigned);
             let reported = step.report.is_some();
             if let Some(report) = step.report {
-                self.say(&wanted.task, report, None, None);
+                let container = match report.state {
+                    TaskState::Starting => self.shared.executor.starting_container(&wanted.task).await,
+                    _ => None,
+                };
+                self.say(&wanted.task, report, container, None);
             }
             if step.act == Act::Rest {
                 if !reported && self.wanted.changed().await.is_err() {

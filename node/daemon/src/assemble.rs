@@ -257,6 +257,8 @@ fn engine_config(config: &Config) -> Result<EngineConfig> {
         masquerade: config.ip_masq,
         forward: config.ip_forward,
         drop_between_others: !config.ip_forward_no_drop,
+        iptables: config.iptables,
+        ip6tables: config.ip6tables,
         gateway: network("default-gateway", &config.default_gateway)?,
         gateway_v6: network("default-gateway-v6", &config.default_gateway_v6)?,
         host_gateways: host_gateways(&config.host_gateway_ips)?,

@@ -8,7 +8,7 @@ use shoal_api_backend::{Class, Error, Forwarding, Networks, Result, Route, Swarm
 use shoal_api_http::escaped;
 use shoal_api_types::network::*;
 use shoal_api_types::{Filters, Slice};
-use shoal_node_engine::OverlayNetworks;
+use shoal_node_engine::{OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL};
 use shoal_node_manager::Swarm;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,9 +96,9 @@ impl AllNetworks {
 
 const NOTHING: Option<&()> = None;
 
-/// It was made by a configuration network, perhaps as this host's part of a network of the cluster.
+/// Whether it may be this host's instance of a network of swarm scope.
 fn is_dependent(own: &Network) -> bool {
-    !own.config_from.network.is_empty()
+    !own.config_from.network.is_empty() || own.labels.get(SWARM_SCOPE_LABEL).is_some()
 }
 
 fn taken(name: &str) -> Error {
@@ -248,16 +248,28 @@ impl Networks for AllNetworks {
 
     async fn prune(&self, filters: Filters) -> Result<NetworkPruneReport> {
         let mut report = self.engine.prune(filters.clone()).await?;
-        if !self.is_member().await || filters.contains("until") || filters.contains("label!") {
+        if !self.is_member().await {
             return Ok(report);
         }
-        let mut unused = filters;
-        unused.add("dangling", "true");
-        let found = tokio::time::timeout(LIST_PATIENCE, self.of_cluster(&unused)).await;
+        let list = async |filters: Filters| {
+            let found = tokio::time::timeout(LIST_PATIENCE, self.of_cluster(&filters)).await;
+            found.ok().and_then(Result::ok).unwrap_or_default()
+        };
         let mut gone = report.networks_deleted.0.take().unwrap_or_default();
-        for network in found.ok().and_then(Result::ok).unwrap_or_default() {
-            if self.remove_of_cluster(&network.id).await.is_ok() {
-                gone.push(network.name);
+        if !gone.is_empty() {
+            // A network of swarm scope is not gone because this host's instance of it is.
+            let cluster = list(Filters::new()).await;
+            gone.retain(|name| cluster.iter().all(|network| network.name != *name));
+        }
+        // Cleaning up a worker must not touch the rest of the cluster, even if the worker forwards requests.
+        if self.membership.ping_state() == "active/manager" {
+            let selected = PruneFilter::new(filters)?;
+            let mut unused = Filters::new();
+            unused.add("dangling", "true");
+            for network in list(unused).await {
+                if selected.selects(&network) && self.remove_of_cluster(&network.id).await.is_ok() {
+                    gone.push(network.name);
+                }
             }
         }
         if !gone.is_empty() {

@@ -158,6 +158,9 @@ pub struct Bridge {
     pub forward: bool,
     /// Whether the host goes on being no router between its other interfaces when it is told to.
     pub drop_between_others: bool,
+    /// Whether the host's firewall (iptables and firewalld; ip6tables) may be told to pass containers' traffic.
+    pub iptables: bool,
+    pub ip6tables: bool,
     /// Whom containers are led out by, where that is not the bridge itself.
     pub gateway: Option<Ipv4Addr>,
     pub gateway_v6: Option<Ipv6Addr>,
@@ -221,6 +224,8 @@ impl Default for Bridge {
             masquerade: true,
             forward: true,
             drop_between_others: true,
+            iptables: true,
+            ip6tables: true,
             gateway: None,
             gateway_v6: None,
             host_gateways: Vec::new(),

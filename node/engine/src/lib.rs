@@ -56,7 +56,7 @@ pub use logging::check as check_log_options;
 pub use metrics::{ACTIONS, BOUNDS, Histogram, Metrics, Reading};
 pub use networks::{
     AttachRequest, Attached, Cluster, ClusterNetworks, Found, GATEWAY_BRIDGE, Grant, Networks,
-    OverlayNetwork, OverlayNetworks,
+    OverlayNetwork, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL,
 };
 pub use system::{SERVER_VERSION, System};
 pub use volumes::Volumes;

@@ -7,7 +7,7 @@ use shoal_api_types::network::{ConfigReference, NetworkCreateRequest};
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_node_core_host::task::TaskNetworks;
-use shoal_node_engine::{GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks};
+use shoal_node_engine::{GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL};
 use shoal_raft_objects::{NodeNetwork, Task};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -101,19 +101,30 @@ pub async fn ensure_gateway(networks: &dyn Networks) -> Result<(), TaskError> {
     }
 }
 
-/// A network of the cluster that each host makes for itself, as its own configuration says.
+/// Creates this host's instance of a bridge, macvlan or ipvlan network of swarm scope.
 async fn ensure_own(networks: &dyn Networks, wanted: &NodeNetwork) -> Result<(), TaskError> {
     if networks.inspect(&wanted.name, false, "local").await.is_ok() {
         return Ok(());
     }
-    let request = NetworkCreateRequest {
+    let mut request = NetworkCreateRequest {
         name: wanted.name.clone(),
         driver: wanted.driver.clone(),
-        config_from: Some(ConfigReference {
-            network: wanted.config_from.clone(),
-        }),
         ..NetworkCreateRequest::default()
     };
+    if wanted.config_from.is_empty() {
+        let settings = wanted.settings.clone().unwrap_or_default();
+        let ipam = settings.ipam.map(serde_json::from_value).transpose();
+        request.ipam =
+            ipam.map_err(|e| fatal(format!("network {}: invalid IPAM settings: {e}", wanted.name)))?;
+        request.options = settings.options.into();
+        request.internal = settings.internal;
+        request.enable_ipv6 = settings.ipv6.then_some(true);
+        request.labels.insert(SWARM_SCOPE_LABEL, String::new());
+    } else {
+        request.config_from = Some(ConfigReference {
+            network: wanted.config_from.clone(),
+        });
+    }
     match networks.create(request).await {
         Ok(_) => Ok(()),
         // Another task was faster.

@@ -159,8 +159,25 @@ impl Executor for TaskRunner {
 
     async fn examine(&self) -> Result<Vec<String>, TaskError> {
         let overlays = self.overlays.clone();
-        let done = tokio::task::spawn_blocking(move || overlays.compare()).await;
-        done.map_err(fatal)?.map_err(fatal)
+        let examine = move || {
+            overlays
+                .compare()
+                .and_then(|found| Ok([found, overlays.probe()?].concat()))
+        };
+        tokio::task::spawn_blocking(examine)
+            .await
+            .map_err(fatal)?
+            .map_err(fatal)
+    }
+
+    async fn starting_container(&self, task: &Task) -> Option<ContainerStatus> {
+        if task.networks.is_empty() {
+            return None;
+        }
+        let container = self.inspect(task).await.ok()?;
+        // Any other task is reported as running right away.
+        (container.config.healthcheck.is_some() || !task.ports.is_empty())
+            .then(|| status_of(task, &container))
     }
 
     fn set_peers(&self, peers: Peers) {

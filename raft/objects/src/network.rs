@@ -40,9 +40,35 @@ pub struct NodeNetwork {
     pub config_from: String,
     /// Names of the task there besides its own.
     pub aliases: Vec<String>,
+    /// Set if the cluster's network has settings of its own. Needs feature level 2 on all nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settings: Option<NodeNetworkSettings>,
+}
+
+/// The settings with which each node creates a network that has no configuration network.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeNetworkSettings {
+    pub options: BTreeMap<String, String>,
+    pub internal: bool,
+    pub ipv6: bool,
+    /// Docker's `IPAM` field.
+    pub ipam: Option<Value>,
 }
 
 impl NetworkSpec {
+    /// Returns the settings of a network that each node creates for itself, unless all are the defaults.
+    pub fn node_settings(&self) -> Option<NodeNetworkSettings> {
+        let has_subnets = |ipam: &&Value| ipam["Config"].as_array().is_some_and(|config| !config.is_empty());
+        let settings = NodeNetworkSettings {
+            options: self.driver_options.clone(),
+            internal: self.internal,
+            ipv6: self.ipv6,
+            ipam: self.ipam.as_ref().filter(has_subnets).cloned(),
+        };
+        (!self.is_overlay() && settings != NodeNetworkSettings::default()).then_some(settings)
+    }
+
     /// Asked for by the option's presence, as Docker has it; `encrypted=false` says no.
     pub fn encrypted(&self) -> bool {
         self.driver_options

@@ -35,6 +35,9 @@ pub struct EndpointEntry {
     /// It runs, is healthy and wanted: names and virtual addresses lead to it. One that is not may still answer what
     /// was begun before.
     pub live: bool,
+    /// Its container is starting and not healthy yet: the task's own names resolve, those of its service leave it out.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub starting: bool,
 }
 
 /// A service on networks.

@@ -1,4 +1,4 @@
-//! `network doctor`: whether kernels have of the cluster's networks what the cluster decided.
+//! `network doctor`: checks each node's kernel against the cluster's networks, and the paths between nodes.
 
 use crate::app::Leaf;
 use clap::{Arg, ArgAction, Command};
@@ -8,13 +8,13 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["network", "doctor"],
         also: &[],
-        about: "Compare every node's part of the cluster's networks with what it should be",
+        about: "Check the cluster's networks on every node and send probes between the nodes",
         args: |command: Command| {
             command.arg(
                 Arg::new("here")
                     .long("here")
                     .action(ArgAction::SetTrue)
-                    .help("Only this host, without asking the cluster"),
+                    .help("Check only this host's kernel, without the cluster and without probes"),
             )
         },
         run: |s, matches| {

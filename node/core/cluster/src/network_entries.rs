@@ -184,6 +184,7 @@ pub(crate) fn endpoint(task: &Task, on: impl Fn(&NetworkId) -> bool) -> Endpoint
             .cloned()
             .collect(),
         live: task.status.state == TaskState::Running && is_wanted(task),
+        starting: task.status.state == TaskState::Starting && is_wanted(task) && container.is_some(),
     }
 }
 

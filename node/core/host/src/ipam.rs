@@ -224,13 +224,15 @@ pub fn local_pool(id: &str) -> AddressPool {
 
 /// The first subnet of the pools of this family that touches none of `used`: subnets of networks and routes of the host.
 pub fn pick_subnet(pools: &[AddressPool], used: &[IpNet], v6: bool) -> Result<IpNet, Error> {
+    let exact: std::collections::BTreeSet<&IpNet> = used.iter().filter(|net| net.prefix_len() > 0).collect();
     for pool in pools.iter().filter(|pool| is_v6(pool.base) == v6) {
         let Ok(candidates) = pool.base.subnets(pool.size) else {
             continue;
         };
         // A pool may hold more subnets than anybody could look through.
         for candidate in candidates.take(65_536) {
-            if !used.iter().any(|net| overlaps(*net, candidate)) {
+            // Most candidates are taken by an earlier network with exactly that subnet.
+            if !exact.contains(&candidate) && !used.iter().any(|net| overlaps(*net, candidate)) {
                 return Ok(candidate);
             }
         }

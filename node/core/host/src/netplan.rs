@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 use sha2::{Digest, Sha256};
 
+pub mod other_engines;
 mod way_out;
 
 pub use way_out::{Candidate, way_out};
@@ -135,6 +136,8 @@ pub struct Rules {
     pub open: BTreeSet<Open>,
     pub linked: BTreeSet<Linked>,
     pub between_others: BetweenOthers,
+    /// Bridges of a dockerd on this host. Its containers are exempt from `between_others`.
+    pub docker_bridges: BTreeSet<String>,
 }
 
 /// A port that one container of a bridge may ask another for, whatever the others may.
@@ -180,7 +183,7 @@ pub struct SubnetRules {
 /// What has to change between two sets of rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// Something other than a published port: the chains are written anew.
+    /// Something other than a published port changed, and so do rules.
     pub chains: bool,
     pub add: Vec<Published>,
     pub remove: Vec<Published>,
@@ -199,7 +202,8 @@ impl Rules {
             chains: self.bridges != wanted.bridges
                 || self.open != wanted.open
                 || self.linked != wanted.linked
-                || self.between_others != wanted.between_others,
+                || self.between_others != wanted.between_others
+                || self.docker_bridges != wanted.docker_bridges,
             add: wanted.published.difference(&self.published).copied().collect(),
             remove: self.published.difference(&wanted.published).copied().collect(),
         }

@@ -20,7 +20,7 @@ fn with_file(options: Value, text: &str) -> Result<Loaded, String> {
 #[test]
 fn file_and_flags_add_up() {
     let loaded = with_file(
-        json!({"debug": true, "iptables": false, "userland-proxy": false}),
+        json!({"debug": true, "firewall-backend": "iptables", "userland-proxy": false}),
         r#"{"labels": ["a=b"], "insecure-registries": ["r:5000"], "log-opts": {"max-size": "1m"}}"#,
     )
     .unwrap();
@@ -29,10 +29,7 @@ fn file_and_flags_add_up() {
     assert_eq!(loaded.config.log_opts["max-size"], "1m");
     assert_eq!(
         loaded.warnings,
-        [
-            "option \"iptables\" has no effect here: nftables rules are written all the same, and requests for \
-             published ports pass the host's own input rules"
-        ]
+        ["option \"firewall-backend\" has no effect here: rules are always those of nftables"]
     );
     assert!(!loaded.config.userland_proxy && loaded.config.ip_forward);
 }

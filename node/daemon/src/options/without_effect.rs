@@ -33,16 +33,6 @@ const WITHOUT_EFFECT: &[(&str, &[&str], &str)] = &[
         "rules are always those of nftables",
     ),
     (
-        "ip6tables",
-        &["true"],
-        "nftables rules are written all the same, and requests for published ports pass the host's own input rules",
-    ),
-    (
-        "iptables",
-        &["true"],
-        "nftables rules are written all the same, and requests for published ports pass the host's own input rules",
-    ),
-    (
         "network-control-plane-mtu",
         &["0", "1500"],
         "nodes use the MTU of their interfaces",
@@ -119,8 +109,8 @@ mod tests {
             let known = by_key(key).unwrap_or_else(|| panic!("{key} is no option"));
             assert!(known.used == Use::NoMeaning, "{key} works");
         }
-        assert_eq!(warning("iptables", "true"), None);
+        assert_eq!(warning("firewall-backend", "nftables"), None);
         assert_eq!(warning("storage-opts", "[]"), None);
-        assert!(warning("iptables", "false").is_some_and(|told| told.contains("nftables")));
+        assert!(warning("firewall-backend", "iptables").is_some_and(|told| told.contains("nftables")));
     }
 }

@@ -74,6 +74,26 @@ pub fn forget_led_elsewhere(ports: &[Led]) -> Result<usize> {
     })
 }
 
+/// Deletes the UDP flows for which `is_stale` holds, given the address that they were sent to and the one that they lead to.
+/// `socket` chooses the network namespace; `families` says whether to look at IPv4, and at IPv6.
+pub(crate) fn forget_stale_udp(
+    socket: &mut Socket,
+    families: [bool; 2],
+    is_stale: impl Fn(IpAddr, IpAddr) -> bool,
+) -> Result<()> {
+    for (family, _) in [libc::AF_INET, libc::AF_INET6]
+        .into_iter()
+        .zip(families)
+        .filter(|(_, any)| *any)
+    {
+        forget_of(socket, family as u8, |connection| {
+            connection.protocol == Protocol::Udp.number()
+                && is_stale(connection.asked.ip(), connection.answered_by)
+        })?;
+    }
+    Ok(())
+}
+
 /// Tells for datagrams what they were sent to before nftables rules led them elsewhere; a socket tells it of streams only.
 #[derive(Debug)]
 pub(crate) struct Asked(Mutex<Socket>);

@@ -9,6 +9,8 @@ use std::fs;
 use crate::error::{Error, Result};
 
 pub use foreign::foreign_drop;
+pub(crate) use foreign::{LEGACY_CHAIN, drops_all, drops_by_policy, verdict};
+pub(crate) use legacy::drops_forwarded as legacy_drops;
 pub(crate) use routers::leads_out;
 
 const V4: &str = "/proc/sys/net/ipv4/ip_forward";

@@ -8,7 +8,8 @@
 //!
 //! The kernel is spoken to over netlink sockets with encoders of our own (`netlink`): no helper program, no
 //! long-lived state of ours. What is there is read back, compared with a plan of `core/host::netplan`, and changed by the
-//! difference. Everything made here carries the daemon's short id in its name, and nothing else is ever touched.
+//! difference. Everything made here carries the daemon's short id in its name, and nothing else is ever touched,
+//! except that a firewall of the host is told to let containers' traffic pass (`firewall`).
 //!
 //! The engine calls it. It decides nothing: which addresses, ports and rules there are comes from the plan. All calls
 //! block for some tens of microseconds; none waits longer than five seconds for the kernel.
@@ -16,6 +17,7 @@
 pub mod conntrack;
 mod error;
 mod expression;
+mod firewall;
 pub mod forwarding;
 mod links;
 mod netlink;
@@ -28,11 +30,13 @@ mod resolver;
 mod userland_proxy;
 
 pub use error::{Error, Result};
+pub use firewall::HostFirewall;
 pub use links::{
     BridgePort, Counters, DefaultRoute, Inside, LinkWatch, Links, Shown, Sub, SubKind, Until, Veth,
+    dockerd_runs,
 };
 pub use netns::Netns;
-pub use nft::{Nft, USER_TABLE, Watch, delete_orphans, ensure_user_chains, table_name};
-pub use ports::{HostPort, PortGuard, Ports, has_v6};
+pub use nft::{Nft, Touched, USER_TABLE, Watch, delete_orphans, ensure_user_chains, table_name};
+pub use ports::{HostPort, PortGuard, Ports, has_v6, is_bound};
 pub use prepared::PreparedNamespaces;
 pub use resolver::{Names, Resolver, Resolvers};

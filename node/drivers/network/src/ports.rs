@@ -86,6 +86,22 @@ impl Ports {
         }
     }
 
+    /// Returns how many of `sockets` more sockets fit below the descriptor limit. A sixteenth of the limit stays free, so that
+    /// the daemon can still accept requests and start containers.
+    pub fn room_for(sockets: usize) -> usize {
+        /// Counting the open descriptors is not worth it for so few.
+        const FEW: usize = 32;
+        let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile).current;
+        let Some(limit) = limit
+            .and_then(|limit| usize::try_from(limit).ok())
+            .filter(|_| sockets > FEW)
+        else {
+            return sockets;
+        };
+        let open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
+        sockets.min((limit - limit / 16).saturating_sub(open))
+    }
+
     /// As [`Ports::reserve`]; a refusal says for which port of which container, in Docker's form.
     pub fn reserve_for(&self, wanted: &HostPort, targets: &[SocketAddr]) -> Result<Vec<PortGuard>> {
         self.reserve(wanted).map_err(|error| match error {
@@ -222,6 +238,21 @@ impl PortGuard {
         }
         Ok(())
     }
+}
+
+/// Whether a program of the host serves this IPv4 port, or reserves it as Docker does for a published one.
+pub fn is_bound(protocol: Protocol, port: u16) -> bool {
+    let kind = match protocol {
+        Protocol::Tcp => SocketType::STREAM,
+        Protocol::Udp => SocketType::DGRAM,
+        Protocol::Sctp => return false,
+    };
+    let Ok(socket) = rustix::net::socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, None) else {
+        return false;
+    };
+    // Closed connections that linger do not count.
+    let _ = sockopt::set_socket_reuseaddr(&socket, protocol == Protocol::Tcp);
+    bind(&socket, &SocketAddr::from(([0, 0, 0, 0], port))) == Err(Errno::ADDRINUSE)
 }
 
 /// Whether this host speaks IPv6 at all.

@@ -8,7 +8,8 @@ use crate::error::{Result, system};
 use crate::{clock, ids};
 use ipnet::{IpNet, Ipv4Net};
 use shoal_node_core_host::ipam::{self, Pool};
-use shoal_node_core_host::netplan::link_prefix;
+use shoal_node_core_host::netplan::other_engines::FALLBACK_BRIDGE;
+use shoal_node_drivers_network::dockerd_runs;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -21,6 +22,10 @@ pub(super) fn make(table: &NetworkTable, config: &Bridge) -> Result<()> {
             None => Ok(()),
         };
     }
+    let config = &Bridge {
+        name: choose_name(table, config, before.as_ref())?,
+        ..config.clone()
+    };
     let links = &table.inner.links;
     let link_of_user = is_of_user(table, config, before.as_ref())?;
     if link_of_user {
@@ -40,7 +45,13 @@ pub(super) fn make(table: &NetworkTable, config: &Bridge) -> Result<()> {
     let address = match config.address.or(known) {
         Some(address) => address,
         None => {
-            let used = links.used_subnets(Some(&config.name)).map_err(driver)?;
+            let mut used = links.used_subnets(Some(&config.name)).map_err(driver)?;
+            // The bridges of stored networks may not exist yet.
+            let stored = table
+                .all()
+                .into_iter()
+                .filter(|r| r.name != "bridge" && r.driver == "bridge");
+            used.extend(stored.flat_map(|record| record.subnets).map(|subnet| subnet.net));
             let subnet = match config.fixed_cidr {
                 Some(range) => range.trunc().into(),
                 None => {
@@ -87,6 +98,15 @@ pub(super) fn make(table: &NetworkTable, config: &Bridge) -> Result<()> {
         link_of_user,
         ..Record::default()
     };
+    if record.link == FALLBACK_BRIDGE && config.address.or(config.fixed_cidr).is_some() {
+        // The subnet may come from Docker's own daemon.json.
+        table.check_unshared(&record).map_err(|e| {
+            system(format!(
+                "create the default bridge beside Docker's (set another bip): {}",
+                e.message
+            ))
+        })?;
+    }
     if !link_of_user && let Some(before) = before.filter(|before| before.link == record.link) {
         // Where it was moved away from, somebody else is.
         let addresses = |record: &Record| record.plan().map(|plan| plan.addresses).unwrap_or_default();
@@ -99,13 +119,35 @@ pub(super) fn make(table: &NetworkTable, config: &Bridge) -> Result<()> {
     insert(table, record)
 }
 
+/// Returns the configured name, or another one if that is `docker0` and Docker uses it. The choice lasts, and the subnet with it.
+fn choose_name(table: &NetworkTable, config: &Bridge, before: Option<&Record>) -> Result<String> {
+    if config.name != DEFAULT_BRIDGE {
+        return Ok(config.name.clone());
+    }
+    if before.is_some_and(|record| record.link == FALLBACK_BRIDGE && !record.link_of_user) {
+        return Ok(FALLBACK_BRIDGE.into());
+    }
+    if !table.is_taken(DEFAULT_BRIDGE)? {
+        return Ok(DEFAULT_BRIDGE.into());
+    }
+    tracing::warn!(
+        "{DEFAULT_BRIDGE} is in use by another container engine: the default bridge is {FALLBACK_BRIDGE}"
+    );
+    Ok(FALLBACK_BRIDGE.into())
+}
+
 /// There is to be none any more. Containers that ran on keep theirs until they end.
 fn retire(table: &NetworkTable, record: &Record) -> Result<()> {
     let inner = &table.inner;
     inner.state.lock().networks.remove(&record.id);
-    let veths = inner.links.list_ours(&link_prefix(&inner.sid)).map_err(driver)?;
-    if record.link == DEFAULT_BRIDGE && veths.is_empty() {
-        inner.links.remove(&record.link).map_err(driver)?;
+    let link = record.link.as_str();
+    let ours = inner
+        .links
+        .get(link)
+        .map_err(driver)?
+        .is_some_and(|shown| shown.is_of_shoal());
+    if ours && (link == FALLBACK_BRIDGE || link == DEFAULT_BRIDGE && !dockerd_runs()) {
+        inner.links.remove_unused(link).map_err(driver)?;
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use super::attached::{self, Grant, Grants};
 use super::cleanup::Cleanup;
 use super::endpoint::{Attach, Endpoint, Published, default_routes};
 use super::names::Seen;
-use super::ports::{host_addresses, wanted_ports};
+use super::ports::{check_descriptors, host_addresses, wanted_ports};
 use super::record::Record;
 use super::table::NetworkTable;
 use super::{asked, sub};
@@ -16,6 +16,7 @@ use crate::ids;
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::netplan::{self, Mode, Protocol};
 use shoal_node_drivers_network::{HostPort, Netns, PortGuard, Resolver, has_v6};
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -208,14 +209,21 @@ impl NetworkTable {
         let mut wanted = wanted_ports(c)?;
         // Ports that were named come first, then ranges: what takes any free one must not take theirs.
         wanted.sort_by_key(|(_, _, _, first, last)| (*first == 0, last - first));
+        // Splits the host addresses of a port into those that are only opened and those that need a socket.
+        let addresses = |kind: Protocol, host_ip: &str| -> (Vec<IpAddr>, Vec<IpAddr>) {
+            let passed_on = kind != Protocol::Sctp && may_pass_on;
+            let ips = host_addresses(host_ip, binding, on_v4.is_some(), on_v6.is_some() || passed_on);
+            ips.into_iter().partition(|ip| routed(ip.is_ipv6()))
+        };
+        let sockets = wanted.iter().filter_map(|(_, protocol, host_ip, ..)| {
+            Some(addresses(Protocol::parse(protocol)?, host_ip).1.len())
+        });
+        check_descriptors(&wanted, sockets.sum())?;
         for (container_port, protocol, host_ip, first, last) in wanted {
             let Some(kind) = Protocol::parse(&protocol) else {
                 continue;
             };
-            let passed_on = kind != Protocol::Sctp && may_pass_on;
-            let ips = host_addresses(&host_ip, binding, on_v4.is_some(), on_v6.is_some() || passed_on);
-            let (open, ips): (Vec<IpAddr>, Vec<IpAddr>) =
-                ips.into_iter().partition(|ip| routed(ip.is_ipv6()));
+            let (open, ips) = addresses(kind, &host_ip);
             let mut push = |ip: IpAddr, host_port: u16| {
                 out.push(Published {
                     protocol: protocol.clone(),
@@ -337,17 +345,21 @@ impl NetworkTable {
         if !self.inner.config.pass_on {
             return;
         }
-        for guard in guards {
-            let is_it = |p: &&Published| {
-                p.host_port == guard.port()
-                    && p.host_address() == Some(guard.address().ip())
-                    && Protocol::parse(&p.protocol) == Some(guard.protocol())
+        let mut targets = HashMap::new();
+        for endpoint in endpoints {
+            let Some(ip) = endpoint.v6.or(endpoint.v4) else {
+                continue;
             };
-            let target = endpoints.iter().find_map(|endpoint| {
-                let port = endpoint.published.iter().find(is_it)?.container_port;
-                let ip = endpoint.v6.or(endpoint.v4)?;
-                Some(SocketAddr::new(ip.address, port))
-            });
+            for p in &endpoint.published {
+                let key = (Protocol::parse(&p.protocol), p.host_address(), p.host_port);
+                targets
+                    .entry(key)
+                    .or_insert(SocketAddr::new(ip.address, p.container_port));
+            }
+        }
+        for guard in guards {
+            let key = (Some(guard.protocol()), Some(guard.address().ip()), guard.port());
+            let target = targets.get(&key).copied();
             if let Err(error) = guard.lead_to(target) {
                 tracing::warn!(port = guard.port(), %error, "a published port does not answer there");
             }

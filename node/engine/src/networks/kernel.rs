@@ -6,7 +6,7 @@ use super::names::{Seen, dns_overrides};
 use super::table::{NetworkTable, driver};
 use crate::containers::Record as Container;
 use crate::error::{Result, system};
-use shoal_node_core_host::netplan;
+use shoal_node_core_host::{caps, netplan};
 use shoal_node_drivers_network as network;
 use shoal_node_drivers_network::{BridgePort, DefaultRoute, Inside, Links, Netns, SubKind, Until, Veth};
 use std::sync::Arc;
@@ -124,8 +124,17 @@ impl NetworkTable {
         let seen = match (seen, netns) {
             (None, Some(netns)) if wanted => {
                 let seen = Arc::new(Seen::new(dns_overrides(container)));
-                let served = self.inner.resolvers.serve(netns, seen.clone());
-                resolver = Some(served.map_err(driver)?);
+                let served = self
+                    .inner
+                    .resolvers
+                    .serve(netns.clone(), seen.clone())
+                    .map_err(driver)?;
+                if may_use_iptables(container)
+                    && let Err(error) = served.add_iptables_rules(&netns)
+                {
+                    tracing::warn!(id = container.id, %error, "could not add the resolver's iptables rules");
+                }
+                resolver = Some(served);
                 Some(seen)
             }
             (seen, _) => seen,
@@ -143,6 +152,8 @@ impl NetworkTable {
 
     /// Every interface of the host that a network hangs on.
     pub fn ensure_links(&self) -> Result<()> {
+        // A network that is being deleted must not get its bridge back.
+        let _turn = self.inner.converging.lock();
         let records = self.all();
         for record in &records {
             self.ensure_link(record)?;
@@ -168,8 +179,8 @@ impl NetworkTable {
         // Before the table is locked: what is known of cluster networks comes first wherever both are.
         let overlays = self.overlay_links();
         let state = self.inner.state.lock();
-        let plans = state.networks.values().filter_map(|n| n.record.plan());
-        let bridges = plans.map(|bridge| bridge.name);
+        let plans = state.networks.values().filter_map(|n| n.bridge.as_ref());
+        let bridges = plans.map(|bridge| bridge.name.clone());
         let veths = state.held.values().flat_map(|h| &h.endpoints);
         bridges
             .chain(veths.filter_map(|e| e.host_link().map(Into::into)))
@@ -194,7 +205,11 @@ impl NetworkTable {
         if record.link_of_user {
             self.find_bridge_of_user(&record.link)?;
         }
-        self.inner.links.ensure_bridge(&bridge).map(drop).map_err(driver)
+        let shown = self.inner.links.ensure_bridge(&bridge).map_err(driver)?;
+        match record.link_of_user {
+            true => Ok(()),
+            false => self.inner.links.adopt_bridge(&shown).map_err(driver),
+        }
     }
 
     /// Puts right what somebody else has changed: bridges, the veths on them, nftables rules.
@@ -267,6 +282,12 @@ impl NetworkTable {
         }
         Ok(())
     }
+}
+
+/// Whether the container has `CAP_NET_ADMIN`. No other can see rules, so no other pays for them.
+fn may_use_iptables(container: &Container) -> bool {
+    let added = caps::normalize(&container.host.cap_add, "CapAdd").unwrap_or_default();
+    container.host.privileged || added.iter().any(|name| name == "CAP_NET_ADMIN" || name == "ALL")
 }
 
 fn sub_kind(kind: Sub) -> SubKind {

@@ -15,7 +15,7 @@ use shoal_node_core_host::ipam::{self, Pool};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-const OVERLAPS: &str = "invalid pool request: Pool overlaps with other one on this address space";
+pub(super) const OVERLAPS: &str = "invalid pool request: Pool overlaps with other one on this address space";
 
 pub(super) fn make(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record> {
     let mut record = read(table, request)?;
@@ -32,28 +32,26 @@ pub(super) fn make(table: &NetworkTable, request: NetworkCreateRequest) -> Resul
     }
     if sub::is_sub(&record) {
         sub::choose_parent(&mut record);
-        sub::check(table, &record)?;
+        sub::check(&record)?;
     }
-    let allocated = allocate_subnets(table, &mut record);
-    let made = allocated
-        .and_then(|()| table.ensure_link(&record))
-        .and_then(|()| {
-            if record.plan().is_some() {
-                table.converge(false)?;
-            }
-            table.save(&record)
-        });
-    if let Err(e) = made {
-        let known = table.inner.state.lock().networks.remove(&record.id).is_some();
-        if known {
-            let _ = table.converge(false);
+    allocate_subnets(table, &mut record)?;
+    // The file comes first and goes last, so a daemon that is killed leaves no interface without a network.
+    let created = table.save(&record).and_then(|()| {
+        table.ensure_link(&record)?;
+        if sub::is_sub(&record) {
+            sub::check_kernel(table, &record)?;
+        } else if record.plan().is_some() {
+            table.converge(false)?;
+            table.add_to_firewall(&record);
         }
-        // A bridge of that name may be another network's: then this one was never in the table.
-        if known && record.plan().is_some() && !record.link_of_user {
-            let _ = table.inner.links.remove(&record.link);
+        Ok(())
+    });
+    if let Err(error) = created {
+        table.inner.state.lock().networks.remove(&record.id);
+        if let Err(error) = table.destroy(&record) {
+            tracing::warn!(network = record.name, %error, "could not remove a partly created network");
         }
-        let _ = sub::remove_parent(&table.inner.links, &record);
-        return Err(e);
+        return Err(error);
     }
     Ok(record)
 }
@@ -294,6 +292,9 @@ fn allocate_subnets(table: &NetworkTable, record: &mut Record) -> Result<()> {
         if theirs.iter().any(|other| ipam::overlaps(*other, subnet.net)) {
             return Err(forbidden(OVERLAPS));
         }
+    }
+    if record.driver == "bridge" {
+        table.check_unshared(record)?;
     }
     for v6 in [false, true] {
         let wanted = if v6 {

@@ -1,5 +1,5 @@
 //! The networks of a starting daemon: read from disk, the three that are always there made when missing, the kernel
-//! brought in line. And the thread that keeps it in line.
+//! brought in line.
 
 use super::attached::Cluster;
 use super::default_bridge;
@@ -8,24 +8,16 @@ use super::table::{Net, NetworkTable, driver};
 use crate::clock;
 use crate::config::Bridge;
 use crate::containers::Registry;
-use crate::error::{Result, invalid, io, system};
+use crate::error::{Result, invalid, io};
 use crate::events::Events;
 use crate::{files, ids};
 use parking_lot::RwLock;
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use shoal_node_core_host::dns::Zone;
 use shoal_node_core_host::ipam;
 use shoal_node_core_host::netplan;
-use shoal_node_drivers_network::{LinkWatch, Links, Nft, delete_orphans, table_name};
+use shoal_node_drivers_network::{Links, Nft, delete_orphans, table_name};
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
-
-/// How often the kernel is looked at although nothing was heard: for what it gives no clear notice of, such as a veth that
-/// was taken off its bridge or a sysctl under /proc/sys.
-const LOOK_SECONDS: i64 = 60;
-/// Whoever deletes again and again is answered no more often than this.
-const REST: Duration = Duration::from_millis(100);
 
 /// Reads and makes; blocks.
 pub fn open(
@@ -43,6 +35,12 @@ pub fn open(
         Ok(gone) if gone.is_empty() => {}
         Ok(gone) => tracing::info!(tables = ?gone, "nftables rules of engines that are gone were deleted"),
         Err(error) => tracing::warn!(%error, "nftables rules of engines that are gone could not be deleted"),
+    }
+    if !config.iptables {
+        tracing::warn!(
+            "iptables is false: the host's firewall is not changed, but the daemon's own nftables rules are still written, \
+             and requests for published ports bypass the host's input rules"
+        );
     }
     let nft = Nft::open(table_name(sid)).map_err(driver)?;
     let mut pools = match config.pools.as_slice() {
@@ -96,7 +94,7 @@ pub fn open(
 }
 
 /// There for the rules of whoever runs the host, also after a flush.
-fn user_chains() {
+pub(super) fn user_chains() {
     if let Err(error) = shoal_node_drivers_network::ensure_user_chains() {
         tracing::warn!(%error, "the chains for the host's own rules could not be made");
     }
@@ -124,7 +122,13 @@ fn read(dir: &Path) -> Result<Vec<Record>> {
 pub(super) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
     let pools = record.pools().map_err(|e| invalid(e.to_string()))?;
     let zone = Arc::new(RwLock::new(Zone::new(&record.name)));
-    let net = Net { record, pools, zone };
+    let bridge = record.plan();
+    let net = Net {
+        record,
+        bridge,
+        pools,
+        zone,
+    };
     let mut state = table.inner.state.lock();
     state.networks.insert(net.record.id.clone(), net);
     Ok(())
@@ -132,7 +136,10 @@ pub(super) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
 
 /// After all containers were found again: rules as they should be, and no veth that nobody holds.
 pub fn finish_recovery(table: &NetworkTable) -> Result<()> {
+    table.inspect_other_engines()?;
     table.mend()?;
+    // Before containers start. If it fails, `tend` reports it and retries.
+    let _ = table.configure_firewall();
     let plan = table.plan()?;
     let shown = table
         .inner
@@ -149,51 +156,4 @@ pub fn finish_recovery(table: &NetworkTable) -> Result<()> {
         }
     }
     Ok(())
-}
-
-/// Keeps bridges and rules there, whoever deletes them. Ends with the table.
-pub fn tend(table: &NetworkTable) -> Result<()> {
-    let mut rules = table.inner.nft.watch().map_err(driver)?;
-    rules.also_own(table.overlay_ports());
-    let mut links = LinkWatch::open().map_err(driver)?;
-    let weak = Arc::downgrade(&table.inner);
-    let work = move || {
-        let timeout = Timespec {
-            tv_sec: LOOK_SECONDS,
-            tv_nsec: 0,
-        };
-        loop {
-            let mut fds = [
-                PollFd::new(&rules, PollFlags::IN),
-                PollFd::new(&links, PollFlags::IN),
-            ];
-            let heard = !matches!(poll(&mut fds, Some(&timeout)), Ok(0) | Err(_));
-            let Some(inner) = weak.upgrade() else { return };
-            let table = NetworkTable { inner };
-            // Both, so that what was heard of is taken off both.
-            let touched = [
-                rules.touched().unwrap_or(true),
-                links.touched(&table.watched()).unwrap_or(true),
-            ];
-            if heard && !touched.contains(&true) {
-                continue;
-            }
-            user_chains();
-            if let Err(error) = table.mend_overlays() {
-                tracing::warn!(%error, "the cluster's networks could not be put right on this host");
-            }
-            if let Err(error) = table.mend() {
-                tracing::warn!(%error, "the host's network could not be put right");
-            }
-            drop(table);
-            std::thread::sleep(REST);
-        }
-    };
-    let thread = std::thread::Builder::new()
-        .name("networks".into())
-        .stack_size(512 << 10)
-        .spawn(work);
-    thread
-        .map(drop)
-        .map_err(|e| system(format!("start the thread that tends the networks: {e}")))
 }

@@ -3,6 +3,8 @@
 use crate::containers::Record as Container;
 use crate::error::{Result, invalid};
 use shoal_node_core_host::ports;
+use shoal_node_drivers_network::Ports;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 pub(super) type Wanted = (u16, String, String, u16, u16);
@@ -35,6 +37,37 @@ pub(super) fn wanted_ports(c: &Container) -> Result<Vec<Wanted>> {
         }
     }
     Ok(out)
+}
+
+/// Refuses ports whose `sockets` would leave the daemon without file descriptors, before any is opened.
+pub(super) fn check_descriptors(wanted: &[Wanted], sockets: usize) -> Result<()> {
+    let room = Ports::room_for(sockets);
+    if sockets <= room {
+        return Ok(());
+    }
+    Err(invalid(format!(
+        "cannot publish {} ports ({}): they need {sockets} file descriptors and the daemon can spare {room}; \
+         publish fewer ports, use the host's network, or raise the daemon's limit of open files",
+        wanted.len(),
+        port_ranges(wanted)
+    )))
+}
+
+/// Lists the first few ranges of container ports, as `1-100/tcp, 53/udp`.
+fn port_ranges(wanted: &[Wanted]) -> String {
+    const SHOWN_MAX: usize = 5;
+    let ports: BTreeSet<(&str, u16)> = wanted
+        .iter()
+        .map(|(port, protocol, ..)| (protocol.as_str(), *port))
+        .collect();
+    let ports: Vec<_> = ports.into_iter().collect();
+    let runs = ports.chunk_by(|a, b| a.0 == b.0 && a.1 + 1 == b.1);
+    let shown = runs.take(SHOWN_MAX + 1).enumerate().map(|(at, run)| match run {
+        [(protocol, first), .., (_, last)] if at < SHOWN_MAX => format!("{first}-{last}/{protocol}"),
+        [(protocol, port)] if at < SHOWN_MAX => format!("{port}/{protocol}"),
+        _ => "...".to_owned(),
+    });
+    shown.collect::<Vec<_>>().join(", ")
 }
 
 /// Where a port goes on the host, family by family: the addresses asked for, or the defaults of the network.

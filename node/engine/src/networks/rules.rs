@@ -24,6 +24,7 @@ impl NetworkTable {
         rules.linked = self.linked(&rules);
         let forwarding = &self.inner.forwarding;
         rules.between_others = forwarding.prepare(forwarded);
+        rules.docker_bridges = self.inner.other_engines.lock().docker_bridges.clone();
         let nft = &self.inner.nft;
         let changed = match recheck {
             true => nft.recheck(&rules),
@@ -76,7 +77,8 @@ impl NetworkTable {
 
     pub(super) fn plan(&self) -> Result<netplan::BridgePlan> {
         let state = self.inner.state.lock();
-        let bridges: Vec<netplan::Bridge> = state.networks.values().filter_map(|n| n.record.plan()).collect();
+        let bridges: Vec<netplan::Bridge> =
+            state.networks.values().filter_map(|n| n.bridge.clone()).collect();
         let mode = |bridge: &str, v6: bool| {
             let known = bridges.iter().find(|b| b.name == bridge)?;
             let mut subnets = known.rules.subnets.iter();

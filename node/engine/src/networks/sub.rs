@@ -63,27 +63,31 @@ pub(super) fn choose_parent(record: &mut Record) {
     };
 }
 
-/// Whether this host can do it at all: asked before the network is anybody's.
-pub(super) fn check(table: &NetworkTable, record: &Record) -> Result<()> {
-    let kind = match kind(record)? {
-        Sub::Macvlan { mode } => SubKind::Macvlan { mode },
-        Sub::Ipvlan { mode, flags } => SubKind::Ipvlan { mode, flags },
-    };
+pub(super) fn check(record: &Record) -> Result<()> {
+    kind(record)?;
     if record.link == "lo" {
         return Err(invalid(format!(
             "loopback interface is not a valid {} parent link",
             record.driver
         )));
     }
-    let links = &table.inner.links;
-    ensure_parent(links, record)?;
-    links.has_kind(kind, &record.link).map_err(|e| {
-        let _ = remove_parent(links, record);
-        match driver(e) {
+    Ok(())
+}
+
+/// Checks that the kernel has this kind of interface. The parent has to exist.
+pub(super) fn check_kernel(table: &NetworkTable, record: &Record) -> Result<()> {
+    let kind = match kind(record)? {
+        Sub::Macvlan { mode } => SubKind::Macvlan { mode },
+        Sub::Ipvlan { mode, flags } => SubKind::Ipvlan { mode, flags },
+    };
+    table
+        .inner
+        .links
+        .has_kind(kind, &record.link)
+        .map_err(|e| match driver(e) {
             e if e.message.contains("this host's kernel has no") => crate::error::not_implemented(e.message),
             e => e,
-        }
-    })
+        })
 }
 
 pub(super) fn ensure_parent(links: &Links, record: &Record) -> Result<()> {

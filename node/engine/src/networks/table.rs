@@ -6,6 +6,7 @@ use super::endpoint::{Attach, Endpoint};
 use super::forward::Forwarding;
 use super::held::Held;
 use super::names::SharedZone;
+use super::other_engines::OtherEngines;
 use super::overlay;
 use super::record::Record;
 use crate::config::Bridge;
@@ -15,8 +16,10 @@ use crate::events::Events;
 use crate::files::{self, Durability};
 use parking_lot::Mutex;
 use shoal_node_core_host::ipam::{AddressPool, Pool};
-use shoal_node_core_host::names;
-use shoal_node_drivers_network::{Error as DriverError, Links, Nft, Ports, PreparedNamespaces, Resolvers};
+use shoal_node_core_host::{names, netplan};
+use shoal_node_drivers_network::{
+    Error as DriverError, HostFirewall, Links, Nft, Ports, PreparedNamespaces, Resolvers,
+};
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Deref;
@@ -36,6 +39,8 @@ pub(super) struct Inner {
     pub sid: String,
     pub links: Links,
     pub nft: Nft,
+    pub firewall: HostFirewall,
+    pub other_engines: Mutex<OtherEngines>,
     pub ports: Ports,
     pub prepared: PreparedNamespaces,
     pub resolvers: Resolvers,
@@ -70,6 +75,8 @@ pub(super) struct State {
 
 pub(super) struct Net {
     pub record: Record,
+    /// [`Record::plan`], computed once.
+    pub bridge: Option<netplan::Bridge>,
     /// One for each family.
     pub pools: Vec<Pool>,
     pub zone: SharedZone,
@@ -141,6 +148,8 @@ impl NetworkTable {
             sid: sid.into(),
             links,
             nft,
+            firewall: HostFirewall::open(config.iptables, config.ip6tables).map_err(driver)?,
+            other_engines: Mutex::default(),
             ports: Ports::new(),
             prepared: PreparedNamespaces::start(SPARES).map_err(driver)?,
             forwarding: Forwarding::open(&dir, config.forward, config.drop_between_others),
@@ -297,11 +306,19 @@ impl NetworkTable {
         }
     }
 
-    /// The chain of somebody else that drops what containers send, if there is one.
-    pub fn foreign_drop(&self) -> Option<String> {
-        shoal_node_drivers_network::forwarding::foreign_drop(self.inner.nft.table())
-            .ok()
-            .flatten()
+    /// Returns the bridges that the daemon creates itself, as opposed to those of the user.
+    pub(super) fn own_bridges(&self) -> Vec<netplan::Bridge> {
+        let state = self.inner.state.lock();
+        let own = state.networks.values().filter(|net| !net.record.link_of_user);
+        own.filter_map(|net| net.bridge.clone()).collect()
+    }
+
+    /// Removes a network's file durably. A missing file is no error.
+    pub(super) fn unsave(&self, id: &str) -> Result<()> {
+        let path = self.inner.dir.join(format!("{id}.json"));
+        files::remove_file(&path)
+            .and_then(|()| files::sync_dir(&self.inner.dir))
+            .map_err(crate::error::io("remove", path.display()))
     }
 
     pub(super) fn save(&self, record: &Record) -> Result<()> {

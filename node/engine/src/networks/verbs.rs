@@ -4,14 +4,14 @@ use super::make;
 use super::record::Record;
 use super::table::NetworkTable;
 use crate::containers::Registry;
-use crate::error::{Result, conflict, forbidden, invalid};
+use crate::error::{Result, conflict, forbidden, invalid, not_found};
 use crate::patterns::Patterns;
-use crate::{files, ids};
+use crate::{clock, ids};
 use async_trait::async_trait;
 use shoal_api_backend as api;
 use shoal_api_types::network::*;
 use shoal_api_types::{Filters, Slice};
-use shoal_node_drivers_network::Until;
+use shoal_node_core_host::lifecycle::Time;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -24,6 +24,34 @@ pub struct Networks {
 const FILTERS: [&str; 8] = [
     "dangling", "driver", "id", "label", "name", "scope", "type", "idOrName",
 ];
+
+/// The filters of `network prune`.
+pub struct PruneFilter {
+    filters: Filters,
+    until: Option<Time>,
+}
+
+impl PruneFilter {
+    pub fn new(filters: Filters) -> Result<Self> {
+        if let Some(key) = filters.unknown_key(&["label", "label!", "until"]) {
+            return Err(invalid(format!("invalid filter '{key}'")));
+        }
+        let until = crate::containers::until(&filters)?;
+        Ok(PruneFilter { filters, until })
+    }
+
+    pub fn selects(&self, network: &Network) -> bool {
+        let label = |key: &str| network.labels.get(key).map(String::as_str);
+        self.selects_by(clock::from_nanos(network.created.unix_nanos()), label)
+    }
+
+    fn selects_by<'l>(&self, created: Time, label: impl Fn(&str) -> Option<&'l str>) -> bool {
+        let excluded = self.filters.contains("label!") && self.filters.matches_labels("label!", &label);
+        !excluded
+            && self.until.is_none_or(|until| created <= until)
+            && self.filters.matches_labels("label", &label)
+    }
+}
 
 impl Networks {
     pub(crate) fn new(table: NetworkTable, registry: Registry) -> Self {
@@ -68,25 +96,29 @@ impl Networks {
                 record.name
             )));
         }
-        let table = &self.table.inner;
-        let path = table.dir.join(format!("{}.json", record.id));
-        files::remove_file(&path)
-            .and_then(|()| files::sync_dir(&table.dir))
-            .map_err(crate::error::io("remove", path.display()))?;
-        table.state.lock().networks.remove(&record.id);
-        self.table.converge(false)?;
-        let gone = if record.link_of_user {
-            Ok(())
-        } else if record.plan().is_some() {
-            table
-                .links
-                .remove_soon(&record.link, Until::Begun)
-                .map_err(super::table::driver)
-        } else {
-            super::sub::remove_parent(&table.links, record)
+        let net = {
+            let mut state = self.table.inner.state.lock();
+            let mut endpoints = state.held.values().flat_map(|held| &held.endpoints);
+            if endpoints.any(|endpoint| endpoint.network_id == record.id) {
+                return Err(forbidden(format!(
+                    "error while removing network: network {} has active endpoints",
+                    record.name
+                )));
+            }
+            state.networks.remove(&record.id)
         };
-        if let Err(error) = gone {
-            tracing::warn!(link = %record.link, %error, "a network's interface could not be removed");
+        let net = net.ok_or_else(|| not_found(format!("network {} not found", record.name)))?;
+        if let Err(error) = self.table.destroy(record) {
+            // Its file remains, so the network does.
+            self.table
+                .inner
+                .state
+                .lock()
+                .networks
+                .insert(record.id.clone(), net);
+            self.table.mend()?;
+            self.table.configure_firewall()?;
+            return Err(error);
         }
         self.emit("destroy", record);
         Ok(())
@@ -225,21 +257,14 @@ impl api::Networks for Networks {
     }
 
     async fn prune(&self, filters: Filters) -> Result<NetworkPruneReport> {
-        if let Some(key) = filters.unknown_key(&["label", "label!", "until"]) {
-            return Err(invalid(format!("invalid filter '{key}'")));
-        }
-        let until = crate::containers::until(&filters)?;
+        let filter = PruneFilter::new(filters)?;
         let mut gone: Vec<String> = Vec::new();
         for record in self.table.all() {
             let label = |key: &str| record.labels.get(key).map(String::as_str);
-            let excluded = filters.contains("label!") && filters.matches_labels("label!", label);
-            let young = until.is_some_and(|t| record.created > t);
-            if record.is_predefined()
-                || record.config_only
-                || excluded
-                || young
-                || !filters.matches_labels("label", label)
-            {
+            // The record of an overlay network is this node's view of a network that only the cluster removes.
+            let kept =
+                record.is_predefined() || record.config_only || record.driver == super::overlay::OVERLAY;
+            if kept || !filter.selects_by(record.created, label) {
                 continue;
             }
             let this = self.clone();

@@ -203,6 +203,8 @@ impl System {
         if let Some(chain) = self.networks.foreign_drop() {
             out.push(format!("WARNING: chain {chain} of the host's firewall drops forwarded traffic: containers may reach nothing outside this host"));
         }
+        let conflicts = self.networks.conflicts();
+        out.extend(conflicts.iter().map(|conflict| format!("WARNING: {conflict}")));
         if out.is_empty() { Slice::nil() } else { out.into() }
     }
 }

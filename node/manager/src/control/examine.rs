@@ -32,6 +32,16 @@ impl NetworkDoctor for Control {
                 found.insert(one.node_id.clone(), one);
             }
         }
+        // A node that is down is reported once, and not again by each node whose probes it left unanswered.
+        let down = state
+            .nodes()
+            .iter()
+            .filter(|node| node.status.state == NodeState::Down);
+        let down: Vec<&str> = down.map(|node| node.id.as_str()).collect();
+        for one in found.values_mut() {
+            one.differences
+                .retain(|finding| !down.iter().any(|id| finding.contains(id)));
+        }
         let shown = state.nodes().iter().map(|node| {
             let found = found.remove(node.id.as_str());
             let error = match node.status.state {

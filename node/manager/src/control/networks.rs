@@ -4,6 +4,7 @@ use super::convert::network as convert;
 use super::convert::service::invalid_argument;
 use super::{Control, label, only};
 use crate::error;
+use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
 use crate::ledger::WriteError;
 use async_trait::async_trait;
@@ -16,7 +17,7 @@ use shoal_node_core_cluster::allocator::networks::{self as allocate, Error as Im
 use shoal_node_core_cluster::{allocator, is_over, validate};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::network::PREDEFINED;
-use shoal_raft_objects::{Kind, Network, NetworkId, Refusal, ServiceSpec, TaskState, Write};
+use shoal_raft_objects::{FeatureLevel, Kind, Network, NetworkId, Refusal, ServiceSpec, TaskState, Write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,6 +74,10 @@ impl ClusterNetworks for Control {
             )));
         }
         validate::network(&spec).map_err(|e| invalid_argument(&e.to_string()))?;
+        if spec.node_settings().is_some() {
+            let feature = "a network of swarm scope with options or subnets";
+            feature_level::require(&self.manager.ledger, Scope::Nodes, FeatureLevel::V2, feature).await?;
+        }
         let id = NetworkId::draw(&mut Ids);
         let patient_until = Instant::now() + STOPPING_PATIENCE;
         let mut attempts = 0;

@@ -49,7 +49,7 @@ async fn networks_have_their_own_subnets_and_services_their_addresses() {
     };
     let (a, b) = (subnet(&front).await, subnet("back").await);
     assert!(a.0.ends_with("/24") && a.0 != b.0, "{a:?} {b:?}");
-    assert_eq!((a.1.as_str(), b.1.as_str()), ("4097", "4098"));
+    assert_eq!((a.1.as_str(), b.1.as_str()), ("1052673", "1052674"));
 
     let again = node
         .control()

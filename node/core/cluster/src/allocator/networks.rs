@@ -7,8 +7,8 @@ use std::net::{IpAddr, Ipv6Addr};
 
 /// Docker's name for the network over which published ports are answered.
 pub const INGRESS: &str = "ingress";
-/// Docker's first; lower ones are left to others.
-const VNI_FIRST: u32 = 4096;
+/// Far above Docker's, which start at 4096: two VXLAN interfaces of one host cannot have the same id on the same port.
+const VNI_FIRST: u32 = 0x10_1000;
 const VNI_MAX: u32 = (1 << 24) - 1;
 /// The largest ingress network: 16 bits of its addresses are in marks of connections.
 const INGRESS_PREFIX_LEN: u8 = 16;

@@ -47,6 +47,7 @@ pub(super) fn of_nodes(state: &State, service: &Service) -> Vec<NodeNetwork> {
             driver: spec.driver.clone(),
             config_from: spec.config_from.clone(),
             aliases: wanted.aliases.clone(),
+            settings: spec.node_settings(),
         })
     });
     found.collect()

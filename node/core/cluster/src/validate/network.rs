@@ -1,6 +1,7 @@
 //! A cluster network's spec.
 
 use super::{Invalid, invalid, object_name};
+use shoal_node_core_host::bridgeopts::BridgeOptions;
 use shoal_raft_objects::NetworkSpec;
 use shoal_raft_objects::network::OVERLAY;
 
@@ -33,29 +34,26 @@ pub fn network(spec: &NetworkSpec) -> Result<(), Invalid> {
     Ok(())
 }
 
-/// One that each node makes for itself, by a configuration of its own.
+/// Checks a network that each node creates for itself, from the spec or from a configuration network of that node.
 fn of_nodes(spec: &NetworkSpec) -> Result<(), Invalid> {
     let driver = &spec.driver;
     if !OF_NODES.contains(&driver.as_str()) {
         return invalid(format!("driver {driver:?} does not make networks of a cluster"));
     }
-    if spec.config_from.is_empty() {
-        return invalid(format!(
-            "driver {driver:?} makes a network on each node: a configuration network there (--config-from) should say how"
-        ));
+    if spec.ingress {
+        return invalid("an ingress network needs the overlay driver");
     }
-    let given = !spec.driver_options.is_empty() || spec.internal || spec.ipv6 || spec.ingress;
-    if given || has_subnets(spec) {
+    if !spec.config_from.is_empty() && spec.node_settings().is_some() {
         return invalid(
             "user specified configurations are not supported if the network depends on a configuration network",
         );
     }
+    if driver == "bridge"
+        && let Err(error) = BridgeOptions::parse(&spec.driver_options, spec.internal)
+    {
+        return invalid(error);
+    }
     Ok(())
-}
-
-fn has_subnets(spec: &NetworkSpec) -> bool {
-    let config = spec.ipam.as_ref().and_then(|ipam| ipam["Config"].as_array());
-    config.is_some_and(|config| !config.is_empty())
 }
 
 #[cfg(test)]
@@ -64,7 +62,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn networks_of_nodes_need_a_configuration_there_and_none_here() {
+    fn networks_of_nodes_are_configured_in_one_place() {
         let check = |driver: &str, config_from: &str, subnets: usize| {
             let mut spec = NetworkSpec {
                 driver: driver.into(),
@@ -76,7 +74,8 @@ mod tests {
             network(&spec).is_ok()
         };
         assert!(check("macvlan", "cfg", 0));
-        assert!(!check("macvlan", "", 0));
+        assert!(check("bridge", "", 0));
+        assert!(check("bridge", "", 1));
         assert!(!check("macvlan", "cfg", 1));
         assert!(!check("host", "cfg", 0));
         assert!(check(OVERLAY, "", 1));

@@ -23,6 +23,8 @@ pub struct Zone {
     reverse: HashMap<IpAddr, (String, String)>,
     /// The cluster's, in lower case.
     given: HashMap<String, Vec<IpAddr>>,
+    /// The cluster's names for reverse lookups, with the network's name appended.
+    given_reverse: HashMap<IpAddr, String>,
 }
 
 impl Zone {
@@ -88,6 +90,24 @@ impl Zone {
         }
     }
 
+    /// Replaces all of the cluster's names for reverse lookups.
+    pub fn give_all_reverse<'n>(&mut self, names: impl IntoIterator<Item = (&'n IpAddr, &'n String)>) {
+        self.given_reverse.clear();
+        for (address, name) in names {
+            self.give_reverse(*address, Some(name));
+        }
+    }
+
+    /// Sets or removes the cluster's name of one address.
+    pub fn give_reverse(&mut self, address: IpAddr, name: Option<&String>) {
+        match name {
+            Some(name) => self
+                .given_reverse
+                .insert(address, format!("{name}.{}", self.network)),
+            None => self.given_reverse.remove(&address),
+        };
+    }
+
     /// The addresses of a name in lower case, each once; `None` when nobody here is called so.
     pub fn find(&self, name: &str) -> Option<Vec<IpAddr>> {
         self.find_whole(name).or_else(|| {
@@ -112,6 +132,9 @@ impl Zone {
     }
 
     pub fn find_name(&self, address: IpAddr) -> Option<&str> {
-        self.reverse.get(&address).map(|(_, name)| name.as_str())
+        let local = self.reverse.get(&address).map(|(_, name)| name);
+        local
+            .or_else(|| self.given_reverse.get(&address))
+            .map(String::as_str)
     }
 }

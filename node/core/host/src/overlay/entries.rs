@@ -26,6 +26,7 @@ pub(super) struct Entries {
     /// Where ports of SCTP lead.
     pub associations: BTreeMap<Target, ()>,
     pub names: BTreeMap<(String, String, IpAddr), ()>,
+    pub reverse: BTreeMap<(String, IpAddr), String>,
 }
 
 impl Entries {
@@ -47,6 +48,7 @@ impl Entries {
             entries.ports(me, frame, service, tasks);
         }
         entries.names(known, service, tasks);
+        entries.reverse(frame, service, tasks);
         entries
     }
 
@@ -67,6 +69,7 @@ impl Entries {
             all(&mut self.relayed, others.relayed),
             all(&mut self.associations, others.associations),
             all(&mut self.names, others.names),
+            all(&mut self.reverse, others.reverse),
         ]
         .iter()
         .all(|alone| *alone)
@@ -178,7 +181,30 @@ impl Entries {
         }
     }
 
+    /// Names the addresses for reverse lookups, for as long as they are allocated.
+    fn reverse(&mut self, frame: &OverlayPlan, service: Option<&ServiceEntry>, tasks: &[&EndpointEntry]) {
+        for (service, vip) in service
+            .iter()
+            .flat_map(|s| s.virtual_ips.iter().map(move |vip| (s, vip)))
+        {
+            if let Some(segment) = frame.segments.get(vip.network.as_str()) {
+                let named = |address| ((segment.id.clone(), address), service.name.clone());
+                self.reverse.extend(segment.both(vip.address).map(named));
+            }
+        }
+        for (task, attachment) in tasks
+            .iter()
+            .flat_map(|t| t.attachments.iter().map(move |a| (t, a)))
+        {
+            if let Some(segment) = frame.segments.get(attachment.network.as_str()) {
+                let named = |address| ((segment.id.clone(), address), task.name.clone());
+                self.reverse.extend(segment.addresses(attachment).map(named));
+            }
+        }
+    }
+
     /// A service is its virtual address (or, without one, its live tasks), `tasks.` before its name always its live tasks.
+    /// A task's own names resolve from its start: members of a database cluster must find each other to become healthy.
     fn names(&mut self, known: Known<'_>, service: Option<&ServiceEntry>, tasks: &[&EndpointEntry]) {
         let mut add = |network: &NetworkId, name: &str, addresses: &[IpAddr]| {
             if name.is_empty() {
@@ -207,8 +233,10 @@ impl Entries {
             }
         }
         let live = tasks.iter().filter(|task| task.live);
+        let live_hostnames: BTreeSet<&str> = live.map(|task| task.hostname.as_str()).collect();
+        let started = tasks.iter().filter(|task| task.live || task.starting);
         for (task, attachment) in
-            live.flat_map(|task| task.attachments.iter().map(move |attachment| (task, attachment)))
+            started.flat_map(|task| task.attachments.iter().map(move |attachment| (task, attachment)))
         {
             let network = known.network(&attachment.network);
             let addresses = both(attachment.address, network.and_then(|n| n.six_of(attachment)));
@@ -225,8 +253,13 @@ impl Entries {
             };
             // A task that is called as its service is found by the service's address alone.
             let called = |name: &String| name.eq_ignore_ascii_case(&task.hostname);
-            if !called(&service.name) && !attachment.aliases.iter().any(called) {
+            // A host name that a healthy task has too, as during a start-first update, resolves to that task alone.
+            let yields = !task.live && live_hostnames.contains(task.hostname.as_str());
+            if !yields && !called(&service.name) && !attachment.aliases.iter().any(called) {
                 add(&attachment.network, &task.hostname, &addresses);
+            }
+            if !task.live {
+                continue;
             }
             for name in std::iter::once(&service.name).chain(&attachment.aliases) {
                 add(&attachment.network, &format!("tasks.{name}"), &addresses);

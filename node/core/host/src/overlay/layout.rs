@@ -7,6 +7,7 @@ use super::ingress::Ingress;
 use super::known::{Known, NetworkEntries};
 use super::names::Names;
 use super::plan::{OverlayPlan, Segment, frame};
+use super::probes::{self, Probe};
 use shoal_raft_objects::network_entry::EndpointEntry;
 use shoal_raft_objects::{NetworkEntry, NodeId, ServiceId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -36,6 +37,7 @@ pub struct Changes {
     pub special: bool,
     pub addresses: BTreeMap<String, BTreeSet<Vip>>,
     pub names: BTreeMap<String, BTreeSet<String>>,
+    pub reverse: BTreeSet<(String, IpAddr)>,
 }
 
 /// What belongs together: the tasks of a service with it, or one plain container.
@@ -80,6 +82,11 @@ impl Layout {
 
     pub fn names(&self) -> &Names {
         &self.names
+    }
+
+    /// Returns the packets that test this node's paths to the other nodes.
+    pub fn probes(&self) -> Vec<Probe> {
+        probes::plan(&self.me, &self.plan, Known(&self.network_entries))
     }
 
     /// Plain containers of this node.
@@ -194,6 +201,9 @@ impl Layout {
         });
         alone &= replace_in_map(plan, before.neighbours, after.neighbours, neighbours, |key| {
             changes.neighbours.insert(key);
+        });
+        alone &= replace_in_map(plan, before.reverse, after.reverse, reverse, |key| {
+            changes.reverse.insert(key);
         });
         alone &= replace_in_map(plan, before.routes, after.routes, routes, |key| {
             changes.routes.insert(key);
@@ -329,6 +339,13 @@ fn neighbours<'p>(
     (id, address): &(String, IpAddr),
 ) -> Option<(&'p mut BTreeMap<IpAddr, Mac>, IpAddr)> {
     Some((&mut segment(plan, id)?.neighbours, *address))
+}
+
+fn reverse<'p>(
+    plan: &'p mut OverlayPlan,
+    (id, address): &(String, IpAddr),
+) -> Option<(&'p mut BTreeMap<IpAddr, String>, IpAddr)> {
+    Some((&mut segment(plan, id)?.reverse, *address))
 }
 
 fn addresses<'p>(plan: &'p mut OverlayPlan, (id, vip): &(String, Vip)) -> Option<(&'p mut Leads, Vip)> {

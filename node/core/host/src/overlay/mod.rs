@@ -21,6 +21,7 @@ mod known;
 mod layout;
 mod names;
 mod plan;
+mod probes;
 mod tunnel;
 
 pub use balance::{Balance, Target, Vip};
@@ -29,6 +30,7 @@ pub use known::NetworkEntries;
 pub use layout::{Changes, Layout, NetworkUpdate};
 pub use names::{Name, Names};
 pub use plan::{OverlayPlan, Problem, Segment};
+pub use probes::{Outcome, Probe, Station};
 pub use shoal_raft_objects::Attachment;
 pub use shoal_raft_objects::network_entry::EndpointEntry;
 pub use tunnel::{Key, Tunnel, WIREGUARD_BYTES, tunnel_name, write_key};

@@ -40,6 +40,8 @@ pub struct Segment {
     pub neighbours: BTreeMap<IpAddr, [u8; 6]>,
     /// How this host's containers reach services on it, by one address each.
     pub balance: Balance,
+    /// The name of the task, container or service that has each address.
+    pub reverse: BTreeMap<IpAddr, String>,
 }
 
 impl Segment {
@@ -180,6 +182,7 @@ fn segment(sid: &str, me: &NodeId, network: &Network, known: Known<'_>) -> Resul
         forwarding: BTreeMap::new(),
         neighbours: BTreeMap::new(),
         balance: Balance::default(),
+        reverse: BTreeMap::new(),
         name,
     };
     for peer in known.peers().filter(|peer| peer.node != *me) {

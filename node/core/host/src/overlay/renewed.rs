@@ -159,6 +159,9 @@ fn values(layout: &Layout) -> BTreeMap<String, String> {
                 format!("{value:?}"),
             );
         }
+        for (key, value) in &segment.reverse {
+            add("reverse", &segment.id, key.to_string(), value.clone());
+        }
         for (key, value) in segment.balance.iter() {
             add("addresses", &segment.id, format!("{key:?}"), format!("{value:?}"));
         }
@@ -188,8 +191,10 @@ fn said(changes: &Changes) -> BTreeSet<String> {
     let neighbours = changes.neighbours.iter();
     let addresses = changes.addresses.iter();
     let names = changes.names.iter();
+    let reverse = changes.reverse.iter();
     let all = forwarding
         .map(|(id, key)| of("forwarding", id, format!("{key:?}")))
+        .chain(reverse.map(|(id, key)| of("reverse", id, key.to_string())))
         .chain(neighbours.map(|(id, key): &(String, IpAddr)| of("neighbours", id, format!("{key:?}"))))
         .chain(
             changes
@@ -289,6 +294,9 @@ fn one_service_more_touches_its_own_entries_alone() {
         "names mesh web3".into(),
         "neighbours ing 10.0.0.25".into(),
         "neighbours mesh 10.0.1.25".into(),
+        "reverse ing 10.0.0.25".into(),
+        "reverse mesh 10.0.1.103".into(),
+        "reverse mesh 10.0.1.25".into(),
         "routes  10.0.0.25".into(),
     ];
     assert_eq!(said, wanted);

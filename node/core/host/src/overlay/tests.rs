@@ -223,6 +223,27 @@ fn names_lead_to_the_virtual_address_and_to_tasks() {
 }
 
 #[test]
+fn a_starting_task_has_only_its_own_names() {
+    let mut entries = network_entries();
+    let resolve = |entries: &BTreeMap<String, NetworkEntry>, name: &str| -> Vec<String> {
+        let found = names(entries)["mesh"].get(name).cloned().unwrap_or_default();
+        found.addresses.iter().map(ToString::to_string).collect()
+    };
+    if let Some(NetworkEntry::Endpoint(task)) = entries.get_mut("e/t3") {
+        task.starting = true;
+        task.hostname = "p-3".into();
+    }
+    assert_eq!(resolve(&entries, "web.13.t3"), ["10.0.1.13"]);
+    assert_eq!(resolve(&entries, "p-3"), ["10.0.1.13"]);
+    assert_eq!(resolve(&entries, "tasks.web"), ["10.0.1.11", "10.0.1.12"]);
+    // The task that it replaces is still healthy.
+    if let Some(NetworkEntry::Endpoint(task)) = entries.get_mut("e/t1") {
+        task.hostname = "p-3".into();
+    }
+    assert_eq!(resolve(&entries, "p-3"), ["10.0.1.11"]);
+}
+
+#[test]
 fn an_encrypted_network_is_never_planned_plain() {
     let mut network_entries = network_entries();
     if let Some(NetworkEntry::Network(network)) = network_entries.get_mut("n/mesh") {

@@ -30,6 +30,24 @@ impl Expressions {
         })
     }
 
+    pub fn jump(self, chain: &str) -> Self {
+        const REGISTER_VERDICT: u32 = 0;
+        const JUMP: i32 = -3;
+        const VERDICT_CHAIN: u16 = 2;
+        self.add("immediate", |data| {
+            data.put_u32_be(1, REGISTER_VERDICT).nest(2, |value| {
+                value.nest(DATA_VERDICT, |code| {
+                    code.put_u32_be(VERDICT_CODE, JUMP as u32)
+                        .put_text(VERDICT_CHAIN, chain);
+                });
+            });
+        })
+    }
+
+    pub fn count(self) -> Self {
+        self.add("counter", |_| {})
+    }
+
     /// A TCP reset, or "port unreachable" for what is not TCP.
     pub fn refuse(self, tcp: bool) -> Self {
         /// In the words of either family.

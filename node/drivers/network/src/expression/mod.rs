@@ -1,13 +1,15 @@
 //! The parts of a rule of nftables. Each test breaks off the rule when it fails; what stands last is done.
 
 mod actions;
+mod iptables;
 mod matches;
 
 use std::net::IpAddr;
 
-use crate::netlink::Request;
+use crate::netlink::{Attributes, Message, Request};
 
 pub(crate) use actions::Verdict;
+pub(crate) use iptables::{GROUP_MATCH, Side, group_match};
 pub(crate) use matches::Direction;
 
 const LIST_ELEMENT: u16 = 1;
@@ -141,4 +143,16 @@ pub(crate) fn octets(address: IpAddr) -> Vec<u8> {
         IpAddr::V4(v4) => v4.octets().to_vec(),
         IpAddr::V6(v6) => v6.octets().to_vec(),
     }
+}
+
+/// Lists the expressions of a rule that was read from the kernel, each with its name and data.
+pub(crate) fn of_rule(rule: &Message) -> impl Iterator<Item = (&str, Attributes<'_>)> {
+    let list = rule
+        .attributes(crate::nft::HEAD_BYTES)
+        .nested(crate::nft::RULE_EXPRESSIONS);
+    list.into_iter().flat_map(Attributes::iter).map(|(_, element)| {
+        let element = Attributes(element);
+        let data = element.nested(EXPRESSION_DATA).unwrap_or(Attributes(&[]));
+        (element.text(EXPRESSION_NAME).unwrap_or_default(), data)
+    })
 }

@@ -2,29 +2,27 @@
 //! `accept` in our table cannot help, for a packet must pass every chain.
 
 use crate::error::Result;
-use crate::netlink::{Family, Message, Request, Socket};
-use crate::nft::{Kind, dump_request};
+use crate::expression;
+use crate::netlink::{Attributes, Family, Message, Socket};
+use crate::nft::{CHAIN_POLICY, ChainName, FAMILY_INET, FAMILY_IP, HEAD_BYTES, Kind, dump_request};
 
-const FAMILIES: [(u8, &str); 2] = [(2, "ip"), (1, "inet")];
+pub(crate) const LEGACY_CHAIN: &str = "ip filter FORWARD (iptables-legacy)";
 const HOOK_FORWARD: u32 = 2;
-const POLICY_DROP: u32 = 0;
-const HEAD_BYTES: usize = 4;
-const EXPRESSION_NAME: u16 = 1;
-const EXPRESSION_DATA: u16 = 2;
+const DROP: u32 = 0;
 
 /// The first chain of another owner at the forward hook that drops by policy or whose last rule drops or rejects
-/// whatever reaches it, as `ip filter FORWARD`. `own` is our table's name. Rules before that drop may still accept our
-/// traffic, so this is a hint to show, not a verdict.
-pub fn foreign_drop(own: &str) -> Result<Option<String>> {
+/// whatever reaches it, as `ip filter FORWARD`. `own` is our table's name; the chains in `except` are known to let containers'
+/// traffic pass. Rules before that drop may still accept our traffic, so this is a hint to show, not a verdict.
+pub fn foreign_drop(own: &str, except: &[String]) -> Result<Option<String>> {
     let mut socket = Socket::open(Family::Netfilter)?;
-    for (family, family_name) in FAMILIES {
+    for family in [FAMILY_IP, FAMILY_INET] {
         let chains = socket.dump(
             |request| dump_request(request, Kind::GetChain, family),
             "read nftables chains",
         )?;
-        for chain in &chains {
-            let attributes = chain.attributes(HEAD_BYTES);
-            let (Some(table), Some(name)) = (attributes.text(1), attributes.text(3)) else {
+        for described in &chains {
+            let attributes = described.attributes(HEAD_BYTES);
+            let (Some(table), Some(chain)) = (attributes.text(1), attributes.text(3)) else {
                 continue;
             };
             let hook = attributes.nested(4).and_then(|hook| hook.u32_be(1));
@@ -32,51 +30,38 @@ pub fn foreign_drop(own: &str) -> Result<Option<String>> {
             if hook != Some(HOOK_FORWARD) || table == own || table.starts_with("shoal-") {
                 continue;
             }
-            if attributes.u32_be(5) == Some(POLICY_DROP) || ends_in_drop(&mut socket, family, table, name)? {
-                return Ok(Some(format!("{family_name} {table} {name}")));
+            let chain = ChainName { family, table, chain };
+            if !except.contains(&chain.to_string())
+                && (drops_by_policy(described) || chain.rules(&mut socket)?.last().is_some_and(drops_all))
+            {
+                return Ok(Some(chain.to_string()));
             }
         }
     }
-    Ok(super::legacy::drops_forwarded().then(|| "ip filter FORWARD (iptables-legacy)".to_owned()))
+    let legacy = !except.iter().any(|chain| chain == LEGACY_CHAIN) && super::legacy::drops_forwarded();
+    Ok(legacy.then(|| LEGACY_CHAIN.to_owned()))
 }
 
-fn ends_in_drop(socket: &mut Socket, family: u8, table: &str, chain: &str) -> Result<bool> {
-    let build = |request: &mut Request| {
-        dump_request(request, Kind::GetRule, family);
-        request.put_text(1, table).put_text(2, chain);
-    };
-    let rules = match socket.dump(build, "read nftables rules") {
-        Ok(rules) => rules,
-        // It went away since we saw it.
-        Err(e) if e.is_not_found() => return Ok(false),
-        Err(e) => return Err(e),
-    };
-    let in_chain = |m: &&Message| {
-        m.attributes(HEAD_BYTES).text(1) == Some(table) && m.attributes(HEAD_BYTES).text(2) == Some(chain)
-    };
-    Ok(rules.iter().rfind(in_chain).is_some_and(drops_all))
+pub(crate) fn drops_by_policy(chain: &Message) -> bool {
+    chain.attributes(HEAD_BYTES).u32_be(CHAIN_POLICY) == Some(DROP)
 }
 
 /// Whether the rule has no condition and ends in drop or reject.
-fn drops_all(rule: &Message) -> bool {
-    let Some(list) = rule.attributes(HEAD_BYTES).nested(4) else {
-        return false;
-    };
+pub(crate) fn drops_all(rule: &Message) -> bool {
     let mut drops = false;
-    for (_, element) in list.iter() {
-        let element = crate::netlink::Attributes(element);
-        match element.text(EXPRESSION_NAME) {
-            Some("counter" | "log") => {}
-            Some("reject") => drops = true,
-            Some("immediate") => {
-                let verdict = element
-                    .nested(EXPRESSION_DATA)
-                    .and_then(|d| d.nested(2))
-                    .and_then(|v| v.nested(2));
-                drops = verdict.and_then(|v| v.u32_be(1)) == Some(0);
-            }
+    for (name, data) in expression::of_rule(rule) {
+        // Extensions of iptables have their name first.
+        match (name, data.text(1)) {
+            ("counter" | "log", _) | ("match", Some("comment")) => {}
+            ("reject", _) | ("target", Some("REJECT")) => drops = true,
+            ("immediate", _) => drops = verdict(data).and_then(|verdict| verdict.u32_be(1)) == Some(DROP),
             _ => return false,
         }
     }
     drops
+}
+
+/// Returns the code (1) and target chain (2) in the data of an `immediate` expression.
+pub(crate) fn verdict(immediate: Attributes<'_>) -> Option<Attributes<'_>> {
+    immediate.nested(2)?.nested(2)
 }

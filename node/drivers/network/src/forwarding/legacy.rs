@@ -24,7 +24,7 @@ const VERDICT_DROP: i32 = -1;
 const TABLE_BYTES_MAX: usize = 64 << 20;
 
 /// Whether the old `filter` table exists and drops what it forwards by policy. Every failure counts as no.
-pub(super) fn drops_forwarded() -> bool {
+pub(crate) fn drops_forwarded() -> bool {
     let tables = std::fs::read_to_string(TABLES_FILE).unwrap_or_default();
     tables.lines().any(|table| table == "filter") && policy_verdict() == Some(VERDICT_DROP)
 }

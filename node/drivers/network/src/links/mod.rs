@@ -3,6 +3,7 @@
 mod bridge;
 mod gone;
 mod inside;
+mod other_engines;
 mod reattach;
 mod sub;
 mod used;
@@ -20,6 +21,7 @@ use crate::netlink::{Family, Message, Request, Socket};
 
 pub use gone::Until;
 pub use inside::{DefaultRoute, Inside};
+pub use other_engines::dockerd_runs;
 pub use reattach::BridgePort;
 pub use sub::{Sub, SubKind};
 pub use veth::Veth;
@@ -50,6 +52,7 @@ pub struct Shown {
     pub kind: String,
     pub up: bool,
     pub mtu: u32,
+    pub group: u32,
     pub mac: Vec<u8>,
     pub addresses: Vec<IpNet>,
 }
@@ -249,6 +252,7 @@ pub(crate) fn parse(message: &Message) -> Option<Shown> {
         kind: kind.unwrap_or_default().to_owned(),
         up: message.u32(8)? & UP != 0,
         mtu: attributes.u32(libc::IFLA_MTU).unwrap_or(0),
+        group: attributes.u32(libc::IFLA_GROUP).unwrap_or(0),
         mac: attributes.get(libc::IFLA_ADDRESS).unwrap_or_default().to_vec(),
         addresses: Vec::new(),
     })

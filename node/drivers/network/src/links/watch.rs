@@ -24,15 +24,11 @@ impl LinkWatch {
         Ok(LinkWatch { socket })
     }
 
-    /// Takes the notices that wait and answers whether one speaks of one of the bridges, or whether some were lost.
-    pub fn touched(&mut self, bridges: &[String]) -> Result<bool> {
-        let Some(notices) = self.socket.notices()? else {
-            return Ok(true);
-        };
-        Ok(notices
-            .iter()
-            .filter_map(lost)
-            .any(|name| bridges.contains(&name)))
+    /// Takes the notices that wait and returns the interfaces that they report as deleted, down (as new ones are), or short of an
+    /// address. `None` when notices were lost.
+    pub fn touched(&mut self) -> Result<Option<Vec<String>>> {
+        let notices = self.socket.notices()?;
+        Ok(notices.map(|notices| notices.iter().filter_map(lost).collect()))
     }
 }
 

@@ -6,4 +6,4 @@ mod socket;
 
 pub(crate) use decode::{Attributes, Message};
 pub(crate) use encode::Request;
-pub(crate) use socket::{Family, Socket};
+pub(crate) use socket::{Family, Socket, attach_filter};

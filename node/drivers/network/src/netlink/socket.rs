@@ -67,6 +67,8 @@ impl Socket {
         if matches!(family, Family::Netfilter) {
             // A table with thousands of ports is one write.
             let _ = socket.set(libc::SOL_SOCKET, libc::SO_SNDBUFFORCE, 16 << 20);
+            // Room for the rules of a network that are echoed or announced: older kernels spend a page or two on each.
+            let _ = socket.set(libc::SOL_SOCKET, libc::SO_RCVBUFFORCE, 1 << 20);
         }
         Ok(socket)
     }
@@ -84,25 +86,7 @@ impl Socket {
 
     /// Messages that the program does not let through are never seen.
     pub fn accept_only(&self, program: &[libc::sock_filter]) -> Result<()> {
-        let program = libc::sock_fprog {
-            len: program.len() as u16,
-            filter: program.as_ptr().cast_mut(),
-        };
-        // SAFETY: the program outlives the call, which copies it and changes nothing; its length is what we say.
-        let result = unsafe {
-            libc::setsockopt(
-                self.fd.as_raw_fd(),
-                libc::SOL_SOCKET,
-                libc::SO_ATTACH_FILTER,
-                (&raw const program).cast(),
-                size_of::<libc::sock_fprog>() as libc::socklen_t,
-            )
-        };
-        if result == 0 {
-            Ok(())
-        } else {
-            Err(Error::io("filter netlink notices", io::Error::last_os_error()))
-        }
+        attach_filter(self.fd.as_fd(), program).map_err(|e| Error::io("filter netlink notices", e))
     }
 
     /// The number that notices carry when this socket caused them. Known once something was sent.
@@ -159,6 +143,16 @@ impl Socket {
     /// Sends an nftables batch: it is done as a whole or not at all. The first message begins it, the last ends it; one
     /// answer tells of all, and each refused message has its own.
     pub fn transact(&mut self, request: &mut Request, name: impl Fn(usize) -> String) -> Result<()> {
+        self.transact_echoed(request, name).map(drop)
+    }
+
+    /// As [`Socket::transact`], and returns the kernel's copies of the messages that were sent with `NLM_F_ECHO`.
+    pub fn transact_echoed(
+        &mut self,
+        request: &mut Request,
+        name: impl Fn(usize) -> String,
+    ) -> Result<Vec<Message>> {
+        let mut echoed = Vec::new();
         let last = request.len().saturating_sub(2);
         for message in 0..request.len() {
             request.add_flags(message, F_REQUEST);
@@ -169,7 +163,11 @@ impl Socket {
         loop {
             for message in self.receive(|| name(last))? {
                 let at = message.sequence.wrapping_sub(first) as usize;
-                if message.kind != NLMSG_ERROR || at >= request.len() {
+                if at >= request.len() {
+                    continue;
+                }
+                if message.kind != NLMSG_ERROR {
+                    echoed.push(message);
                     continue;
                 }
                 let error = refused(&message, || name(at));
@@ -177,7 +175,7 @@ impl Socket {
                 let ends = at == last || (at == 0 && error.is_some());
                 refusal = refusal.or(error);
                 if ends {
-                    return refusal.map_or(Ok(()), Err);
+                    return refusal.map_or(Ok(echoed), Err);
                 }
             }
         }
@@ -314,6 +312,29 @@ impl Socket {
 impl AsFd for Socket {
     fn as_fd(&self) -> BorrowedFd<'_> {
         self.fd.as_fd()
+    }
+}
+
+/// Attaches a classic BPF program to a socket of any family.
+pub(crate) fn attach_filter(socket: BorrowedFd<'_>, program: &[libc::sock_filter]) -> io::Result<()> {
+    let program = libc::sock_fprog {
+        len: program.len() as u16,
+        filter: program.as_ptr().cast_mut(),
+    };
+    // SAFETY: the program outlives the call, which copies it and changes nothing; its length is what we say.
+    let result = unsafe {
+        libc::setsockopt(
+            socket.as_raw_fd(),
+            libc::SOL_SOCKET,
+            libc::SO_ATTACH_FILTER,
+            (&raw const program).cast(),
+            size_of::<libc::sock_fprog>() as libc::socklen_t,
+        )
+    };
+    if result == 0 {
+        Ok(())
+    } else {
+        Err(io::Error::last_os_error())
     }
 }
 

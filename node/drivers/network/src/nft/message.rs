@@ -2,12 +2,14 @@
 
 use super::ruleset::{Chain, Rule};
 use crate::error::Result;
-use crate::netlink::{Attributes, Request, Socket};
+use crate::netlink::{Attributes, Message, Request, Socket};
 
 const SUBSYSTEM: u16 = 10;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
-const FAMILY_INET: u8 = 1;
+pub(crate) const FAMILY_INET: u8 = 1;
+pub(crate) const FAMILY_IP: u8 = 2;
+pub(crate) const FAMILY_IP6: u8 = 10;
 /// Length of `struct nfgenmsg`, which stands before every message's attributes.
 pub(crate) const HEAD_BYTES: usize = 4;
 
@@ -47,12 +49,114 @@ const HOOK_PRIORITY: u16 = 2;
 pub(crate) const RULE_TABLE: u16 = 1;
 pub(crate) const RULE_CHAIN: u16 = 2;
 pub(crate) const RULE_EXPRESSIONS: u16 = 4;
+const RULE_HANDLE: u16 = 3;
+const RULE_POSITION: u16 = 6;
 const RULE_USERDATA: u16 = 7;
 /// The first kind of entry in a rule's user data is its comment, as the `nft` program shows it.
 const USERDATA_COMMENT: u8 = 0;
 
 const CREATE: u16 = libc::NLM_F_CREATE as u16;
-const APPEND: u16 = libc::NLM_F_APPEND as u16;
+pub(crate) const APPEND: u16 = libc::NLM_F_APPEND as u16;
+pub(super) const ECHO: u16 = libc::NLM_F_ECHO as u16;
+
+/// Identifies a chain of any table.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ChainName<'n> {
+    pub family: u8,
+    pub table: &'n str,
+    pub chain: &'n str,
+}
+
+impl ChainName<'_> {
+    fn begin_rule(self, request: &mut Request, kind: Kind, flags: u16) {
+        request.begin(kind.number(), flags, &chain_head(self.family));
+        request
+            .put_text(RULE_TABLE, self.table)
+            .put_text(RULE_CHAIN, self.chain);
+    }
+
+    /// Adds a rule at the start of the chain, or with [`APPEND`] at its end.
+    pub fn add_rule(self, request: &mut Request, flags: u16, expressions: &[u8]) {
+        self.begin_rule(request, Kind::NewRule, CREATE | flags);
+        request.put(RULE_EXPRESSIONS | 0x8000, expressions);
+    }
+
+    pub fn insert_rule_before(self, request: &mut Request, handle: u64, expressions: &[u8]) {
+        self.add_rule(request, 0, expressions);
+        request.put(RULE_POSITION, &handle.to_be_bytes());
+    }
+
+    pub fn delete_rule(self, request: &mut Request, handle: u64) {
+        self.begin_rule(request, Kind::DelRule, 0);
+        request.put(RULE_HANDLE, &handle.to_be_bytes());
+    }
+
+    /// Returns the chain's description, or `None` if it does not exist.
+    pub fn get(self, socket: &mut Socket) -> Result<Option<Message>> {
+        let mut request = Request::new();
+        dump_request(&mut request, Kind::GetChain, self.family);
+        request
+            .put_text(CHAIN_TABLE, self.table)
+            .put_text(CHAIN_NAME, self.chain);
+        match socket.exchange(&mut request, |_| format!("look up nftables chain {self}")) {
+            Ok(answers) => Ok(answers.into_iter().next().map(|(_, message)| message)),
+            Err(e) if e.is_not_found() => Ok(None),
+            Err(e) => Err(e),
+        }
+    }
+
+    /// Returns the chain's rules in order; none if it does not exist.
+    pub fn rules(self, socket: &mut Socket) -> Result<Vec<Message>> {
+        let build = |request: &mut Request| self.begin_rule(request, Kind::GetRule, 0);
+        let mut rules = match socket.dump(build, "read nftables rules") {
+            Err(e) if e.is_not_found() => Vec::new(),
+            rules => rules?,
+        };
+        // Old kernels do not filter.
+        rules.retain(|rule| {
+            let attributes = rule.attributes(HEAD_BYTES);
+            attributes.text(RULE_TABLE) == Some(self.table) && attributes.text(RULE_CHAIN) == Some(self.chain)
+        });
+        Ok(rules)
+    }
+}
+
+impl std::fmt::Display for ChainName<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let family = match self.family {
+            FAMILY_IP => "ip",
+            FAMILY_IP6 => "ip6",
+            _ => "inet",
+        };
+        write!(f, "{family} {} {}", self.table, self.chain)
+    }
+}
+
+/// Returns the number by which a rule is deleted or another is placed next to it.
+pub(crate) fn rule_handle(rule: &Message) -> Option<u64> {
+    let handle = rule.attributes(HEAD_BYTES).get(RULE_HANDLE)?;
+    handle.try_into().ok().map(u64::from_be_bytes)
+}
+
+/// A rule of our own table, as the kernel has it.
+#[derive(Debug)]
+pub(super) struct WrittenRule {
+    pub chain: String,
+    pub comment: String,
+    pub handle: u64,
+}
+
+impl WrittenRule {
+    pub fn parse(message: &Message) -> Option<WrittenRule> {
+        let attributes = message.attributes(HEAD_BYTES);
+        (message.kind == Kind::NewRule.number()).then_some(())?;
+        Some(WrittenRule {
+            chain: attributes.text(RULE_CHAIN)?.to_owned(),
+            comment: comment(attributes).unwrap_or_default(),
+            handle: rule_handle(message)?,
+        })
+    }
+}
 
 pub(crate) fn chain_head(family: u8) -> [u8; HEAD_BYTES] {
     [family, 0, 0, 0]
@@ -62,11 +166,11 @@ pub(super) fn begin(request: &mut Request, kind: Kind, flags: u16) {
     request.begin(kind.number(), flags, &chain_head(FAMILY_INET));
 }
 
-pub(super) fn begin_batch(request: &mut Request) {
+pub(crate) fn begin_batch(request: &mut Request) {
     batch(request, BATCH_BEGIN);
 }
 
-pub(super) fn end_batch(request: &mut Request) {
+pub(crate) fn end_batch(request: &mut Request) {
     batch(request, BATCH_END);
 }
 
@@ -86,8 +190,12 @@ pub(super) fn delete_table(request: &mut Request, table: &str) {
 }
 
 pub(super) fn add_chain(request: &mut Request, table: &str, chain: &Chain) {
+    add_chain_of(FAMILY_INET, request, table, chain);
+}
+
+pub(super) fn add_chain_of(family: u8, request: &mut Request, table: &str, chain: &Chain) {
     const ACCEPT: u32 = 1;
-    begin(request, Kind::NewChain, CREATE);
+    request.begin(Kind::NewChain.number(), CREATE, &chain_head(family));
     request
         .put_text(CHAIN_TABLE, table)
         .put_text(CHAIN_NAME, chain.name)
@@ -106,19 +214,24 @@ pub(super) fn flush_chain(request: &mut Request, table: &str, chain: &str) {
 }
 
 pub(super) fn add_rule(request: &mut Request, table: &str, rule: &Rule) {
-    begin(request, Kind::NewRule, CREATE | APPEND);
-    request
-        .put_text(RULE_TABLE, table)
-        .put_text(RULE_CHAIN, rule.chain);
-    request.put(RULE_EXPRESSIONS | 0x8000, &rule.expressions);
+    add_rule_with(request, table, rule, APPEND);
+}
+
+pub(super) fn add_rule_with(request: &mut Request, table: &str, rule: &Rule, flags: u16) {
+    let chain = ChainName {
+        family: FAMILY_INET,
+        table,
+        chain: rule.chain,
+    };
+    chain.add_rule(request, flags, &rule.expressions);
     let mut userdata = vec![USERDATA_COMMENT, rule.comment.len() as u8 + 1];
     userdata.extend_from_slice(rule.comment.as_bytes());
     userdata.push(0);
     request.put(RULE_USERDATA, &userdata);
 }
 
-/// Every rule of the table as (chain, comment), in order. `None` when there is no such table.
-pub(super) fn read_rules(socket: &mut Socket, table: &str) -> Result<Option<Vec<(String, String)>>> {
+/// Every rule of the table, in order. `None` when there is no such table.
+pub(super) fn read_rules(socket: &mut Socket, table: &str) -> Result<Option<Vec<WrittenRule>>> {
     let build = |request: &mut Request| {
         begin(request, Kind::GetRule, 0);
         request.put_text(RULE_TABLE, table);
@@ -128,17 +241,11 @@ pub(super) fn read_rules(socket: &mut Socket, table: &str) -> Result<Option<Vec<
         Err(e) if e.is_not_found() => return Ok(None),
         Err(e) => return Err(e),
     };
-    let mut rules = Vec::new();
-    for message in messages.iter().filter(|m| m.kind == Kind::NewRule.number()) {
-        let attributes = message.attributes(HEAD_BYTES);
-        // Old kernels do not filter by table.
-        if attributes.text(RULE_TABLE) != Some(table) {
-            continue;
-        }
-        let chain = attributes.text(RULE_CHAIN).unwrap_or_default().to_owned();
-        rules.push((chain, comment(attributes).unwrap_or_default()));
-    }
-    Ok(Some(rules))
+    // Old kernels do not filter by table.
+    let ours = messages
+        .iter()
+        .filter(|m| m.attributes(HEAD_BYTES).text(RULE_TABLE) == Some(table));
+    Ok(Some(ours.filter_map(WrittenRule::parse).collect()))
 }
 
 /// Whether all these base chains are there, each on its hook.

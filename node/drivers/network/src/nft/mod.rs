@@ -1,10 +1,11 @@
 //! This daemon's nftables rules: one table of its own in nftables.
 //!
-//! Chains change only when networks do; a published port is an element of a map, so that adding or removing one is a
+//! Rules change only when networks do, and only those of that network; a published port is an element of a map, so that adding or removing one is a
 //! small transaction whatever else there is. Every rule carries a digest of itself in its comment: reading back the
 //! comments tells whether the chains are ours and unchanged.
 
 mod elements;
+mod handles;
 mod message;
 mod orphans;
 mod resolver;
@@ -18,11 +19,15 @@ use shoal_node_core_host::netplan::{Change, Rules};
 use crate::error::{Error, Result};
 use crate::netlink::{Family, Request, Socket};
 
-pub(crate) use message::{Kind, dump_request};
+use handles::Handles;
+pub(crate) use message::{
+    APPEND, CHAIN_POLICY, ChainName, FAMILY_INET, FAMILY_IP, FAMILY_IP6, HEAD_BYTES, Kind, RULE_EXPRESSIONS,
+    begin_batch, dump_request, end_batch, rule_handle,
+};
 pub use orphans::delete_orphans;
-pub(crate) use resolver::lead_to_resolver;
+pub(crate) use resolver::{add_docker_resolver_rules, lead_to_resolver};
 pub use user::{USER_TABLE, ensure_user_chains};
-pub use watch::Watch;
+pub use watch::{Touched, Watch};
 
 /// The name of a daemon's table; `sid` is its short id. The family is `inet`.
 pub fn table_name(sid: &str) -> String {
@@ -41,6 +46,8 @@ struct State {
     socket: Socket,
     /// What the kernel is known to have. `None` until it was read or written, and after a doubt.
     known: Option<Rules>,
+    /// Of the rules of `known`. `None` after the chains were written whole, until a change needs them.
+    handles: Option<Handles>,
 }
 
 impl Nft {
@@ -49,7 +56,11 @@ impl Nft {
         let socket = Socket::open(Family::Netfilter)?;
         Ok(Nft {
             table: table.into(),
-            state: Mutex::new(State { socket, known: None }),
+            state: Mutex::new(State {
+                socket,
+                known: None,
+                handles: None,
+            }),
         })
     }
 
@@ -68,7 +79,7 @@ impl Nft {
                 state.known = Some(known);
                 return Ok(false);
             }
-            match self.apply(&mut state.socket, &change, wanted) {
+            match self.apply(&mut state, &change, &known, wanted) {
                 Ok(()) => {
                     state.known = Some(wanted.clone());
                     return Ok(true);
@@ -124,7 +135,7 @@ impl Nft {
         let mut last = None;
         // Twice: somebody may change the table between our reading and our writing.
         for _ in 0..3 {
-            let shown = self.read(&mut state.socket, wanted)?;
+            let shown = self.read(state, wanted)?;
             let change = match &shown {
                 Some(shown) => shown.change_to(wanted),
                 None => Change::default(),
@@ -134,8 +145,11 @@ impl Nft {
                 return Ok(false);
             }
             let done = match shown {
-                Some(_) => self.apply(&mut state.socket, &change, wanted),
-                None => self.replace(&mut state.socket, wanted),
+                Some(shown) => self.apply(state, &change, &shown, wanted),
+                None => {
+                    state.handles = None;
+                    self.replace(&mut state.socket, wanted)
+                }
             };
             match done {
                 Ok(()) => {
@@ -151,29 +165,10 @@ impl Nft {
     }
 
     /// What the kernel has, when its chains are those of `wanted`; `None` when they must be written anew.
-    fn read(&self, socket: &mut Socket, wanted: &Rules) -> Result<Option<Rules>> {
-        let Some(comments) = message::read_rules(socket, &self.table)? else {
-            return Ok(None);
-        };
-        let rules = ruleset::rules(wanted);
-        let expected: Vec<(&str, &str)> = rules
-            .iter()
-            .map(|rule| (rule.chain, rule.comment.as_str()))
-            .collect();
-        let same = ruleset::CHAINS.iter().all(|chain| {
-            let shown = comments
-                .iter()
-                .filter(|(name, _)| name == chain.name)
-                .map(|(_, comment)| comment.as_str());
-            shown.eq(expected
-                .iter()
-                .filter(|(name, _)| *name == chain.name)
-                .map(|(_, comment)| *comment))
-        });
-        if !same
-            || comments.len() != expected.len()
-            || !message::has_chains(socket, &self.table, ruleset::CHAINS)?
-        {
+    fn read(&self, state: &mut State, wanted: &Rules) -> Result<Option<Rules>> {
+        let socket = &mut state.socket;
+        state.handles = self.read_handles(socket, wanted)?;
+        if state.handles.is_none() || !message::has_chains(socket, &self.table, ruleset::CHAINS)? {
             return Ok(None);
         }
         let Some(published) = elements::read(socket, &self.table)? else {
@@ -185,11 +180,27 @@ impl Nft {
         }))
     }
 
-    /// Changes a table that is as expected.
-    fn apply(&self, socket: &mut Socket, change: &Change, wanted: &Rules) -> Result<()> {
+    /// Returns `None` unless the kernel has exactly these rules.
+    fn read_handles(&self, socket: &mut Socket, rules: &Rules) -> Result<Option<Handles>> {
+        let written = message::read_rules(socket, &self.table)?;
+        Ok(written.and_then(|written| Handles::verify(written, rules)))
+    }
+
+    /// Changes a table that has the rules of `before`.
+    fn apply(&self, state: &mut State, change: &Change, before: &Rules, wanted: &Rules) -> Result<()> {
         let mut request = Request::new();
         message::begin_batch(&mut request);
+        let mut handles = state.handles.take();
         if change.chains {
+            if handles.is_none() {
+                handles = self.read_handles(&mut state.socket, before)?;
+            }
+            handles = handles.and_then(|mut handles| {
+                handles.change(&mut request, &self.table, before, wanted)?;
+                Some(handles)
+            });
+        }
+        if change.chains && handles.is_none() {
             for chain in ruleset::CHAINS {
                 message::flush_chain(&mut request, &self.table, chain.name);
             }
@@ -199,8 +210,21 @@ impl Nft {
         }
         elements::remove(&mut request, &self.table, &change.remove);
         elements::add(&mut request, &self.table, &change.add);
-        message::end_batch(&mut request);
-        socket.transact(&mut request, |_| format!("update nftables table {}", self.table))
+        // An empty batch gets no answer.
+        if request.len() > 1 {
+            message::end_batch(&mut request);
+            let what = |_| format!("update nftables table {}", self.table);
+            let echoed = state
+                .socket
+                .transact_echoed(&mut request, what)
+                .inspect_err(|_| {
+                    // Discards what is left of an answer that overflowed the socket's buffer.
+                    let _ = state.socket.notices();
+                })?;
+            handles.iter_mut().for_each(|handles| handles.record(&echoed));
+        }
+        state.handles = handles;
+        Ok(())
     }
 
     /// Replaces whatever there is by a whole new table; no packet sees a moment without one.
@@ -229,6 +253,6 @@ impl Nft {
 fn is_surprise(error: &Error) -> bool {
     matches!(
         error.errno(),
-        Some(libc::ENOENT | libc::EEXIST | libc::EBUSY | libc::EAGAIN | libc::EINTR)
+        Some(libc::ENOENT | libc::EEXIST | libc::EBUSY | libc::EAGAIN | libc::EINTR | libc::ENOBUFS)
     )
 }

@@ -12,7 +12,7 @@
 //! ```
 
 use ipnet::IpNet;
-use shoal_node_core_host::netplan::{BetweenOthers, BridgeRules, Mode, Rules};
+use shoal_node_core_host::netplan::{BridgeRules, Mode, Rules};
 
 use super::elements::MAPS;
 use crate::expression::{Expressions, Verdict};
@@ -29,7 +29,7 @@ pub(super) struct Chain {
 pub(super) const HOOK_PREROUTING: u32 = 0;
 pub(super) const HOOK_FORWARD: u32 = 2;
 pub(super) const HOOK_OUTPUT: u32 = 3;
-const HOOK_POSTROUTING: u32 = 4;
+pub(super) const HOOK_POSTROUTING: u32 = 4;
 
 const GUARD: &str = "guard";
 const ARRIVE: &str = "arrive";
@@ -79,8 +79,30 @@ pub(super) struct Rule {
     pub expressions: Vec<u8>,
 }
 
+/// The rules of one bridge. Those of different bridges match different packets, so their order does not matter, with one
+/// exception: a packet between two bridges has to meet the rules towards its destination first.
+#[derive(Debug, Default)]
+pub(super) struct BridgeList {
+    /// Go before the `rest` of every bridge.
+    pub towards: Vec<Rule>,
+    pub rest: Vec<Rule>,
+}
+
 /// All rules, in order within each chain.
 pub(super) fn rules(wanted: &Rules) -> Vec<Rule> {
+    let (mut all, mut rest) = (published(), Vec::new());
+    for name in wanted.bridges.keys() {
+        let list = of_bridge(wanted, name);
+        all.extend(list.towards);
+        rest.extend(list.rest);
+    }
+    all.extend(rest);
+    all.extend(between_others(wanted));
+    all
+}
+
+/// The rules that look up published ports. They never change.
+pub(super) fn published() -> Vec<Rule> {
     let mut list = List::default();
     for chain in [ARRIVE, LOCAL] {
         if chain == ARRIVE {
@@ -103,31 +125,50 @@ pub(super) fn rules(wanted: &Rules) -> Vec<Rule> {
             list.add(chain, map.name.into(), way);
         }
     }
-    for (name, bridge) in &wanted.bridges {
-        guard(&mut list, name, bridge);
-        // Everything towards a bridge comes before anything away from one: a packet between two bridges meets the
-        // drop of its target first.
-        towards(&mut list, name, bridge, wanted);
-        leave(&mut list, name, bridge);
-    }
-    for (name, bridge) in &wanted.bridges {
-        let out = if bridge.internal {
-            Verdict::Drop
-        } else {
-            Verdict::Accept
-        };
-        let rule = Expressions::new().arrives_by(name).verdict(out);
-        list.add(FORWARD, format!("out of {name}"), rule);
-    }
-    between_others(&mut list, wanted.between_others);
     list.rules
 }
 
-/// What is no container's. The bridges of cluster networks and of other engines on this host are known by their group.
-fn between_others(list: &mut List, others: BetweenOthers) {
-    let new = Expressions::new;
+/// Returns no rules for a bridge that `wanted` lacks.
+pub(super) fn of_bridge(wanted: &Rules, name: &str) -> BridgeList {
+    let Some(bridge) = wanted.bridges.get(name) else {
+        return BridgeList::default();
+    };
+    let (mut to, mut rest) = (List::default(), List::default());
+    towards(&mut to, name, bridge, wanted);
+    guard(&mut rest, name, bridge);
+    leave(&mut rest, name, bridge);
+    let out = if bridge.internal {
+        Verdict::Drop
+    } else {
+        Verdict::Accept
+    };
+    let rule = Expressions::new().arrives_by(name).verdict(out);
+    rest.add(FORWARD, format!("out of {name}"), rule);
+    BridgeList {
+        towards: to.rules,
+        rest: rest.rules,
+    }
+}
+
+/// The last rules, for traffic of no container. Bridges of cluster networks and of other Shoal daemons are known by their group.
+pub(super) fn between_others(wanted: &Rules) -> Vec<Rule> {
+    let (new, others) = (Expressions::new, wanted.between_others);
     if !(others.drop_v4 || others.drop_v6) {
-        return;
+        return Vec::new();
+    }
+    let mut list = List::default();
+    for name in &wanted.docker_bridges {
+        let (from, to) = (new().arrives_by(name), new().leaves_by(name));
+        list.add(
+            FORWARD,
+            format!("from Docker's {name}"),
+            from.verdict(Verdict::Accept),
+        );
+        list.add(
+            FORWARD,
+            format!("to Docker's {name}"),
+            to.verdict(Verdict::Accept),
+        );
     }
     let from = new().arrives_by_group(CONTAINERS_GROUP).verdict(Verdict::Accept);
     list.add(FORWARD, "from other containers".into(), from);
@@ -144,6 +185,7 @@ fn between_others(list: &mut List, others: BetweenOthers) {
             list.add(FORWARD, what, new().family(v6).verdict(Verdict::Drop));
         }
     }
+    list.rules
 }
 
 #[derive(Default)]

@@ -18,6 +18,23 @@ pub struct Watch {
     own_ports: Vec<u32>,
 }
 
+/// The tables that another program changed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Touched {
+    /// Ours: they need a `recheck`.
+    pub own: bool,
+    /// Those of firewalld or iptables.
+    pub firewall: bool,
+}
+
+impl Touched {
+    /// For when notices were lost.
+    pub const ALL: Touched = Touched {
+        own: true,
+        firewall: true,
+    };
+}
+
 impl Watch {
     pub(super) fn open(table: &str, own_port: u32) -> Result<Watch> {
         let socket = Socket::open(Family::Netfilter)?;
@@ -36,11 +53,19 @@ impl Watch {
 
     /// Takes the notices that wait and answers whether one speaks of our table, or of the end of one that is named after it,
     /// and is not our own doing, or whether some were lost. Then the tables want a `recheck`.
-    pub fn touched(&mut self) -> Result<bool> {
+    pub fn touched(&mut self) -> Result<Touched> {
         let Some(notices) = self.socket.notices()? else {
-            return Ok(true);
+            return Ok(Touched::ALL);
         };
-        Ok(notices.iter().any(|notice| {
+        let firewall = notices.iter().any(|notice| {
+            let table = notice.attributes(HEAD_BYTES).text(TABLE_NAME);
+            // Sets change all the time where addresses are banned, and decide nothing about us.
+            let of_set = [Kind::NewElement, Kind::DelElement]
+                .map(Kind::number)
+                .contains(&notice.kind);
+            !of_set && table.is_some_and(|table| crate::firewall::TABLES.contains(&table))
+        });
+        let own = notices.iter().any(|notice| {
             // The name of the table is the first attribute of all of these.
             let name = notice.attributes(HEAD_BYTES).text(TABLE_NAME);
             let behind = name.and_then(|name| name.strip_prefix(self.table.as_str()));
@@ -50,7 +75,8 @@ impl Watch {
                 _ => false,
             };
             concerns && !self.own_ports.contains(&notice.port)
-        }))
+        });
+        Ok(Touched { own, firewall })
     }
 }
 

@@ -3,11 +3,13 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use shoal_node_core_host::netplan::Protocol;
 use shoal_node_core_host::overlay::{Balance, Target, Vip};
 
+use super::follow;
 use super::leads::address_parts;
 use super::ruleset::{CONTAINER_TABLE, services};
 use super::table::Tables;
@@ -35,6 +37,8 @@ const TO_TABLE: u8 = 1;
 #[derive(Debug)]
 pub struct Inside {
     tables: Mutex<Tables>,
+    /// The container has sent UDP to a service. Remembered, because rewriting the table resets its counter.
+    sends_udp: AtomicBool,
 }
 
 impl Inside {
@@ -46,7 +50,15 @@ impl Inside {
         })?;
         Ok(Inside {
             tables: Mutex::new(tables),
+            sends_udp: AtomicBool::new(false),
         })
+    }
+
+    fn sends_udp(&self, tables: &mut Tables) -> bool {
+        if !self.sends_udp.load(Ordering::Relaxed) && follow::has_sent_udp(tables.socket()).unwrap_or(false) {
+            self.sends_udp.store(true, Ordering::Relaxed);
+        }
+        self.sends_udp.load(Ordering::Relaxed)
     }
 
     /// How often the table was read whole: not when the kernel says that nobody changed anything.
@@ -60,7 +72,13 @@ impl Inside {
         tables.counts.take_up(balance);
         let rules = services(balance, &tables.counts);
         let wanted = (!balance.is_empty()).then_some(&rules);
-        tables.bring(wanted, recheck, change)
+        let sends_udp = change && self.sends_udp(&mut tables);
+        let found = tables.bring(wanted, recheck, change)?;
+        if sends_udp && !found.is_empty() {
+            let leads = balance.iter().map(|(vip, targets)| (vip, Some(targets)));
+            follow::in_container(tables.socket(), leads)?;
+        }
+        Ok(found)
     }
 
     /// Makes these addresses alone lead where they are to, or nowhere. False when all have to be looked at for that.
@@ -72,9 +90,17 @@ impl Inside {
         let Some(parts) = parts.collect::<Option<Vec<_>>>() else {
             return Ok(false);
         };
-        Ok(tables
+        if tables
             .change(&parts.into_iter().flatten().collect::<Vec<_>>())?
-            .is_some())
+            .is_none()
+        {
+            return Ok(false);
+        }
+        if self.sends_udp(&mut tables) {
+            let leads = changes.iter().map(|(vip, targets)| (vip, *targets));
+            follow::in_container(tables.socket(), leads)?;
+        }
+        Ok(true)
     }
 }
 

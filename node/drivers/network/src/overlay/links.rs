@@ -1,5 +1,6 @@
 //! Bridges and VXLAN interfaces.
 
+use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use shoal_node_core_host::overlay::{OverlayPlan, Segment, tunnel_name};
@@ -39,8 +40,14 @@ struct Vxlan {
 }
 
 impl Walk<'_> {
-    /// Makes what is planned and removes what is not. Answers the interfaces; nothing when they cannot be listed.
-    pub(super) fn links(&mut self, prefixes: &[String], plan: &OverlayPlan) -> Option<Known> {
+    /// Makes what is planned and removes what is not. Answers the interfaces; nothing when they cannot be listed. Adds
+    /// the networks whose VXLAN id or port is taken to `unusable`.
+    pub(super) fn links(
+        &mut self,
+        prefixes: &[String],
+        plan: &OverlayPlan,
+        unusable: &mut BTreeMap<String, String>,
+    ) -> Option<Known> {
         let build = |request: &mut Request| {
             request.begin(libc::RTM_GETLINK, 0, &[0; LINK_HEAD_BYTES]);
             request.put_u32(libc::IFLA_EXT_MASK, FILTER_SKIP_STATS);
@@ -55,7 +62,7 @@ impl Walk<'_> {
         let tunnel = tunnel_name(self.sid);
         let ours =
             |name: &str| name == tunnel || prefixes.iter().any(|prefix| name.starts_with(prefix.as_str()));
-        let mut there: std::collections::BTreeMap<String, Shown> = messages
+        let mut there: BTreeMap<String, Shown> = messages
             .iter()
             .filter_map(parse)
             .filter(|(name, _)| ours(name))
@@ -88,9 +95,14 @@ impl Walk<'_> {
                 continue;
             };
             known.insert(segment.bridge.clone(), bridge);
+            let earlier = self.failed.take();
             if let Some(vxlan) = self.vxlan(segment, (bridge, by), there.get(&segment.vxlan)) {
                 known.insert(segment.vxlan.clone(), vxlan);
             }
+            if let Some(reason) = self.failed.as_ref().and_then(|error| conflict(segment, error)) {
+                unusable.insert(segment.id.clone(), reason);
+            }
+            self.failed = earlier.or(self.failed.take());
         }
         Some(known)
     }
@@ -207,6 +219,20 @@ impl Walk<'_> {
             .find(|(_, m)| m.kind == libc::RTM_NEWLINK)?
             .1
             .u32(4)
+    }
+}
+
+/// Explains an error that means another program has the network's VXLAN id or port.
+fn conflict(segment: &Segment, error: &crate::Error) -> Option<String> {
+    let Segment { name, vni, port, .. } = segment;
+    match error.errno()? {
+        libc::EEXIST => Some(format!(
+            "network {name}: VXLAN id {vni} is in use on this host, perhaps by Docker: create the network again with another id"
+        )),
+        libc::EADDRINUSE => Some(format!(
+            "network {name}: the data path port {port}/udp is in use by another program on this host"
+        )),
+        _ => None,
     }
 }
 

@@ -13,6 +13,7 @@ mod inside;
 mod leads;
 mod links;
 mod neighbours;
+mod probe;
 mod relay;
 mod room;
 mod routes;
@@ -35,6 +36,7 @@ use tunnel::Path;
 
 pub use bypass::Port;
 pub use inside::{Inside, answer_over};
+pub use probe::send_probes;
 
 /// The overlay half of the namespace that opened this (the daemon's).
 #[derive(Debug)]
@@ -49,6 +51,8 @@ pub struct Overlays {
     bypass: Mutex<Bypass>,
     /// The interfaces, as they were found or made last; nothing when not all is as planned.
     known: Mutex<Option<Known>>,
+    /// By network id: why its VXLAN interface could not be set up the last time.
+    unusable: Mutex<BTreeMap<String, String>>,
 }
 
 const IPV6: &str = "/proc/sys/net/ipv6/conf";
@@ -67,6 +71,7 @@ impl Overlays {
             relays: Mutex::default(),
             bypass: Mutex::new(Bypass::open(sid)?),
             known: Mutex::default(),
+            unusable: Mutex::default(),
         })
     }
 
@@ -78,6 +83,11 @@ impl Overlays {
         let (found, done, known) = self.walk(plan, recheck, true);
         *applied = known.filter(|_| done.is_ok());
         (found, done)
+    }
+
+    /// Returns the networks whose VXLAN id or port another program of this host has, by id, with the reason.
+    pub fn unusable(&self) -> BTreeMap<String, String> {
+        self.unusable.lock().clone()
     }
 
     /// The public key of this host's encrypted path; nothing where the kernel has no such path.
@@ -136,7 +146,11 @@ impl Overlays {
             walk.room();
         }
         let prefixes = link_prefixes(&self.sid);
-        let known = walk.links(&prefixes, plan);
+        let mut unusable = BTreeMap::new();
+        let known = walk.links(&prefixes, plan, &mut unusable);
+        if change {
+            *self.unusable.lock() = unusable;
+        }
         let Some(known) = known else {
             return walk.end(None);
         };

@@ -45,6 +45,7 @@ pub(super) fn host_table(sid: &str) -> String {
 }
 
 pub(super) const CONTAINER_TABLE: &str = "shoal-services";
+pub(super) const IDLE_CHAIN: &str = "idle";
 
 /// A set, or with a data type a map.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -321,9 +322,12 @@ pub(super) fn services(balance: &Balance, counts: &Counts) -> Ruleset {
         idle.push(nowhere().protocol(TCP).refuse(true).finish());
         idle.push(nowhere().refuse(false).finish());
     }
+    // Counts UDP to services; queries to the resolver are redirected too, but on loopback. See `follow`.
+    let udp = Expressions::new().protocol(UDP).redirected();
+    idle.push(udp.leaves_not_by("lo").count().finish());
     let chains = vec![
         Chain::new("services", "nat", (OUTPUT, BEFORE_DNAT), lead),
-        Chain::new("idle", "filter", (OUTPUT, BEFORE_FILTER), idle),
+        Chain::new(IDLE_CHAIN, "filter", (OUTPUT, BEFORE_FILTER), idle),
     ];
     Ruleset { sets, chains }
 }

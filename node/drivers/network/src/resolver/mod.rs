@@ -17,13 +17,15 @@ mod streams;
 
 use std::sync::Arc;
 
-use shoal_node_core_host::dns::Answer;
+use shoal_node_core_host::dns::{ADDRESS, Answer};
 use shoal_node_core_host::resolvconf::Server;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
 use crate::error::Result;
+use crate::netlink::{Family, Socket};
 use crate::netns::Netns;
+use crate::nft::add_docker_resolver_rules;
 use datagrams::Datagrams;
 
 /// Questions that are being asked outside at a time, of all containers together.
@@ -49,6 +51,17 @@ pub struct Resolver {
     datagrams: Arc<Datagrams>,
     slot: u64,
     streams: tokio::task::AbortHandle,
+    /// Of UDP and of TCP.
+    ports: (u16, u16),
+}
+
+impl Resolver {
+    /// Adds the iptables rules that Docker has in a container, for programs that read and rewrite them. `netns` is the
+    /// namespace that this resolver serves.
+    pub fn add_iptables_rules(&self, netns: &Netns) -> Result<()> {
+        let mut socket = netns.visit(|| Socket::open(Family::Netfilter))?;
+        add_docker_resolver_rules(&mut socket, ADDRESS, self.ports.0, self.ports.1)
+    }
 }
 
 /// What both kinds of sockets know.
@@ -85,6 +98,7 @@ impl Resolvers {
             datagrams: self.datagrams.clone(),
             slot,
             streams,
+            ports: sockets.ports,
         })
     }
 }

@@ -19,6 +19,8 @@ pub(super) struct Sockets {
     /// One for each lane, on one port.
     pub udp: Vec<UdpSocket>,
     pub tcp: TcpListener,
+    /// Of UDP and of TCP.
+    pub ports: (u16, u16),
 }
 
 pub(super) fn open(netns: &Netns, lanes: usize) -> Result<Sockets> {
@@ -33,7 +35,7 @@ pub(super) fn open(netns: &Netns, lanes: usize) -> Result<Sockets> {
         );
         let mut socket = Socket::open(Family::Netfilter)?;
         lead_to_resolver(&mut socket, ADDRESS, ports.0, ports.1)?;
-        Ok(Sockets { udp, tcp })
+        Ok(Sockets { udp, tcp, ports })
     })
 }
 

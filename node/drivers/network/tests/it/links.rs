@@ -270,7 +270,8 @@ fn heard(watch: &mut LinkWatch, ours: &[String], limit_ms: u64) -> bool {
         if poll(&mut [PollFd::new(&*watch, PollFlags::IN)], Some(&limit)).unwrap() == 0 {
             return false;
         }
-        if watch.touched(ours).unwrap() {
+        let touched = watch.touched().unwrap();
+        if touched.is_none_or(|names| names.iter().any(|name| ours.contains(name))) {
             return true;
         }
     }

@@ -161,7 +161,7 @@ fn wait(watch: &mut Watch, limit_ms: u64) -> bool {
         if poll(&mut [PollFd::new(&*watch, PollFlags::IN)], Some(&limit)).unwrap() == 0 {
             return false;
         }
-        if watch.touched().unwrap() {
+        if watch.touched().unwrap().own {
             return true;
         }
     }
@@ -187,14 +187,14 @@ fn two_daemons_share_a_namespace() {
         assert!(!a.recheck(&rules_a).unwrap());
         b.delete_table().unwrap();
         assert!(!a.recheck(&rules_a).unwrap());
-        assert_eq!(forwarding::foreign_drop(a.table()).unwrap(), None);
+        assert_eq!(forwarding::foreign_drop(a.table(), &[]).unwrap(), None);
     });
 }
 
 #[test]
 fn chains_that_drop_forwarded_traffic_are_named() {
     on_new_host(|| {
-        assert!(forwarding::foreign_drop("shoal-test").unwrap().is_none());
+        assert!(forwarding::foreign_drop("shoal-test", &[]).unwrap().is_none());
         run("nft", &["add", "table", "inet", "fw"]);
         run(
             "nft",
@@ -227,7 +227,7 @@ fn chains_that_drop_forwarded_traffic_are_named() {
                 "add", "rule", "inet", "fw", "passing", "ip", "saddr", "10.0.0.1", "drop",
             ],
         );
-        assert_eq!(forwarding::foreign_drop("shoal-test").unwrap(), None);
+        assert_eq!(forwarding::foreign_drop("shoal-test", &[]).unwrap(), None);
         run(
             "nft",
             &[
@@ -244,7 +244,7 @@ fn chains_that_drop_forwarded_traffic_are_named() {
             ],
         );
         assert_eq!(
-            forwarding::foreign_drop("shoal-test").unwrap().as_deref(),
+            forwarding::foreign_drop("shoal-test", &[]).unwrap().as_deref(),
             Some("inet fw passing")
         );
         run("nft", &["add", "table", "ip", "filter"]);
@@ -260,7 +260,7 @@ fn chains_that_drop_forwarded_traffic_are_named() {
             ],
         );
         assert_eq!(
-            forwarding::foreign_drop("shoal-test").unwrap().as_deref(),
+            forwarding::foreign_drop("shoal-test", &[]).unwrap().as_deref(),
             Some("ip filter FORWARD")
         );
     });
@@ -358,5 +358,35 @@ fn the_hosts_own_chains_are_made_once_and_left_alone() {
             after.contains("tcp dport 8080 drop") && after.contains("chain forward"),
             "{after}"
         );
+    });
+}
+
+#[test]
+fn a_network_changes_only_its_own_rules() {
+    on_new_host(|| {
+        let nft = Nft::open("shoal-test").unwrap();
+        let bridges: Vec<_> = (0..20)
+            .map(|n| bridge(&format!("br-{n}"), &format!("10.{n}.0.1/16")))
+            .collect();
+        let rules = |bridges| {
+            let mut rules = rules_of(bridges, &[]);
+            rules.between_others.drop_v4 = true;
+            rules
+        };
+        let of_first = || {
+            let text = run("nft", &["-a", "list", "table", "inet", "shoal-test"]);
+            let lines = text.lines().filter(|line| line.contains("\"br-10\""));
+            lines.map(str::to_owned).collect::<Vec<_>>()
+        };
+        nft.converge(&rules(&bridges[10..11])).unwrap();
+        let before = of_first();
+        assert!(!before.is_empty());
+        let growing = (0..10).rev().map(|n| &bridges[n..20 - n]);
+        for some in growing.clone().chain(growing.rev()) {
+            nft.converge(&rules(some)).unwrap();
+            // A daemon that starts now finds exactly these rules, in a valid order.
+            assert!(!Nft::open("shoal-test").unwrap().converge(&rules(some)).unwrap());
+        }
+        assert_eq!(of_first(), before, "the handles are the same");
     });
 }

@@ -4,6 +4,7 @@
 //! on other nodes comes with the plan. Containers are attached by the same veths. Beside that each of them gets the
 //! table by which services' addresses lead to tasks, and the way back for what came by a published port.
 
+mod doctor;
 mod names;
 mod part;
 mod records;
@@ -30,11 +31,10 @@ use std::time::{Duration, Instant};
 pub const OVERLAY: &str = "overlay";
 /// Docker's name for the bridge over which containers on cluster networks reach the world.
 pub const GATEWAY_BRIDGE: &str = "docker_gwbridge";
+/// Marks a host's instance of a network of swarm scope that has no configuration network.
+pub const SWARM_SCOPE_LABEL: &str = "com.docker.swarm.network";
 /// The nftables rules are read back so often; everything else each time.
 const READ_RULES_EVERY: Duration = Duration::from_secs(5);
-
-/// How often a difference of the bridge bypass is looked at until it is told.
-const SHORT_LOOKS: u32 = 3;
 
 /// What is kept for the cluster's networks.
 pub(super) struct State {
@@ -122,6 +122,9 @@ impl OverlayNetworks {
         }
         // Into networks that are in the table by now.
         table.put_names(changes.as_ref());
+        if let Some(changes) = &changes {
+            table.log_conflicts(&doctor::port_conflicts(changes.ports.iter()));
+        }
         done
     }
 
@@ -138,6 +141,9 @@ impl OverlayNetworks {
         let Some(plan) = now.plan() else { return Ok(None) };
         if let Some(problem) = plan.problems.get(network) {
             return Err(conflict(problem.why.clone()));
+        }
+        if let Some(reason) = self.0.inner.overlay.driver.unusable().remove(network) {
+            return Err(conflict(reason));
         }
         let segment = plan.segments.get(network).filter(|_| self.0.exists(network));
         Ok(segment.map(|segment| OverlayNetwork {
@@ -162,56 +168,6 @@ impl OverlayNetworks {
     /// Users' own containers on them.
     pub fn attached(&self) -> Vec<Attached> {
         self.0.attached()
-    }
-
-    /// What differs between the plan and this host, in words; nothing if all is well. Blocks.
-    pub fn compare(&self) -> Result<Vec<String>> {
-        let state = &self.0.inner.overlay;
-        let (plan, parts) = {
-            let now = state.now.lock();
-            let parts: Vec<(String, Arc<Part>)> = now
-                .inside
-                .iter()
-                .map(|(id, part)| (id.clone(), part.clone()))
-                .collect();
-            (now.plan().cloned().unwrap_or_default(), parts)
-        };
-        let mut found = state.driver.compare(&plan).map_err(driver)?;
-        found.extend(self.compare_bypass()?);
-        found.extend(
-            plan.problems
-                .values()
-                .map(|p| format!("network {}: {}", p.name, p.why)),
-        );
-        for (container, part) in parts {
-            match part.bring(&plan, true, false) {
-                Ok(differences) => found.extend(
-                    differences
-                        .into_iter()
-                        .map(|difference| format!("container {container}: {difference}")),
-                ),
-                Err(error) => found.push(format!("container {container}: {error}")),
-            }
-        }
-        Ok(found)
-    }
-}
-
-impl OverlayNetworks {
-    /// A container that has just ended is in the tables for a moment, until what it left is pulled: that is no difference.
-    fn compare_bypass(&self) -> Result<Vec<String>> {
-        let state = &self.0.inner.overlay;
-        let look = || {
-            let plan = state.now.lock().plan().cloned().unwrap_or_default();
-            state.driver.bypass(&plan, || self.0.overlay_veths(), true, false)
-        };
-        for _ in 1..SHORT_LOOKS {
-            if look().map_err(driver)?.is_empty() {
-                return Ok(Vec::new());
-            }
-            std::thread::sleep(super::cleanup::LEFT_OVER);
-        }
-        look().map_err(driver)
     }
 }
 

@@ -6,13 +6,30 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 impl NetworkTable {
+    fn put_reverse_names(&self, layout: &Layout, changes: Option<&Changes>) {
+        let segments = &layout.plan().segments;
+        let Some(changes) = changes else {
+            for (network, segment) in segments {
+                if let Some(zone) = self.zone(network) {
+                    zone.write().give_all_reverse(&segment.reverse);
+                }
+            }
+            return;
+        };
+        for (network, address) in &changes.reverse {
+            if let Some((zone, segment)) = self.zone(network).zip(segments.get(network)) {
+                zone.write().give_reverse(*address, segment.reverse.get(address));
+            }
+        }
+    }
+
     /// Those that changed, or all.
     pub(super) fn put_names(&self, changes: Option<&Changes>) {
         let mut now = self.inner.overlay.now.lock();
         let now = &mut *now;
-        let Some(names) = now.layout.as_ref().map(Layout::names) else {
-            return;
-        };
+        let Some(layout) = &now.layout else { return };
+        self.put_reverse_names(layout, changes);
+        let names = layout.names();
         now.zones.retain(|network, zone| {
             let stays = names.contains_key(network);
             if !stays {

@@ -2,8 +2,7 @@
 
 use super::OVERLAY;
 use crate::clock;
-use crate::error::{Result, conflict, io};
-use crate::files;
+use crate::error::{Result, conflict};
 use crate::networks::open::insert;
 use crate::networks::record::{Record, Subnet};
 use crate::networks::table::NetworkTable;
@@ -55,10 +54,7 @@ impl NetworkTable {
                 && self.on(&record.id).is_empty()
         });
         for record in gone {
-            let path = self.inner.dir.join(format!("{}.json", record.id));
-            files::remove_file(&path)
-                .and_then(|()| files::sync_dir(&self.inner.dir))
-                .map_err(io("remove", path.display()))?;
+            self.unsave(&record.id)?;
             self.inner.state.lock().networks.remove(&record.id);
         }
         Ok(())

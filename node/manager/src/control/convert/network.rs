@@ -92,6 +92,10 @@ pub fn network(network: &Network) -> Shown {
 }
 
 fn subnets(network: &Network) -> Slice<IpamConfig> {
+    // Each node allocates from these for itself.
+    if let Some(ipam) = network.spec.node_settings().and_then(|settings| settings.ipam) {
+        return serde_json::from_value::<Ipam>(ipam).unwrap_or_default().config;
+    }
     let subnets = network.subnets.iter().map(|subnet| IpamConfig {
         subnet: subnet.subnet.clone(),
         ip_range: subnet.ip_range.clone(),

@@ -1,8 +1,12 @@
 //! Networks that users make: several for one container, joined and left while it runs, with names and addresses of one's
 //! own.
 
+mod beside_docker;
+mod firewall;
+mod interrupted;
 mod joins;
 mod kept;
+mod limits;
 mod made;
 mod moved;
 mod names;
@@ -10,6 +14,8 @@ mod parts;
 mod passed_on;
 mod published;
 mod requested_addresses;
+mod resolver_rules;
+mod shell;
 mod uplinks;
 
 use serde_json::Value;

@@ -98,6 +98,10 @@ impl Tables {
         self.socket.port()
     }
 
+    pub fn socket(&mut self) -> &mut Socket {
+        &mut self.socket
+    }
+
     pub fn reads(&self) -> u64 {
         self.reads
     }

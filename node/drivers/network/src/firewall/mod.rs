@@ -1,0 +1,95 @@
+//! Cooperation with the host's firewall. A packet has to pass every table, so an accept in ours does not help where firewalld, ufw
+//! or a policy left by Docker drops forwarded traffic. They are told to pass traffic of our bridges, which our own table filters.
+//!
+//! A firewall is detected by its chains in this network namespace. Without one, nothing is written and no bus is contacted.
+
+mod dbus;
+mod firewalld;
+mod iptables;
+
+use parking_lot::Mutex;
+
+use crate::error::Result;
+use crate::forwarding::{LEGACY_CHAIN, legacy_drops};
+use crate::netlink::{Family, Socket};
+use crate::nft::{FAMILY_IP, FAMILY_IP6};
+use firewalld::Firewalld;
+
+/// The nftables tables whose changes call for [`HostFirewall::allow`].
+pub(crate) const TABLES: [&str; 2] = [firewalld::CHAIN.table, iptables::TABLE];
+
+/// The firewalls of the namespace that opened this.
+#[derive(Debug)]
+pub struct HostFirewall {
+    /// Whether iptables (and firewalld), and ip6tables, may be changed.
+    enabled: [bool; 2],
+    socket: Mutex<Socket>,
+    /// Chains that drop by default and pass containers' traffic.
+    opened: Mutex<Vec<String>>,
+}
+
+impl HostFirewall {
+    pub fn open(iptables: bool, ip6tables: bool) -> Result<HostFirewall> {
+        Ok(HostFirewall {
+            enabled: [iptables, ip6tables],
+            socket: Mutex::new(Socket::open(Family::Netfilter)?),
+            opened: Mutex::default(),
+        })
+    }
+
+    /// Makes every active firewall pass the traffic of containers. `bridges` is called only if firewalld needs their names; a
+    /// trailing `+` is a wildcard. One firewall's failure does not keep the others from being set up.
+    pub fn allow(&self, bridges: impl FnOnce() -> Vec<String>) -> Result<()> {
+        let mut socket = self.socket.lock();
+        let (mut opened, mut result) = (Vec::new(), Ok(()));
+        let mut record = |chain: String, outcome: Result<bool>| match outcome {
+            Ok(active) => opened.extend(active.then_some(chain)),
+            Err(error) => result = Err(error),
+        };
+        for (family, enabled) in [FAMILY_IP, FAMILY_IP6].into_iter().zip(self.enabled) {
+            if enabled {
+                let chain = iptables::forward_chain(family);
+                record(chain.to_string(), iptables::allow(&mut socket, chain));
+            }
+        }
+        if self.enabled[0] && legacy_drops() {
+            record(
+                LEGACY_CHAIN.into(),
+                iptables::allow_legacy(self.enabled[1]).map(|()| true),
+            );
+        }
+        let trusted = self.firewalld(&mut socket).and_then(|firewalld| match firewalld {
+            Some(mut firewalld) => firewalld.trust(&bridges()).map(|()| true),
+            None => Ok(false),
+        });
+        record(firewalld::CHAIN.to_string(), trusted);
+        *self.opened.lock() = opened;
+        result
+    }
+
+    /// Does for one new bridge what [`HostFirewall::allow`] does for all.
+    pub fn add_bridge(&self, bridge: &str) -> Result<()> {
+        let firewalld = self.firewalld(&mut self.socket.lock())?;
+        firewalld.map_or(Ok(()), |mut firewalld| firewalld.add(bridge))
+    }
+
+    /// Takes bridges that are deleted out of firewalld's zone, so that no other interface inherits their trust by its name.
+    pub fn remove_bridges(&self, bridges: &[String]) -> Result<()> {
+        let mut socket = self.socket.lock();
+        let Some(mut firewalld) = self.firewalld(&mut socket)? else {
+            return Ok(());
+        };
+        bridges.iter().try_for_each(|bridge| firewalld.remove(bridge))
+    }
+
+    /// Returns a chain that still drops forwarded traffic. `own` is the name of our table.
+    pub fn dropping_chain(&self, own: &str) -> Result<Option<String>> {
+        let opened = self.opened.lock().clone();
+        crate::forwarding::foreign_drop(own, &opened)
+    }
+
+    fn firewalld(&self, socket: &mut Socket) -> Result<Option<Firewalld>> {
+        let active = self.enabled[0] && firewalld::CHAIN.get(socket)?.is_some();
+        active.then(Firewalld::connect).transpose()
+    }
+}

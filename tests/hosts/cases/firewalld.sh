@@ -1,0 +1,43 @@
+# shellcheck shell=bash
+# Containers work under firewalld as installed: when it starts after the daemon, reloads, and restarts.
+# timeout: 1500
+
+modprobe br_netfilter
+outside
+docker network create lan >/dev/null
+docker run -d --name web --network lan -p 8080:80 busybox httpd -f -h /www >/dev/null
+docker run -d --name client --network lan busybox sleep 10000 >/dev/null
+docker run -d --name plain busybox sleep 10000 >/dev/null
+web=$(docker inspect -f '{{.NetworkSettings.Networks.lan.IPAddress}}' web)
+
+published() { in_outside curl -fs -m 5 "http://198.51.100.1:$1/"; }
+gets() { docker exec "$1" wget -qO /dev/null -T 5 "http://$2/"; }
+check() {
+  await "$1: a container reaches outside" gets client 198.51.100.2
+  await "$1: so does one on the default bridge" gets plain 198.51.100.2
+  succeeds "$1: containers reach each other" gets client "$web"
+  is "$1: a published port answers" hello "$(published 8080)"
+}
+
+systemctl start firewalld
+defer 'systemctl stop firewalld'
+check "after firewalld's start"
+firewall-cmd -q --reload
+check "after a reload"
+systemctl restart firewalld
+check "after firewalld's restart"
+
+late=$(docker network create late)
+succeeds "a new network works at once" docker run --rm --network late busybox wget -qO /dev/null -T 5 http://198.51.100.2/
+docker network rm late >/dev/null
+lacks "a removed network leaves the zone" "br-${late:0:12}" "$(firewall-cmd --zone=trusted --list-interfaces)"
+in_outside ip route add "$web" via 198.51.100.1
+fails "a container's own address stays closed" in_outside curl -fs -m 3 "http://$web/"
+
+docker swarm init --advertise-addr 198.51.100.1 >/dev/null
+defer 'docker swarm leave --force'
+docker network create -d overlay mesh >/dev/null
+docker service create -d --no-resolve-image --name app --network mesh -p 8081:80 busybox httpd -f -h /www >/dev/null
+await "a service's port answers" published 8081
+await "a task reaches outside" gets "$(docker ps -q --filter name=app.1)" 198.51.100.2
+lacks "docker info has no warning" "firewall" "$(docker info 2>&1)"
