@@ -29,6 +29,8 @@ use tonic::transport::Channel;
 const FAREWELL: Duration = Duration::from_secs(1);
 /// Tasks prepared, started, stopped or removed at a time.
 const PERMITS: usize = 32;
+/// How long a stopping agent waits for containers that are being created, started or removed.
+const CHANGES_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Called when a manager asks for a connection to this node's engine, with the channel to that manager. Returns at once.
 pub type OnDialBack = Arc<dyn Fn(Channel, DialBack) + Send + Sync>;
@@ -86,7 +88,8 @@ impl Agent {
             reporter: Reporter::default(),
             orders: Orders::new(),
             networks: NetworkState::load(&config.state_dir),
-            permits: Semaphore::new(PERMITS),
+            permits: Arc::new(Semaphore::new(PERMITS)),
+            changes: TaskTracker::new(),
             changed: Notify::new(),
         });
         let worker = Worker::start(shared.clone(), SavedTasks::new(&config.state_dir), stop.clone());
@@ -106,6 +109,7 @@ impl Agent {
             stop: stop.clone(),
         };
         loops.spawn(renewal.keep());
+        loops.spawn(managers.clone().retry_saving(stop.clone()));
         let applying = shared.clone();
         let (node, over) = (config.credentials.identity().node, stop.clone());
         loops.spawn(async move { applying.networks.run(node, applying.executor.clone(), over).await });
@@ -205,6 +209,8 @@ impl Agent {
         self.loops.close();
         self.loops.wait().await;
         self.worker.stopped().await;
+        self.shared.changes.close();
+        let _ = tokio::time::timeout(CHANGES_TIMEOUT, self.shared.changes.wait()).await;
     }
 
     /// Says good-bye, stops, and removes every container of a task: the node is leaving its cluster.
@@ -213,6 +219,8 @@ impl Agent {
         let _ = tokio::time::timeout(FAREWELL, self.session_over.cancelled()).await;
         let mut ids = self.worker.ids();
         self.stop().await;
+        // A container that is still being created is not listed yet.
+        self.shared.changes.wait().await;
         match self.shared.executor.tasks().await {
             Ok(present) => ids.extend(present),
             Err(error) => tracing::warn!(%error, "cannot list the containers of tasks"),

@@ -72,8 +72,10 @@ pub struct LogOptions {
 }
 
 /// Runs tasks. Every call is idempotent: after a restart of the daemon the agent asks again for what is already
-/// done, and the answer is that it is done. The futures of `prepare`, `start` and `wait` may be dropped at any point;
-/// `shutdown` is then called and must find and end whatever had been begun.
+/// done, and the answer is that it is done.
+///
+/// Calls that wait or download (`fetch`, `await_ready`, `wait`, `shutdown`) may be dropped at any point, and must leave
+/// nothing behind then. `prepare`, `start` and `remove` always run to their end, so they must not wait without a bound.
 ///
 /// A task's container is named [`Task::name`] and carries Docker's labels (`com.docker.swarm.task.id`, `.task.name`,
 /// `.service.id`, `.service.name`, `.node.id`, `com.docker.swarm.task` = ``), by which it is found again.
@@ -101,12 +103,24 @@ pub trait Executor: Send + Sync + 'static {
         let _ = peers;
     }
 
-    /// Fetches the image and creates the container.
+    /// Checks that the task can run here, waits for its cluster networks and fetches its image.
+    async fn fetch(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError> {
+        let _ = (task, secrets_and_configs);
+        Ok(())
+    }
+
+    /// Creates the container, after `fetch`.
     async fn prepare(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError>;
 
-    /// Starts it with its secrets and configs, and returns once it runs; where it has a health check, once it is healthy.
+    /// Starts it with its secrets and configs, and returns once it runs.
     async fn start(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs)
     -> Result<Started, TaskError>;
+
+    /// Returns once the started container can take requests; where it has a health check, once it is healthy.
+    async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {
+        let _ = task;
+        Ok(())
+    }
 
     /// Returns when it has ended, at once if it has ended already. A container that does not exist is an error.
     /// One that becomes unhealthy is stopped and has ended with an error.

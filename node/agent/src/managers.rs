@@ -1,11 +1,14 @@
 //! The managers that this node knows, kept on disk so that a restarted node finds its cluster again.
 
+use crate::worker::SAVE_RETRY;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shoal_node_os::file;
 use shoal_raft_objects::{Cluster, NodeId};
 use std::path::{Path, PathBuf};
-use tokio::sync::watch;
+use std::sync::Arc;
+use tokio::sync::{Notify, watch};
+use tokio_util::sync::CancellationToken;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ManagerPeer {
@@ -52,7 +55,9 @@ pub(crate) struct Managers {
     known: watch::Sender<Known>,
     /// The address at which a manager was found last while this node had no session.
     found: watch::Sender<Option<String>>,
-    writing: Mutex<()>,
+    /// The file is older than `known`. Locked while it is written.
+    unsaved: Mutex<bool>,
+    save_failed: Notify,
 }
 
 impl Managers {
@@ -73,7 +78,8 @@ impl Managers {
             path,
             known: watch::Sender::new(known),
             found: watch::Sender::new(None),
-            writing: Mutex::new(()),
+            unsaved: Mutex::new(false),
+            save_failed: Notify::new(),
         }
     }
 
@@ -81,22 +87,40 @@ impl Managers {
         self.known.borrow().clone()
     }
 
-    /// Takes over what a manager says now. Failing to write it down costs nothing but a slower start next time.
+    /// Takes over what a manager says now.
     pub fn set(&self, change: impl FnOnce(&mut Known)) {
-        let _one_writer = self.writing.lock();
+        let mut unsaved = self.unsaved.lock();
         let mut new = self.get();
         change(&mut new);
         new.managers.sort();
-        if new == *self.known.borrow() {
+        if new == *self.known.borrow() && !*unsaved {
             return;
         }
-        self.known.send_replace(new.clone());
+        self.known
+            .send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
         let text = match serde_json::to_vec(&new) {
             Ok(text) => text,
             Err(error) => return tracing::warn!(%error, "cannot encode the list of managers"),
         };
-        if let Err(error) = file::replace(&self.path, &text, 0o600) {
-            tracing::warn!(%error, path = %self.path.display(), "cannot keep the list of managers");
+        let saved = file::replace(&self.path, &text, 0o600);
+        if let Err(error) = &saved {
+            if !*unsaved {
+                tracing::warn!(%error, path = %self.path.display(), "could not save the list of managers; retrying");
+            }
+            self.save_failed.notify_one();
+        }
+        *unsaved = saved.is_err();
+    }
+
+    /// Writes the list again after each failure, and at the end. With an old list a restarted node may find no manager.
+    pub async fn retry_saving(self: Arc<Self>, stop: CancellationToken) {
+        while !stop.is_cancelled() {
+            let due = async {
+                self.save_failed.notified().await;
+                tokio::time::sleep(SAVE_RETRY).await;
+            };
+            stop.run_until_cancelled(due).await;
+            self.set(|_| {});
         }
     }
 

@@ -10,7 +10,8 @@ use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{Task, TaskState, TaskStatus, Time};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, Semaphore, watch};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
+use tokio_util::task::TaskTracker;
 
 /// Pauses between tries of what may succeed later.
 const RETRY_FIRST: Duration = Duration::from_millis(500);
@@ -43,9 +44,23 @@ pub(crate) struct Shared {
     pub orders: Orders,
     pub networks: NetworkState,
     /// One for each task that is being prepared, started, stopped or removed.
-    pub permits: Semaphore,
+    pub permits: Arc<Semaphore>,
+    /// Changes of the host that are in progress.
+    pub changes: TaskTracker,
     /// Woken when a status changed, so that the tasks are saved.
     pub changed: Notify,
+}
+
+impl Shared {
+    /// Runs a change of the host to its end, even if the caller is dropped: half a container belongs to no task, and nothing
+    /// would remove it.
+    pub async fn uninterrupted<T: Send + 'static>(
+        &self,
+        change: impl Future<Output = Result<T, TaskError>> + Send + 'static,
+    ) -> Result<T, TaskError> {
+        let ended = self.changes.spawn(change).await;
+        ended.unwrap_or_else(|error| Err(TaskError::Fatal(format!("internal error: {error}"))))
+    }
 }
 
 pub(crate) struct Runner {
@@ -60,6 +75,24 @@ enum Interruption {
     Changed,
     /// The agent goes away; nothing more is to be done.
     Over,
+}
+
+/// Why one attempt at an act did not succeed.
+enum Failure {
+    Interrupted(Interruption),
+    Task(TaskError),
+}
+
+impl From<Interruption> for Failure {
+    fn from(interruption: Interruption) -> Self {
+        Self::Interrupted(interruption)
+    }
+}
+
+impl From<TaskError> for Failure {
+    fn from(error: TaskError) -> Self {
+        Self::Task(error)
+    }
 }
 
 impl Runner {
@@ -103,22 +136,21 @@ impl Runner {
                 self.unless_changed(act, async move { shared.orders.wait_fresh().await })
                     .await?;
             }
-            let shared = self.shared.clone();
             // What waited for fresh orders acts on them: the saved task has no credentials, secrets or configs.
             let wanted = match act.needs_fresh_orders() {
                 true => self.wanted.borrow().clone(),
                 false => wanted.clone(),
             };
-            let tried = self
-                .unless_changed(act, async move { attempt(&shared, &wanted, act).await })
-                .await?;
-            let error = match tried {
+            let error = match self.attempt(wanted, act).await {
                 Ok(done) => return Ok(done),
+                Err(Failure::Interrupted(interruption)) => return Err(interruption),
                 // Stopping and removing never give up: something may still run.
-                Err(TaskError::Fatal(error)) if !matches!(act, Act::Shutdown | Act::Remove) => {
+                Err(Failure::Task(TaskError::Fatal(error)))
+                    if !matches!(act, Act::Shutdown | Act::Remove) =>
+                {
                     return Ok((Outcome::Failed { error }, None, None));
                 }
-                Err(error) => error,
+                Err(Failure::Task(error)) => error,
             };
             tracing::warn!(task = %self.wanted.borrow().task.id, ?act, %error, "will be tried again");
             self.unless_changed(act, tokio::time::sleep(pause)).await?;
@@ -126,7 +158,94 @@ impl Runner {
         }
     }
 
-    /// Runs `work`, which is dropped if it no longer serves what is wanted.
+    async fn attempt(&mut self, wanted: Wanted, act: Act) -> Result<Done, Failure> {
+        let (shared, executor) = (self.shared.clone(), self.shared.executor.clone());
+        let (task, files) = (wanted.task, wanted.secrets_and_configs);
+        let permit = self.permit(act).await?;
+        match act {
+            Act::Prepare => {
+                self.unless_changed(act, executor.fetch(&task, &files)).await??;
+                let prepare = async move { executor.prepare(&task, &files).await };
+                shared.uninterrupted(prepare).await?;
+            }
+            Act::Start => return self.start(task, files, permit).await,
+            Act::Wait => {
+                let exit = self.unless_changed(act, executor.wait(&task)).await??;
+                let outcome = Outcome::Ended {
+                    exit_code: exit.code,
+                    error: exit.error,
+                };
+                return Ok((outcome, Some(exit.container), None));
+            }
+            Act::Shutdown => {
+                // A stop may take the whole grace period, and the engine finishes it without us.
+                self.unless_changed(act, executor.shutdown(&task)).await??;
+            }
+            Act::Remove => {
+                let remove = async move { executor.remove(&task.id).await };
+                shared.uninterrupted(remove).await?;
+            }
+            Act::Rest => {}
+        }
+        Ok((Outcome::Done, None, None))
+    }
+
+    /// Waiting takes as long as the task lives; only acts that cost something are counted.
+    async fn permit(&mut self, act: Act) -> Result<Option<OwnedSemaphorePermit>, Failure> {
+        if matches!(act, Act::Wait | Act::Rest) {
+            return Ok(None);
+        }
+        let permit = self.shared.permits.clone().acquire_owned();
+        let permit = self.unless_changed(act, permit).await?.ok();
+        // The permit may have been long in coming.
+        if act.needs_fresh_orders() && !self.shared.orders.fresh() {
+            return Err(TaskError::Temporary("orders became stale".into()).into());
+        }
+        Ok(permit)
+    }
+
+    async fn start(
+        &mut self,
+        task: Arc<Task>,
+        files: Arc<SecretsAndConfigs>,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<Done, Failure> {
+        let executor = self.shared.executor.clone();
+        let start = {
+            let (executor, task) = (executor.clone(), task.clone());
+            async move { executor.start(&task, &files).await }
+        };
+        let started = self.shared.uninterrupted(start).await?;
+        // Tasks that wait for their health checks must not keep others from starting or stopping.
+        drop(permit);
+        // Users need the container's ID to see why it does not become healthy.
+        let starting = Report {
+            state: TaskState::Starting,
+            message: None,
+            error: String::new(),
+        };
+        self.say(&task, starting, Some(started.container), None);
+        match self
+            .unless_changed(Act::Start, executor.await_ready(&task))
+            .await?
+        {
+            Ok(()) => Ok((Outcome::Done, None, Some(started.ports))),
+            Err(TaskError::Fatal(error)) => {
+                // Nothing else stops a task that has failed, and its replacement needs its ports and volumes.
+                self.unless_changed(Act::Start, executor.shutdown(&task))
+                    .await??;
+                let exit = self.unless_changed(Act::Start, executor.wait(&task)).await?;
+                Ok((
+                    Outcome::Failed { error },
+                    exit.ok().map(|exit| exit.container),
+                    None,
+                ))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Runs `work`, which is dropped if it no longer serves what is wanted. It must be safe to drop at any point.
     async fn unless_changed<T>(
         &mut self,
         act: Act,
@@ -182,47 +301,6 @@ type Done = (
     Option<ContainerStatus>,
     Option<Vec<shoal_raft_objects::PortConfig>>,
 );
-
-async fn attempt(shared: &Shared, wanted: &Wanted, act: Act) -> Result<Done, TaskError> {
-    let task = &wanted.task;
-    // Waiting takes as long as the task lives; only acts that cost something are counted.
-    let _permit = match act {
-        Act::Wait | Act::Rest => None,
-        _ => shared.permits.acquire().await.ok(),
-    };
-    // The permit may have been long in coming.
-    if act.needs_fresh_orders() && !shared.orders.fresh() {
-        return Err(TaskError::Temporary("orders became stale".into()));
-    }
-    let done = |outcome| Ok((outcome, None, None));
-    match act {
-        Act::Prepare => {
-            shared.executor.prepare(task, &wanted.secrets_and_configs).await?;
-            done(Outcome::Done)
-        }
-        Act::Start => {
-            let started = shared.executor.start(task, &wanted.secrets_and_configs).await?;
-            Ok((Outcome::Done, Some(started.container), Some(started.ports)))
-        }
-        Act::Wait => {
-            let exit = shared.executor.wait(task).await?;
-            let outcome = Outcome::Ended {
-                exit_code: exit.code,
-                error: exit.error,
-            };
-            Ok((outcome, Some(exit.container), None))
-        }
-        Act::Shutdown => {
-            shared.executor.shutdown(task).await?;
-            done(Outcome::Done)
-        }
-        Act::Remove => {
-            shared.executor.remove(&task.id).await?;
-            done(Outcome::Done)
-        }
-        Act::Rest => done(Outcome::Done),
-    }
-}
 
 pub(crate) fn now() -> Time {
     let since = std::time::SystemTime::now()

@@ -15,6 +15,9 @@ use tokio_util::task::TaskTracker;
 /// Changes gather for so long before the tasks are saved.
 const SAVE_DELAY: Duration = Duration::from_millis(50);
 
+/// Pause before a file that could not be written is written again.
+pub(crate) const SAVE_RETRY: Duration = Duration::from_secs(1);
+
 /// One change of what is assigned.
 pub(crate) enum Change {
     Task(Box<Task>),
@@ -209,7 +212,9 @@ impl Worker {
         self.runners.spawn(async move {
             let work = async {
                 let _permit = worker.shared.permits.acquire().await;
-                if let Err(error) = worker.shared.executor.remove(&id).await {
+                let (executor, task) = (worker.shared.executor.clone(), id.clone());
+                let remove = async move { executor.remove(&task).await };
+                if let Err(error) = worker.shared.uninterrupted(remove).await {
                     tracing::warn!(%error, task = %id, "cannot remove a container that is no longer this node's");
                 }
             };
@@ -221,18 +226,26 @@ impl Worker {
     }
 
     async fn save_on_change(self: Arc<Self>) {
+        let mut unsaved = false;
         loop {
             tokio::select! {
                 () = self.stop.cancelled() => break,
                 () = self.shared.changed.notified() => {}
+                () = tokio::time::sleep(SAVE_RETRY), if unsaved => {}
             }
             tokio::time::sleep(SAVE_DELAY).await;
-            self.save().await;
+            let saved = self.save().await;
+            if let (Err(error), false) = (&saved, unsaved) {
+                tracing::warn!(%error, "could not save the tasks of this node; retrying");
+            }
+            unsaved = saved.is_err();
         }
-        self.save().await;
+        if let Err(error) = self.save().await {
+            tracing::warn!(%error, "could not save the tasks of this node");
+        }
     }
 
-    async fn save(&self) {
+    async fn save(&self) -> std::io::Result<()> {
         let tasks: Vec<(Task, TaskStatus)> = {
             let tables = self.tables.lock();
             let entries = tables.entries.values();
@@ -246,11 +259,7 @@ impl Worker {
                 .collect()
         };
         let saved = self.saved.clone();
-        match tokio::task::spawn_blocking(move || saved.save(&tasks)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "cannot keep the tasks of this node"),
-            Err(error) => tracing::error!(%error, "writing the tasks of this node failed"),
-        }
+        tokio::task::spawn_blocking(move || saved.save(&tasks)).await?
     }
 
     /// Waits until everything that was spawned has ended, after `stop` was cancelled.

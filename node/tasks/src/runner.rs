@@ -68,6 +68,23 @@ impl TaskRunner {
         found.map_err(|e| TaskError::Temporary(e.to_string()))
     }
 
+    async fn create(&self, task: &Task) -> Result<(), TaskError> {
+        let networks = networks::of_task(self, task).await?;
+        let request = task::request(task, &networks, &hostname()).map_err(fatal)?;
+        let create = CreateContainer {
+            name: task.name(),
+            platform: None,
+            request,
+            of_task: true,
+        };
+        match self.containers.create(create).await {
+            Ok(_) => Ok(()),
+            // Made by an earlier attempt whose answer was cut off.
+            Err(e) if e.class == Class::Conflict && self.inspect(task).await.is_ok() => Ok(()),
+            Err(e) => Err(fatal(e)),
+        }
+    }
+
     async fn has_run(&self, task: &Task) -> bool {
         let container = self.inspect(task).await;
         container.is_ok_and(|c| c.state.status == "exited" && c.state.error.is_empty())
@@ -167,28 +184,32 @@ impl Executor for TaskRunner {
         *self.others.write() = Some(peers);
     }
 
-    async fn prepare(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError> {
+    async fn fetch(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError> {
         // What cannot be had is told before anything is fetched or made.
         run_options::admit(task, &self.allowed).map_err(fatal)?;
         files(task, secrets_and_configs)?;
         if self.containers.inspect(&task.name(), false).await.is_ok() {
             return Ok(());
         }
-        let networks = networks::of_task(self, task).await?;
-        let request = task::request(task, &networks, &hostname()).map_err(fatal)?;
-        image::ensure(self, task).await?;
-        let create = CreateContainer {
-            name: task.name(),
-            platform: None,
-            request,
-            of_task: true,
-        };
-        match self.containers.create(create).await {
-            Ok(_) => Ok(()),
-            // Made by an earlier attempt whose answer was cut off.
-            Err(e) if e.class == Class::Conflict && self.inspect(task).await.is_ok() => Ok(()),
-            Err(e) => Err(fatal(e)),
+        for attachment in &task.networks {
+            networks::wait(&self.overlays, attachment.network.as_str()).await?;
         }
+        image::ensure(self, task).await?;
+        Ok(())
+    }
+
+    async fn prepare(&self, task: &Task, _: &SecretsAndConfigs) -> Result<(), TaskError> {
+        if self.containers.contains(&task.name()) {
+            return Ok(());
+        }
+        let created = self.create(task).await;
+        if created.is_err() {
+            // Without a container, no removal would find the networks that were made for it.
+            for network in &task.node_networks {
+                networks::forget_own(self, &network.name).await;
+            }
+        }
+        created
     }
 
     async fn start(
@@ -207,24 +228,20 @@ impl Executor for TaskRunner {
             Err(e) => return Err(fatal(e)),
         }
         drop(supplied);
-        let mut container = self.inspect(task).await?;
-        match health::is_checked(&container) {
-            true => {
-                let healthy =
-                    health::await_healthy(self.system.as_ref(), self.containers.as_ref(), &task.name()).await;
-                // Nothing stops a task that has failed, and its replacement needs its ports and volumes.
-                if let Err(TaskError::Fatal(_)) = healthy {
-                    self.shutdown(task).await?;
-                }
-                healthy?;
-                container = self.inspect(task).await?;
-            }
-            false => listening::await_listening(task, container.state.pid).await,
-        }
+        let container = self.inspect(task).await?;
         Ok(Started {
             container: status_of(task, &container),
             ports: ports(&container),
         })
+    }
+
+    async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {
+        let container = self.inspect(task).await?;
+        if health::is_checked(&container) {
+            return health::await_healthy(self.system.as_ref(), self.containers.as_ref(), &task.name()).await;
+        }
+        listening::await_listening(task, container.state.pid).await;
+        Ok(())
     }
 
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError> {

@@ -38,6 +38,7 @@ pub struct Creator {
 }
 
 impl Containers {
+    /// Undoes its work on errors only: the caller must not drop the future.
     pub async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
         let CreateContainer {
             name,

@@ -63,7 +63,9 @@ impl Starter {
             let (dir, run_dir, network) = (dir.to_owned(), run_dir.to_owned(), network.clone());
             blocking(move || preparer.prepare(&record, &dir, &run_dir, network, &noted, &places))
         };
-        let (netns, prepared) = tokio::try_join!(netns, prepared)?;
+        // Not `try_join`: the blocking half would go on writing files while the failure is cleaned up.
+        let (netns, prepared) = tokio::join!(netns, prepared);
+        let (netns, prepared) = (netns?, prepared?);
         let plug = Plug {
             networks: &self.networks,
             record,

@@ -136,7 +136,9 @@ impl Runner {
             let (network, endpoints) = (network.clone(), endpoints.clone());
             blocking(move || preparer.prepare(step, &record, &dir, network, &endpoints))
         };
-        let (netns, prepared) = tokio::try_join!(netns, prepared)?;
+        // Not `try_join`: the blocking half would go on writing files while the failure is cleaned up.
+        let (netns, prepared) = tokio::join!(netns, prepared);
+        let (netns, prepared) = (netns?, prepared?);
         let plug = Plug {
             networks: &self.networks,
             record,
