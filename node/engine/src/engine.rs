@@ -88,6 +88,7 @@ impl Engine {
                 .stop_all(u64::try_from(live.shutdown_timeout).ok())
                 .await;
         }
+        self.containers.save_states().await;
         if let Err(error) = self.images.store().sync_layers().await {
             tracing::warn!("the next start may have to unpack layers again: {error}");
         }

@@ -2,7 +2,7 @@
 
 use std::time::{Instant, SystemTime};
 
-use shoal_node_drivers_shim::{Exit, Notice, SOCKET_NAME, STATE_NAME, write_exit};
+use shoal_node_drivers_shim::{Exit, FALLBACK_EXIT_NAME, Notice, SOCKET_NAME, STATE_NAME, write_exit};
 
 use crate::event_loop::{CONTAINER, ENDED_MAX, EventLoop};
 
@@ -101,6 +101,8 @@ impl EventLoop {
                 self.container.exit_file.display()
             ));
             eprintln!("shoal-shim: {}", exit.error.as_deref().unwrap_or_default());
+            // For a daemon that is down now. The run directory is usually in memory.
+            let _ = write_exit(&self.container.run_dir.join(FALLBACK_EXIT_NAME), &exit);
         }
         // Whoever asks from now on reads the file.
         for name in [SOCKET_NAME, STATE_NAME] {

@@ -128,6 +128,7 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
         }
         _ => {}
     }
+    let _ = std::fs::remove_file(launch.run_dir.join(shoal_node_drivers_shim::FALLBACK_EXIT_NAME));
     let seccomp = launch.seccomp.as_deref().map(Program::load).transpose();
     let seccomp = seccomp.map_err(|e| because("load the seccomp program")(&e))?;
     let external = External::new(&launch);

@@ -7,6 +7,9 @@ use std::time::SystemTime;
 use serde::{Deserialize, Serialize};
 use shoal_node_os::file;
 
+/// The file in the run directory that takes the exit when the exit file cannot be written, as on a full disk.
+pub const FALLBACK_EXIT_NAME: &str = "exit-fallback.json";
+
 /// How a process ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exit {

@@ -23,7 +23,7 @@ mod mutated;
 
 #[cfg(feature = "client")]
 pub use client::{Error, ExecHandle, Found, Launcher, Shim, raise_descriptors};
-pub use exit::{Exit, read_exit, write_exit};
+pub use exit::{Exit, FALLBACK_EXIT_NAME, read_exit, write_exit};
 pub use launch::{CgroupName, Launch, LogTarget, Netns, Rootfs, Runtime};
 pub use message::{
     Attach, Exec, LogState, Message, Notice, Reply, Request, Running, SOCKET_NAME, STATE_NAME, StartError,

@@ -11,6 +11,7 @@ use shoal_node_core_host::lifecycle::{Phase, State};
 use shoal_node_drivers_shim::Shim;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::{mpsc, oneshot, watch};
 
 /// One moment of a container. Everything in it belongs together.
@@ -47,6 +48,8 @@ pub(super) struct Inner {
     /// Clients that were attached before there is a process.
     pub waiting: Arc<Waiting>,
     pub shown: Mutex<Option<Shown>>,
+    /// Its state could not be written.
+    pub unsaved: Arc<AtomicBool>,
 }
 
 impl Handle {

@@ -31,6 +31,7 @@ mod remove;
 mod rename;
 mod resize;
 mod restart;
+mod save_states;
 mod shutdown;
 mod signal_readiness;
 mod sockets;

@@ -152,6 +152,26 @@ impl Run {
         files::replace_json(dir, STATE, self, Durability::Written)
     }
 
+    /// Survives a power cut. On a full disk it uses the space that the file has, and drops the health log to fit.
+    pub fn save_durably(&self, dir: &Path) -> io::Result<()> {
+        let full = match files::replace_json(dir, STATE, self, Durability::Synced) {
+            Err(e)
+                if matches!(
+                    e.kind(),
+                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+                ) =>
+            {
+                e
+            }
+            saved => return saved,
+        };
+        let mut short = self.clone();
+        if let Some(health) = &mut short.health {
+            health.log.clear();
+        }
+        files::rewrite_json_in_place(&dir.join(STATE), &short).map_err(|_| full)
+    }
+
     pub fn load(dir: &Path) -> io::Result<Option<Run>> {
         files::read_json(&dir.join(STATE))
     }

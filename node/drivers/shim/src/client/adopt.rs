@@ -6,7 +6,7 @@ use std::path::Path;
 use tokio::io::AsyncWriteExt;
 
 use super::{Error, ExecHandle, Shim, connection};
-use crate::{Exit, Message, Reply, Request, Running, STATE_NAME, frame, read_exit};
+use crate::{Exit, FALLBACK_EXIT_NAME, Message, Reply, Request, Running, STATE_NAME, frame, read_exit};
 
 /// What is left of a container's last run.
 pub enum Found {
@@ -82,8 +82,10 @@ impl Shim {
 }
 
 fn ended(run_dir: &Path, exit_file: &Path) -> Result<Found, Error> {
-    if let Some(exit) = read_exit(exit_file).map_err(Error::io("read", exit_file))? {
-        return Ok(Found::Exited(exit));
+    for file in [exit_file, &run_dir.join(FALLBACK_EXIT_NAME)] {
+        if let Some(exit) = read_exit(file).map_err(Error::io("read", file))? {
+            return Ok(Found::Exited(exit));
+        }
     }
     let path = run_dir.join(STATE_NAME);
     match std::fs::read(&path) {

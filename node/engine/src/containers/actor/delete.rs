@@ -14,7 +14,7 @@ impl Actor {
         // Noted with the removal: whoever finishes it after a crash takes them too.
         self.run.volumes_go |= volumes || self.waiters.volumes_gone();
         self.release();
-        if let Err(error) = self.persist() {
+        if let Err(error) = self.run.save(&self.dir) {
             // The directory may be the very thing that is broken; the removal goes on.
             tracing::debug!(%error, "the removal could not be noted");
         }

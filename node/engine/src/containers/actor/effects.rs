@@ -38,9 +38,7 @@ impl Actor {
                 None
             }
             Effect::Persist => {
-                if let Err(error) = self.persist() {
-                    tracing::error!(%error, "a container's state could not be written");
-                }
+                self.persist();
                 None
             }
             Effect::Emit(action) => {

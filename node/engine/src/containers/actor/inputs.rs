@@ -75,6 +75,8 @@ pub enum Input {
     /// The daemon starts: find out what is left, then apply policies. Answered after the first half.
     Recover(Reply<()>),
     Boot,
+    /// The daemon shuts down: the last attempt to write a state that is not on disk.
+    Save(Reply<()>),
     Exited(Exit),
     Tick,
 }
@@ -156,17 +158,35 @@ impl Actor {
                 let _ = reply.send(Ok(()));
             }
             Input::Boot => drop(self.step(lifecycle::Input::Boot).await),
+            Input::Save(reply) => {
+                self.persist_durably();
+                let _ = reply.send(Ok(()));
+            }
             Input::Exited(exit) => {
                 self.drop_process();
-                let input = lifecycle::Input::Exited {
-                    exit_code: exit.code,
-                    oom_killed: exit.oom_killed,
-                    at: clock::from_system(exit.finished_at),
-                    error: exit.error.unwrap_or_default(),
-                };
-                let _ = self.step(input).await;
+                self.exited(exit).await;
             }
-            Input::Tick => drop(self.step(lifecycle::Input::Tick).await),
+            Input::Tick => {
+                if self.retry_save_at.is_some() {
+                    self.persist_durably();
+                }
+                let _ = self.step(lifecycle::Input::Tick).await;
+            }
+        }
+    }
+
+    pub(super) async fn exited(&mut self, exit: Exit) {
+        // The shim was killed or could not write its record, so the state is the only record of this exit.
+        let unrecorded = exit.error.is_some();
+        let input = lifecycle::Input::Exited {
+            exit_code: exit.code,
+            oom_killed: exit.oom_killed,
+            at: clock::from_system(exit.finished_at),
+            error: exit.error.unwrap_or_default(),
+        };
+        let _ = self.step(input).await;
+        if unrecorded && !self.view.borrow().gone {
+            self.persist_durably();
         }
     }
 

@@ -5,6 +5,7 @@ mod delete;
 mod effects;
 mod inputs;
 mod networks;
+mod persist;
 mod probe;
 mod recover;
 mod services;
@@ -19,7 +20,6 @@ use super::attach::Waiting;
 use super::handle::View;
 use super::record::{Record, Run};
 use crate::clock;
-use crate::error::Error;
 use shoal_node_core_host::lifecycle::{self, Refusal};
 use shoal_node_drivers_shim::{Exit, Shim};
 use std::collections::VecDeque;
@@ -27,7 +27,9 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use waiters::Waiters;
 
 type ExitFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
@@ -43,6 +45,10 @@ pub(super) struct Actor {
     view: watch::Sender<Arc<View>>,
     /// Clients that were attached before there is a process.
     waiting: Arc<Waiting>,
+    /// Set while the state on disk is out of date.
+    retry_save_at: Option<Instant>,
+    /// The same fact, for the daemon's shutdown.
+    unsaved: Arc<AtomicBool>,
 }
 
 /// The container's process, while there is one.
@@ -65,6 +71,10 @@ impl Actor {
     async fn serve(mut self, mut inbox: mpsc::Receiver<Input>) {
         loop {
             let wake = self.run.state.wake_at().map(clock::until_tick);
+            let retry = self
+                .retry_save_at
+                .map(|at| at.saturating_duration_since(Instant::now()));
+            let wake = wake.into_iter().chain(retry).min();
             let input = tokio::select! {
                 // An end that has happened comes before anything asked for later.
                 biased;
@@ -125,12 +135,6 @@ impl Actor {
             gone: false,
         };
         self.view.send_replace(Arc::new(view));
-    }
-
-    fn persist(&self) -> Result<(), Error> {
-        self.run
-            .save(&self.dir)
-            .map_err(crate::error::io("write the state of container", &self.record.id))
     }
 }
 

@@ -166,9 +166,7 @@ impl Actor {
         if self.run.endpoints.iter().any(|e| e.attached) {
             self.services.networks().tell_cluster();
         }
-        if let Err(error) = self.persist() {
-            tracing::warn!(%error, "a new name of a running container could not be noted");
-        }
+        self.persist();
     }
 
     fn may_change(&self) -> Result<()> {
@@ -195,9 +193,7 @@ impl Actor {
     }
 
     fn changed(&mut self, before: &[crate::networks::Endpoint]) {
-        if let Err(error) = self.persist() {
-            tracing::warn!(%error, "a container's networks could not be noted");
-        }
+        self.persist();
         if self.run.state.phase.is_live()
             && let Err(error) = networks_changed(&self.record, &self.dir, before, &self.run.endpoints)
         {

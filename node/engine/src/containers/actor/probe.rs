@@ -258,9 +258,7 @@ impl Actor {
         while run.log.len() > LOG_MAX {
             run.log.pop_front();
         }
-        if let Err(error) = self.persist() {
-            tracing::warn!(%error, "a health check's result could not be written");
-        }
+        self.persist();
         self.publish();
         if before != after {
             let attributes = crate::containers::attributes(&self.record);

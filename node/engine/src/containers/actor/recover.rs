@@ -50,15 +50,7 @@ impl Actor {
                 self.take_process(shim, self.run.state.exits, age_ms);
                 let _ = self.step(Input::FoundRunning { pid, at }).await;
             }
-            Ok(Found::Exited(exit)) if live => {
-                let input = Input::Exited {
-                    exit_code: exit.code,
-                    oom_killed: exit.oom_killed,
-                    at: clock::from_system(exit.finished_at),
-                    error: exit.error.unwrap_or_default(),
-                };
-                let _ = self.step(input).await;
-            }
+            Ok(Found::Exited(exit)) if live => self.exited(exit).await,
             Ok(Found::Lost(_)) => {
                 let groups = &self.services.groups;
                 let parent = groups.parent(&self.record.host.resources.cgroup_parent);

@@ -5,6 +5,7 @@ use crate::containers::handle::{Handle, Inner, View};
 use crate::containers::record::{Record, Run};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::{mpsc, watch};
 
 /// More callers than this wait in turn.
@@ -33,6 +34,7 @@ pub fn spawn(services: &Arc<Services>, stored: Stored) -> Handle {
     let (view, window) = watch::channel(Arc::new(first));
     let (inbox, receiver) = mpsc::channel::<Input>(INBOX_MAX);
     let waiting = Arc::new(crate::containers::attach::Waiting::default());
+    let unsaved = Arc::new(AtomicBool::new(false));
     let inner = Inner {
         id: record.id.clone(),
         dir: dir.clone(),
@@ -41,6 +43,7 @@ pub fn spawn(services: &Arc<Services>, stored: Stored) -> Handle {
         view: window,
         waiting: waiting.clone(),
         shown: Default::default(),
+        unsaved: unsaved.clone(),
     };
     let actor = Actor {
         services: services.clone(),
@@ -52,6 +55,8 @@ pub fn spawn(services: &Arc<Services>, stored: Stored) -> Handle {
         waiters: Default::default(),
         view,
         waiting,
+        retry_save_at: None,
+        unsaved,
     };
     tokio::spawn(actor.serve(receiver));
     Handle {
