@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::path::Path;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 
 use crate::error::Result;
 use crate::spec::digest::Digest;
@@ -40,20 +40,34 @@ impl Store {
         }
     }
 
+    /// Collects on a thread of its own, since the caller may be an async thread. Without a thread the next collection does it.
+    pub fn collect_in_background(self: &Arc<Self>) {
+        let store = self.clone();
+        let _ = std::thread::Builder::new()
+            .name("images-collect".into())
+            .spawn(move || {
+                if let Err(error) = store.collect() {
+                    tracing::warn!(%error, "could not remove unused layers");
+                }
+            });
+    }
+
     /// The lock is held throughout: an operation either has pinned its content or finds it gone and fetches it.
     pub fn remove_unkept(&self, state: &mut State, kept: Kept) -> Result<Vec<LayerRecord>> {
         let Kept { mut blobs, mut tops } = kept;
-        blobs.extend(state.pins.keys().cloned());
-        tops.extend(state.pins.keys().cloned());
-        tops.extend(state.snapshots.values().flatten().cloned());
         tops.extend(state.holds.values().flat_map(|hold| hold.tops.clone()));
         let mut layers = HashSet::new();
-        for top in &tops {
-            for layer in state.stack(Some(top)) {
-                layers.insert(layer.chain.clone());
-                blobs.insert(layer.blob.digest.clone());
-            }
-        }
+        keep_stacks(state, tops.iter(), &mut layers, &mut blobs);
+        let in_use = || state.pins.keys().chain(state.snapshots.values().flatten());
+        // A digest may name both: the chain ID of a bottom layer is the digest of its uncompressed blob.
+        let spared = in_use().filter(|digest| {
+            (state.layers.contains_key(*digest) && !layers.contains(*digest))
+                || (state.blobs.contains(*digest) && !blobs.contains(*digest))
+        });
+        let spared = spared.cloned().collect();
+        blobs.extend(state.pins.keys().cloned());
+        keep_stacks(state, in_use(), &mut layers, &mut blobs);
+        state.spared = spared;
         let all = state.layers.values();
         let unused = all.filter(|layer| !layers.contains(&layer.chain));
         let mut gone: Vec<LayerRecord> = unused.cloned().collect();
@@ -84,5 +98,18 @@ impl Store {
         self.trash.put(path)?;
         self.trash.sweep();
         Ok(())
+    }
+}
+
+/// Adds the layers of these chains and their blobs.
+fn keep_stacks<'a>(
+    state: &State,
+    tops: impl Iterator<Item = &'a Digest>,
+    layers: &mut HashSet<Digest>,
+    blobs: &mut HashSet<Digest>,
+) {
+    for layer in tops.flat_map(|top| state.stack(Some(top))) {
+        layers.insert(layer.chain.clone());
+        blobs.insert(layer.blob.digest.clone());
     }
 }

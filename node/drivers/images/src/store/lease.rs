@@ -53,6 +53,7 @@ impl Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
+        let mut collect = self.building;
         {
             let mut state = self.store.state.lock();
             for digest in &self.pinned {
@@ -60,20 +61,13 @@ impl Drop for Lease {
                     *count -= 1;
                     if *count == 0 {
                         state.pins.remove(digest);
+                        collect |= state.spared.contains(digest);
                     }
                 }
             }
         }
-        if self.building {
-            let store = self.store.clone();
-            // Elsewhere: this may be an async thread. Without a thread it waits for the next collection.
-            let _ = std::thread::Builder::new()
-                .name("images-collect".into())
-                .spawn(move || {
-                    if let Err(error) = store.collect() {
-                        tracing::warn!("cannot collect what a failed operation left: {error}");
-                    }
-                });
+        if collect {
+            self.store.collect_in_background();
         }
     }
 }

@@ -44,7 +44,17 @@ impl Store {
     /// Gives a snapshot up, at once; its files are deleted in the background. Fine if there is none.
     pub fn discard_snapshot(&self, key: &str) -> Result<()> {
         self.discard(&self.paths.snapshots.join(key))?;
-        self.state.lock().snapshots.remove(key);
+        let mut state = self.state.lock();
+        let top = state.snapshots.remove(key).flatten();
+        let was_last_holder = top.is_some_and(|top| {
+            state.spared.contains(&top)
+                && !state.pins.contains_key(&top)
+                && !state.snapshots.values().flatten().any(|other| *other == top)
+        });
+        drop(state);
+        if was_last_holder && let Err(error) = self.collect() {
+            tracing::warn!(%error, "could not remove unused layers");
+        }
         Ok(())
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct State {
     pub holds: BTreeMap<String, Hold>,
     /// What running operations rely on, by how many.
     pub pins: HashMap<Digest, u32>,
+    /// What the last collection spared only for a pin or a snapshot. Releasing one of these starts the next collection.
+    pub spared: HashSet<Digest>,
 }
 
 #[derive(Debug)]

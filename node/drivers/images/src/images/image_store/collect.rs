@@ -26,6 +26,9 @@ impl Collector for ImageStore {
             kept.blobs.extend(view.kept_by(index));
         }
         let gone = self.remove_unkept(&mut view.content, kept)?;
+        let pinned_only = view.indexes.keys().filter(|index| !named.contains(*index));
+        let pinned_only: Vec<Digest> = pinned_only.cloned().collect();
+        view.content.spared.extend(pinned_only);
         drop(view);
         self.step("collected");
         self.empty_trash();
