@@ -2,13 +2,17 @@
 
 use crate::containers::{CreateContainer, ListContainers};
 use crate::error::Result;
+use crate::images::ListImages;
 use crate::stream::{BoxStream, Duplex};
 use crate::system::Events;
 use async_trait::async_trait;
 use bytes::Bytes;
-use shoal_api_types::container::{ContainerSummary, CreateResponse};
+use shoal_api_types::Filters;
+use shoal_api_types::container::{ContainerSummary, CreateResponse, HostConfig};
 use shoal_api_types::event::EventMessage;
+use shoal_api_types::image::ImageSummary;
 use shoal_api_types::message::JsonMessage;
+use shoal_api_types::volume::Volume;
 
 /// Characters that an id needs to be looked for beyond this node: as many as `docker ps` shows. A shorter word is more likely
 /// the name of a container that is gone, and `docker rm -f db` must not find another node's.
@@ -43,10 +47,10 @@ pub trait Engines: Send + Sync + 'static {
     async fn connect(&self, node: &ClusterNode) -> Result<Box<dyn Duplex>>;
 }
 
-/// The containers of several nodes.
-#[derive(Debug, Clone, Default)]
-pub struct ClusterList {
-    pub containers: Vec<ContainerSummary>,
+/// The containers, images or volumes of several nodes.
+#[derive(Debug, Clone)]
+pub struct ClusterList<T> {
+    pub items: Vec<T>,
     /// Names of the nodes that `node=all` has left out.
     pub missing: Vec<String>,
 }
@@ -58,6 +62,8 @@ pub struct MoveContainer {
     pub keep: bool,
     /// Bind mounts and volumes with a driver or options show the same data on both nodes.
     pub shared_mounts: bool,
+    /// Another node has passed the request on: the container is this node's.
+    pub delegated: bool,
 }
 
 /// The containers of the whole cluster, for clients of this node.
@@ -69,9 +75,22 @@ pub trait Remote: Send + Sync + 'static {
     async fn locate_exec(&self, id: &str) -> Option<Location>;
     /// A node has answered with this id of a container or an exec, which the client will use next.
     fn remember(&self, id: &str, node: &ClusterNode);
+    /// Why a reference has found no container, if there is more to say than that: a wrong node, or the name of a service.
+    async fn explain_missing(&self, reference: &str) -> Option<String>;
+    /// Takes `NODE/` off the containers whose namespaces or volumes a new container shares, and answers their node. `node` is the
+    /// one that the client has chosen, if any.
+    async fn resolve_shared(&self, node: Option<&str>, host: &mut HostConfig) -> Result<Option<ClusterNode>>;
+    /// Takes `NODE/` off a container's new name. Refused if that is another node than this one.
+    async fn local_name(&self, name: &str) -> Result<String>;
     async fn create(&self, node: &str, request: CreateContainer) -> Result<CreateResponse>;
     /// The filter `node` names the nodes.
-    async fn list(&self, options: ListContainers) -> Result<ClusterList>;
+    async fn list(&self, options: ListContainers) -> Result<ClusterList<ContainerSummary>>;
+    /// The filter `node` names the nodes. Each image comes with its node's name.
+    async fn images(&self, options: ListImages) -> Result<ClusterList<(String, ImageSummary)>>;
+    /// The filter `node` names the nodes. Volumes are named `NODE/NAME`.
+    async fn volumes(&self, filters: Filters) -> Result<ClusterList<Volume>>;
+    async fn inspect_volume(&self, node: &str, name: &str) -> Result<Volume>;
+    async fn remove_volume(&self, node: &str, name: &str, force: bool) -> Result<()>;
     /// The filter `node` names the nodes.
     async fn events(&self, options: Events) -> Result<BoxStream<Result<EventMessage>>>;
     /// The move goes on to its end when the stream of its steps is dropped.

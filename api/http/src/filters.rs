@@ -49,7 +49,7 @@ pub(crate) fn read(params: &Params, known: &[&str]) -> Result<Filters, Failure> 
     self::known(any(params)?, known)
 }
 
-pub(crate) fn known(filters: Filters, known: &[&str]) -> Result<Filters, Failure> {
+fn known(filters: Filters, known: &[&str]) -> Result<Filters, Failure> {
     match filters.unknown_key(known) {
         Some(key) => Err(Error::invalid(format!("invalid filter '{key}'")).into()),
         None => Ok(filters),

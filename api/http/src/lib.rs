@@ -18,6 +18,7 @@ mod gates;
 mod gojson;
 mod hijack;
 mod listen;
+mod other_nodes;
 mod params;
 mod remote;
 mod reply;

@@ -127,6 +127,8 @@ impl Router {
             return Box::pin(remote::replay(remote, location, request, &origin))
                 .await
                 .into_response();
+        } else if let Some(error) = crate::other_nodes::missing_container(&self.backends, path).await {
+            return reply::Failure(error).into_response();
         } else if forward::is_cluster_call(request.method(), path) {
             match self.backends.forwarding.route(writes(request.method())).await {
                 Route::Local => {}

@@ -113,6 +113,13 @@ async fn serve_with(
     let warnings = Warnings::default();
     let cache = Arc::new(Builds::new(builder.clone()));
     let buildkit = builds::buildkit(builder, cache.clone(), &engine, config)?;
+    let remote = Arc::new(RemoteContainers::new(
+        Arc::new(swarm.clone()),
+        Arc::new(engine.containers.clone()),
+        Arc::new(engine.system.clone()),
+        config.data_root.join("moves"),
+    ));
+    remote.resume_moves();
     let api = router(Backends {
         containers: Arc::new(engine.containers.clone()),
         execs: Arc::new(engine.execs.clone()),
@@ -138,11 +145,7 @@ async fn serve_with(
         )),
         swarm: Arc::new(swarm.clone()),
         forwarding: Arc::new(swarm.clone()),
-        remote: Some(Arc::new(RemoteContainers::new(
-            Arc::new(swarm.clone()),
-            Arc::new(engine.containers.clone()),
-            Arc::new(engine.system.clone()),
-        ))),
+        remote: Some(remote.clone()),
     })
     .serving_from(oldest)
     .authorized_by(Arc::new(authorization.clone()));

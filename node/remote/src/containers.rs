@@ -2,12 +2,19 @@
 
 use crate::client::Client;
 use crate::locate::Locator;
-use crate::{create, events, list, moving};
+use crate::moving::Journal;
+use crate::{create, events, list, moving, qualified};
 use async_trait::async_trait;
+use http::Method;
 use shoal_api_backend::*;
-use shoal_api_types::container::CreateResponse;
+use shoal_api_http::escaped;
+use shoal_api_types::Filters;
+use shoal_api_types::container::{ContainerSummary, CreateResponse, HostConfig};
 use shoal_api_types::event::EventMessage;
+use shoal_api_types::image::ImageSummary;
 use shoal_api_types::message::JsonMessage;
+use shoal_api_types::volume::Volume;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 pub struct RemoteContainers {
@@ -15,17 +22,29 @@ pub struct RemoteContainers {
     locator: Locator,
     containers: Arc<dyn Containers>,
     system: Arc<dyn System>,
+    moves: Journal,
 }
 
 impl RemoteContainers {
-    /// `containers` and `system` are this node's.
-    pub fn new(engines: Arc<dyn Engines>, containers: Arc<dyn Containers>, system: Arc<dyn System>) -> Self {
+    /// `containers` and `system` are this node's. Unfinished moves are recorded in `moves_dir`.
+    pub fn new(
+        engines: Arc<dyn Engines>,
+        containers: Arc<dyn Containers>,
+        system: Arc<dyn System>,
+        moves_dir: PathBuf,
+    ) -> Self {
         Self {
             locator: Locator::new(engines.clone()),
             engines,
             containers,
             system,
+            moves: Journal::new(moves_dir),
         }
+    }
+
+    /// Finishes or undoes, in the background, the moves that the daemon's end interrupted. Call it once, before the API is served.
+    pub fn resume_moves(&self) {
+        moving::resume(&self.moves, &self.engines);
     }
 }
 
@@ -47,6 +66,18 @@ impl Remote for RemoteContainers {
         self.locator.remember(id, node);
     }
 
+    async fn explain_missing(&self, reference: &str) -> Option<String> {
+        qualified::explain_missing(&self.engines, reference).await
+    }
+
+    async fn resolve_shared(&self, node: Option<&str>, host: &mut HostConfig) -> Result<Option<ClusterNode>> {
+        qualified::resolve_shared(&self.engines, &*self.containers, node, host).await
+    }
+
+    async fn local_name(&self, name: &str) -> Result<String> {
+        qualified::local_name(&self.engines, name).await
+    }
+
     async fn create(&self, node: &str, request: CreateContainer) -> Result<CreateResponse> {
         // Not "not found": clients would take that for the image.
         let target = Client::named(&self.engines, node)
@@ -63,8 +94,27 @@ impl Remote for RemoteContainers {
         Ok(created)
     }
 
-    async fn list(&self, options: ListContainers) -> Result<ClusterList> {
-        list::list(&self.engines, &self.locator, options).await
+    async fn list(&self, options: ListContainers) -> Result<ClusterList<ContainerSummary>> {
+        list::containers(&self.engines, &self.locator, options).await
+    }
+
+    async fn images(&self, options: ListImages) -> Result<ClusterList<(String, ImageSummary)>> {
+        list::images(&self.engines, options).await
+    }
+
+    async fn volumes(&self, filters: Filters) -> Result<ClusterList<Volume>> {
+        list::volumes(&self.engines, filters).await
+    }
+
+    async fn inspect_volume(&self, node: &str, name: &str) -> Result<Volume> {
+        let client = Client::named(&self.engines, node).await?;
+        client.get(&format!("/volumes/{}", escaped(name))).await
+    }
+
+    async fn remove_volume(&self, node: &str, name: &str, force: bool) -> Result<()> {
+        let client = Client::named(&self.engines, node).await?;
+        let path = format!("/volumes/{}?force={force}", escaped(name));
+        client.call(Method::DELETE, &path).await.map(drop)
     }
 
     async fn events(&self, options: Events) -> Result<BoxStream<Result<EventMessage>>> {
@@ -77,13 +127,17 @@ impl Remote for RemoteContainers {
         options: MoveContainer,
     ) -> Result<BoxStream<Result<JsonMessage>>> {
         let target = Client::named(&self.engines, &options.node).await?;
-        let (source, reference) = if self.containers.contains(reference) {
+        let (source, reference) = if options.delegated || self.containers.contains(reference) {
             (Client::named(&self.engines, "self").await?, reference.to_owned())
         } else {
             let found = self.locator.container(reference).await;
             let found = found.ok_or_else(|| Error::not_found(format!("No such container: {reference}")))?;
-            (Client::new(&self.engines, found.node), found.reference)
+            let source = Client::new(&self.engines, found.node);
+            if let Some(steps) = moving::delegate(&source, &target, &found.reference, &options).await? {
+                return Ok(steps);
+            }
+            (source, found.reference)
         };
-        moving::begin(source, target, &reference, options).await
+        moving::begin(&self.moves, source, target, &reference, options).await
     }
 }

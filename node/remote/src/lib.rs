@@ -1,7 +1,8 @@
 //! One Docker across the nodes: finds, lists, creates and moves the containers of any node of the cluster.
 //!
 //! It is a client of the nodes' own API, this node's too, over the connections that `api/backend::Engines` gives. It never
-//! touches a container, the disk or Raft, and keeps nothing but a cache of where ids were seen. Called by `api/http`, which
+//! touches a container or Raft, and keeps only a cache of where ids were seen and a journal of unfinished moves.
+//! Called by `api/http`, which
 //! replays a client's request itself once it knows the node.
 
 mod client;
@@ -13,6 +14,7 @@ mod list;
 mod locate;
 mod logs;
 mod moving;
+mod qualified;
 mod selection;
 
 pub use containers::RemoteContainers;

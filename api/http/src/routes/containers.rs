@@ -4,6 +4,7 @@ use super::{Api, Routes};
 use crate::body;
 use crate::filters;
 use crate::gates;
+use crate::other_nodes;
 use crate::params::Params;
 use crate::remote::OtherNodes;
 use crate::reply::{self, Answer, Failure};
@@ -11,7 +12,7 @@ use crate::router::Version;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{delete, get, post};
-use http::{HeaderMap, HeaderValue, StatusCode};
+use http::{HeaderMap, StatusCode};
 use shoal_api_backend::{
     ApiVersion, CommitContainer, CreateContainer, Error, ListContainers, Listed, RemoveContainer,
     StopContainer, TerminalSize,
@@ -47,22 +48,20 @@ async fn list(
     Version(version): Version,
     params: Params,
 ) -> Answer {
-    let mut filters = filters::any(&params)?;
-    let nodes = remote.and_then(|remote| Some((remote, filters.0.remove_entry("node")?)));
-    let filters = filters::known(filters, filters::CONTAINERS)?;
+    let filters = filters::any(&params)?;
+    let remote = other_nodes::selected(remote, &filters, filters::CONTAINERS)?;
     let limit = usize::try_from(params.int("limit")?.unwrap_or(0)).unwrap_or(0);
-    let mut options = ListContainers {
+    let options = ListContainers {
         all: params.flag("all"),
         limit,
         size: params.flag("size"),
         filters,
     };
-    let (list, missing) = match nodes {
+    let (list, missing) = match remote {
         None => (api.containers.list(options).await?, Vec::new()),
-        Some((remote, nodes)) => {
-            options.filters.0.extend([nodes]);
+        Some(remote) => {
             let found = remote.list(options).await?;
-            let listed = found.containers.into_iter().map(Listed::new).map(Arc::new);
+            let listed = found.items.into_iter().map(Listed::new).map(Arc::new);
             (listed.collect(), found.missing)
         }
     };
@@ -77,13 +76,7 @@ async fn list(
             })
         })
         .collect();
-    let mut response = reply::array(texts);
-    if !missing.is_empty()
-        && let Ok(names) = HeaderValue::try_from(missing.join(", "))
-    {
-        response.headers_mut().insert("x-shoal-missing-nodes", names);
-    }
-    Ok(response)
+    Ok(other_nodes::with_missing(reply::array(texts), &missing))
 }
 
 async fn create(
@@ -106,15 +99,32 @@ async fn create(
     } else {
         None
     };
+    let name = params.get("name");
+    let qualified = name.trim_start_matches('/').split_once('/');
+    let shared = match &remote {
+        Some(remote) => {
+            let node = qualified.map(|(node, _)| node);
+            remote.resolve_shared(node, &mut request.host_config).await?
+        }
+        None => None,
+    };
     let named = |name: &str| CreateContainer {
         name: name.to_owned(),
         platform,
         request,
         of_task: false,
     };
-    let name = params.get("name");
-    let mut created = match (remote, name.trim_start_matches('/').split_once('/')) {
-        (Some(remote), Some((node, name))) => remote.create(node, named(name)).await?,
+    let mut created = match (remote, qualified, shared) {
+        (Some(remote), Some((node, name)), _) => remote.create(node, named(name)).await?,
+        (Some(remote), None, Some(node)) => {
+            let mut created = remote.create(&node.id, named(name)).await?;
+            let placed = format!(
+                "The container is on node {}, with the container that it joins",
+                node.name
+            );
+            created.warnings.push(placed);
+            created
+        }
         _ => api.containers.create(named(name)).await?,
     };
     created.warnings.extend(deprecated.map(str::to_owned));
@@ -195,7 +205,15 @@ async fn unpause(State(api): Api, Path(id): Path<String>) -> Answer {
 }
 
 async fn rename(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
-    api.containers.rename(&id, params.get("name")).await?;
+    let name = match api
+        .remote
+        .as_deref()
+        .filter(|remote| remote.engines().is_member())
+    {
+        Some(remote) => remote.local_name(params.get("name")).await?,
+        None => params.get("name").to_owned(),
+    };
+    api.containers.rename(&id, &name).await?;
     Ok(reply::no_content())
 }
 

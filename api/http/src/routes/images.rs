@@ -4,7 +4,9 @@ use super::{Api, Routes};
 use crate::body;
 use crate::filters;
 use crate::gates;
+use crate::other_nodes;
 use crate::params::Params;
+use crate::remote::OtherNodes;
 use crate::reply::{self, Answer};
 use crate::router::Version;
 use axum::body::Body;
@@ -28,8 +30,22 @@ pub(super) fn routes() -> Routes {
         .route("/distribution/{*name}", get(distribution))
 }
 
-async fn list(State(api): Api, Version(version): Version, params: Params) -> Answer {
-    let mut filters = filters::read(&params, filters::IMAGES)?;
+#[derive(serde::Serialize)]
+struct ImageOnNode {
+    #[serde(flatten)]
+    image: shoal_api_types::image::ImageSummary,
+    #[serde(rename = "Node")]
+    node: String,
+}
+
+async fn list(
+    State(api): Api,
+    OtherNodes(remote): OtherNodes,
+    Version(version): Version,
+    params: Params,
+) -> Answer {
+    let mut filters = filters::any(&params)?;
+    let remote = other_nodes::selected(remote, &filters, filters::IMAGES)?;
     if !version.at_least(41)
         && let Some(reference) = params.text("filter")
     {
@@ -43,6 +59,14 @@ async fn list(State(api): Api, Version(version): Version, params: Params) -> Ans
         digests: params.flag("digests"),
         manifests,
     };
+    if let Some(remote) = remote {
+        let found = remote.images(options).await?;
+        let (nodes, mut list): (Vec<_>, Vec<_>) = found.items.into_iter().unzip();
+        gates::images(&mut list, version, manifests);
+        let on_node = |(image, node)| ImageOnNode { image, node };
+        let list: Vec<_> = list.into_iter().zip(nodes).map(on_node).collect();
+        return Ok(other_nodes::with_missing(reply::json(&list), &found.missing));
+    }
     let mut list = api.images.list(options).await?;
     gates::images(&mut list, version, manifests);
     Ok(reply::json(&list))

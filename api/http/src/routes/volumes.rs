@@ -3,7 +3,9 @@
 use super::{Api, Routes};
 use crate::body;
 use crate::filters::{self, VOLUMES};
+use crate::other_nodes;
 use crate::params::Params;
+use crate::remote::OtherNodes;
 use crate::reply::{self, Answer};
 use crate::router::Version;
 use axum::body::Body;
@@ -11,7 +13,7 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use http::{HeaderMap, StatusCode};
 use shoal_api_backend::Error;
-use shoal_api_types::volume::VolumeCreateRequest;
+use shoal_api_types::volume::{VolumeCreateRequest, VolumeListResponse};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -19,15 +21,50 @@ pub(super) fn routes() -> Routes {
         .route("/volumes/create", post(create))
         .route("/volumes/prune", post(prune))
         .route("/volumes/{name}", get(inspect).delete(remove).put(update))
+        .route(
+            "/volumes/{name}/{volume}",
+            get(inspect_on_node).delete(remove_on_node),
+        )
 }
 
-async fn list(State(api): Api, params: Params) -> Answer {
+async fn list(State(api): Api, OtherNodes(remote): OtherNodes, params: Params) -> Answer {
     let filters =
         filters::any(&params).map_err(|_| Error::invalid("error reading volume filters: invalid filter"))?;
-    if let Some(key) = filters.unknown_key(VOLUMES) {
-        return Err(Error::invalid(format!("invalid filter '{key}'")).into());
+    let Some(remote) = other_nodes::selected(remote, &filters, VOLUMES)? else {
+        return Ok(reply::json(&api.volumes.list(filters).await?));
+    };
+    let found = remote.volumes(filters).await?;
+    let warnings = found
+        .missing
+        .iter()
+        .map(|node| format!("node {node} is left out: it cannot be reached"));
+    let list = VolumeListResponse {
+        volumes: found.items,
+        warnings: warnings.collect::<Vec<_>>().into(),
+    };
+    Ok(other_nodes::with_missing(reply::json(&list), &found.missing))
+}
+
+async fn inspect_on_node(
+    OtherNodes(remote): OtherNodes,
+    Path((node, name)): Path<(String, String)>,
+) -> Answer {
+    match remote {
+        Some(remote) => Ok(reply::json(&remote.inspect_volume(&node, &name).await?)),
+        None => Ok(reply::page_not_found()),
     }
-    Ok(reply::json(&api.volumes.list(filters).await?))
+}
+
+async fn remove_on_node(
+    OtherNodes(remote): OtherNodes,
+    Path((node, name)): Path<(String, String)>,
+    params: Params,
+) -> Answer {
+    let Some(remote) = remote else {
+        return Ok(reply::page_not_found());
+    };
+    remote.remove_volume(&node, &name, params.flag("force")).await?;
+    Ok(reply::no_content())
 }
 
 async fn inspect(State(api): Api, Path(name): Path<String>) -> Answer {

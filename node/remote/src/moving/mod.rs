@@ -1,38 +1,94 @@
 //! `shoal container move`.
 //!
 //! ```text
-//! source   runs ───────────────────── stop ── read ─────────────────────────── remove
-//! target   image, volumes, NAME.moving ────── write, sync ── rename ── start ──▶
+//! source   runs ───────────────────── stop ── read ──┊──────────────────────── remove
+//! target   image, volumes, NAME.moving ────── write ─┊─ rename ── start ──▶
+//!                                    a failure undoes ┊ a failure is retried
 //! ```
-//! The original is only stopped and read until its copy is durable and started. So a whole container exists at every
-//! instant, whichever of the three nodes dies, and there is no journal. A copy that may have run is never removed.
+//! The conducting node keeps a [`journal`] of the phase. [`transfer`] runs once, up to the complete copy. [`settle`] ends a move
+//! from any phase, and is repeated until it succeeds, also after a restart of the daemon. The original has no restart policy
+//! from its stop on, so no daemon starts it beside the copy. A copy that may have run is never removed.
 
 mod definition;
+mod journal;
+mod settle;
 mod survey;
+mod transfer;
 
-use crate::client::Client;
-use crate::{create, image};
+pub(crate) use journal::Journal;
+
+use crate::client::{Client, json_lines};
 use futures_util::{StreamExt, stream};
 use http::Method;
-use serde_json::json;
-use shoal_api_backend::{BoxStream, Class, CreateContainer, Error, MoveContainer, Result};
+use journal::{Entry, Phase, Record};
+use shoal_api_backend::{BoxStream, Class, Engines, Error, MoveContainer, Result};
 use shoal_api_http::escaped;
-use shoal_api_types::container::{ContainerInspect, State};
+use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::message::JsonMessage;
+use std::sync::Arc;
+use std::time::Duration;
 use survey::Survey;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 /// Steps that wait for a slow client; further ones are not told.
 const STEPS_MAX: usize = 256;
+const RETRY_FIRST: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(5);
+
+type Steps = BoxStream<Result<JsonMessage>>;
+
+/// Has the source conduct the move, so that it does not depend on a third node. None if the source runs an earlier build or may
+/// not reach the target.
+pub(crate) async fn delegate(
+    source: &Client,
+    target: &Client,
+    reference: &str,
+    options: &MoveContainer,
+) -> Result<Option<Steps>> {
+    let path = format!(
+        "/containers/{}/move-out?node={}&keep={}&sharedMounts={}",
+        escaped(reference),
+        escaped(&target.node.id),
+        options.keep,
+        options.shared_mounts
+    );
+    let steps = match source.call(Method::POST, &path).await {
+        Ok(steps) => steps,
+        Err(e)
+            if matches!(
+                e.class,
+                Class::NotFound | Class::Forbidden | Class::NotImplemented
+            ) =>
+        {
+            return Ok(None);
+        }
+        Err(e) => return Err(e),
+    };
+    let node = source.node.name.clone();
+    let broken = move |e: Error| {
+        Error::new(
+            e.class,
+            format!("{e}; node {node} finishes or undoes the move by itself"),
+        )
+    };
+    let steps = json_lines::<JsonMessage>(steps).map(move |step| step.map_err(&broken));
+    // The reader would report a broken stream again and again.
+    let until_broken = steps.scan(false, |broken, step| {
+        let was_broken = std::mem::replace(broken, step.is_err());
+        std::future::ready((!was_broken).then_some(step))
+    });
+    Ok(Some(Box::pin(until_broken)))
+}
 
 /// Refuses the move, or begins it in the background and answers its steps.
 pub(crate) async fn begin(
+    journal: &Journal,
     source: Client,
     target: Client,
     reference: &str,
     options: MoveContainer,
-) -> Result<BoxStream<Result<JsonMessage>>> {
+) -> Result<Steps> {
     let attempt = format!(
         "could not move container {reference} to node {}",
         target.node.name
@@ -41,220 +97,160 @@ pub(crate) async fn begin(
     let survey = Survey::of(&source, &target, reference, options.shared_mounts)
         .await
         .map_err(&failed)?;
-    let (steps, told) = mpsc::channel(STEPS_MAX);
-    let moving = Move {
-        source,
-        target,
-        survey,
+    let original = &survey.container;
+    let entry = journal.claim(&original.id).map_err(&failed)?;
+    let record = Record {
+        source: (&source.node).into(),
+        target: (&target.node).into(),
+        original: original.id.clone(),
+        name: survey.name().to_owned(),
+        hostname: original.config.hostname.clone(),
         keep: options.keep,
-        steps,
-        done: Done::default(),
+        source_volumes: survey
+            .volumes_to_copy
+            .values()
+            .map(|(volume, _)| volume.clone())
+            .collect(),
+        ..Record::default()
     };
-    let ended = tokio::spawn(async move {
-        moving
-            .run()
-            .await
-            .map_err(failed)
-            .inspect_err(|error| tracing::warn!("{error}"))
+    entry.save(&record).await.map_err(&failed)?;
+    let (steps, told) = mpsc::channel(STEPS_MAX);
+    let (report, outcome) = oneshot::channel();
+    let mut moving = Move::new(source, target, entry, record);
+    moving.steps = Some(steps);
+    tokio::spawn(async move {
+        moving.failure = moving.transfer(&survey).await.err();
+        let settled = moving.settle().await;
+        let outcome = moving.outcome(settled.as_ref().err()).map_err(failed);
+        if let Err(error) = &outcome {
+            tracing::warn!("{error}");
+        }
+        moving.steps = None;
+        if settled.is_ok() {
+            // Before the client hears of the end: it may begin the next move at once.
+            drop(moving);
+            let _ = report.send(outcome);
+        } else {
+            let _ = report.send(outcome);
+            moving.settle_eventually().await;
+        }
     });
-    let last = async {
-        ended
-            .await
-            .map_err(|e| Error::system(format!("the move ended early: {e}")))?
-    };
+    let last = async { outcome.await.map_err(|_| Error::system("the move ended early"))? };
     Ok(Box::pin(
         ReceiverStream::new(told).map(Ok).chain(stream::once(last)),
     ))
 }
 
+/// Finishes or undoes, in the background, the moves that this daemon conducted when it ended.
+pub(crate) fn resume(journal: &Journal, engines: &Arc<dyn Engines>) {
+    for (entry, record) in journal.unfinished() {
+        let source = Client::new(engines, (&record.source).into());
+        let target = Client::new(engines, (&record.target).into());
+        tokio::spawn(Move::new(source, target, entry, record).settle_eventually());
+    }
+}
+
 struct Move {
     source: Client,
     target: Client,
-    survey: Survey,
-    keep: bool,
-    steps: mpsc::Sender<JsonMessage>,
-    done: Done,
-}
-
-/// What a failure has to take back.
-#[derive(Default)]
-struct Done {
-    volumes: Vec<String>,
-    copy: Option<String>,
-    /// The original ran, and was asked to stop.
-    stopped: bool,
+    entry: Entry,
+    record: Record,
+    /// None once no client listens.
+    steps: Option<mpsc::Sender<JsonMessage>>,
+    /// Why the container has not moved.
+    failure: Option<Error>,
+    /// How often the source has refused to start the original again.
+    refused_starts: u32,
 }
 
 impl Move {
-    async fn run(mut self) -> Result<JsonMessage> {
-        let copy = match self.copy().await {
-            Ok(copy) => copy,
-            Err(error) => return Err(self.undo(error).await),
+    fn new(source: Client, target: Client, entry: Entry, record: Record) -> Self {
+        Self {
+            source,
+            target,
+            entry,
+            record,
+            steps: None,
+            failure: None,
+            refused_starts: 0,
+        }
+    }
+
+    /// The phase counts once it is on disk.
+    async fn enter(&mut self, phase: Phase) -> Result<()> {
+        let next = Record {
+            phase,
+            ..self.record.clone()
         };
-        if self.done.stopped {
-            self.start(&copy).await?;
-        }
-        if let Err(error) = self.retire_original().await {
-            self.tell(format!(
-                "WARNING: the original or a volume of it is left: {error}"
-            ));
-        }
-        Ok(JsonMessage::status(self.name_on(&self.target)))
+        self.entry.save(&next).await?;
+        self.record = next;
+        Ok(())
     }
 
-    /// Answers the id of a whole copy that has never run.
-    async fn copy(&mut self) -> Result<String> {
-        let copy = self.create().await?;
-        let original = &self.survey.container.id;
-        if state(&self.source, original).await?.running {
-            self.tell(format!("Stopping {}", self.name_on(&self.source)));
-            self.done.stopped = true;
-            act(&self.source, original, "stop").await?;
-        }
-        let before = state(&self.source, original).await?;
-        for (volume, mount) in &self.survey.volumes_to_copy {
-            self.tell(format!("Copying volume {volume}"));
-            self.copy_data(&copy, mount).await?;
-        }
-        self.tell("Copying the container's own layer".into());
-        self.copy_data(&copy, "/").await?;
-        let after = state(&self.source, original).await?;
-        if after.running || after.started_at != before.started_at {
-            return Err(Error::conflict("it was started while it was copied"));
-        }
-        act(
-            &self.target,
-            &copy,
-            &format!("rename?name={}", escaped(self.survey.name())),
-        )
-        .await?;
-        Ok(copy)
-    }
-
-    /// All that can be done while the original runs.
-    async fn create(&mut self) -> Result<String> {
-        let original = &self.survey.container;
-        self.tell(format!("Preparing {}", self.name_on(&self.target)));
-        let image = image::provide(
-            &self.source,
-            &self.target,
-            &original.image,
-            &original.config.image,
-        )
-        .await?;
-        for volume in &self.survey.volumes_to_create {
-            let request = json!({
-                "Name": volume.name, "Driver": volume.driver, "DriverOpts": volume.options, "Labels": volume.labels
-            });
-            self.target.post("/volumes/create", &request).await.map(drop)?;
-            // Removing a driver's volume could delete data that the original uses.
-            if definition::holds_data(volume) {
-                self.done.volumes.push(volume.name.clone());
+    async fn settle_eventually(mut self) {
+        let (mut pause, mut logged) = (RETRY_FIRST, None);
+        let container = self.name_on(&self.source);
+        loop {
+            tokio::time::sleep(pause).await;
+            match self.settle().await {
+                Ok(()) => {
+                    let moved = self.record.phase == Phase::Started;
+                    return tracing::info!(container, moved, "ended an interrupted move");
+                }
+                Err(error) if logged.as_ref() == Some(&error) => {}
+                Err(error) => {
+                    tracing::warn!(container, %error, "could not end an interrupted move; retrying");
+                    logged = Some(error);
+                }
             }
+            pause = (pause * 2).min(RETRY_MAX);
         }
-        let request = CreateContainer {
-            name: self.survey.interim_name(),
-            platform: original
-                .image_manifest_descriptor
-                .as_ref()
-                .and_then(|manifest| manifest.platform.clone()),
-            request: definition::of_copy(original, image),
-            ..CreateContainer::default()
+    }
+
+    /// What the client is told at the end. `pending` is why the move is not settled yet.
+    fn outcome(&mut self, pending: Option<&Error>) -> Result<JsonMessage> {
+        let (original, copy) = (self.name_on(&self.source), self.name_on(&self.target));
+        let mut error = match (self.failure.take(), pending) {
+            (Some(failure), _) => failure,
+            (None, Some(why)) if self.record.phase != Phase::Started => {
+                let text =
+                    format!("{why}; {original} stays stopped, and {copy} takes over when its node answers");
+                return Err(Error::new(why.class, text));
+            }
+            (None, pending) => {
+                if let Some(why) = pending {
+                    self.tell(format!("WARNING: {original} is cleaned up later: {why}"));
+                }
+                return Ok(JsonMessage::status(copy));
+            }
         };
-        let copy = create::on(&self.target, &request).await?.id;
-        Ok(self.done.copy.insert(copy).clone())
-    }
-
-    async fn copy_data(&self, copy: &str, mount: &str) -> Result<()> {
-        let path = |id: &str| format!("/containers/{}/data?mount={}", escaped(id), escaped(mount));
-        let tar = self
-            .source
-            .call(Method::GET, &path(&self.survey.container.id))
-            .await?;
-        self.target.upload(Method::PUT, &path(copy), tar).await.map(drop)
-    }
-
-    async fn start(&self, copy: &str) -> Result<()> {
-        self.tell(format!("Starting {}", self.name_on(&self.target)));
-        let Err(error) = act(&self.target, copy, "start").await else {
-            return Ok(());
-        };
-        // After a broken connection the start may still be under way.
-        let refused = error.class != Class::Unavailable;
-        if refused
-            && state(&self.target, copy)
-                .await
-                .is_ok_and(|state| state.status == "created")
-        {
-            return Err(self.undo(error).await);
+        if self.record.phase == Phase::Restored && self.record.was_running {
+            error.message += &format!("; {original} runs again");
         }
-        let (copy, original) = (self.name_on(&self.target), self.name_on(&self.source));
-        Err(Error::new(
-            error.class,
-            format!("{error}; {copy} is complete and may be running, so {original} stays stopped"),
-        ))
-    }
-
-    async fn retire_original(&self) -> Result<()> {
-        let original = &self.survey.container.id;
-        if self.keep {
-            // `--restart always` would start it with its daemon, beside the copy.
-            let never = json!({"RestartPolicy": {"Name": "no"}});
-            return self
-                .source
-                .post(&format!("/containers/{}/update", escaped(original)), &never)
-                .await
-                .map(drop);
+        if let Some(why) = pending {
+            error.message += &format!("; the move is undone as soon as that is possible: {why}");
         }
-        self.tell(format!("Removing {}", self.name_on(&self.source)));
-        let volumes: Vec<String> = self.survey.volumes_to_copy.keys().cloned().collect();
-        remove(&self.source, Some(original), &volumes).await
-    }
-
-    /// Takes back what was done, as far as the nodes answer, and adds to `error` how things stand.
-    async fn undo(&self, mut error: Error) -> Error {
-        let original = self.name_on(&self.source);
-        if self.done.stopped {
-            error.message += &match act(&self.source, &self.survey.container.id, "start").await {
-                Ok(()) => format!("; {original} runs again"),
-                Err(why) => format!("; {original} is intact but could not be started again: {why}"),
-            };
-        }
-        if let Err(why) = remove(&self.target, self.done.copy.as_deref(), &self.done.volumes).await {
-            error.message += &format!("; the incomplete copy could not be removed: {why}");
-        }
-        error
+        Err(error)
     }
 
     fn name_on(&self, client: &Client) -> String {
-        format!("{}/{}", client.node.name, self.survey.name())
+        format!("{}/{}", client.node.name, self.record.name)
     }
 
     fn tell(&self, step: String) {
-        let _ = self.steps.try_send(JsonMessage::status(step));
+        if let Some(steps) = &self.steps {
+            let _ = steps.try_send(JsonMessage::status(step));
+        }
     }
 }
 
-async fn state(node: &Client, id: &str) -> Result<State> {
-    let container: ContainerInspect = node.get(&format!("/containers/{}/json", escaped(id))).await?;
-    Ok(container.state)
+async fn inspect(node: &Client, reference: &str) -> Result<ContainerInspect> {
+    node.get(&format!("/containers/{}/json", escaped(reference)))
+        .await
 }
 
 async fn act(node: &Client, id: &str, verb: &str) -> Result<()> {
     node.call(Method::POST, &format!("/containers/{}/{verb}", escaped(id)))
         .await
         .map(drop)
-}
-
-/// Never by force: a container that runs and a volume that is in use stay.
-async fn remove(node: &Client, container: Option<&str>, volumes: &[String]) -> Result<()> {
-    let mut paths = Vec::from_iter(container.map(|id| format!("/containers/{}?v=1", escaped(id))));
-    paths.extend(volumes.iter().map(|name| format!("/volumes/{}", escaped(name))));
-    for path in paths {
-        match node.call(Method::DELETE, &path).await {
-            Err(error) if error.class != Class::NotFound => return Err(error),
-            _ => {}
-        }
-    }
-    Ok(())
 }

@@ -15,8 +15,8 @@ pub(super) struct Survey {
     pub container: ContainerInspect,
     /// Named volumes that the target lacks.
     pub volumes_to_create: Vec<Volume>,
-    /// The volumes whose data is copied: where each is mounted, by its name.
-    pub volumes_to_copy: BTreeMap<String, String>,
+    /// The volumes whose data is copied, each with its mount point, by name.
+    pub volumes_to_copy: BTreeMap<String, (Volume, String)>,
 }
 
 impl Survey {
@@ -53,20 +53,15 @@ impl Survey {
         self.container.name.trim_start_matches('/')
     }
 
-    /// The copy's name until it is whole. It also keeps a second move to the same node out.
-    pub fn interim_name(&self) -> String {
-        format!("{}.moving", self.name())
-    }
-
     async fn check_target(&self, target: &Client) -> Result<()> {
         let node = &target.node.name;
         if has_container(target, self.name()).await? {
             return Err(Error::conflict("a container there has its name"));
         }
-        let interim = self.interim_name();
+        let interim = interim_name(self.name());
         if has_container(target, &interim).await? {
             return Err(Error::conflict(format!(
-                "another move is under way or was interrupted; its incomplete copy is {node}/{interim}"
+                "another move is in progress or is being undone; its incomplete copy is {node}/{interim}"
             )));
         }
         for network in self.container.network_settings.networks.keys() {
@@ -102,7 +97,7 @@ impl Survey {
             if definition::holds_data(&volume) {
                 only_user(source, name, &self.container.id).await?;
                 self.volumes_to_copy
-                    .insert(name.clone(), mount.destination.clone());
+                    .insert(name.clone(), (volume.clone(), mount.destination.clone()));
             } else if !named {
                 return Err(Error::conflict(format!(
                     "its anonymous volume at {} has a driver or options",
@@ -127,6 +122,10 @@ impl Survey {
         }
         Ok(())
     }
+}
+
+pub(super) fn interim_name(name: &str) -> String {
+    format!("{name}.moving")
 }
 
 async fn has_container(node: &Client, name: &str) -> Result<bool> {

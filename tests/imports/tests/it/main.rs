@@ -150,7 +150,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
-    ("node-remote", &["api-backend", "api-http", "api-types"]),
+    (
+        "node-remote",
+        &["api-backend", "api-http", "api-types", "node-os"],
+    ),
     (
         "node-core-cluster",
         &["api-types", "node-core-host", "raft-objects", "raft-store"],
