@@ -1,6 +1,7 @@
 //! Every command, as one table. A command is one file; its noun is its folder.
 
 mod build;
+mod cluster_list;
 mod container;
 use container as container_shared;
 mod image;

@@ -6,6 +6,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{Map, Value as Json};
 
 /// A column of the default table: its header and the row's field it shows.
+#[derive(Clone, Copy)]
 pub struct Column(pub &'static str, pub &'static str);
 
 /// Rows are flat objects with the fields that `--format` knows.

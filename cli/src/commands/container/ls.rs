@@ -1,6 +1,7 @@
 //! `ps`.
 
 use crate::app::{Leaf, Session};
+use crate::commands::cluster_list;
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, ago, created_at, human_size_short, short_id};
 use anyhow::Result;
@@ -54,7 +55,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             ("filters", &filters(m)?),
         ],
     );
-    let found: Vec<Json> = s.client.get(&all).await?;
+    let found: Vec<Json> = cluster_list::get(s, &all).await?;
     let rows = rows(&found, m.get_flag("no-trunc"), on(m, "size"));
     let mut columns = vec![
         Column("CONTAINER ID", "ID"),

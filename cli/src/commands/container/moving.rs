@@ -11,7 +11,8 @@ use shoal_api_client::{Body, query};
 const HELP: &str = "\
 Stops the container, copies its image, own layer, volumes and configuration, starts it on NODE and removes
 the original. If a step fails, the original is started again. The container keeps its name and gets a new
-id; its log is not copied. Interrupting this command does not interrupt the move.
+id; its log is not copied. Interrupting this command does not interrupt the move. If a daemon dies, the move
+is finished or undone when it is back.
 
 Examples:
   shoal container move db node2

@@ -1,6 +1,7 @@
 //! `stats`: one sample of each, or a table that follows them.
 
 use crate::app::{Leaf, Session};
+use crate::commands::cluster_list;
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, binary_size, human_size_short, short_id};
 use anyhow::Result;
@@ -18,6 +19,11 @@ pub fn leaf() -> Leaf {
         about: "Display a live stream of container(s) resource usage statistics",
         args: |c| {
             c.arg(switch("all", "Show all containers (default shows just running)").short('a'))
+                .arg(
+                    many("filter", "Select containers as `ps` does, such as node=all")
+                        .short('f')
+                        .conflicts_with("names"),
+                )
                 .arg(Listing::format_arg())
                 .arg(switch(
                     "no-stream",
@@ -37,22 +43,26 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
         // A name that is not there ends the command before the first line.
         s.client.get::<Json>(&format!("/containers/{name}/json")).await?;
     }
+    let all = if on(m, "all") { "1" } else { "" };
+    let listing = query("/containers/json", &[("all", all), ("filters", &filters(m)?)]);
     loop {
-        let names = if named.is_empty() {
-            let all = if on(m, "all") { "1" } else { "" };
-            let found: Vec<Json> = s.client.get(&query("/containers/json", &[("all", all)])).await?;
-            found
-                .iter()
-                .map(|c| c["Id"].as_str().unwrap_or_default().to_owned())
-                .collect()
-        } else {
-            named.clone()
+        let (found, missing): (Vec<Json>, _) = match named.is_empty() {
+            true => cluster_list::get_with_missing(s, &listing).await?,
+            false => (named.iter().map(|name| json!({"Id": name})).collect(), None),
         };
         // Each sample takes a second of measuring: side by side.
-        let rows = join_all(names.iter().map(|name| async move {
-            let path = query(&format!("/containers/{name}/stats"), &[("stream", "0")]);
-            let sample: Json = s.client.get(&path).await.unwrap_or_default();
-            row(name, &sample, on(m, "no-trunc"))
+        let rows = join_all(found.iter().map(|container| async move {
+            let reference = container["Id"].as_str().unwrap_or_default();
+            let path = query(&format!("/containers/{reference}/stats"), &[("stream", "0")]);
+            let mut sample: Json = s.client.get(&path).await.unwrap_or_default();
+            // A list across nodes has the one name `/NODE/NAME`.
+            if let (Some([name]), true) = (
+                container["Names"].as_array().map(Vec::as_slice),
+                sample.is_object(),
+            ) {
+                sample["name"] = name.clone();
+            }
+            row(reference, &sample, on(m, "no-trunc"))
         }))
         .await;
         let columns = &[
@@ -75,10 +85,11 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
         table.print_as(text(m, "format").unwrap_or("table"))?;
         std::io::stdout().flush()?;
+        cluster_list::warn_of(missing.as_deref());
         if on(m, "no-stream") {
             return Ok(0);
         }
-        if names.is_empty() {
+        if found.is_empty() {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     }

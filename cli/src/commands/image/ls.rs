@@ -1,6 +1,7 @@
 //! `images`.
 
 use crate::app::{Leaf, Session};
+use crate::commands::cluster_list;
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, ago, created_at, human_size, human_size_short, short_id};
 use anyhow::Result;
@@ -42,7 +43,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             ("manifests", if tree { "1" } else { "" }),
         ],
     );
-    let found: Vec<Json> = s.client.get(&path).await?;
+    let found: Vec<Json> = cluster_list::get(s, &path).await?;
     let whole = m.get_flag("no-trunc");
     if tree {
         super::tree::print(&found, whole);
@@ -66,7 +67,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             .and_then(|d| d.as_str());
         for tag in tags {
             let (repository, tag) = tag.rsplit_once(':').unwrap_or((tag, "<none>"));
-            rows.push(json!({
+            let mut row = json!({
                 "ID": if whole { id.to_owned() } else { short_id(id) },
                 "Repository": repository, "Tag": tag,
                 "Digest": digest.and_then(|d| d.split_once('@')).map_or("<none>", |d| d.1),
@@ -75,7 +76,11 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
                 "Containers": "N/A", "SharedSize": "N/A", "UniqueSize": "N/A",
                 "VirtualSize": human_size(image["Size"].as_f64().unwrap_or(0.0)),
                 "Size": human_size_short(image["Size"].as_f64().unwrap_or(0.0)),
-            }));
+            });
+            if let Some(node) = image.get("Node") {
+                row["Node"] = node.clone();
+            }
+            rows.push(row);
         }
     }
     let plain: &[Column] = &[
@@ -93,8 +98,12 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("CREATED", "CreatedSince"),
         Column("SIZE", "Size"),
     ];
+    let mut columns = if on(m, "digests") { digests } else { plain }.to_vec();
+    if found.iter().any(|image| image.get("Node").is_some()) {
+        columns.push(Column("NODE", "Node"));
+    }
     Listing {
-        columns: if on(m, "digests") { digests } else { plain },
+        columns: &columns,
         id: "ID",
         rows,
     }

@@ -11,7 +11,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["network", "ports"],
         also: &[&["ports"]],
-        about: "List what can be reached of this host's containers, by whom, and why",
+        about: "List what can be reached of this host's containers and of services, by whom, and why",
         args: Listing::args,
         run: |s, m| {
             Box::pin(async move {
@@ -22,6 +22,13 @@ pub fn leaf() -> Leaf {
                     .filter_map(|n| Some((n["Name"].as_str()?, n)))
                     .collect();
                 let mut rows: Vec<Json> = containers.iter().flat_map(|c| rows(c, &networks)).collect();
+                let info: Json = s.client.get("/info").await?;
+                if info["Swarm"]["LocalNodeState"] == "active" {
+                    match s.client.get::<Vec<Json>>("/services").await {
+                        Ok(services) => rows.extend(services.iter().flat_map(service_rows)),
+                        Err(error) => eprintln!("WARNING: the ports of services are left out: {error}"),
+                    }
+                }
                 rows.sort_by_key(|row| (row["Container"].to_string(), row["Port"].to_string()));
                 let columns = &[
                     Column("CONTAINER", "Container"),
@@ -36,7 +43,6 @@ pub fn leaf() -> Leaf {
                     rows,
                 }
                 .print(m)?;
-                let info: Json = s.client.get("/info").await?;
                 for warning in info["Warnings"].as_array().into_iter().flatten() {
                     // A firewall of the host that has the last word is part of the answer.
                     if let Some(text) = warning.as_str().filter(|w| w.contains("forward")) {
@@ -47,6 +53,21 @@ pub fn leaf() -> Leaf {
             })
         },
     }
+}
+
+/// The ports that every node answers for a service. Those in host mode belong to a task's container.
+fn service_rows(service: &Json) -> impl Iterator<Item = Json> {
+    let ports = service["Endpoint"]["Ports"].as_array().into_iter().flatten();
+    let ingress = ports.filter(|port| port["PublishMode"] != "host" && port["PublishedPort"].is_u64());
+    ingress.map(|port| {
+        json!({
+            "Container": service["Spec"]["Name"],
+            "Port": format!("{}/{}", port["TargetPort"], port["Protocol"].as_str().unwrap_or("tcp")),
+            "At": format!("*:{}", port["PublishedPort"]),
+            "By": "whoever reaches any node",
+            "Why": "published by a service on the ingress network",
+        })
+    })
 }
 
 /// One for each way in.

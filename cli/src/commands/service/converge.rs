@@ -25,6 +25,7 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
     let services = query("/services", &[("status", "true"), ("filters", &filters)]);
     let filters = json!({"service": [id], "_up-to-date": ["true"]}).to_string();
     let tasks = query("/tasks", &[("filters", &filters)]);
+    let mut failed_before = false;
     loop {
         let found: Vec<Json> = s.client.get(&services).await?;
         let service = found.first().ok_or_else(|| anyhow!("service {id} was removed"))?;
@@ -40,7 +41,19 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
             );
             std::io::stdout().flush()?;
         }
-        let verdict = judge(service, done, wanted, rollback);
+        let updating = matches!(
+            service["UpdateStatus"]["State"].as_str(),
+            Some("updating" | "rollback_started")
+        );
+        let failure = super::exhausted::failure(service, &tasks, done, wanted).filter(|_| !updating);
+        // The service and its tasks are read at different moments, so the failure counts when it is seen twice.
+        let seen_before = std::mem::replace(&mut failed_before, failure.is_some());
+        let verdict = match (judge(service, done, wanted, rollback), failure) {
+            (Verdict::Failed(why), _) => Verdict::Failed(why),
+            (_, Some(why)) if seen_before => Verdict::Failed(why),
+            (_, Some(_)) => Verdict::Goes,
+            (verdict, None) => verdict,
+        };
         if terminal && verdict != Verdict::Goes {
             println!();
         }

@@ -1,6 +1,7 @@
 //! `shoal service …`.
 
 mod converge;
+mod exhausted;
 mod explain;
 mod ls;
 mod options;

@@ -4,7 +4,7 @@ use super::{addresses, advise, join_token, lock};
 use crate::app::{Leaf, Session};
 use crate::commands::image::archive::{file_or_stdout, source};
 use crate::commands::parse::*;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::ArgMatches;
@@ -71,29 +71,39 @@ async fn save(s: &Session, m: &ArgMatches) -> Result<u8> {
     if output.is_none() && std::io::stdout().is_terminal() {
         bail!("refusing to write a backup to a terminal. Use the -o flag or redirect");
     }
-    if !Path::new(key_file).try_exists()? {
-        create_key(key_file).with_context(|| format!("creating {key_file}"))?;
-        eprintln!(
-            "Created the key {key_file}. Keep a copy apart from the backups: they cannot be restored without it."
-        );
-    }
-    let resolved = |name| std::fs::canonicalize(name).ok();
-    if output
-        .and_then(resolved)
-        .is_some_and(|output| Some(output) == resolved(key_file))
-    {
-        bail!("refusing to overwrite the key {key_file} with the backup");
-    }
+    let new_key = match Path::new(key_file).try_exists()? {
+        true => None,
+        false => Some(generate_key().context("generating a key")?),
+    };
+    let header = match &new_key {
+        Some(key) => header_of(key.as_bytes())?,
+        None => key_header(key_file)?,
+    };
     let path = query(
         "/shoal/swarm/backup",
         &[("stale", if on(m, "stale") { "1" } else { "" })],
     );
-    let (_, bytes) = s
-        .client
-        .stream(Method::POST, &path, Body::Empty, key_header(key_file)?)
-        .await?;
-    file_or_stdout(output, bytes).await?;
-    Ok(0)
+    let (_, bytes) = s.client.stream(Method::POST, &path, Body::Empty, header).await?;
+    // The key is written once the daemon has agreed, and before the backup that needs it.
+    if let Some(key) = &new_key {
+        let created = file::create(&std::path::absolute(key_file)?, key.as_bytes(), 0o600);
+        created.with_context(|| format!("creating {key_file}"))?;
+    }
+    let resolved = |name| std::fs::canonicalize(name).ok();
+    let saved = match output.and_then(resolved) {
+        Some(output) if Some(&output) == resolved(key_file).as_ref() => Err(anyhow!(
+            "refusing to overwrite the key {key_file} with the backup"
+        )),
+        _ => file_or_stdout(output, bytes).await,
+    };
+    match (new_key, &saved) {
+        (None, _) => {}
+        (Some(_), Err(_)) => drop(file::remove(Path::new(key_file))),
+        (Some(_), Ok(())) => eprintln!(
+            "Created the key {key_file}. Keep a copy apart from the backups: they cannot be restored without it."
+        ),
+    }
+    saved.map(|()| 0)
 }
 
 async fn load(s: &Session, m: &ArgMatches) -> Result<u8> {
@@ -124,12 +134,11 @@ async fn load(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(0)
 }
 
-fn create_key(name: &str) -> std::io::Result<()> {
+fn generate_key() -> std::io::Result<String> {
     let mut key = [0; 32];
     // The kernel fills up to 256 bytes in one call.
     getrandom(&mut key, GetRandomFlags::empty())?;
-    let text = STANDARD.encode(key) + "\n";
-    file::create(&std::path::absolute(name)?, text.as_bytes(), 0o600)
+    Ok(STANDARD.encode(key) + "\n")
 }
 
 /// A header, because URLs end up in logs.
@@ -137,8 +146,11 @@ fn key_header(name: &str) -> Result<HeaderMap> {
     let key =
         file::read(Path::new(name), KEY_FILE_BYTES_MAX).with_context(|| format!("reading the key {name}"))?;
     let key = key.with_context(|| format!("reading the key {name}: no such file"))?;
-    let key =
-        HeaderValue::from_bytes(key.trim_ascii()).with_context(|| format!("{name} holds no backup key"))?;
+    header_of(&key).with_context(|| format!("{name} holds no backup key"))
+}
+
+fn header_of(key: &[u8]) -> Result<HeaderMap> {
+    let key = HeaderValue::from_bytes(key.trim_ascii())?;
     let mut headers = HeaderMap::new();
     headers.insert("x-shoal-backup-key", key);
     Ok(headers)

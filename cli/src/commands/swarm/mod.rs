@@ -4,11 +4,12 @@ mod backup;
 mod ca;
 mod join_token;
 mod lock;
+pub mod role;
 mod update;
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
-use anyhow::Result;
+use anyhow::{Result, bail};
 use clap::{Arg, ArgMatches, Command};
 use http::Method;
 use serde_json::{Value as Json, json};
@@ -23,6 +24,7 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 addresses(c)
                     .arg(switch("autolock", lock::AUTOLOCK_HELP))
+                    .arg(role::forwarding_arg())
                     .arg(switch(
                         "force-new-cluster",
                         "Force create a new cluster from current state",
@@ -113,12 +115,19 @@ fn addresses(command: Command) -> Command {
 }
 
 async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let body = json!({
+    let mut body = json!({
         "ListenAddr": text(m, "listen-addr"), "AdvertiseAddr": text(m, "advertise-addr").unwrap_or_default(),
         "DataPathAddr": text(m, "data-path-addr").unwrap_or_default(), "ForceNewCluster": on(m, "force-new-cluster"),
         "DefaultAddrPool": list(m, "default-addr-pool"), "Availability": text(m, "availability"),
         "Spec": {"EncryptionConfig": {"AutoLockManagers": on(m, "autolock")}},
     });
+    role::apply_forwarding(m, &mut body["Spec"]);
+    if on(m, "force-new-cluster") && body["Spec"].get("Labels").is_some() {
+        // The request's labels would replace those of the swarm, which cannot be read without a quorum.
+        bail!(
+            "--worker-forwarding cannot be used with --force-new-cluster; run `shoal swarm update` afterwards"
+        );
+    }
     let begun = s.client.json(Method::POST, "/swarm/init", Body::json(&body)?);
     let id: String = begun.await.map_err(advise)?;
     println!("Swarm initialized: current node ({id}) is now a manager.\n");
@@ -157,11 +166,7 @@ async fn join(s: &Session, m: &ArgMatches) -> Result<u8> {
     s.client
         .plain(Method::POST, "/swarm/join", Body::json(&body)?)
         .await?;
-    // The role is in the token; a member that is a manager has a status of its own.
-    let info: Json = s.client.get("/info").await?;
-    let path = format!("/nodes/{}", info["Swarm"]["NodeID"].as_str().unwrap_or_default());
-    let node: shoal_api_client::Result<Json> = s.client.get(&path).await;
-    let manager = node.is_ok_and(|n| n["Spec"]["Role"] == "manager");
+    let manager = role::is_manager(s, &s.client.get("/info").await?).await?;
     println!(
         "This node joined a swarm as a {}.",
         if manager { "manager" } else { "worker" }

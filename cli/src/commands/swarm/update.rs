@@ -1,6 +1,6 @@
 //! `shoal swarm update`, and the request that every change of the swarm ends in.
 
-use super::{ca, lock};
+use super::{ca, lock, role};
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::format::duration_of;
@@ -22,6 +22,7 @@ pub fn leaf() -> Leaf {
         args: |c| {
             ca::settings(c)
                 .arg(switch("autolock", lock::AUTOLOCK_HELP))
+                .arg(role::forwarding_arg())
                 .arg(one("task-history-limit", "int", "Task history retention limit"))
                 .arg(one(
                     "dispatcher-heartbeat",
@@ -62,6 +63,7 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     if let Some(nodes) = number::<u32>(m, "full-mesh-nodes")? {
         spec["Labels"][FULL_MESH_LABEL] = json!(nodes.to_string());
     }
+    role::apply_forwarding(m, spec);
     let autolock = &mut spec["EncryptionConfig"]["AutoLockManagers"];
     let locks = on(m, "autolock") && *autolock != true;
     if m.value_source("autolock") == Some(ValueSource::CommandLine) {

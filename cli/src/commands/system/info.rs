@@ -84,15 +84,18 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         swarm["LocalNodeState"].as_str().unwrap_or("inactive")
     );
     if swarm["LocalNodeState"] == "active" {
+        let manager = crate::commands::swarm::role::is_manager(s, &info).await?;
         println!("  NodeID: {}", swarm["NodeID"].as_str().unwrap_or(""));
-        println!(
-            "  Is Manager: {}",
-            swarm["Managers"].as_u64().unwrap_or(0) > 0 && swarm["ControlAvailable"] == true
-        );
+        println!("  Is Manager: {manager}");
+        if !manager {
+            println!("  Forwards To Managers: {}", swarm["ControlAvailable"] == true);
+        }
         if let Some(id) = swarm["Cluster"]["ID"].as_str() {
             println!("  ClusterID: {id}");
         }
-        println!("  Managers: {}\n  Nodes: {}", swarm["Managers"], swarm["Nodes"]);
+        if swarm["ControlAvailable"] == true {
+            println!("  Managers: {}\n  Nodes: {}", swarm["Managers"], swarm["Nodes"]);
+        }
         println!("  Node Address: {}", swarm["NodeAddr"].as_str().unwrap_or(""));
         println!("  Manager Addresses:");
         for manager in swarm["RemoteManagers"].as_array().into_iter().flatten() {

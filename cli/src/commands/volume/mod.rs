@@ -1,6 +1,7 @@
 //! `shoal volume …`.
 
 use crate::app::Leaf;
+use crate::commands::cluster_list;
 use crate::commands::container_shared::{inspect, ls, prune};
 use crate::commands::parse::*;
 use crate::format::{Column, Listing};
@@ -47,10 +48,8 @@ pub fn leaves() -> Vec<Leaf> {
             args: Listing::args,
             run: |s, m| {
                 Box::pin(async move {
-                    let found: Json = s
-                        .client
-                        .get(&query("/volumes", &[("filters", &filters(m)?)]))
-                        .await?;
+                    let found: Json =
+                        cluster_list::get(s, &query("/volumes", &[("filters", &filters(m)?)])).await?;
                     let rows = found["Volumes"]
                         .as_array()
                         .into_iter()

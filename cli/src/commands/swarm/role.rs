@@ -1,0 +1,39 @@
+//! This node's role, and whether workers forward.
+
+use crate::app::Session;
+use crate::commands::parse::{on, switch};
+use anyhow::Result;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches};
+use http::{HeaderMap, Method};
+use serde_json::{Value as Json, json};
+use shoal_api_client::Body;
+
+const FORWARDING_FLAG: &str = "worker-forwarding";
+const FORWARDING_LABEL: &str = "io.shoal.worker-forwarding";
+
+pub fn forwarding_arg() -> Arg {
+    switch(
+        FORWARDING_FLAG,
+        "Let workers forward API calls to managers and other nodes (on in a new swarm; =false turns it off)",
+    )
+}
+
+/// Writes the flag into a swarm's spec, if it was given.
+pub fn apply_forwarding(m: &ArgMatches, spec: &mut Json) {
+    if m.value_source(FORWARDING_FLAG) == Some(ValueSource::CommandLine) {
+        spec["Labels"][FORWARDING_LABEL] = json!(on(m, FORWARDING_FLAG).to_string());
+    }
+}
+
+/// Asks `_ping`, since `ControlAvailable` in `info` is also true on a worker that forwards. Only an old dockerd lacks the header.
+pub async fn is_manager(s: &Session, info: &Json) -> Result<bool> {
+    let (headers, _) = s
+        .client
+        .stream(Method::GET, "/_ping", Body::Empty, HeaderMap::new())
+        .await?;
+    Ok(match headers.get("swarm") {
+        Some(state) => state == "active/manager",
+        None => info["Swarm"]["ControlAvailable"] == true,
+    })
+}
