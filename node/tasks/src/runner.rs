@@ -270,7 +270,8 @@ impl Executor for TaskRunner {
         let status = status_of(task, &container);
         let error = match sick {
             true => Some("unhealthy container".to_owned()),
-            false => Some(container.state.error.clone()).filter(|e| !e.is_empty()),
+            // With code 0 the error only says that a full disk did not take the record of the exit.
+            false => Some(container.state.error.clone()).filter(|e| !e.is_empty() && status.exit_code != 0),
         };
         Ok(Exit {
             code: status.exit_code,
