@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long a call waits for a leader before it is refused for want of one.
+/// How long a call waits for a leader before it is refused for want of one. A slow disk adds to this timeout and the next.
 pub(crate) const LEADER_PATIENCE: Duration = Duration::from_secs(8);
 /// The leader's answer to a proposal that was handed to it.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,10 +66,7 @@ impl Ledger {
 
     /// With everything in it that was acknowledged before the call.
     pub async fn current(&self) -> Result<State> {
-        match tokio::time::timeout(LEADER_PATIENCE, self.consensus.barrier()).await {
-            Ok(read) => read.map_err(|e| error::read(&e)),
-            Err(_) => Err(error::no_leader()),
-        }
+        self.consensus.barrier().await.map_err(|e| error::read(&e))
     }
 
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
@@ -85,14 +82,20 @@ impl Ledger {
         let mut leadership = self.consensus.leadership();
         let found = leadership
             .wait_for(|l| l.is_self || l.leader.as_ref().is_some_and(|p| p.id != self.consensus.me().id));
-        match tokio::time::timeout(LEADER_PATIENCE, found).await {
-            Ok(Ok(found)) if found.is_self => Ok((self.consensus.me().clone(), true)),
-            Ok(Ok(found)) => match &found.leader {
+        let found = async { found.await.map(|leadership| leadership.clone()) };
+        match self.consensus.within(LEADER_PATIENCE, found).await {
+            Some(Ok(found)) if found.is_self => Ok((self.consensus.me().clone(), true)),
+            Some(Ok(found)) => match &found.leader {
                 Some(leader) => Ok((leader.clone(), false)),
                 None => Err(error::no_leader()),
             },
             _ => Err(error::no_leader()),
         }
+    }
+
+    /// Whether a call that `began` then has time left to wait for a leader.
+    pub fn may_wait_for_leader(&self, began: Instant) -> bool {
+        began.elapsed() < LEADER_PATIENCE + self.consensus.disk_allowance()
     }
 
     /// Has the writes applied, through the leader wherever it is. Answers their log index.
@@ -129,7 +132,7 @@ impl Ledger {
     }
 
     pub async fn propose(&self, proposal: &Proposal) -> std::result::Result<u64, WriteError> {
-        let until = Instant::now() + LEADER_PATIENCE;
+        let began = Instant::now();
         loop {
             let (leader, is_self) = self.leader().await.map_err(WriteError::Other)?;
             let tried = if is_self {
@@ -140,7 +143,7 @@ impl Ledger {
             match tried {
                 Ok(done) => return done,
                 // Nothing was proposed: it is safe to ask again.
-                Err(Retry) if Instant::now() < until => self.leader_changes(&leader).await,
+                Err(Retry) if self.may_wait_for_leader(began) => self.leader_changes(&leader).await,
                 Err(Retry) => return Err(WriteError::Other(error::no_leader())),
             }
         }
@@ -176,15 +179,15 @@ impl Ledger {
         let call = client.propose(ProposeRequest {
             proposal: bytes.into(),
         });
-        let answer = match tokio::time::timeout(CALL_TIMEOUT, call).await {
-            Ok(Ok(answer)) => answer.into_inner(),
+        let answer = match self.consensus.within(CALL_TIMEOUT, call).await {
+            Some(Ok(answer)) => answer.into_inner(),
             // The code with which the other side says that it took nothing up; see `serve::membership`.
-            Ok(Err(status)) if status.code() == tonic::Code::FailedPrecondition => return Err(Retry),
-            Ok(Err(status)) => {
+            Some(Err(status)) if status.code() == tonic::Code::FailedPrecondition => return Err(Retry),
+            Some(Err(status)) => {
                 self.peers.forget(&leader.addr);
                 return other(error::status(&status));
             }
-            Err(_) => {
+            None => {
                 self.peers.forget(&leader.addr);
                 return other(error::no_leader());
             }

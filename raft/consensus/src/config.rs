@@ -28,7 +28,7 @@ pub trait Dial: Send + Sync + 'static {
     async fn dial(&self, peer: &Peer) -> io::Result<Box<dyn Stream>>;
 }
 
-/// How quickly a lost leader is noticed.
+/// Timeouts on fast machines. They grow with the delays and syncs that are measured.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timing {
     pub heartbeat: Duration,
@@ -103,15 +103,20 @@ impl Config {
     }
 }
 
-/// openraft's configuration for ours.
+/// How long openraft waits for the response to a heartbeat. It is also the interval of its own heartbeats, which add nothing.
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long openraft waits for a vote. A dead connection ends the wait much earlier.
+const VOTE_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// openraft's configuration for ours. Its election timer is off: see [`crate::election`].
 pub(crate) fn raft(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
     let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     openraft::Config {
         cluster_name: "shoal".into(),
-        heartbeat_interval: millis(config.timing.heartbeat),
-        election_timeout_min: millis(config.timing.election_min),
-        election_timeout_max: millis(config.timing.election_max),
-        enable_pre_vote: Some(true),
+        heartbeat_interval: millis(HEARTBEAT_TIMEOUT),
+        election_timeout_min: millis(VOTE_TIMEOUT),
+        election_timeout_max: millis(VOTE_TIMEOUT) + 1,
+        enable_elect: false,
         // A leader that restarts may have lost the tail of its own log, while followers made just that tail durable and it
         // was acknowledged. To lead on in the same term would be to write other entries under the same log ids, and to
         // read from before what a majority holds. A new term costs half a second and finds the longest log.

@@ -7,6 +7,7 @@ use crate::leadership::Leadership;
 use crate::members::Member;
 use crate::node::{Applied, Node};
 use crate::publish::Watcher;
+use crate::timeout;
 use async_trait::async_trait;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
@@ -19,6 +20,9 @@ use tokio::sync::watch;
 
 /// How long an orderly shutdown waits for another manager to take over.
 const HAND_OVER: Duration = Duration::from_millis(500);
+
+/// Syncs that all take this long are worth a warning.
+const SLOW_SYNC: Duration = Duration::from_millis(100);
 
 /// What a [`Consensus`] stands on: [`Node`] on whatever runtime.
 #[async_trait]
@@ -57,7 +61,7 @@ impl Consensus {
     pub async fn start(config: Config, dial: Arc<dyn Dial>) -> Result<Consensus, StartError> {
         let options = config.log();
         let me = config.peer();
-        let peers = grpc::Peers::new(dial);
+        let peers = grpc::Peers::new(dial, config.timing.heartbeat);
         let runtime = tokio::runtime::Handle::current();
         // Opening the log and reading a snapshot back block on the disk; and the compiler cannot tell that openraft's
         // own start is `Send`, which a thread that blocks on it need not know.
@@ -65,7 +69,8 @@ impl Consensus {
             let opened = rocks::open::<TokioRuntime>(options)?;
             let (closed, health, snapshots) = (opened.closed, opened.health, Arc::new(opened.snapshots));
             let ask = Arc::new(peers.clone());
-            let started = runtime.block_on(Node::start(config, opened.log, snapshots, peers, ask));
+            let latency = health.latency.clone();
+            let started = runtime.block_on(Node::start(config, opened.log, latency, snapshots, peers, ask));
             match (started, health.failed()) {
                 (Ok(node), _) => Ok((node, closed, health)),
                 // Raft's error says less of it.
@@ -146,6 +151,21 @@ impl Consensus {
         self.engine.members()
     }
 
+    /// The time that the log's recent syncs add to a timeout for an election or a write.
+    pub fn disk_allowance(&self) -> Duration {
+        timeout::allowance(&self.health.latency)
+    }
+
+    /// None if `work`, which waits for an election or a write, takes longer than `base` and the disk's allowance.
+    pub async fn within<F: Future + Send>(&self, base: Duration, work: F) -> Option<F::Output> {
+        timeout::within::<TokioRuntime, F>(&self.health.latency, base, work).await
+    }
+
+    /// The least time that the log's last syncs took, if that is slow.
+    pub fn slow_syncs(&self) -> Option<Duration> {
+        Some(self.health.latency.fastest()).filter(|took| *took >= SLOW_SYNC)
+    }
+
     /// Leader only: a majority of the voters answered lately.
     pub fn has_quorum(&self) -> bool {
         let members = self.engine.members();
@@ -174,7 +194,9 @@ impl Consensus {
 
     /// Leader only. Waits until the manager has the log, then lets it vote. Done twice, it is done once.
     pub async fn promote_manager(&self, id: RaftId, within: Duration) -> Result<(), MembershipError> {
-        self.engine.promote_manager(id, within).await
+        self.engine
+            .promote_manager(id, within + self.disk_allowance())
+            .await
     }
 
     /// Leader only. Refused if the managers that remain and are reachable would be no majority, and for the leader
@@ -185,7 +207,9 @@ impl Consensus {
 
     /// Leader only. Hands over to `to`, or to the manager that is furthest; returns when another one leads.
     pub async fn transfer_leader(&self, to: Option<RaftId>, within: Duration) -> Result<(), MembershipError> {
-        self.engine.transfer_leader(to, within).await
+        self.engine
+            .transfer_leader(to, within + self.disk_allowance())
+            .await
     }
 
     /// Why this manager takes no part any more though nobody stopped it: its disk was full, or failed. What counts is on the

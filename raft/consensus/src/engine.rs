@@ -3,7 +3,7 @@
 //! openraft's types are visible here and nowhere else outside this crate and `raft/log`.
 
 pub use crate::machine::{CHUNK_BYTES, Machine};
-pub use crate::node::{Ask, Node, RaftOf};
+pub use crate::node::{Ask, Node, PreVote, PreVoteResponse, RaftOf};
 pub use shoal_raft_log::types::TypeConfig;
 
 use crate::Consensus;

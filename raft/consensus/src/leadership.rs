@@ -5,10 +5,15 @@ use crate::machine::Machine;
 use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
+use openraft::raft::linearizable_read::LinearizerOption;
 use openraft::type_config::AsyncRuntime;
 use shoal_raft_log::types::TypeConfig;
 use shoal_raft_objects::RaftId;
+use std::time::Duration;
 use tokio::sync::watch;
+
+/// A new leader waits so long for a majority before it asks again.
+const CONFIRMATION_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Leadership {
@@ -41,6 +46,11 @@ fn seen<RT: AsyncRuntime>(metrics: &RaftServerMetrics<TypeConfig<RT>>) -> (Leade
     (leadership, leads)
 }
 
+/// A read that a majority confirms within `timeout`. It relies on no lease.
+pub(crate) fn read_index(timeout: Duration) -> LinearizerOption {
+    LinearizerOption::new(Some(Duration::ZERO), true).with_wait_timeout(timeout)
+}
+
 /// Keeps `out` up to date until the node stops.
 pub(crate) async fn follow<RT: AsyncRuntime>(
     raft: Raft<TypeConfig<RT>, Machine<RT>>,
@@ -52,14 +62,16 @@ pub(crate) async fn follow<RT: AsyncRuntime>(
         if leads && !(out.borrow().is_self && out.borrow().term == now.term) {
             // Announced once the first entry of the own term is applied, and with it all earlier ones. Readers see
             // nobody lead until then, rather than a leader that does not answer.
-            let ready = raft.ensure_linearizable(openraft::ReadPolicy::ReadIndex).await;
+            now.leader = None;
+            replace(&out, now);
+            let ready = raft.ensure_linearizable(read_index(CONFIRMATION_TIMEOUT)).await;
             let (again, still) = seen(&metrics.borrow_and_update());
             now = again;
             now.is_self = still && ready.is_ok();
             if still && !now.is_self {
                 now.leader = None;
                 replace(&out, now);
-                RT::sleep(std::time::Duration::from_millis(50)).await;
+                RT::sleep(Duration::from_millis(50)).await;
                 continue;
             }
         } else {

@@ -13,6 +13,7 @@
 pub mod backup;
 mod config;
 mod consensus;
+mod election;
 pub mod engine;
 pub mod epoch;
 mod error;
@@ -23,6 +24,7 @@ mod machine;
 mod members;
 mod node;
 mod publish;
+mod timeout;
 
 pub use config::{Config, Dial, Peer, Stream, Timing};
 pub use consensus::Consensus;

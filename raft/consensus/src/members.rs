@@ -29,7 +29,7 @@ pub struct Member {
     /// Its admission as a voter is complete and committed: the cluster can lose another manager for it.
     pub confirmed: bool,
     pub leads: bool,
-    /// Answered within the last two election timeouts. Only the leader knows of others; elsewhere it is `None`.
+    /// Answered within the last two leases. Only the leader knows of others; elsewhere it is `None`.
     pub reachable: Option<bool>,
 }
 
@@ -62,7 +62,7 @@ fn reachable<RT: AsyncRuntime>(node: &Node<RT>, metrics: &Metrics<RT>, id: u64) 
     }
     let heartbeats = metrics.heartbeat.as_ref()?;
     let heard = heartbeats.get(&id).copied().flatten();
-    Some(heard.is_some_and(|at| at.elapsed() < node.timing.election_max * 2))
+    Some(heard.is_some_and(|at| at.elapsed() < node.elections.lease() * 2))
 }
 
 /// Finishes a change that was left half done.
@@ -240,7 +240,7 @@ async fn change<RT: AsyncRuntime>(
     members: ChangeMembers<u64, types::Member>,
 ) -> Result<(), MembershipError> {
     // A leader that finished its own removal leads for a moment longer, and openraft would take the change from it.
-    if metrics.membership_config.get_node(&metrics.id).is_none() {
+    if metrics.membership_config.get_node(&metrics.id).is_none() || node.has_lost_quorum() {
         return Err(MembershipError::NotLeader { leader: None });
     }
     let unchanged = Precondition::LastMembershipLogId {
@@ -249,10 +249,10 @@ async fn change<RT: AsyncRuntime>(
     let raft = node.raft.clone();
     // On its own: whoever waits for it may give up between the two entries.
     let change = RT::spawn(async move { raft.change_membership_if(members, false, [unchanged]).await });
-    let changed = match RT::timeout(node.timing.propose, change).await {
-        Err(_) => return Err(MembershipError::NoQuorum),
-        Ok(Err(error)) => return Err(MembershipError::Stopped(error.to_string())),
-        Ok(Ok(changed)) => changed,
+    let changed = match node.in_time(change).await {
+        None => return Err(MembershipError::NoQuorum),
+        Some(Err(error)) => return Err(MembershipError::Stopped(error.to_string())),
+        Some(Ok(changed)) => changed,
     };
     match changed {
         Ok(done) => {

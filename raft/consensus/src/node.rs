@@ -2,21 +2,24 @@
 
 use crate::config::{Config, Peer, Timing};
 use crate::consensus::Engine;
+use crate::election::{self, Elections, TimedVotes};
 use crate::error::{MembershipError, ProposeError, ReadError, StartError};
 use crate::leadership::{self, Leadership};
 use crate::log_size;
 use crate::machine::Machine;
 use crate::members::{self, Member};
 use crate::publish::{Published, Watcher};
+use crate::timeout;
 use async_trait::async_trait;
+use openraft::Raft;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
 use openraft::network::{NetSnapshot, RaftNetworkFactory};
 use openraft::storage::RaftLogStorage;
 use openraft::type_config::AsyncRuntime;
-use openraft::{Raft, ReadPolicy};
 use shoal_raft_log::Snapshots;
-use shoal_raft_log::types::{Payload, Reply, TypeConfig};
+use shoal_raft_log::rocks::SyncLatency;
+use shoal_raft_log::types::{LogId, Payload, Reply, TypeConfig, Vote};
 use shoal_raft_objects::{Event, Proposal, RaftId, codec};
 use shoal_raft_store::State;
 use std::io;
@@ -36,11 +39,26 @@ pub struct Applied {
     pub events: Arc<[Event]>,
 }
 
-/// How a follower asks the leader for the read index.
+/// Asks whether a manager would grant `vote` to a candidate with this log.
+#[derive(Clone, Copy, Debug)]
+pub struct PreVote {
+    pub vote: Vote,
+    pub last_log: Option<LogId>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct PreVoteResponse {
+    pub granted: bool,
+    /// The responder's own.
+    pub vote: Vote,
+}
+
+/// Requests to other managers that do not come from openraft.
 #[async_trait]
 pub trait Ask: Send + Sync + 'static {
     /// The index after the last one that a reader must see.
     async fn read_index(&self, leader: &Peer) -> io::Result<u64>;
+    async fn pre_vote(&self, voter: &Peer, request: PreVote) -> io::Result<PreVoteResponse>;
 }
 
 pub type RaftOf<RT> = Raft<TypeConfig<RT>, Machine<RT>>;
@@ -49,6 +67,8 @@ pub struct Node<RT: AsyncRuntime> {
     pub(crate) raft: RaftOf<RT>,
     pub(crate) me: Peer,
     pub(crate) timing: Timing,
+    pub(crate) elections: Arc<Elections<RT>>,
+    pub(crate) latency: SyncLatency,
     published: Arc<Published>,
     pub(crate) chunks_saved: Arc<AtomicU64>,
     leadership: watch::Receiver<Leadership>,
@@ -62,6 +82,7 @@ impl<RT: AsyncRuntime> Node<RT> {
     pub async fn start<L, N>(
         config: Config,
         log: L,
+        latency: SyncLatency,
         snapshots: Arc<dyn Snapshots>,
         network: N,
         ask: Arc<dyn Ask>,
@@ -76,17 +97,26 @@ impl<RT: AsyncRuntime> Node<RT> {
         let (published, size) = (machine.published(), machine.log_size());
         let chunks_saved = machine.chunks_saved();
         let disk = Arc::downgrade(&snapshots);
+        let elections = Arc::new(Elections::new(config.timing));
+        let log = TimedVotes {
+            log,
+            me: config.id,
+            elections: elections.clone(),
+        };
         let raft = Raft::new(config.id.0, Arc::new(raft_config), network, log, machine)
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
         let (out, leadership) = watch::channel(Leadership::default());
         // Ends when the node's core ends.
         let _detached = RT::spawn(leadership::follow::<RT>(raft.clone(), out));
+        let _detached = RT::spawn(election::run::<RT>(raft.clone(), elections.clone(), ask.clone()));
         let _detached = RT::spawn(log_size::keep_small::<RT>(raft.clone(), size, disk));
         Ok(Arc::new(Node {
             raft,
             me: config.peer(),
             timing: config.timing,
+            elections,
+            latency,
             published,
             chunks_saved,
             leadership,
@@ -99,13 +129,15 @@ impl<RT: AsyncRuntime> Node<RT> {
         &self.raft
     }
 
+    /// None if `work` takes longer than a proposal may.
+    pub(crate) async fn in_time<F: Future + Send>(&self, work: F) -> Option<F::Output> {
+        timeout::within::<RT, F>(&self.latency, self.timing.propose, work).await
+    }
+
     /// The index after the last one that a linearizable reader must see; only the leader can tell.
     pub async fn read_index(&self) -> Result<u64, ReadError> {
-        let asked = RT::timeout(
-            self.timing.propose,
-            self.raft.get_read_linearizer(ReadPolicy::ReadIndex),
-        )
-        .await;
+        let option = leadership::read_index(self.elections.lease());
+        let asked = RT::timeout(self.timing.propose, self.raft.get_read_linearizer(option)).await;
         match asked {
             Ok(Ok(linearizer)) => Ok(linearizer.read_log_id().index() + 1),
             Ok(Err(RaftError::Fatal(fatal))) => Err(ReadError::Stopped(fatal.to_string())),
@@ -186,10 +218,13 @@ impl<RT: AsyncRuntime> Engine for Node<RT> {
                 max: PROPOSAL_BYTES_MAX,
             });
         }
+        if self.has_lost_quorum() {
+            return Err(ProposeError::NotLeader { leader: None });
+        }
         let write = self.raft.client_write(Payload(bytes.into()));
-        let written = match RT::timeout(self.timing.propose, write).await {
-            Err(_) => return Err(ProposeError::NoQuorum),
-            Ok(written) => written.map_err(|e| self.write_error(e))?,
+        let written = match self.in_time(write).await {
+            None => return Err(ProposeError::NoQuorum),
+            Some(written) => written.map_err(|e| self.write_error(e))?,
         };
         match written.data {
             Reply::Applied(events) => Ok(Applied {
@@ -212,9 +247,7 @@ impl<RT: AsyncRuntime> Engine for Node<RT> {
                 .await
                 .map_err(|_| ReadError::Stopped("raft stopped".into()))
         };
-        RT::timeout(self.timing.propose, read)
-            .await
-            .unwrap_or(Err(ReadError::NoQuorum))?;
+        self.in_time(read).await.unwrap_or(Err(ReadError::NoQuorum))?;
         Ok(self.published.state())
     }
 

@@ -56,11 +56,16 @@ struct Freshness {
     led: Option<Duration>,
     /// A log index that this replica still has to reach, and when it was the leader's.
     goal: Option<(u64, Duration)>,
+    /// When the leader last accepted this manager.
+    accepted: Duration,
+    /// How much older the replica may be because its disk is slow. A manager that is cut off gets no such time.
+    disk_allowance: Duration,
 }
 
 impl Freshness {
     /// The leader, asked at `at`, had come to index `told`; this replica is at `applied`.
     fn told(&mut self, told: u64, applied: u64, at: Duration) {
+        self.accepted = at;
         if applied >= told {
             self.led = Some(at);
             self.goal = None;
@@ -77,7 +82,8 @@ impl Freshness {
     }
 
     fn is_led(&self) -> bool {
-        self.led.is_some_and(|led| uptime().saturating_sub(led) < LOST)
+        let age = |at| uptime().saturating_sub(at);
+        age(self.accepted) < LOST && self.led.is_some_and(|led| age(led) < LOST + self.disk_allowance)
     }
 }
 
@@ -161,6 +167,7 @@ impl Heartbeats {
                 () = self.urgent.notified() => {}
                 changed = leadership.changed() => if changed.is_err() { return },
             }
+            self.freshness.lock().disk_allowance = ledger.consensus().disk_allowance();
             match self.tell(&ledger).await {
                 Outcome::Accepted { removed } => {
                     for node in removed {

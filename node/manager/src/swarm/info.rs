@@ -19,6 +19,16 @@ impl Swarm {
         .to_owned()
     }
 
+    /// For the warnings of `docker info`.
+    pub fn slow_disk_warning(&self) -> Option<String> {
+        let took = self.membership()?.manager()?.ledger.consensus().slow_syncs()?;
+        Some(format!(
+            "this manager's disk is slow: each of the Raft log's last syncs (fsync) took {} ms or more, which delays changes \
+             to the swarm and leader elections",
+            took.as_millis()
+        ))
+    }
+
     pub(super) fn describe(&self) -> api::Info {
         match self.membership() {
             Some(membership) => of(&membership),

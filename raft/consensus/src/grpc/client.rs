@@ -1,9 +1,10 @@
 //! The calling side.
 
 use crate::config::{Dial, Peer};
-use crate::node::Ask;
+use crate::node::{Ask, PreVote, PreVoteResponse};
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -33,21 +34,26 @@ use tonic::transport::Channel;
 type C = TypeConfig<TokioRuntime>;
 type SnapshotOf = openraft::storage::Snapshot<CommittedLeaderId, u64, Member, State>;
 
-/// A stream of entries on which nothing has come back for this long is given up.
-const STREAM_STALLS: Duration = Duration::from_secs(2);
+/// The timeout for opening a stream of entries.
+const STREAM_OPENS: Duration = Duration::from_secs(5);
+/// A stream of entries on which nothing has come back for this long is given up. Each response waits for a sync, and the
+/// connection's pings notice a dead manager much earlier.
+const STREAM_STALLS: Duration = Duration::from_secs(60);
 
 /// Connections to the other managers, one each.
 #[derive(Clone)]
 pub struct Peers {
     dial: Arc<dyn Dial>,
+    heartbeat: Duration,
     /// By Raft id, with the address that it was made for.
     channels: Arc<Mutex<HashMap<u64, (String, Channel)>>>,
 }
 
 impl Peers {
-    pub fn new(dial: Arc<dyn Dial>) -> Peers {
+    pub fn new(dial: Arc<dyn Dial>, heartbeat: Duration) -> Peers {
         Peers {
             dial,
+            heartbeat,
             channels: Arc::default(),
         }
     }
@@ -77,6 +83,7 @@ impl Peers {
         Link {
             to: target,
             client: self.channel(&peer).map(client).map_err(|e| e.to_string()),
+            heartbeat: self.heartbeat,
             unary: false,
         }
     }
@@ -96,6 +103,21 @@ impl Ask for Peers {
             .read_index(ReadIndexRequest { to: leader.id.0 })
             .await;
         Ok(asked.map_err(io::Error::other)?.into_inner().next)
+    }
+
+    async fn pre_vote(&self, voter: &Peer, request: PreVote) -> io::Result<PreVoteResponse> {
+        let channel = self.channel(voter).map_err(io::Error::other)?;
+        let request = VoteRequest::<C>::new(request.vote, request.last_log);
+        let request = message(voter.id.0, &request).map_err(io::Error::other)?;
+        let response = client(channel)
+            .pre_vote(request)
+            .await
+            .map_err(io::Error::other)?;
+        let response: VoteResponse<C> = open(&response.into_inner().body).map_err(io::Error::other)?;
+        Ok(PreVoteResponse {
+            granted: response.vote_granted,
+            vote: response.vote,
+        })
     }
 }
 
@@ -118,6 +140,7 @@ pub struct Link {
     to: u64,
     /// An address that is not one fails every call, as an unreachable one does.
     client: Result<RaftClient<Channel>, String>,
+    heartbeat: Duration,
     /// Heartbeats come one by one; a stream for each would only cost.
     unary: bool,
 }
@@ -145,6 +168,14 @@ fn open<T: DeserializeOwned>(body: &[u8]) -> Result<T, RPCError<C>> {
 }
 
 impl Link {
+    async fn send_heartbeat(
+        &self,
+        request: &AppendEntriesRequest<C>,
+        option: RPCOption,
+    ) -> Result<StreamAppendResult<C>, RPCError<C>> {
+        call!(self.heartbeat, request, option)
+    }
+
     fn client(&self) -> Result<RaftClient<Channel>, RPCError<C>> {
         self.client.clone().map_err(unreachable)
     }
@@ -170,7 +201,14 @@ impl RaftNetworkV2<C> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         let range_last = request.entries.last().map(|e| e.log_id).or(request.prev_log_id);
-        let result: StreamAppendResult<C> = call!(self.heartbeat, &request, option)?;
+        // Repeated until one copy is answered: the follower's election timer must not depend on how long a response takes.
+        let mut copies = FuturesUnordered::new();
+        let result = loop {
+            copies.push(self.send_heartbeat(&request, option.clone()));
+            if let Ok(Some(result)) = tokio::time::timeout(self.heartbeat, copies.next()).await {
+                break result?;
+            }
+        };
         Ok(match result {
             Ok(last) if last == range_last => AppendEntriesResponse::Success,
             Ok(last) => AppendEntriesResponse::PartialSuccess(last),
@@ -209,7 +247,7 @@ impl RaftNetworkV2<C> for Link {
                 })
                 .take_while(|message| std::future::ready(message.is_ok()))
                 .filter_map(|message| std::future::ready(message.ok()));
-            let replies = tokio::time::timeout(STREAM_STALLS, client.replicate(requests))
+            let replies = tokio::time::timeout(STREAM_OPENS, client.replicate(requests))
                 .await
                 .map_err(|_| unreachable("replicate timed out"))?
                 .map_err(unreachable)?
@@ -240,14 +278,6 @@ impl RaftNetworkV2<C> for Link {
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
         call!(self.vote, &request, option)
-    }
-
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest<C>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<C>, RPCError<C>> {
-        call!(self.pre_vote, &request, option)
     }
 
     async fn full_snapshot(

@@ -62,6 +62,27 @@ impl Service {
     }
 }
 
+/// Reports the end of a stream of entries. When a leader's process dies, its kernel closes the connection at once.
+struct LeaderConnection {
+    node: Arc<Node<TokioRuntime>>,
+    term: Option<u64>,
+}
+
+impl LeaderConnection {
+    fn received(&mut self, vote: &Vote) {
+        self.term = Some(vote.leader_id.term);
+        self.node.received_from_leader(vote);
+    }
+}
+
+impl Drop for LeaderConnection {
+    fn drop(&mut self) {
+        if let Some(term) = self.term {
+            self.node.elections.leader_disconnected(term);
+        }
+    }
+}
+
 fn seal<T: Serialize>(body: &T) -> Result<Message, Status> {
     let body = codec::encode(body).map_err(|e| Status::internal(e.to_string()))?;
     Ok(Message {
@@ -85,20 +106,30 @@ impl Raft for Service {
     ) -> Result<Response<Self::ReplicateStream>, Status> {
         let service = self.clone();
         // Ends at the first message that is broken or for somebody else.
-        let requests = stream::unfold(request.into_inner(), move |mut messages| {
-            let service = service.clone();
-            async move {
-                let message = messages.next().await?;
-                let opened = message.and_then(|m| service.open::<AppendEntriesRequest<C>>(m));
-                match opened {
-                    Ok(request) => Some((request, messages)),
-                    Err(status) => {
-                        tracing::debug!(%status, "stream of entries ends");
-                        None
+        let connection = LeaderConnection {
+            node: self.node.clone(),
+            term: None,
+        };
+        let requests = stream::unfold(
+            (request.into_inner(), connection),
+            move |(mut messages, mut connection)| {
+                let service = service.clone();
+                async move {
+                    let message = messages.next().await?;
+                    let opened = message.and_then(|m| service.open::<AppendEntriesRequest<C>>(m));
+                    match opened {
+                        Ok(request) => {
+                            connection.received(&request.vote);
+                            Some((request, (messages, connection)))
+                        }
+                        Err(status) => {
+                            tracing::debug!(%status, "stream of entries ends");
+                            None
+                        }
                     }
                 }
-            }
-        });
+            },
+        );
         let results = self.raft().stream_append(requests);
         let replies = results.map(|result| match result {
             Ok(result) => seal(&result),
@@ -113,7 +144,7 @@ impl Raft for Service {
             request.prev_log_id,
             request.entries.last().map(|e| e.log_id).or(request.prev_log_id),
         );
-        let answered = self.raft().append_entries(request).await;
+        let answered = self.node.heartbeat(request).await;
         respond(answered.map(|response| -> StreamAppendResult<C> {
             match response {
                 openraft::raft::AppendEntriesResponse::Conflict if previous.is_none() => Ok(None),
@@ -123,11 +154,12 @@ impl Raft for Service {
     }
 
     async fn vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
-        respond(self.raft().vote(self.open(request.into_inner())?).await)
+        respond(self.node.vote(self.open(request.into_inner())?).await)
     }
 
     async fn pre_vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
-        respond(self.raft().pre_vote(self.open(request.into_inner())?).await)
+        let response = self.node.pre_vote(&self.open(request.into_inner())?);
+        Ok(Response::new(seal(&response)?))
     }
 
     async fn snapshot(&self, request: Request<Streaming<Message>>) -> Result<Response<Message>, Status> {

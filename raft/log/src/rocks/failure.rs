@@ -1,5 +1,6 @@
 //! Why a log takes no more writes, and ways to make a disk fail in tests.
 
+use super::SyncLatency;
 use parking_lot::Mutex;
 use std::io::ErrorKind;
 use std::sync::Arc;
@@ -57,15 +58,18 @@ impl Faults {
 
 /// Tells whether the log still takes writes. Keeps nothing open, and still tells when the log is closed.
 #[derive(Clone, Default)]
-pub struct Health(Arc<Mutex<Option<Failure>>>);
+pub struct Health {
+    failure: Arc<Mutex<Option<Failure>>>,
+    pub latency: SyncLatency,
+}
 
 impl Health {
     pub fn failed(&self) -> Option<Failure> {
-        self.0.lock().clone()
+        self.failure.lock().clone()
     }
 
     /// The first failure counts.
     pub(super) fn fail(&self, failure: Failure) {
-        self.0.lock().get_or_insert(failure);
+        self.failure.lock().get_or_insert(failure);
     }
 }

@@ -1,6 +1,7 @@
 //! The log on RocksDB.
 
 mod failure;
+mod latency;
 mod log;
 mod open;
 mod snapshot;
@@ -8,6 +9,7 @@ mod torn;
 mod writer;
 
 pub use failure::{Failure, Faults, Health};
+pub use latency::SyncLatency;
 pub use log::{RocksLog, RocksReader};
 pub use open::{Closed, Error, Opened, Options, open};
 pub use snapshot::RocksSnapshots;

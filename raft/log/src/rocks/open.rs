@@ -342,7 +342,11 @@ impl Base {
                 disk_full: false,
             })
         } else {
-            self.db.write_opt(batch, &options).map_err(Failure::from)
+            let write = || self.db.write_opt(batch, &options).map_err(Failure::from);
+            match sync {
+                true => self.health.latency.measure(write),
+                false => write(),
+            }
         };
         if sync && written.is_ok() {
             // Nobody else writes meanwhile.

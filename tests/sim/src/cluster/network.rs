@@ -12,7 +12,7 @@ use openraft::type_config::AsyncRuntime;
 use parking_lot::Mutex;
 use rand::RngExt;
 use shoal_raft_consensus::Peer;
-use shoal_raft_consensus::engine::{Ask, CHUNK_BYTES, Node, TypeConfig};
+use shoal_raft_consensus::engine::{Ask, CHUNK_BYTES, Node, PreVote, PreVoteResponse, TypeConfig};
 use shoal_raft_log::types::{CommittedLeaderId, Member, Vote};
 use shoal_raft_objects::RaftId;
 use shoal_raft_store::{State, snapshot};
@@ -140,6 +140,20 @@ impl Ask for Port {
         };
         asked.await.map_err(io::Error::other)
     }
+
+    async fn pre_vote(&self, voter: &Peer, request: PreVote) -> io::Result<PreVoteResponse> {
+        let asked = async {
+            self.network.carry(self.me, voter.id.0).await?;
+            let request = VoteRequest::new(request.vote, request.last_log);
+            let response = self.network.node(voter.id.0)?.pre_vote(&request);
+            self.network.carry(voter.id.0, self.me).await?;
+            Ok::<_, String>(PreVoteResponse {
+                granted: response.vote_granted,
+                vote: response.vote,
+            })
+        };
+        asked.await.map_err(io::Error::other)
+    }
 }
 
 pub struct Link {
@@ -178,7 +192,7 @@ impl RaftNetworkV2<C> for Link {
         request: AppendEntriesRequest<C>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
-        call!(self, option, node => node.raft().append_entries(request))
+        call!(self, option, node => node.append_entries(request))
     }
 
     async fn vote(
@@ -186,15 +200,7 @@ impl RaftNetworkV2<C> for Link {
         request: VoteRequest<C>,
         option: RPCOption,
     ) -> Result<VoteResponse<C>, RPCError<C>> {
-        call!(self, option, node => node.raft().vote(request))
-    }
-
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest<C>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<C>, RPCError<C>> {
-        call!(self, option, node => node.raft().pre_vote(request))
+        call!(self, option, node => node.vote(request))
     }
 
     async fn full_snapshot(

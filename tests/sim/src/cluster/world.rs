@@ -148,7 +148,15 @@ pub async fn start(world: &World, id: u64) {
     runtime::spawn_for(owner, async move {
         let log = disk.open::<Virtual>(FSYNC);
         let ask = Arc::new(port.clone());
-        let node = Node::<Virtual>::start(config, log, Arc::new(disk.snapshots()), port, ask).await;
+        let node = Node::<Virtual>::start(
+            config,
+            log,
+            Default::default(),
+            Arc::new(disk.snapshots()),
+            port,
+            ask,
+        )
+        .await;
         let _ = done.send(node);
     });
     let Ok(Ok(node)) = started.await else { return };
