@@ -20,6 +20,11 @@ pub trait Forwarding: Send + Sync + 'static {
     /// `write` is whether the call may change the cluster: reads may be answered by any up-to-date manager. A call that
     /// was already forwarded once is not asked about again; it is answered where it arrived.
     async fn route(&self, write: bool) -> Route;
+
+    /// For the log of a service or task, which may be followed for longer than a leader leads.
+    async fn route_log(&self) -> Route {
+        self.route(false).await
+    }
 }
 
 /// A daemon that answers everything itself.

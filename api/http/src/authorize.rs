@@ -109,6 +109,7 @@ fn is_upload(method: &Method, path: &str) -> bool {
         | ["grpc"]
         | ["images", "load"]
         | ["images", "create"]
+        | ["shoal", "swarm", "restore"]
         | ["plugins", "create"] => method == Method::POST,
         ["containers", _, "attach"] => method == Method::POST,
         _ => false,
@@ -164,6 +165,7 @@ mod tests {
         for (method, path, upload) in [
             (Method::PUT, "/containers/a/archive", true),
             (Method::POST, "/images/load", true),
+            (Method::POST, "/shoal/swarm/restore", true),
             (Method::POST, "/containers/create", false),
             (Method::POST, "/exec/a/start", false),
             (Method::POST, "/containers/archive/rename", false),

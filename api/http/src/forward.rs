@@ -2,6 +2,7 @@
 //! answer relayed as it comes, streams and upgrades included, so that a client cannot tell.
 
 use crate::connection::Origin;
+use crate::cut::{Format, Source};
 use crate::hijack::pump;
 use crate::reply;
 use axum::body::Body;
@@ -31,6 +32,12 @@ pub(crate) fn is_cluster_call(method: &Method, path: &str) -> bool {
         ("nodes" | "services" | "tasks" | "secrets" | "configs", _) => true,
         _ => false,
     }
+}
+
+/// Whether a cluster call reads the log of a service or task.
+pub(crate) fn is_log(method: &Method, path: &str) -> bool {
+    let parts: Vec<&str> = path.split('/').skip(1).collect();
+    method == Method::GET && matches!(parts[..], ["services" | "tasks", _, "logs"])
 }
 
 /// Asks a manager over `duplex` for what this daemon itself has to know to answer its client. Answers the body; a refusal
@@ -94,7 +101,7 @@ pub(crate) async fn refusal(response: Response) -> Error {
 
 /// Replays a cluster call to a manager.
 pub(crate) async fn replay(request: Request<Body>, duplex: Box<dyn Duplex>, origin: &Origin) -> Response {
-    let relayed = relay(request, duplex, origin).await;
+    let relayed = relay(request, duplex, origin, None).await;
     relayed.unwrap_or_else(|reason| reply::Failure(unreachable(reason)).into_response())
 }
 
@@ -103,7 +110,13 @@ pub(crate) async fn relay(
     mut request: Request<Body>,
     duplex: Box<dyn Duplex>,
     origin: &Origin,
+    source: Option<Source>,
 ) -> Result<Response, String> {
+    let version = request
+        .extensions()
+        .get::<ApiVersion>()
+        .copied()
+        .unwrap_or_default();
     let client = request.extensions_mut().remove::<OnUpgrade>();
     let mut response = send(request, duplex).await?;
     response.headers_mut().remove(header::DATE);
@@ -112,11 +125,12 @@ pub(crate) async fn relay(
         return Ok(response);
     }
     let client = client.ok_or("it asked for an upgrade that the client did not")?;
+    let relayed = source.map(|source| (source, Format::of(response.headers(), version)));
     origin.exchange.take_over();
     let (node, origin) = (hyper::upgrade::on(&mut response), origin.clone());
     tokio::spawn(async move {
         if let (Ok(client), Ok(node)) = tokio::join!(client, node) {
-            pump(TokioIo::new(client), &origin, TokioIo::new(node)).await;
+            pump(TokioIo::new(client), &origin, TokioIo::new(node), relayed).await;
         }
     });
     Ok(response.map(|_| Body::empty()))

@@ -14,6 +14,7 @@
 //! ```
 
 use crate::connection::Origin;
+use crate::cut::{self, Format, Source};
 use crate::reply::{Answer, Failure};
 use axum::body::Body;
 use axum::response::Response;
@@ -25,8 +26,8 @@ use shoal_api_backend::{ApiVersion, Attached, Duplex, Error};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-const RAW: &str = "application/vnd.docker.raw-stream";
-const MULTIPLEXED: &str = "application/vnd.docker.multiplexed-stream";
+pub(crate) const RAW: &str = "application/vnd.docker.raw-stream";
+pub(crate) const MULTIPLEXED: &str = "application/vnd.docker.multiplexed-stream";
 
 /// Bytes of one piece on its way between client and process: at first, and where there are many.
 const COPY_BYTES: usize = 16 << 10;
@@ -134,7 +135,7 @@ impl Takeover {
     fn reply(self, kind: &'static str, far: impl Future<Output = Attached> + Send + 'static) -> Response {
         let origin = self.origin.clone();
         let mut response =
-            self.serve(|connection| async move { pump(connection, &origin, far.await.stream).await });
+            self.serve(|connection| async move { pump(connection, &origin, far.await.stream, None).await });
         response
             .extensions_mut()
             .insert(ReasonPhrase::from_static(b"UPGRADED"));
@@ -146,7 +147,7 @@ impl Takeover {
 }
 
 /// One of Docker's frames: stream, three zeros, length, bytes.
-fn frame(stream: u8, text: &str) -> Vec<u8> {
+pub(crate) fn frame(stream: u8, text: &str) -> Vec<u8> {
     let mut frame = vec![stream, 0, 0, 0];
     frame.extend_from_slice(&(text.len() as u32).to_be_bytes());
     frame.extend_from_slice(text.as_bytes());
@@ -154,8 +155,13 @@ fn frame(stream: u8, text: &str) -> Vec<u8> {
 }
 
 /// Copies until the output has ended or the client has gone. The end of the client's bytes closes stdin and leaves the
-/// output alone.
-pub(crate) async fn pump(client: Connection, origin: &Origin, process: impl Duplex) {
+/// output alone. `relayed` describes output that comes from another node.
+pub(crate) async fn pump(
+    client: Connection,
+    origin: &Origin,
+    process: impl Duplex,
+    relayed: Option<(Source, Format)>,
+) {
     let (mut from_client, mut to_client) = tokio::io::split(client);
     let (mut from_process, mut to_process) = tokio::io::split(process);
     let input = async {
@@ -166,7 +172,13 @@ pub(crate) async fn pump(client: Connection, origin: &Origin, process: impl Dupl
     let output = async {
         let _ = to_client.flush().await;
         origin.all_read().await;
-        copy(&mut from_process, &mut to_client).await;
+        match relayed {
+            None => copy(&mut from_process, &mut to_client).await,
+            // An error means that the client has gone.
+            Some((source, format)) => {
+                drop(cut::copy(source, format, &mut from_process, &mut to_client).await)
+            }
+        }
         let _ = to_client.shutdown().await;
     };
     tokio::select! {

@@ -12,6 +12,7 @@ mod authorize;
 mod backends;
 mod body;
 mod connection;
+mod cut;
 mod filters;
 mod forward;
 mod gates;

@@ -2,6 +2,7 @@
 
 use crate::backends::Backends;
 use crate::connection::Origin;
+use crate::cut::{self, CutExecs, Source};
 use crate::forward::{self, escaped};
 use crate::reply::{self, Answer};
 use axum::body::Body;
@@ -10,10 +11,15 @@ use http::request::Parts;
 use http::{Request, Uri};
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value};
-use shoal_api_backend::{Class, Error, Location, Remote};
+use shoal_api_backend::{Class, ClusterNode, Duplex, Error, Location, Remote};
 use std::borrow::Cow;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A node is between two sessions for a moment when its manager stops, or when its certificate is renewed.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 
 /// The other nodes, if this one is in a cluster and the request is its own client's. No request is passed on twice.
 pub(crate) struct OtherNodes(pub Option<Arc<dyn Remote>>);
@@ -78,6 +84,7 @@ pub(crate) async fn replay(
     location: Location,
     mut request: Request<Body>,
     origin: &Origin,
+    cut_execs: &CutExecs,
 ) -> Answer {
     let asked = request.uri().clone();
     let Some(Subject {
@@ -106,8 +113,15 @@ pub(crate) async fn replay(
             node.name
         )))
     };
-    let connection = remote.engines().connect(node).await.map_err(failed)?;
-    let response = forward::relay(request, connection, origin)
+    if (resource, verb) == ("exec", "/json") && cut_execs.remove(&reference) {
+        return Err(Error::unavailable(cut::message(&node.name)).into());
+    }
+    let source = Source {
+        node: node.name.clone(),
+        exec: (resource == "exec").then(|| (cut_execs.clone(), reference.to_string())),
+    };
+    let connection = connect(remote, node).await.map_err(failed)?;
+    let response = forward::relay(request, connection, origin, Some(source))
         .await
         .map_err(broken)?;
     let status = response.status();
@@ -128,4 +142,17 @@ pub(crate) async fn replay(
         shown.entry(member).or_insert(value);
     }
     Ok(reply::json_with(status, &shown))
+}
+
+async fn connect(remote: &dyn Remote, node: &ClusterNode) -> Result<Box<dyn Duplex>, Error> {
+    let began = Instant::now();
+    loop {
+        match remote.engines().connect(node).await {
+            Err(error)
+                if error.class == Class::Unavailable && !node.down && began.elapsed() < RECONNECT_TIMEOUT => {
+            }
+            result => return result,
+        }
+        tokio::time::sleep(RECONNECT_PAUSE).await;
+    }
 }

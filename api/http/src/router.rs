@@ -5,6 +5,7 @@ use crate::authorize;
 use crate::backends::Backends;
 use crate::body::writes;
 use crate::connection::Origin;
+use crate::cut::CutExecs;
 use crate::forward;
 use crate::remote;
 use crate::reply;
@@ -25,6 +26,7 @@ use tower::ServiceExt;
 pub struct Router {
     backends: Arc<Backends>,
     routes: axum::Router,
+    cut_execs: CutExecs,
     oldest: ApiVersion,
     authorizer: Option<Arc<dyn Authorizer>>,
 }
@@ -34,6 +36,7 @@ pub fn router(backends: Backends) -> Router {
     Router {
         routes: routes::all(backends.clone()),
         backends,
+        cut_execs: CutExecs::default(),
         oldest: ApiVersion::MIN,
         authorizer: None,
     }
@@ -67,11 +70,11 @@ impl<S: Send + Sync> FromRequestParts<S> for Version {
 
 impl Router {
     pub(crate) async fn answer(&self, mut request: Request<Body>, origin: Origin) -> Response {
-        // A cluster call was asked about where the client made it. A call to this engine is this node's to judge as well.
+        // The node that passed a call on may have no plugin, so this one judges it as well.
         let judged = origin
             .peer
             .as_ref()
-            .is_none_or(|peer| peer.access == Access::Engine);
+            .is_none_or(|peer| matches!(peer.access, Access::Cluster | Access::Engine));
         let mut response = match &self.authorizer {
             Some(authorizer) if judged && authorizer.is_enabled() => {
                 match authorize::request(&**authorizer, &mut request, &origin).await {
@@ -124,11 +127,21 @@ impl Router {
             }
         } else if let Some((remote, location)) = remote::locate(&self.backends, path).await {
             // Boxed, so that the future of a local request stays small.
-            return Box::pin(remote::replay(remote, location, request, &origin))
-                .await
-                .into_response();
+            return Box::pin(remote::replay(
+                remote,
+                location,
+                request,
+                &origin,
+                &self.cut_execs,
+            ))
+            .await
+            .into_response();
         } else if forward::is_cluster_call(request.method(), path) {
-            match self.backends.forwarding.route(writes(request.method())).await {
+            let route = match forward::is_log(request.method(), path) {
+                true => self.backends.forwarding.route_log(),
+                false => self.backends.forwarding.route(writes(request.method())),
+            };
+            match route.await {
                 Route::Local => {}
                 Route::Remote(duplex) => return forward::replay(request, duplex, &origin).await,
                 Route::Refuse(error) => return reply::Failure(error).into_response(),

@@ -3,16 +3,21 @@
 //! A [`crate::tunnel`] cannot tell a closed half from a closed connection. A pipe can, as exec and attach need it: the end of
 //! the input leaves the output open, and a client that has gone ends both. Managers in between pass segments on unread.
 
+mod link;
+mod resume;
+
+pub use resume::{Acceptor, Reconnect};
+
 use crate::engines::engines_client::EnginesClient;
 use crate::engines::{ConnectRequest, Segment};
-use bytes::BytesMut;
+use link::Link;
 use prost::Message;
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
-use tokio::io::{
-    AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, ReadHalf, WriteHalf,
-};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -27,9 +32,6 @@ const TICKET: &str = "shoal-ticket";
 const SEGMENT_BYTES: usize = 64 << 10;
 /// Segments that wait per direction.
 const SEGMENTS: usize = 4;
-/// Bytes that are discarded after their reader has gone, before the writer gets an error. An error at once would overtake the
-/// reader's last words, such as the refusal of an upload.
-const DISCARD_BYTES_MAX: usize = 16 << 20;
 
 /// Both directions of a call, on either of its sides.
 pub struct Call {
@@ -46,6 +48,16 @@ impl Call {
         request.metadata_mut().insert_bin(CONNECT, wanted);
         let incoming = EnginesClient::new(channel)
             .connect_engine(request)
+            .await?
+            .into_inner();
+        Ok(Call { outgoing, incoming })
+    }
+
+    /// Asks a manager for a connection to its own cluster API.
+    pub async fn connect_cluster(channel: Channel) -> Result<Call, Status> {
+        let (outgoing, segments) = queue();
+        let incoming = EnginesClient::new(channel)
+            .connect_cluster(segments)
             .await?
             .into_inner();
         Ok(Call { outgoing, incoming })
@@ -97,30 +109,31 @@ pub fn ticket(metadata: &MetadataMap) -> Result<u64, Status> {
     read().ok_or_else(|| Status::invalid_argument("the call has no ticket"))
 }
 
-/// A call as a byte stream. What was written before it is dropped is still delivered.
+/// A call as a byte stream. What was written before it is dropped is still delivered. Reading fails if the connection is lost
+/// before the other side has ended its bytes.
 pub struct Pipe {
     stream: DuplexStream,
+    /// The other side's bytes have all arrived.
+    complete: Arc<AtomicBool>,
     closed: CancellationToken,
     _dropped: DropGuard,
 }
 
 impl Pipe {
-    /// `stop` breaks the connection off.
+    /// A pipe that ends with its call. `stop` breaks the connection off.
     pub fn new(call: Call, stop: &CancellationToken) -> Pipe {
-        let (stream, far) = tokio::io::duplex(SEGMENT_BYTES);
-        let (read, write) = tokio::io::split(far);
-        let (closed, dropped) = (stop.child_token(), CancellationToken::new());
-        let sending = send(read, call.outgoing, dropped.clone(), closed.clone());
-        let receiving = receive(call.incoming, write, closed.clone().drop_guard());
-        tokio::spawn(
-            stop.clone()
-                .run_until_cancelled_owned(async { tokio::join!(sending, receiving) }),
-        );
-        Pipe {
-            stream,
-            closed,
-            _dropped: dropped.drop_guard(),
-        }
+        Pipe::single(call, Segment::default(), stop)
+    }
+
+    /// `first` was read from the call already.
+    fn single(call: Call, first: Segment, stop: &CancellationToken) -> Pipe {
+        let (mut link, pipe) = Link::new(stop, Some(false));
+        link.received(first);
+        tokio::spawn(async move {
+            link.carry(call, 0).await;
+            link.finish().await;
+        });
+        pipe
     }
 
     /// Two ends in one process.
@@ -129,6 +142,7 @@ impl Pipe {
         let closed = CancellationToken::new();
         let end = |stream| Pipe {
             stream,
+            complete: Arc::new(AtomicBool::new(true)),
             closed: closed.clone(),
             _dropped: closed.clone().drop_guard(),
         };
@@ -141,53 +155,19 @@ impl Pipe {
     }
 }
 
-async fn send(
-    mut from: ReadHalf<DuplexStream>,
-    to: mpsc::Sender<Segment>,
-    dropped: CancellationToken,
-    closed: CancellationToken,
-) {
-    let sending = async {
-        let mut buffer = BytesMut::new();
-        loop {
-            buffer.reserve(SEGMENT_BYTES);
-            let end = !matches!(from.read_buf(&mut buffer).await, Ok(1..));
-            let data = buffer.split().freeze();
-            if to.send(Segment { data, end }).await.is_err() {
-                return;
-            }
-            if end {
-                return dropped.cancelled().await;
-            }
-        }
-    };
-    closed.run_until_cancelled(sending).await;
-    drop(to);
-    let _ = tokio::io::copy(&mut from.take(DISCARD_BYTES_MAX as u64), &mut tokio::io::sink()).await;
-}
-
-async fn receive(mut from: Streaming<Segment>, mut to: WriteHalf<DuplexStream>, _closed: DropGuard) {
-    let mut discarded = 0;
-    while discarded < DISCARD_BYTES_MAX
-        && let Ok(Some(segment)) = from.message().await
-    {
-        if to.write_all(&segment.data).await.is_err() {
-            discarded += segment.data.len();
-        }
-        if segment.end {
-            let _ = to.shutdown().await;
-        }
-    }
-    let _ = to.shutdown().await;
-}
-
 impl AsyncRead for Pipe {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.stream).poll_read(cx, buffer)
+        let room = buffer.remaining();
+        ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+        if room > 0 && buffer.remaining() == room && !self.complete.load(Ordering::Acquire) {
+            let lost = "the connection between the nodes was lost";
+            return Poll::Ready(Err(io::Error::new(io::ErrorKind::ConnectionReset, lost)));
+        }
+        Poll::Ready(Ok(()))
     }
 }
 

@@ -16,21 +16,30 @@ const BUFFER_BYTES: usize = 64 * 1024;
 /// Chunks under way per direction.
 const CHUNKS: usize = 8;
 
-/// Metadata key that marks a tunnel which a manager passes on: such a one is never passed on again.
+/// Metadata key that marks a tunnel which a manager passes on: such a one is never passed on again. Its value is
+/// the node whose client has made the call, or [`UNNAMED`].
 pub const RELAYED: &str = "shoal-relayed";
+/// The calling manager's own client, or any if that manager is of an earlier build.
+pub const UNNAMED: &str = "1";
 
 /// What the answering side sends.
 pub type Answer = ReceiverStream<Result<Chunk, Status>>;
 
 /// Opens a tunnel through `channel`. `relayed` marks it as passed on for somebody else.
 pub async fn open(channel: Channel, relayed: bool) -> Result<DuplexStream, Status> {
+    open_for(channel, relayed.then_some(UNNAMED)).await
+}
+
+/// As [`open`], with the value of [`RELAYED`].
+pub async fn open_for(channel: Channel, origin: Option<&str>) -> Result<DuplexStream, Status> {
     let (near, far) = tokio::io::duplex(BUFFER_BYTES);
     let (out, requests) = mpsc::channel(CHUNKS);
     let mut request = Request::new(ReceiverStream::new(requests));
-    if relayed {
-        request
-            .metadata_mut()
-            .insert(RELAYED, tonic::metadata::MetadataValue::from_static("1"));
+    if let Some(origin) = origin {
+        let origin = origin
+            .parse()
+            .map_err(|_| Status::invalid_argument("invalid node id"))?;
+        request.metadata_mut().insert(RELAYED, origin);
     }
     let (read, write) = tokio::io::split(far);
     tokio::spawn(send(read, out, |chunk| chunk));

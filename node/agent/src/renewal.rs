@@ -19,6 +19,8 @@ const RETRY: Duration = Duration::from_secs(5);
 const LOOK_MAX: Duration = Duration::from_secs(60);
 /// Between renewals that no manager asked for. On a host whose clock is far ahead, every new certificate is due at once.
 const PAUSE_MIN: Duration = Duration::from_secs(300);
+/// A certificate that expires within this time is replaced even by one that could not be saved.
+const EXPIRY_MARGIN: Duration = Duration::from_secs(300);
 
 #[derive(Debug, thiserror::Error)]
 pub enum RenewError {
@@ -127,8 +129,11 @@ async fn install(
     let (files, saving) = (files.clone(), issued.clone());
     let saved = tokio::task::spawn_blocking(move || files.save(&saving)).await?;
     // A full disk must not cost a running node its identity. But a rotation ends when all nodes report the new issuer, and a new
-    // manager may seal its log with a key from that file: both must survive a restart.
-    if saved.is_ok() || (!promoted && next.issuer() == credentials.issuer()) {
+    // manager may seal its log with a key from that file: both must survive a restart. And once the new certificate is used, the
+    // one on the disk no longer renews, so that is put off for as long as possible.
+    let old = credentials.identity();
+    let needed = old.role != next.identity().role || old.not_after < SystemTime::now() + EXPIRY_MARGIN;
+    if saved.is_ok() || (needed && !promoted && next.issuer() == credentials.issuer()) {
         credentials.replace(&issued)?;
     }
     Ok(saved?)

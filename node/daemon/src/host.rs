@@ -124,8 +124,12 @@ pub struct TunnelledApi {
 
 #[async_trait]
 impl asked::Http for TunnelledApi {
-    fn serve(&self, connection: Box<dyn Duplex>) {
-        tokio::spawn(serve_duplex(connection, self.api.clone(), Peer::default()));
+    fn serve(&self, connection: Box<dyn Duplex>, node_id: String) {
+        let peer = Peer {
+            node_id,
+            ..Peer::default()
+        };
+        tokio::spawn(serve_duplex(connection, self.api.clone(), peer));
     }
 
     fn serve_engine(&self, connection: Pipe, caller: asked::Caller) {
@@ -210,6 +214,9 @@ impl System for NodeSystem {
     async fn info(&self) -> Result<Info> {
         let mut info = self.engine.info().await?;
         for reason in &*self.warnings.lock() {
+            info.warnings.push(format!("WARNING: {reason}"));
+        }
+        if let Some(reason) = self.swarm.slow_disk_warning() {
             info.warnings.push(format!("WARNING: {reason}"));
         }
         Ok(info)

@@ -116,7 +116,7 @@ pub enum Caller {
 #[async_trait]
 pub trait Http: Send + Sync + 'static {
     /// Serves the cluster calls that another node passes on.
-    fn serve(&self, connection: Box<dyn Duplex>);
+    fn serve(&self, connection: Box<dyn Duplex>, node_id: String);
     /// Serves calls to this node's engine.
     fn serve_engine(&self, connection: Pipe, caller: Caller);
     /// Asks the engine at the other end for a container's log.

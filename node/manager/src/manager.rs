@@ -102,10 +102,10 @@ impl Manager {
             .ok_or_else(|| Error::unavailable("this daemon's API is not ready yet"))
     }
 
-    /// Serves a connection that another node has passed on.
-    pub fn serve_http(&self, connection: Box<dyn Duplex>) {
+    /// Serves a connection that the node `origin` has passed on.
+    pub fn serve_http(&self, connection: Box<dyn Duplex>, origin: String) {
         match self.http.get() {
-            Some(http) => http.serve(connection),
+            Some(http) => http.serve(connection, origin),
             None => tracing::warn!("a client's connection was passed on before this daemon's API was ready"),
         }
     }

@@ -142,6 +142,9 @@ pub struct Node {
     pub certificate_serial: String,
     /// Serial of the certificate that it asked for the last one with. It still holds that one if the answer was lost.
     pub previous_serial: String,
+    /// The node has used its last certificate, so the previous one no longer renews.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub previous_retired: bool,
     /// When the longest-lived of its certificates expires, by the wall clock; zero if unknown.
     pub certificates_expire: Time,
     /// The node's own addresses on networks: one on the ingress network, over which published ports are answered.

@@ -135,7 +135,7 @@ impl Authorizer for Plugin {
 async fn a_node_gets_only_what_its_access_covers() {
     let manager = router(Fake::default().forwarding_by(Arc::new(Never))).authorized_by(Arc::new(Plugin));
     for (access, target, status) in [
-        (Access::Cluster, "GET /nodes", 200),
+        (Access::Cluster, "GET /nodes", 403),
         (Access::Cluster, "GET /v1.41/tasks", 200),
         (Access::Cluster, "GET /containers/json", 403),
         (Access::Cluster, "GET //containers/json", 301),

@@ -8,7 +8,11 @@ use shoal_raft_objects::{Node, NodeState, Role};
 /// Whether an expired certificate still proves who `node` is. The one before the last counts for a node that is out of
 /// touch, which may never have received the last.
 pub(crate) fn may_renew_expired(node: &Node, shown: &Identity) -> bool {
-    holds(node, shown, node.status.state != NodeState::Ready)
+    holds(
+        node,
+        shown,
+        node.status.state != NodeState::Ready && !node.previous_retired,
+    )
 }
 
 impl KnownManagers for Manager {

@@ -1,11 +1,13 @@
 //! The cluster's certificate authority at work: who may have which certificate.
 
 mod expiry;
+mod replacement;
 mod revocation;
 pub(crate) mod rotation;
 mod signer;
 
 pub(crate) use expiry::may_renew_expired;
+pub(crate) use replacement::{confirms, is_retired, may_renew, retire_previous};
 pub(crate) use revocation::{banish, is_refused, revoke};
 pub(crate) use signer::{Signed, sign_locally};
 
@@ -90,6 +92,7 @@ pub(crate) async fn renew(
             signer::sign(cluster, ledger.peers.credentials(), csr_pem, node, known.role).await?;
         let mut changed = Node::clone(known);
         changed.previous_serial = shown_serial.to_owned();
+        changed.previous_retired = false;
         certificate.record(&mut changed);
         let write = Write::Update {
             object: changed.into(),

@@ -1,8 +1,10 @@
 //! What a node says of itself in its session, on its way into the node's object.
 
+use crate::authority;
 use crate::ledger::WriteError;
 use crate::manager::Manager;
-use shoal_raft_objects::{Node, NodeDescription, NodeId, Refusal, Write, codec};
+use shoal_node_drivers_certs::Identity;
+use shoal_raft_objects::{Node, NodeDescription, Refusal, Write, codec};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
@@ -15,13 +17,18 @@ pub(super) struct Described {
 }
 
 impl Described {
-    pub fn new(manager: &Arc<Manager>, node: &NodeId, encoded: &[u8], addr: &str) -> Result<Self, Status> {
+    pub fn new(
+        manager: &Arc<Manager>,
+        caller: &Identity,
+        encoded: &[u8],
+        addr: &str,
+    ) -> Result<Self, Status> {
         let description: NodeDescription =
             codec::decode(encoded).map_err(|e| Status::invalid_argument(e.to_string()))?;
         let description = Arc::new(description);
         let writing = write(
             manager.clone(),
-            node.clone(),
+            caller.clone(),
             description.clone(),
             addr.to_owned(),
         );
@@ -32,16 +39,30 @@ impl Described {
     }
 }
 
-async fn write(manager: Arc<Manager>, node: NodeId, description: Arc<NodeDescription>, addr: String) {
+async fn write(manager: Arc<Manager>, caller: Identity, description: Arc<NodeDescription>, addr: String) {
+    let node = caller.node;
+    // The renewal that led to this session may not have reached this replica yet.
+    if manager
+        .ledger
+        .state()
+        .node(&node)
+        .is_some_and(|known| known.certificate_serial != caller.serial)
+    {
+        let _ = manager.ledger.current().await;
+    }
     loop {
         let state = manager.ledger.state();
         let Some(known) = state.node(&node) else { return };
-        if known.description == *description && known.status.addr == addr {
+        let confirms = authority::confirms(known, &caller.serial);
+        if known.description == *description && known.status.addr == addr && !confirms {
             return;
         }
         let mut changed = Node::clone(known);
         changed.description.clone_from(&description);
         changed.status.addr = addr.clone();
+        if confirms {
+            authority::retire_previous(&mut changed);
+        }
         let write = Write::Update {
             object: changed.into(),
             touched: known.meta.touched,

@@ -337,12 +337,7 @@ impl Session {
     }
 
     fn described(&mut self, description: &[u8], addr: &str) -> Result<(), Status> {
-        self.described = Some(Described::new(
-            &self.manager,
-            &self.caller.node,
-            description,
-            addr,
-        )?);
+        self.described = Some(Described::new(&self.manager, &self.caller, description, addr)?);
         Ok(())
     }
 }

@@ -26,6 +26,9 @@ use tonic::{Code, Status};
 /// A node has so long to dial back.
 pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// Why a node that is marked down cannot be reached. Callers stop retrying at this text.
+pub(crate) const DOWN: &str = "it is down";
+
 /// Calls that nodes were asked to make. A ticket is good once, and only for the node that got it.
 #[derive(Default)]
 pub(crate) struct Tickets {
@@ -54,7 +57,7 @@ pub(crate) async fn connect(manager: &Manager, request: &ConnectRequest) -> Resu
     let node = state.node(&request.node_id.as_str().into());
     let node = node.ok_or_else(|| Status::not_found("it is not part of the swarm"))?;
     if node.status.state == NodeState::Down {
-        return Err(Status::unavailable("it is down"));
+        return Err(Status::unavailable(DOWN));
     }
     if node.description.feature_level() < FeatureLevel::V1 {
         return Err(Status::unimplemented("it runs an earlier build"));

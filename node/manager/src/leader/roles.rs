@@ -5,10 +5,10 @@ use crate::authority;
 use crate::manager::{Manager, Members};
 use shoal_api_wire::membership::PokeRequest;
 use shoal_api_wire::membership::membership_client::MembershipClient;
-use shoal_node_core_cluster::manager_count;
 use shoal_node_core_cluster::roles::{self, Action};
+use shoal_node_core_cluster::{failed_joins, manager_count};
 use shoal_raft_consensus::{Change, State};
-use shoal_raft_objects::{Node, NodeId, Object, Role, Write};
+use shoal_raft_objects::{Kind, Node, NodeId, Object, Role, Write};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -64,7 +64,7 @@ async fn look(manager: &Manager) -> bool {
     let state = manager.ledger.state();
     let members = Members(consensus.members());
     upkeep(manager, &state, &members).await;
-    let mut progress = false;
+    let mut progress = remove_failed_join(manager, &state, &members).await;
     for action in roles::actions(&state, &members, &consensus.me().node) {
         let done = match &action {
             Action::Promote(id) => promote(manager, id).await,
@@ -118,6 +118,30 @@ async fn upkeep(manager: &Manager, state: &State, members: &Members) {
             tracing::debug!(?error, "could not write a finished rotation or a new role yet");
         }
     }
+}
+
+/// True if a node was removed. If it had become a member of Raft, the next look removes that.
+async fn remove_failed_join(manager: &Manager, state: &State, members: &Members) -> bool {
+    let failed = failed_joins::next(state, members, manager.ledger.now().clock);
+    let (Some(node), Some(cluster)) = (failed, state.cluster()) else {
+        return false;
+    };
+    tracing::info!(node = %node.id, "removing a node that never finished joining");
+    let writes = vec![
+        Write::Update {
+            object: authority::banish(cluster, node).into(),
+            touched: cluster.meta.touched,
+        },
+        Write::Delete {
+            kind: Kind::Node,
+            id: node.id.to_string(),
+            touched: Some(node.meta.touched),
+        },
+    ];
+    let written = manager.ledger.write(writes).await;
+    written
+        .inspect_err(|error| tracing::debug!(?error, "could not remove the node yet"))
+        .is_ok()
 }
 
 async fn promote(manager: &Manager, id: &NodeId) -> Result<(), String> {

@@ -64,6 +64,9 @@ impl Ca for Service {
         let manager = self.0.manager()?;
         let mut request = request.into_inner();
         let node = if request.on_behalf_of.is_empty() {
+            if expired.is_none() {
+                self.check_not_replaced(&caller).await?;
+            }
             request.shown_serial = caller.serial;
             caller.node
         } else if caller.role == Role::Manager && expired.is_none() && !self.0.is_revoked(&caller) {
@@ -88,6 +91,18 @@ impl Ca for Service {
 }
 
 impl Service {
+    async fn check_not_replaced(&self, caller: &Identity) -> Result<(), Status> {
+        let manager = self.0.manager()?;
+        let state = manager.ledger.current().await.map_err(to_status)?;
+        match state.node(&caller.node) {
+            Some(node) if !authority::may_renew(node, caller) => Err(Status::permission_denied(format!(
+                "this certificate of node {} was replaced: leave the swarm and join it again",
+                caller.node
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// The holder of an expired certificate, if the cluster still knows it by that one.
     async fn recognize(&self, expired: &Identity) -> Result<Identity, Status> {
         let identity = self.0.of_this_swarm(expired.clone())?;

@@ -35,6 +35,7 @@ impl Service {
 #[tonic::async_trait]
 impl Engines for Service {
     type ConnectEngineStream = Segments;
+    type ConnectClusterStream = Segments;
     type DialBackStream = Segments;
 
     async fn find_nodes(
@@ -96,6 +97,24 @@ impl Engines for Service {
         };
         let (near, answer) = Call::accept(request.into_inner());
         tokio::spawn(manager.stop.clone().run_until_cancelled_owned(near.splice(far)));
+        Ok(Response::new(answer.map(Ok).boxed()))
+    }
+
+    async fn connect_cluster(
+        &self,
+        request: Request<Streaming<Segment>>,
+    ) -> Result<Response<Segments>, Status> {
+        let (caller, manager) = self.admit(request.extensions(), false).await?;
+        if !manager.heartbeats.is_led() {
+            return Err(Status::unavailable("this manager has lost touch with its swarm"));
+        }
+        let (call, answer) = Call::accept(request.into_inner());
+        let pipes = self.0.pipes.clone();
+        tokio::spawn(async move {
+            if let Some(pipe) = pipes.accept(call, caller.node.as_str(), &manager.stop).await {
+                manager.serve_http(Box::new(pipe), caller.node.to_string());
+            }
+        });
         Ok(Response::new(answer.map(Ok).boxed()))
     }
 

@@ -1,10 +1,11 @@
 //! Clients' connections that another node passes on.
 
 use super::{ServerState, to_status};
+use crate::authority;
 use crate::manager::Manager;
 use shoal_api_wire::forward::Chunk;
 use shoal_api_wire::forward::forward_server::Forward;
-use shoal_api_wire::tunnel::{self, Answer, RELAYED};
+use shoal_api_wire::tunnel::{self, Answer, RELAYED, UNNAMED};
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_objects::Role;
 use std::sync::Arc;
@@ -20,19 +21,27 @@ impl Forward for Service {
         let (caller, manager) = self.0.known_caller(request.extensions()).await?;
         let relayed = request.metadata().contains_key(RELAYED);
         may_forward(&caller, &manager, relayed)?;
+        let origin = request
+            .metadata()
+            .get(RELAYED)
+            .and_then(|value| value.to_str().ok());
+        let origin = origin
+            .filter(|origin| *origin != UNNAMED)
+            .unwrap_or(caller.node.as_str())
+            .to_owned();
         if relayed {
             // Passed on once already: it is answered here, whoever leads now.
             let (near, answer) = tunnel::accept(request.into_inner());
-            manager.serve_http(Box::new(near));
+            manager.serve_http(Box::new(near), origin);
             return Ok(Response::new(answer));
         }
         let (leader, is_self) = manager.ledger.leader().await.map_err(to_status)?;
         if is_self {
             let (near, answer) = tunnel::accept(request.into_inner());
-            manager.serve_http(Box::new(near));
+            manager.serve_http(Box::new(near), origin);
             return Ok(Response::new(answer));
         }
-        let mut far = tunnel::open(manager.ledger.peers.channel(&leader.addr)?, true).await?;
+        let mut far = tunnel::open_for(manager.ledger.peers.channel(&leader.addr)?, Some(&origin)).await?;
         let (mut near, answer) = tunnel::accept(request.into_inner());
         let stop = manager.stop.clone();
         tokio::spawn(async move {
@@ -48,6 +57,16 @@ impl Forward for Service {
 
 /// A worker speaks for its own clients only, and only where the cluster allows it.
 pub(super) fn may_forward(caller: &Identity, manager: &Manager, relayed: bool) -> Result<(), Status> {
+    let state = manager.ledger.state();
+    if state
+        .node(&caller.node)
+        .is_some_and(|node| authority::is_retired(node, caller))
+    {
+        return Err(Status::unavailable(format!(
+            "this certificate of node {} was replaced",
+            caller.node
+        )));
+    }
     let allowed = || {
         manager
             .ledger

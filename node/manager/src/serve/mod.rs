@@ -42,6 +42,7 @@ use shoal_api_wire::engines::engines_server::EnginesServer;
 use shoal_api_wire::forward::forward_server::ForwardServer;
 use shoal_api_wire::logs::logs_server::LogsServer;
 use shoal_api_wire::membership::membership_server::MembershipServer;
+use shoal_api_wire::pipe::Acceptor;
 use shoal_api_wire::removed;
 use shoal_node_drivers_certs::{Credentials, Identity, Peer};
 use shoal_raft_objects::{NodeId, Role};
@@ -75,6 +76,8 @@ pub(crate) struct ServerState {
     images: Option<Arc<dyn Images>>,
     /// Told of managers that call and say where they are.
     callers: broadcast::Sender<Candidate>,
+    /// Connections for cluster calls that their nodes may resume.
+    pipes: Acceptor,
 }
 
 impl ServerState {
@@ -88,6 +91,7 @@ impl ServerState {
             credentials,
             images,
             callers,
+            pipes: Acceptor::default(),
             manager: RwLock::new(None),
             raft: watch::Sender::new(None),
             poke,

@@ -2,14 +2,15 @@
 //! channel of its agent's session, which leads to a manager that is alive. Without a session every call fails at once.
 
 use super::{Inner, Swarm};
-use crate::engines::DIAL_TIMEOUT;
+use crate::engines::{DIAL_TIMEOUT, DOWN};
 use crate::error;
 use crate::host::{Caller, OnDialBack};
 use async_trait::async_trait;
 use shoal_api_backend::{Class, ClusterNode, Duplex, Engines, Error, Location, Result};
 use shoal_api_wire::engines::engines_client::EnginesClient;
 use shoal_api_wire::engines::{ConnectRequest, FindNodesRequest, FindTaskRequest, Node};
-use shoal_api_wire::pipe::{Call, Pipe};
+use shoal_api_wire::pipe::{Acceptor, Call, Pipe, Reconnect};
+use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -59,23 +60,39 @@ impl Engines for Swarm {
             http.serve_engine(far, Caller::ThisNode(node.id.clone()));
             return Ok(Box::new(near));
         }
-        let request = ConnectRequest {
-            node_id: node.id.clone(),
-            ..ConnectRequest::default()
-        };
-        let call = async {
-            within(
-                DIAL_TIMEOUT + FIND_TIMEOUT,
-                Call::connect(self.session()?, &request),
-            )
-            .await
-        };
         let failed = |e: Error| Error::new(e.class, format!("could not reach node {}: {e}", node.name));
-        Ok(Box::new(Pipe::new(call.await.map_err(failed)?, &membership.stop)))
+        let call = self.call_engine(&node.id).await.map_err(failed)?;
+        let (swarm, node) = (self.clone(), node.id.clone());
+        let reconnect = move || {
+            let (swarm, node) = (swarm.clone(), node.clone());
+            async move {
+                match swarm.call_engine(&node).await {
+                    Ok(call) => Reconnect::Connected(Box::new(call)),
+                    Err(error) if error.class == Class::Unavailable && error.message != DOWN => {
+                        Reconnect::Later
+                    }
+                    Err(_) => Reconnect::Never,
+                }
+            }
+        };
+        let id = NonZeroU64::new(rand::random()).unwrap_or(NonZeroU64::MIN);
+        Ok(Box::new(Pipe::resumable(call, id, &membership.stop, reconnect)))
     }
 }
 
 impl Swarm {
+    async fn call_engine(&self, node_id: &str) -> Result<Call> {
+        let request = ConnectRequest {
+            node_id: node_id.to_owned(),
+            ..ConnectRequest::default()
+        };
+        within(
+            DIAL_TIMEOUT + FIND_TIMEOUT,
+            Call::connect(self.session()?, &request),
+        )
+        .await
+    }
+
     fn session(&self) -> Result<Channel> {
         let channel = self
             .membership()
@@ -87,6 +104,7 @@ impl Swarm {
 /// What the agent does with a manager's request to dial back. `stop` ends all connections.
 pub(super) fn dial_back(parts: &Inner, stop: CancellationToken) -> OnDialBack {
     let (http, permits) = (parts.http.clone(), Arc::new(Semaphore::new(CONNECTIONS_MAX)));
+    let acceptor = Acceptor::default();
     Arc::new(move |channel, request| {
         let (Some(http), Ok(permit)) = (http.get().cloned(), permits.clone().try_acquire_owned()) else {
             tracing::warn!(
@@ -95,11 +113,14 @@ pub(super) fn dial_back(parts: &Inner, stop: CancellationToken) -> OnDialBack {
             );
             return;
         };
-        let stop = stop.clone();
+        let (stop, acceptor) = (stop.clone(), acceptor.clone());
         tokio::spawn(async move {
-            let pipe = match within(DIAL_TIMEOUT, Call::dial_back(channel, request.ticket)).await {
-                Ok(call) => Pipe::new(call, &stop),
+            let call = match within(DIAL_TIMEOUT, Call::dial_back(channel, request.ticket)).await {
+                Ok(call) => call,
                 Err(error) => return tracing::debug!(%error, "could not dial back"),
+            };
+            let Some(pipe) = acceptor.accept(call, &request.caller, &stop).await else {
+                return;
             };
             let closed = pipe.closed();
             let caller = match request.task_logs {

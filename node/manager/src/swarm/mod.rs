@@ -238,6 +238,23 @@ async fn finish<T>(work: tokio::task::JoinHandle<Result<T>>) -> Result<T> {
 
 #[async_trait]
 impl Forwarding for Swarm {
+    async fn route_log(&self) -> Route {
+        if let Some(membership) = self.membership() {
+            if membership.manager().is_some() {
+                return Route::Local;
+            }
+            let managers = membership
+                .agent()
+                .map(|agent| agent.managers())
+                .unwrap_or_default();
+            let managers = managers.into_iter().map(|m| m.addr).collect();
+            if let Some(pipe) = forward::resumable(&membership.peers, managers, &membership.stop).await {
+                return Route::Remote(Box::new(pipe));
+            }
+        }
+        self.route(false).await
+    }
+
     async fn route(&self, _write: bool) -> Route {
         let Some(membership) = self.membership() else {
             return Route::Refuse(self.no_membership());

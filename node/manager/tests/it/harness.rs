@@ -118,7 +118,7 @@ impl Http for Echo {
         Ok(LogStream { tty: true, frames })
     }
 
-    fn serve(&self, mut connection: Box<dyn Duplex>) {
+    fn serve(&self, mut connection: Box<dyn Duplex>, _: String) {
         let name = self.0.clone();
         tokio::spawn(async move {
             while let Ok(1..) = connection.read(&mut [0]).await {

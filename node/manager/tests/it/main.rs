@@ -15,5 +15,6 @@ mod membership;
 mod networks;
 mod refusals;
 mod removal;
+mod replaced;
 mod services;
 mod storage;
