@@ -1,0 +1,214 @@
+//! Streams between nodes continue when a connection on their way ends, and fail when they cannot.
+
+use crate::across_nodes::{LIMIT, has, name, ok, sh, words};
+use shoal_tests_cluster::{Cluster, IMAGE};
+use shoal_tests_harness::{Host, binary, eventually};
+use std::fs::File;
+use std::io::{Read, Write};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+/// A client that runs in the background.
+struct Client {
+    child: Child,
+    output: PathBuf,
+    description: String,
+}
+
+impl Client {
+    /// Returns once it has printed `ready`.
+    fn start(host: &Host, mut command: Command) -> Client {
+        let output = host.dir().join(format!("{}.out", rand::random::<u64>()));
+        let file = File::create(&output).unwrap();
+        command
+            .stdin(Stdio::null())
+            .stderr(file.try_clone().unwrap())
+            .stdout(file);
+        let client = Client {
+            child: command.spawn().unwrap(),
+            output,
+            description: format!("{command:?}"),
+        };
+        eventually(&client.description, LIMIT, || {
+            client.output().contains("ready").then_some(())
+        });
+        client
+    }
+
+    fn output(&self) -> String {
+        std::fs::read_to_string(&self.output).unwrap()
+    }
+
+    fn status(&mut self) -> Option<i32> {
+        eventually(&self.description, LIMIT, || self.child.try_wait().unwrap()).code()
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+}
+
+/// The same command by the stock CLI and by `shoal`.
+fn both(host: &Host, args: &[&str]) -> [Client; 2] {
+    let mut shoal = host.command(binary("shoal"));
+    shoal.args(["-H", &host.url()]).args(args);
+    [host.docker_command(args), shoal].map(|command| Client::start(host, command))
+}
+
+fn script<'a>(line: &'a str, script: &'a str) -> Vec<&'a str> {
+    [words(line), vec!["sh", "-c", script]].concat()
+}
+
+#[test]
+fn a_stream_that_is_cut_never_ends_with_status_0() {
+    let mut c = Cluster::form(1, 1);
+    let (near, far) = (&c.hosts[0], &c.hosts[1]);
+    let node = name(far);
+    let talk = "while echo ready; do sleep 0.5; done";
+    sh(far, &format!("run -d --name box {IMAGE}"), talk);
+    let mut clients = Vec::new();
+    for line in [
+        format!("exec {node}/box"),
+        format!("exec -t {node}/box"),
+        format!("run --name {node}/ {IMAGE}"),
+    ] {
+        clients.extend(both(near, &script(&line, talk)));
+    }
+    for line in [
+        format!("logs -f {node}/box"),
+        format!("attach --no-stdin {node}/box"),
+    ] {
+        clients.extend(both(near, &words(&line)));
+    }
+    // Too large for the buffers on its way, and not read to its end.
+    sh(far, "exec box", "head -c 40000000 /dev/zero > /large");
+    let downloads = [format!("export {node}/box"), format!("cp {node}/box:/large -")].map(|line| {
+        let mut child = near
+            .docker_command(&words(&line))
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
+        child.stdout.as_mut().unwrap().read_exact(&mut [0; 512]).unwrap();
+        child
+    });
+
+    c.hosts[1].kill();
+    for client in &mut clients {
+        assert_ne!(client.status(), Some(0), "{}", client.description);
+        if client.description.contains("\"exec\"") {
+            has(&client.output(), &format!("lost the connection to node {node}"));
+        }
+    }
+    for download in downloads {
+        assert!(!download.wait_with_output().unwrap().status.success());
+    }
+    c.hosts[1].start();
+}
+
+/// Sends numbered lines through `cat` on another node for as long as `disturb` takes.
+fn survives(c: &mut Cluster, near: usize, far: usize, disturb: impl FnOnce(&mut Cluster)) {
+    let target = format!("{}/box", name(&c.hosts[far]));
+    let until_done = "echo ready; until [ -e /done ]; do sleep 0.2; done; echo last; exit 7";
+    sh(
+        &c.hosts[far],
+        &format!("run -d --name box {IMAGE}"),
+        "echo ready; exec sleep 1000",
+    );
+    let host = &c.hosts[near];
+    let mut execs = both(host, &script(&format!("exec {target}"), until_done));
+    let mut logs = both(host, &["logs", "-f", &target]);
+    let copied = host.dir().join("copied");
+    let mut cat = host.docker_command(&["exec", "-i", &target, "cat"]);
+    let mut cat = cat
+        .stdin(Stdio::piped())
+        .stdout(File::create(&copied).unwrap())
+        .spawn()
+        .unwrap();
+    let mut input = cat.stdin.take().unwrap();
+    let (running, stopped) = std::sync::mpsc::channel::<()>();
+    let writer = std::thread::spawn(move || {
+        let mut sent = Vec::new();
+        while stopped.recv_timeout(Duration::from_millis(10))
+            == Err(std::sync::mpsc::RecvTimeoutError::Timeout)
+        {
+            let line = format!("{:>1000}\n", sent.len());
+            input.write_all(line.as_bytes()).unwrap();
+            sent.extend_from_slice(line.as_bytes());
+        }
+        sent
+    });
+    eventually("bytes come back", LIMIT, || {
+        (copied.metadata().unwrap().len() > 0).then_some(())
+    });
+
+    disturb(c);
+    drop(running);
+    let sent = writer.join().unwrap();
+    assert!(cat.wait().unwrap().success());
+    assert!(
+        std::fs::read(copied).unwrap() == sent,
+        "bytes were lost or repeated"
+    );
+    ok(&c.hosts[far], "exec box touch /done");
+    for exec in &mut execs {
+        assert_eq!(
+            (exec.status(), exec.output().as_str()),
+            (Some(7), "ready\nlast\n")
+        );
+    }
+    ok(&c.hosts[far], "kill box");
+    for log in &mut logs {
+        assert_eq!((log.status(), log.output().as_str()), (Some(0), "ready\n"));
+    }
+}
+
+#[test]
+fn streams_survive_the_restart_of_each_manager() {
+    survives(&mut Cluster::form(3, 2), 3, 4, |c| {
+        for manager in 0..3 {
+            c.hosts[manager].stop();
+            c.hosts[manager].start();
+            c.await_ready(5);
+        }
+    });
+}
+
+#[test]
+fn streams_survive_a_rotation_of_the_root() {
+    survives(&mut Cluster::form(1, 1), 1, 0, |c| {
+        let create = format!("service create -d --no-resolve-image --name web {IMAGE}");
+        sh(
+            &c.hosts[0],
+            &create,
+            "echo ready; until [ -e /done ]; do sleep 0.2; done; echo last; sleep 1000",
+        );
+        let followers = both(&c.hosts[1], &words("service logs -f web"));
+        ok(&c.hosts[0], "swarm ca --rotate -q");
+        // Connections that were made with the old root are closed after 10 s.
+        std::thread::sleep(Duration::from_secs(12));
+        ok(&c.hosts[0], "exec web.1 touch /done");
+        for follower in followers {
+            eventually(&follower.description, LIMIT, || {
+                follower.output().contains("| last").then_some(())
+            });
+        }
+    });
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn mixed_builds_carry_streams_both_ways() {
+    // The earlier build must be one that reaches other nodes' containers.
+    let earlier = crate::mixed_builds::earlier();
+    let mut c = Cluster::form_of_builds(&[earlier, None]);
+    if c.hosts[0].docker(&words("ps --filter node=all")).status.success() {
+        survives(&mut c, 0, 1, |_| {});
+        survives(&mut c, 1, 0, |_| {});
+    } else {
+        has(&c.hosts[1].docker_err(&["top", "host1/box"]), "earlier build");
+    }
+}
