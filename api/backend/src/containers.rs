@@ -18,6 +18,8 @@ pub struct CreateContainer {
     pub request: CreateRequest,
     /// The container of a cluster's task, which comes with its addresses on networks. No client can ask for it.
     pub of_task: bool,
+    /// The image of a task, whatever the name in `request` means on this node.
+    pub image_id: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

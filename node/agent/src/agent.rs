@@ -79,7 +79,8 @@ impl Agent {
             &config.state_dir,
             config.managers,
         ));
-        let peers = Peers::new(config.credentials.clone());
+        let (channel, open_channel) = watch::channel(None);
+        let peers = Peers::new(config.credentials.clone(), open_channel.clone());
         config.executor.set_peers(peers.clone());
         let shared = Arc::new(Shared {
             executor: config.executor,
@@ -93,7 +94,6 @@ impl Agent {
         let renew = Arc::new(Notify::new());
         let leaving = CancellationToken::new();
         let (connected, is_connected) = watch::channel(false);
-        let (channel, open_channel) = watch::channel(None);
         let (removed, is_removed) = watch::channel(None);
         let loops = TaskTracker::new();
         let renewal = Renewal {

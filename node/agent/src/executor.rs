@@ -3,10 +3,11 @@
 use crate::peers::Peers;
 use async_trait::async_trait;
 use bytes::Bytes;
+use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{Config, NodeDescription, Secret, Task, TaskId, Time};
+use shoal_raft_objects::{Config, ImageReport, NodeDescription, Secret, Task, TaskId, Time};
 use tokio::sync::mpsc;
 
 /// Why an act did not succeed.
@@ -99,6 +100,11 @@ pub trait Executor: Send + Sync + 'static {
     /// cluster.
     fn set_peers(&self, peers: Peers) {
         let _ = peers;
+    }
+
+    /// Responds to a manager that resolves the image name of a service.
+    async fn query_image(&self, _query: &ImageQuery) -> ImageReport {
+        ImageReport::default()
     }
 
     /// Fetches the image and creates the container.

@@ -2,18 +2,24 @@
 
 use parking_lot::Mutex;
 use shoal_api_wire::channel;
+use shoal_api_wire::dispatcher::NeededImagesRequest;
+use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
 use shoal_api_wire::images::images_client::ImagesClient;
 use shoal_node_drivers_certs::Credentials;
 use shoal_raft_objects::NodeId;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
 
 /// One that did not answer is not asked again for so long.
 const SHUN: Duration = Duration::from_secs(10);
+/// For a call to a manager, including the wait for a session.
+const MANAGER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A cheap handle; all clones see the same nodes.
 #[derive(Clone)]
@@ -26,6 +32,10 @@ struct Inner {
     /// By the managers' last word, this node among them.
     known: Mutex<BTreeMap<NodeId, String>>,
     managers: Mutex<Vec<NodeId>>,
+    /// False until a manager has sent it.
+    worker_forwarding: AtomicBool,
+    /// The channel of the agent's session. Closed once this node is out of the cluster.
+    session: watch::Receiver<Option<Channel>>,
     channels: Mutex<Channels>,
     shunned: Mutex<HashMap<NodeId, Instant>>,
 }
@@ -38,12 +48,14 @@ struct Channels {
 }
 
 impl Peers {
-    pub(crate) fn new(credentials: Credentials) -> Self {
+    pub(crate) fn new(credentials: Credentials, session: watch::Receiver<Option<Channel>>) -> Self {
         Self {
             inner: Arc::new(Inner {
                 credentials,
                 known: Mutex::default(),
                 managers: Mutex::default(),
+                worker_forwarding: AtomicBool::new(false),
+                session,
                 channels: Mutex::default(),
                 shunned: Mutex::default(),
             }),
@@ -63,6 +75,50 @@ impl Peers {
 
     pub fn is_manager(&self, node: &NodeId) -> bool {
         self.inner.managers.lock().contains(node)
+    }
+
+    pub(crate) fn set_worker_forwarding(&self, on: bool) {
+        self.inner.worker_forwarding.store(on, Ordering::Relaxed);
+    }
+
+    /// Whether the node may change services: it is a manager, or workers forward API calls.
+    pub fn trusts(&self, node: &NodeId) -> bool {
+        self.inner.worker_forwarding.load(Ordering::Relaxed) || self.is_manager(node)
+    }
+
+    /// Those of `images` that the tasks of `node` need; without a node, that the current or previous version of a service has.
+    /// A node that has left its cluster needs none.
+    pub async fn needed_images(
+        &self,
+        images: Vec<String>,
+        node: Option<&NodeId>,
+    ) -> Result<Vec<String>, Status> {
+        let mut session = self.inner.session.clone();
+        let node_id = node.map(NodeId::to_string).unwrap_or_default();
+        let call = async move {
+            let channel = session
+                .wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|open| open.clone());
+            let Some(channel) = channel.filter(|_| session.has_changed().is_ok()) else {
+                return Ok(Vec::new());
+            };
+            let request = NeededImagesRequest { images, node_id };
+            match DispatcherClient::new(channel).needed_images(request).await {
+                Ok(response) => Ok(response.into_inner().images),
+                // A cluster with a manager of an earlier build has no resolved images.
+                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
+                Err(status) => Err(status),
+            }
+        };
+        let response = tokio::time::timeout(MANAGER_TIMEOUT, call).await;
+        response.map_err(|_| Status::failed_precondition("no manager responded"))?
+    }
+
+    /// Includes the nodes that did not respond again. Returns whether there were any.
+    pub fn retry_shunned(&self) -> bool {
+        !std::mem::take(&mut *self.inner.shunned.lock()).is_empty()
     }
 
     /// This node.

@@ -1,6 +1,7 @@
 //! The conversation with a manager, and finding another one when it ends.
 
 mod conversation;
+mod image_query;
 
 use crate::agent::OnDialBack;
 use crate::logs::Logs;
@@ -224,6 +225,7 @@ impl Session {
         let (findings, mut found) = mpsc::channel(EXAMINATIONS);
         let mut conversation = Conversation {
             findings,
+            out: out.downgrade(),
             session: self,
             addr,
             logs: Arc::new(Logs {
@@ -321,6 +323,7 @@ impl Session {
 
     fn welcomed(&self, welcome: &dispatcher::Welcome) {
         let cluster = codec::decode(&welcome.cluster).unwrap_or_default();
+        self.peers.set_worker_forwarding(welcome.worker_forwarding);
         self.managers.set(|known| {
             known.worker_forwarding = welcome.worker_forwarding;
             known.cluster = ClusterView {

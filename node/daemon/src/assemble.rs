@@ -90,6 +90,7 @@ async fn serve_with(
         allowed: AllowList::parse(&config.service_allow).map_err(anyhow::Error::msg)?,
         credential_helpers: shoal_node_tasks::CredentialHelpers::parse(&config.credential_helpers)
             .map_err(anyhow::Error::msg)?,
+        shares_images: config.cluster_access,
         others: Arc::default(),
     });
     let authorization = Authorization::new(Plugins::default(), config.authorization_plugins.clone());

@@ -43,7 +43,8 @@ impl Peers for PeerCaches {
             return Vec::new();
         };
         let trusted = peers.others().into_iter().filter(|node| match self.trust {
-            ClusterCache::All => true,
+            // A step from a worker that may not change services could end up in a service's image.
+            ClusterCache::All => peers.trusts(node),
             ClusterCache::Managers => peers.is_manager(node),
             ClusterCache::Off => false,
         });

@@ -10,6 +10,7 @@ mod builds;
 mod cluster_cache;
 mod config;
 mod host;
+mod image_access;
 mod listen;
 mod logging;
 mod metrics;

@@ -1,9 +1,10 @@
 //! This node's images, as its cluster's other nodes ask for them.
 
+use crate::image_access::ImageAccessRules;
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use shoal_api_wire::images::{
-    MeetRequest, MeetResponse, Piece, ReadRequest, ResolveRequest, ResolveResponse,
+    MeetRequest, MeetResponse, Offer, Piece, ReadRequest, ResolveRequest, ResolveResponse,
 };
 use shoal_node_drivers_images::{Error, Piece as Part};
 use shoal_node_manager::host as asked;
@@ -15,12 +16,17 @@ use tonic::Status;
 
 pub struct OfferedImages {
     runner: Arc<TaskRunner>,
+    access: ImageAccessRules,
     build_cache: Option<Arc<dyn asked::BuildCache>>,
 }
 
 impl OfferedImages {
     pub fn new(runner: Arc<TaskRunner>, build_cache: Option<Arc<dyn asked::BuildCache>>) -> Self {
-        Self { runner, build_cache }
+        Self {
+            access: ImageAccessRules::new(runner.shares_images),
+            runner,
+            build_cache,
+        }
     }
 }
 
@@ -37,6 +43,18 @@ fn status(error: Error) -> Status {
 impl asked::Images for OfferedImages {
     fn knows(&self, node: &NodeId) -> bool {
         self.runner.peers().is_some_and(|peers| peers.knows(node))
+    }
+
+    async fn authorize(
+        &self,
+        caller: &asked::ImageCaller,
+        access: asked::ImageAccess<'_>,
+    ) -> Result<(), Status> {
+        self.access.check(self.runner.peers(), caller, access).await
+    }
+
+    fn offered(&self, caller: &asked::ImageCaller, offer: &Offer) {
+        self.access.grant(self.runner.peers(), caller, offer);
     }
 
     fn build_cache(&self) -> Option<Arc<dyn asked::BuildCache>> {

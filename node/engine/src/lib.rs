@@ -51,7 +51,7 @@ pub use engine::Engine;
 pub use events::Events;
 pub use execs::Execs;
 pub use home::{Error as HomeError, Home};
-pub use images::{Exchange, ImagesService};
+pub use images::{Exchange, ImagesService, ServiceImages};
 pub use logging::check as check_log_options;
 pub use metrics::{ACTIONS, BOUNDS, Histogram, Metrics, Reading};
 pub use networks::{

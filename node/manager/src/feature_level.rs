@@ -3,6 +3,7 @@
 use crate::error;
 use crate::ledger::{Ledger, WriteError};
 use shoal_api_backend::Result;
+use shoal_raft_consensus::State;
 use shoal_raft_objects::{Cluster, FeatureLevel, Node, NodeDescription, Refusal, Role, Write};
 
 /// Nodes that a refusal names.
@@ -59,6 +60,30 @@ pub(crate) async fn require(ledger: &Ledger, scope: Scope, level: FeatureLevel, 
             Err(other) => return Err(other.into()),
         }
     }
+}
+
+/// Like [`require`] for a feature that is left out, not refused, while a node in `scope` lacks `level`. Returns whether it is on.
+pub(crate) async fn enable(
+    ledger: &Ledger,
+    state: &State,
+    scope: Scope,
+    level: FeatureLevel,
+) -> Result<bool> {
+    let role = match scope {
+        Scope::Managers => Role::Manager,
+        Scope::Nodes => Role::Worker,
+    };
+    let mut nodes = state.nodes().iter().filter(|node| scope.includes(node));
+    if nodes.any(|node| node.description.feature_level() < level) {
+        return Ok(false);
+    }
+    if state
+        .cluster()
+        .is_none_or(|cluster| cluster.required_levels.of(role) < level)
+    {
+        require(ledger, scope, level, "this request").await?;
+    }
+    Ok(true)
 }
 
 /// Refuses `role` to a node whose build lacks what the cluster has made use of.

@@ -5,11 +5,11 @@ use futures_util::stream::BoxStream;
 use shoal_api_backend::{Duplex, Error, LogStream, Logs};
 use shoal_api_wire::dispatcher::DialBack;
 use shoal_api_wire::images::{
-    FindStepResponse, MeetRequest, MeetResponse, Piece, ReadRequest, ResolveRequest, ResolveResponse,
+    FindStepResponse, MeetRequest, MeetResponse, Offer, Piece, ReadRequest, ResolveRequest, ResolveResponse,
 };
 use shoal_api_wire::pipe::Pipe;
 use shoal_node_drivers_certs::{Credentials, Files};
-use shoal_raft_objects::{Cluster, NodeDescription, NodeId, Time};
+use shoal_raft_objects::{Cluster, NodeDescription, NodeId, Role, Time};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -81,11 +81,43 @@ pub trait AgentHandle: Send + Sync + 'static {
 /// A blob on its way to another node.
 pub type BlobPieces = BoxStream<'static, Result<Piece, Status>>;
 
+/// A node with a valid certificate of this cluster that calls for images.
+#[derive(Clone, Debug)]
+pub struct ImageCaller {
+    pub node: NodeId,
+    pub role: Role,
+    /// The managers have named it to this node. A worker knows neither revoked certificates nor nodes that serve no images.
+    pub is_member: bool,
+}
+
+/// What a call reads.
+#[derive(Clone, Copy, Debug)]
+pub enum ImageAccess<'a> {
+    /// The description of an image, by name or id.
+    Image(&'a str),
+    /// A blob, by digest.
+    Blob(&'a str),
+    /// The build cache, or which blobs this node has.
+    Any,
+}
+
 /// This node's images, for other nodes of its cluster.
 #[async_trait]
 pub trait Images: Send + Sync + 'static {
     /// Whether the managers have named this node as one of the cluster.
     fn knows(&self, node: &NodeId) -> bool;
+    /// Runs before each of the calls below.
+    async fn authorize(&self, caller: &ImageCaller, _access: ImageAccess<'_>) -> Result<(), Status> {
+        match caller.is_member {
+            true => Ok(()),
+            false => Err(Status::permission_denied(format!(
+                "node {} is not known here as a node of this swarm",
+                caller.node
+            ))),
+        }
+    }
+    /// Runs when `resolve` has found an image for `caller`.
+    fn offered(&self, _caller: &ImageCaller, _offer: &Offer) {}
     async fn resolve(&self, request: ResolveRequest) -> Result<ResolveResponse, Status>;
     async fn meet(&self, caller: &str, request: MeetRequest) -> Result<MeetResponse, Status>;
     /// The blob's pieces; nobody reading any more ends it.

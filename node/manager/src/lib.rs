@@ -25,6 +25,7 @@ mod forward;
 mod hints;
 pub mod host;
 mod ids;
+mod images;
 mod leader;
 mod ledger;
 mod logbroker;

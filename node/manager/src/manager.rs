@@ -33,6 +33,7 @@ pub(crate) struct Manager {
     pub reports: Reports,
     pub broker: Broker,
     pub examiner: Examiner,
+    pub image_queries: crate::images::ImageQueries,
     pub tickets: Tickets,
     pub stop: CancellationToken,
     http: Arc<OnceLock<Arc<dyn Http>>>,
@@ -55,6 +56,7 @@ impl Manager {
         let manager = Arc::new(Self {
             broker: Broker::new(ledger.clone()),
             examiner: Examiner::default(),
+            image_queries: Default::default(),
             tickets: Tickets::default(),
             ledger,
             autolock,

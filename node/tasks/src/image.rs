@@ -5,42 +5,132 @@ use crate::peers::PeerNodes;
 use shoal_api_types::auth::AuthConfig;
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::task::image_name;
-use shoal_node_drivers_images::Reference;
+use shoal_node_drivers_images::{Digest, Pin, Platform, Reference};
 use shoal_node_engine::ImagesService;
-use shoal_raft_objects::{HELD_IMAGES_MAX, Task, held_image};
+use shoal_raft_objects::{
+    HELD_IMAGES_MAX, PlatformImage, ResolvedImage, ServiceImage, TagOrigin, Task, held_image,
+};
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
 
-/// Makes sure that the image is here. What a user has brought here is used as it is: a client that wants "the newest of
-/// this tag" pins the digest in the service (the docker CLI does). What is not here comes from another node, or else from
-/// its registry: with the service's login, and failing that with one from this node's credential helper.
-pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
+/// How long a task waits for the node that has its image, while that node is silent but not marked down.
+const SILENT_NODE_TIMEOUT: Duration = Duration::from_secs(15);
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// Makes sure that the task's image is here. Returns its id if the managers resolved the name; otherwise the name in the spec
+/// now leads to it.
+pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<Option<String>, TaskError> {
     let Some(spec) = &task.spec.container_spec else {
         return Err(TaskError::Fatal("the task has no container specification".into()));
     };
+    let (name, service) = (image_name(&spec.image), task.service_id.as_str());
     let auth = spec.pull_auth.as_deref().and_then(decode);
-    let others = Arc::new(PeerNodes::new(runner.peers()));
-    let name = image_name(&spec.image);
-    let bring = async |auth| {
-        let brought = runner
-            .images
-            .bring(name, auth, others.clone(), task.service_id.as_str());
-        brought.await.map_err(|error| error.to_string())
+    let brought = match task.image.as_deref() {
+        Some(ServiceImage::Resolved(image)) => {
+            bring_resolved(runner, name, image, auth, service).await.map(Some)
+        }
+        Some(ServiceImage::Missing(error)) => Err(error.clone()),
+        Some(ServiceImage::Pending) => Err("the name is not resolved yet".into()),
+        None => {
+            let others = Arc::new(PeerNodes::new(runner.peers()));
+            let bring = |auth| runner.images.bring(name, auth, others.clone(), service);
+            with_logins(runner, name, auth, bring).await.map(|()| None)
+        }
     };
-    let mut brought = bring(auth).await;
-    // Registries refuse an expired login in many ways, some as if the image were missing.
-    if let Err(error) = &brought
-        && let Ok(reference) = Reference::parse(name)
-        && let Some(login) = runner.credential_helpers.login(reference.domain()).await
-    {
-        brought = match login {
-            Ok(login) => bring(Some(login)).await,
-            Err(why) => Err(format!("{error}; {why}")),
-        };
-    }
     brought.map_err(|error| {
-        tracing::warn!(image = %spec.image, %error, "a task's image cannot be had");
+        tracing::warn!(image = %spec.image, %error, "could not get the image of a task");
         TaskError::Fatal(format!("No such image: {}: {error}", spec.image))
     })
+}
+
+async fn bring_resolved(
+    runner: &TaskRunner,
+    name: &str,
+    image: &ResolvedImage,
+    auth: Option<AuthConfig>,
+    service: &str,
+) -> Result<String, String> {
+    let own = for_machine(image, &Platform::machine());
+    let in_registry = own.is_none_or(|own| own.origin != TagOrigin::Built) && !image.digest.is_empty();
+    let parse = |text: &str| Digest::parse(text).map_err(|error| error.to_string());
+    let pin = Pin {
+        name: Reference::parse(name).map_err(|error| error.to_string())?,
+        id: own.map(|own| parse(&own.id)).transpose()?,
+        digest: in_registry.then(|| parse(&image.digest)).transpose()?,
+    };
+    let digits = name.trim_start_matches("sha256:");
+    let is_id = digits.len() >= 12 && pin.id.as_ref().is_some_and(|id| id.hex().starts_with(digits));
+    let tagged_at = own
+        .filter(|_| !in_registry)
+        .map_or(image.digest_at, |own| own.tagged_at);
+    let tagged_at = (!is_id).then_some(tagged_at.0);
+    let others = Arc::new(PeerNodes::new(runner.peers()));
+    let bring = |auth| {
+        runner
+            .images
+            .bring_pinned(&pin, tagged_at, auth, others.clone(), service)
+    };
+    let deadline = Instant::now() + SILENT_NODE_TIMEOUT;
+    loop {
+        let error = match with_logins(runner, name, auth.clone(), &bring).await {
+            Ok(id) => return Ok(id),
+            Err(error) => error,
+        };
+        let Some(own) = own else { return Err(error) };
+        if Instant::now() >= deadline || !runner.peers().is_some_and(|peers| peers.retry_shunned()) {
+            return Err(format!(
+                "{error} (deployed for {}/{} from node {}; `service update --force` resolves the name again)",
+                own.os, own.architecture, own.node_name
+            ));
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// The entry that fits this machine best. Without one, and without a digest to pull, the first: it runs under emulation on a
+/// node that has it.
+fn for_machine<'a>(image: &'a ResolvedImage, machine: &Platform) -> Option<&'a PlatformImage> {
+    let rank = |own: &PlatformImage| match own.architecture.as_str() {
+        "" => Some(u32::MAX),
+        architecture => machine.rank(&Platform::new(&own.os, architecture, &own.variant)),
+    };
+    // A copy for another CPU family is not what this node would pull by the digest.
+    let fits = |own: &&PlatformImage| {
+        own.origin == TagOrigin::Built || image.digest.is_empty() || own.architecture == machine.architecture
+    };
+    let ranked = image
+        .platforms
+        .iter()
+        .filter(fits)
+        .filter_map(|own| Some((rank(own)?, own)));
+    let best = ranked.min_by_key(|(rank, _)| *rank).map(|(_, own)| own);
+    best.or(image.platforms.first().filter(|_| image.digest.is_empty()))
+}
+
+/// Runs `attempt` with the service's login, and failing that with one from this node's credential helper.
+pub(crate) async fn with_logins<T, F>(
+    runner: &TaskRunner,
+    name: &str,
+    auth: Option<AuthConfig>,
+    attempt: impl Fn(Option<AuthConfig>) -> F,
+) -> Result<T, String>
+where
+    F: Future<Output = shoal_api_backend::Result<T>>,
+{
+    let error = match attempt(auth).await {
+        Ok(done) => return Ok(done),
+        Err(error) => error.to_string(),
+    };
+    let Ok(reference) = Reference::parse(name) else {
+        return Err(error);
+    };
+    // Registries refuse an expired login in many ways, some as if the image were missing.
+    match runner.credential_helpers.login(reference.domain()).await {
+        Some(Ok(login)) => attempt(Some(login)).await.map_err(|error| error.to_string()),
+        Some(Err(why)) => Err(format!("{error}; {why}")),
+        None => Err(error),
+    }
 }
 
 /// The images that this node has, for who decides where tasks go: those that were named last, if they are many.
@@ -54,10 +144,38 @@ pub fn held(images: &ImagesService) -> Vec<u64> {
 }
 
 /// `X-Registry-Auth`: JSON in either alphabet of base64, padded or not.
-fn decode(header: &str) -> Option<AuthConfig> {
+pub(crate) fn decode(header: &str) -> Option<AuthConfig> {
     use base64::Engine;
     let bytes = base64::engine::general_purpose::URL_SAFE_NO_PAD
         .decode(header.trim_end_matches('=').replace('+', "-").replace('/', "_"))
         .ok()?;
     serde_json::from_slice(&bytes).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_takes_the_entry_of_its_platform() {
+        let entry = |architecture: &str, origin| PlatformImage {
+            id: architecture.into(),
+            os: "linux".into(),
+            architecture: architecture.into(),
+            origin,
+            ..PlatformImage::default()
+        };
+        let mut image = ResolvedImage {
+            platforms: vec![entry("amd64", TagOrigin::Built), entry("arm", TagOrigin::Cached)],
+            digest: "digest".into(),
+            ..ResolvedImage::default()
+        };
+        let id = |image: &ResolvedImage, architecture| {
+            for_machine(image, &Platform::new("linux", architecture, "")).map(|own| own.id.clone())
+        };
+        assert_eq!(id(&image, "amd64").as_deref(), Some("amd64"));
+        assert_eq!(id(&image, "arm64"), None, "it pulls by the digest");
+        image.digest.clear();
+        assert_eq!(id(&image, "arm64").as_deref(), Some("arm"));
+    }
 }

@@ -10,6 +10,7 @@ mod attachments;
 mod credential_helpers;
 mod health;
 mod image;
+mod image_reports;
 mod listening;
 mod logs;
 mod networks;

@@ -4,7 +4,7 @@
 //! here and every act may be asked for twice.
 
 use crate::attachments::Attachments;
-use crate::{VolumeDrivers, health, image, listening, logs, networks};
+use crate::{VolumeDrivers, health, image, image_reports, listening, logs, networks};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use parking_lot::RwLock;
@@ -15,6 +15,7 @@ use shoal_api_backend::{
 use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::swarm::AllowList;
+use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_agent::{Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, Started, TaskError};
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options};
@@ -22,7 +23,7 @@ use shoal_node_engine::{ImagesService, OverlayNetworks, TaskFiles};
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{NodeDescription, Task, TaskId};
+use shoal_raft_objects::{ImageReport, NodeDescription, Task, TaskId};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -43,6 +44,8 @@ pub struct TaskRunner {
     /// The options of `docker run` that services may use here.
     pub allowed: AllowList,
     pub credential_helpers: crate::CredentialHelpers,
+    /// Other nodes may copy images from this one.
+    pub shares_images: bool,
     /// The other nodes, while this one is in a cluster.
     pub others: Arc<RwLock<Option<Peers>>>,
 }
@@ -164,7 +167,13 @@ impl Executor for TaskRunner {
     }
 
     fn set_peers(&self, peers: Peers) {
+        self.images
+            .keep_for(Arc::new(image_reports::ClusterServices(peers.clone())));
         *self.others.write() = Some(peers);
+    }
+
+    async fn query_image(&self, query: &ImageQuery) -> ImageReport {
+        image_reports::respond(self, query).await
     }
 
     async fn prepare(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError> {
@@ -176,12 +185,13 @@ impl Executor for TaskRunner {
         }
         let networks = networks::of_task(self, task).await?;
         let request = task::request(task, &networks, &hostname()).map_err(fatal)?;
-        image::ensure(self, task).await?;
+        let image_id = image::ensure(self, task).await?;
         let create = CreateContainer {
             name: task.name(),
             platform: None,
             request,
             of_task: true,
+            image_id,
         };
         match self.containers.create(create).await {
             Ok(_) => Ok(()),

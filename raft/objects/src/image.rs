@@ -7,17 +7,22 @@ pub const HELD_IMAGES_MAX: usize = 256;
 /// digest, of an id the id, of another name that name with its tag. Spellings that mean the same give the same number; two
 /// images may share one, at no greater cost than a preference that is not well founded.
 pub fn held_image(name: &str) -> u64 {
+    hash(image_key(name).bytes())
+}
+
+/// One spelling for each meaning: the digest of a name with a digest, an id as it is, any other name short and with its tag.
+pub fn image_key(name: &str) -> String {
     if let Some((_, digest)) = name.rsplit_once('@') {
-        return hash(digest.bytes());
+        return digest.to_owned();
     }
     if name.starts_with("sha256:") {
-        return hash(name.bytes());
+        return name.to_owned();
     }
     let name = name.strip_prefix("docker.io/").unwrap_or(name);
     let name = name.strip_prefix("library/").unwrap_or(name);
     let last = name.rsplit_once('/').map_or(name, |(_, last)| last);
     let tag = if last.contains(':') { "" } else { ":latest" };
-    hash(name.bytes().chain(tag.bytes()))
+    [name, tag].concat()
 }
 
 /// FNV-1a. Nodes of any version must agree on it.

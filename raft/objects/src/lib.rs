@@ -22,6 +22,7 @@ pub mod proposal;
 mod released;
 pub mod secret;
 pub mod service;
+pub mod service_image;
 pub mod task;
 pub mod volume;
 
@@ -30,7 +31,7 @@ pub use feature_level::{FeatureLevel, RequiredLevels};
 pub use id::{
     ClusterId, ConfigId, IdSource, NetworkId, NodeId, RaftId, SecretId, ServiceId, TaskId, VolumeId,
 };
-pub use image::{HELD_IMAGES_MAX, held_image};
+pub use image::{HELD_IMAGES_MAX, held_image, image_key};
 pub use meta::{Annotations, Meta, Now, Time};
 pub use network::{Attachment, Network, NetworkSpec, NodeNetwork, Subnet};
 pub use network_entry::NetworkEntry;
@@ -42,5 +43,6 @@ pub use service::{
     ContainerSpec, Endpoint, EndpointSpec, PortConfig, RestartPolicy, Service, ServiceMode, ServiceSpec,
     TaskSpec, UpdateConfig, UpdateStatus, VirtualIp,
 };
+pub use service_image::{ImageReport, PlatformImage, ResolvedImage, ServiceImage, TagOrigin, image_of};
 pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
 pub use volume::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};

@@ -4,8 +4,10 @@
 
 use crate::id::{NetworkId, ServiceId};
 use crate::meta::{Meta, Time};
+use crate::service_image::ServiceImage;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 pub use shoal_api_types::Empty;
 pub use shoal_api_types::mount::{Driver, Mount};
@@ -72,6 +74,11 @@ pub struct Service {
     /// The same for `previous_spec`: a rollback restores spec and version together, so tasks that still run the
     /// old spec are recognised as clean.
     pub previous_spec_version: Option<u64>,
+    /// What the image name in `spec` was resolved to, and the same for `previous_spec`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<Arc<ServiceImage>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub previous_image: Option<Arc<ServiceImage>>,
     pub endpoint: Endpoint,
     pub update_status: Option<UpdateStatus>,
     /// For jobs: bumped whenever the job is to run again.

@@ -5,6 +5,7 @@ use crate::meta::{Annotations, Meta, Time};
 use crate::network::{Attachment, NodeNetwork};
 use crate::node::GenericResource;
 use crate::service::{PortConfig, TaskSpec};
+use crate::service_image::ServiceImage;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
@@ -127,6 +128,9 @@ pub struct Task {
     pub spec: Arc<TaskSpec>,
     /// `Service::spec_version` that this task was made from.
     pub spec_version: u64,
+    /// `Service::image` when the task was made.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub image: Option<Arc<ServiceImage>>,
     pub status: TaskStatus,
     /// Written by managers only; monotonic like the observed state.
     pub desired: TaskState,

@@ -39,6 +39,11 @@ pub struct Task {
     pub state: String,
 }
 
+/// [`IMAGE`] as the first host saved it. Each import would make another image, and a service runs only one.
+fn image_archive(world: &World) -> String {
+    world.dir().join("image.tar").display().to_string()
+}
+
 impl Cluster {
     /// Hosts 0..managers are managers (host 0 first), the rest workers. Every host has the image.
     pub fn form(managers: usize, workers: usize) -> Cluster {
@@ -90,15 +95,14 @@ impl Cluster {
         }
         for host in &mut hosts {
             host.await_ping();
-            host.docker_ok(&[
-                "import",
-                "--change",
-                "CMD [\"sh\"]",
-                &busybox_tar().display().to_string(),
-                IMAGE,
-            ]);
         }
         let first = &hosts[0];
+        let tar = busybox_tar().display().to_string();
+        first.docker_ok(&["import", "--change", "CMD [\"sh\"]", &tar, IMAGE]);
+        first.docker_ok(&["save", "-o", &image_archive(&world), IMAGE]);
+        for host in &hosts[1..] {
+            host.docker_ok(&["load", "-i", &image_archive(&world)]);
+        }
         let with = |args: &[&str], host: &Host| {
             let more = options(host);
             let more: Vec<&str> = more.iter().map(String::as_str).collect();
@@ -127,6 +131,11 @@ impl Cluster {
         };
         cluster.await_ready(count);
         cluster
+    }
+
+    /// Gives a host that was added later the image that the others have.
+    pub fn load_image(&self, host: &Host) {
+        host.docker_ok(&["load", "-i", &image_archive(&self.world)]);
     }
 
     pub fn await_ready(&self, count: usize) {

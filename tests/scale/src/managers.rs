@@ -62,7 +62,10 @@ pub fn leader(hosts: &[Host]) -> Result<usize> {
 }
 
 pub fn create_service(host: &Host, name: &str, replicas: usize) -> Result<()> {
-    let container = json!({"Image": "web:1.0", "Args": ["serve", "--port", "8080"], "Env": ["LOG=info", "MODE=production"]});
+    // With a digest, as the CLI sends it: simulated agents respond to no query for a tag.
+    let image = format!("web:1.0@sha256:{}", "0".repeat(64));
+    let container =
+        json!({"Image": image, "Args": ["serve", "--port", "8080"], "Env": ["LOG=info", "MODE=production"]});
     let spec = json!({"Name": name, "Mode": {"Replicated": {"Replicas": replicas}}, "TaskTemplate": {"ContainerSpec": container}});
     call(host, "POST", "/services/create", Some(&spec)).map(drop)
 }

@@ -111,6 +111,7 @@ async fn create(
         platform,
         request,
         of_task: false,
+        image_id: None,
     };
     let name = params.get("name");
     let mut created = match (remote, name.trim_start_matches('/').split_once('/')) {

@@ -1,5 +1,6 @@
 //! `GET /services/{id}/explain`, which Docker does not have.
 
+use super::ResolvedImage;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -10,6 +11,9 @@ pub struct ServiceExplanation {
     pub running: u64,
     /// The message of the last update; empty if there was none.
     pub update: String,
+    /// The image as the spec names it, and what that was resolved to.
+    pub image: String,
+    pub resolved_image: Vec<ResolvedImage>,
     pub waiting: Vec<WaitingReplica>,
     /// Every node, by name.
     pub nodes: Vec<NodeVerdict>,

@@ -36,7 +36,8 @@ pub use service::{
     UpdateStatus, VirtualIp,
 };
 pub use task::{
-    ContainerStatus, NetworkAttachment, PortStatus, SwarmNetwork, Task, TaskStatus, VolumeAttachment,
+    ContainerStatus, NetworkAttachment, PortStatus, ResolvedImage, SwarmNetwork, Task, TaskStatus,
+    VolumeAttachment,
 };
 pub use task_spec::{
     Limit, NetworkAttachmentConfig, NetworkAttachmentSpec, Placement, PlacementPreference,

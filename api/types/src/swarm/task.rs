@@ -34,6 +34,29 @@ pub struct Task {
     #[serde(skip_serializing_if = "empty")]
     pub job_iteration: Option<Version>,
     pub volumes: Slice<VolumeAttachment>,
+    /// Not in Docker.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub resolved_image: Vec<ResolvedImage>,
+}
+
+/// An image that a version of a service runs, and where it came from.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ResolvedImage {
+    /// An image id, or a digest in the registry; empty while there is none.
+    #[serde(skip_serializing_if = "empty")]
+    pub image: String,
+    /// Empty for a digest, which covers the platforms that have no entry of their own.
+    #[serde(skip_serializing_if = "empty")]
+    pub platform: String,
+    /// `spec`, `node`, `registry`, `cache`, `pending`, `missing` or `unpinned`.
+    pub origin: String,
+    /// The node's name, for `node` and `cache`.
+    #[serde(skip_serializing_if = "empty")]
+    pub node: String,
+    /// The registry's error, or what the resolution waits for.
+    #[serde(skip_serializing_if = "empty")]
+    pub detail: String,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

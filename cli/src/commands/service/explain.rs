@@ -55,6 +55,13 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
         found.running,
         found.waiting.len()
     );
+    for image in &found.resolved_image {
+        out += &format!(
+            "image {}: {}\n",
+            found.image,
+            super::image_origin::describe(image, true)
+        );
+    }
     if !found.update.is_empty() {
         out += &format!("{}\n", found.update);
     }

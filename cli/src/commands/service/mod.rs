@@ -2,6 +2,7 @@
 
 mod converge;
 mod explain;
+mod image_origin;
 mod ls;
 mod options;
 mod references;

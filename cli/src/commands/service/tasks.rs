@@ -78,6 +78,7 @@ pub async fn print(s: &Session, m: &ArgMatches, wanted: &[String]) -> Result<u8>
         rows.push(json!({
             "ID": if whole { id.to_owned() } else { short_id(id) }, "Name": shown,
             "Image": t["Spec"]["ContainerSpec"]["Image"].as_str().unwrap_or_default().split('@').next().unwrap_or_default(),
+            "ResolvedImage": super::image_origin::of_task(t, whole),
             "Node": nodes.get(node).map_or(node, String::as_str),
             "DesiredState": lower_title(t["DesiredState"].as_str().unwrap_or_default()),
             "CurrentState": format!("{} {} ago", lower_title(status["State"].as_str().unwrap_or_default()), since_now(status["Timestamp"].as_str().unwrap_or_default()).to_lowercase()),
@@ -94,6 +95,7 @@ pub async fn print(s: &Session, m: &ArgMatches, wanted: &[String]) -> Result<u8>
         Column("CURRENT STATE", "CurrentState"),
         Column("ERROR", "Error"),
         Column("PORTS", "Ports"),
+        Column("RESOLVED IMAGE", "ResolvedImage"),
     ];
     Listing {
         columns,

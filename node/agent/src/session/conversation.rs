@@ -20,6 +20,8 @@ pub(super) struct Conversation<'a> {
     pub entries: Changed,
     /// What was found when a manager asked.
     pub findings: mpsc::Sender<Findings>,
+    /// Weak, so that a response that is under way does not keep the session open.
+    pub out: mpsc::WeakSender<dispatcher::FromAgent>,
 }
 
 impl Conversation<'_> {
@@ -56,6 +58,9 @@ impl Conversation<'_> {
             Some(from_manager::Message::LogStart(start)) => self.logs.start(start),
             Some(from_manager::Message::LogStop(stop)) => self.logs.stop(&stop.subscription),
             Some(from_manager::Message::Examine(examine)) => self.examine(examine.question),
+            Some(from_manager::Message::ImageQuery(query)) => {
+                super::image_query::respond(session.shared.executor.clone(), query, self.out.clone());
+            }
             Some(from_manager::Message::Peers(list)) => {
                 let peers = list.peers.into_iter().map(|p| (p.node_id.into(), p.addr));
                 session.peers.set(peers.collect());

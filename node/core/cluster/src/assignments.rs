@@ -100,8 +100,8 @@ fn tasks_of_node(view: &State, node: &NodeId) -> Set {
                 set.configs.extend(view.config(&id).map(|c| (id, c.clone())));
             }
         }
-        set.tasks
-            .insert(task.id.clone(), with_log_driver(view, held_back(task)));
+        let sent = crate::images::for_agent(view, with_log_driver(view, held_back(task)));
+        set.tasks.insert(task.id.clone(), sent);
     }
     set
 }

@@ -9,7 +9,7 @@ use crate::scheduler::volumes::{self, Affinity};
 use crate::secret_versions::{Versioned, successor};
 use crate::{allocator, task};
 use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
-use shoal_raft_objects::{Config, Secret, Service, Task, TaskState};
+use shoal_raft_objects::{Config, Secret, Service, Task, TaskState, image_of};
 use shoal_raft_store::State;
 
 pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
@@ -26,6 +26,8 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
             .as_ref()
             .map(|status| status.message.clone())
             .unwrap_or_default(),
+        image: image_of(&service.spec.task_template).to_owned(),
+        resolved_image: crate::images::describe(&service.spec.task_template, service.image.as_deref()),
         waiting: slots.iter().filter_map(|slot| waiting(state, slot)).collect(),
         nodes: verdicts(state, service),
         notes,

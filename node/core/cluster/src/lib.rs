@@ -19,6 +19,7 @@ pub mod defaults;
 mod draft;
 mod enforcer;
 mod explain;
+pub mod images;
 pub mod liveness;
 pub mod manager_count;
 mod memory;

@@ -60,6 +60,7 @@ pub(crate) fn new(service: &Service, slot: u64, node: NodeId, wall: Time, ids: &
         node_id: node,
         spec: service.spec.task_template.clone().into(),
         spec_version: service.spec_version,
+        image: service.image.clone(),
         desired: if job {
             TaskState::Complete
         } else {

@@ -1,5 +1,8 @@
 //! Where a task's image, and each blob of it, is taken from: this node, other nodes of the cluster, the registry.
 //!
+//! The managers resolve the tag of a service once (`core/cluster::images`), and nodes then ask for a digest or an id. The rule for
+//! tags below is for versions that earlier builds deployed.
+//!
 //! A name with a digest is the same wherever it comes from. One without is what its node's user made it: an image that was
 //! built, loaded, committed, tagged or pulled here by hand is used as it is, as Docker does. What is here only because it
 //! was copied from another node for an earlier task follows the cluster: of all that nodes have under the name, the image

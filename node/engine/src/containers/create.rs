@@ -44,6 +44,7 @@ impl Containers {
             platform,
             request,
             of_task,
+            image_id,
         } = request;
         let id = ids::new();
         let name = match name.as_str() {
@@ -54,7 +55,10 @@ impl Containers {
                 given.to_string()
             }
         };
-        let done = self.creator.create(&id, &name, platform, request, of_task).await;
+        let done = self
+            .creator
+            .create(&id, &name, platform, request, of_task, image_id)
+            .await;
         if done.is_err() {
             self.registry.release(&name, &id);
         }
@@ -70,6 +74,7 @@ impl Creator {
         platform: Option<OciPlatform>,
         request: CreateRequest,
         of_task: bool,
+        image_id: Option<String>,
     ) -> Result<CreateResponse> {
         let CreateRequest {
             config,
@@ -81,7 +86,8 @@ impl Creator {
         if config.image.is_empty() {
             return Err(invalid("config cannot be empty in order to create a container"));
         }
-        let image = crate::images::find_for(&self.images, &config.image, platform.as_ref())?;
+        let image = image_id.as_ref().unwrap_or(&config.image);
+        let image = crate::images::find_for(&self.images, image, platform.as_ref())?;
         if platform.is_none() {
             warnings.extend(crate::images::foreign(&image));
         }

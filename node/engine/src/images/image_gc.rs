@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use shoal_node_core_host::image_gc::{Disk, Held, Policy, doomed};
 use shoal_node_drivers_images::StoredImage;
 use shoal_node_os::file::replace_unsynced;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -143,14 +143,18 @@ impl ImagesService {
             clock::now().0 / 1_000_000_000,
         );
         self.releases.sweep(&stored);
-        let gone: Vec<_> = {
+        let choose = |needed: &HashSet<String>| -> Vec<(String, &str)> {
             let mut known = self.releases.known.lock();
             for user in &in_use {
                 known.seen.insert(user.image.clone(), now);
             }
             let held: Vec<Held> = stored
                 .iter()
-                .map(|image| held(image, &known, |id| in_use.iter().any(|user| user.image == id)))
+                .map(|image| {
+                    held(image, &known, |id| {
+                        needed.contains(id) || in_use.iter().any(|user| user.image == id)
+                    })
+                })
                 .collect();
             let disk = Disk {
                 total: space.total,
@@ -158,6 +162,14 @@ impl ImagesService {
             };
             let gone = doomed(policy, disk, now, &held).into_iter();
             gone.map(|(id, why)| (id.to_owned(), why.as_str())).collect()
+        };
+        // A manager is asked only when something would be removed.
+        if choose(&HashSet::new()).is_empty() {
+            return;
+        }
+        let gone = match self.needed_by_services().await {
+            Ok(needed) => choose(&needed),
+            Err(error) => return tracing::warn!(%error, "could not remove unused images"),
         };
         for (id, why) in gone {
             // A container may have come since.

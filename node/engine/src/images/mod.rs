@@ -7,6 +7,7 @@ mod image_gc;
 mod manifests;
 mod prune;
 mod registries;
+mod services;
 mod streams;
 mod verbs;
 
@@ -20,6 +21,7 @@ use std::sync::Arc;
 pub use driver::{Exchange, Images as Store};
 pub(crate) use image_gc::Collecting;
 pub use manifests::manifest;
+pub use services::ServiceImages;
 
 /// The verbs. Cheap to clone.
 #[derive(Clone)]
@@ -29,6 +31,7 @@ pub struct ImagesService {
     events: Events,
     exchange: Arc<Exchange>,
     releases: Arc<image_gc::Releases>,
+    services: Arc<parking_lot::RwLock<Option<Arc<dyn ServiceImages>>>>,
 }
 
 impl ImagesService {
@@ -40,6 +43,7 @@ impl ImagesService {
     ) -> Self {
         ImagesService {
             releases: Arc::new(image_gc::Releases::open(data_root)),
+            services: Arc::default(),
             exchange: Exchange::new(store.clone()),
             store,
             registry,

@@ -1,4 +1,4 @@
-//! `docker image prune`: what no container needs, images and names.
+//! `docker image prune`: what no container and no service needs, images and names.
 
 use super::ImagesService;
 use super::filters::excluded;
@@ -18,10 +18,17 @@ impl ImagesService {
         let until = crate::containers::until(filters)?.unwrap_or_else(clock::now).0 / 1_000_000_000;
         let mut items: Vec<ImageDeleteItem> = Vec::new();
         let before = self.store.layers_size();
+        let mut needed = None;
         for image in self.store.list() {
             let label = |key: &str| image.config.config.labels.get(key).map(String::as_str);
             let wanted = (image.repo_tags.is_empty() || !only_untagged) && image.created_unix <= until;
             if !wanted || excluded(filters, label) || !filters.matches_labels("label", label) {
+                continue;
+            }
+            if needed.is_none() {
+                needed = Some(self.needed_by_services().await?);
+            }
+            if needed.as_ref().is_some_and(|needed| needed.contains(&image.id)) {
                 continue;
             }
             let in_use = self.in_use();

@@ -118,6 +118,7 @@ impl Lab {
                     platform: None,
                     request,
                     of_task: false,
+                    image_id: None,
                 })
                 .await?
                 .id;
@@ -140,6 +141,7 @@ impl Lab {
                     platform: None,
                     request,
                     of_task: false,
+                    image_id: None,
                 })
                 .await?
                 .id)

@@ -5,6 +5,7 @@ use super::{Control, known_filters, label, only};
 use crate::error;
 use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
+use crate::images::deploy;
 use crate::ledger::Ledger;
 use async_trait::async_trait;
 use shoal_api_backend::{Error, Result, Services, UpdateService};
@@ -51,7 +52,7 @@ impl Services for Control {
         }
         let id = ServiceId::draw(&mut Ids);
         let decide = |state| self.creation(state, &id, spec.clone());
-        self.manager.ledger.decide_and_write(decide).await?;
+        deploy::write_service(&self.manager, decide).await?;
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
             warnings: Slice::nil(),
@@ -65,7 +66,7 @@ impl Services for Control {
         spec: api::ServiceSpec,
     ) -> Result<api::ServiceUpdateResponse> {
         let decide = |state| self.change(state, id, &options, spec.clone());
-        self.manager.ledger.decide_and_write(decide).await?;
+        deploy::write_service(&self.manager, decide).await?;
         Ok(api::ServiceUpdateResponse {
             warnings: Slice::nil(),
         })
@@ -96,6 +97,7 @@ impl Control {
         let service = Service {
             id: id.clone(),
             endpoint: endpoint(&state, id, &spec, &Default::default())?,
+            image: deploy::unresolved(&self.manager.ledger, &state, &spec).await?,
             spec,
             ..Default::default()
         };
@@ -125,6 +127,11 @@ impl Control {
                 validate::change(&service, &spec)
                     .map_err(|e| error::rpc(shoal_api_backend::Class::NotImplemented, "Unimplemented", e))?;
                 convert::carry_over(&service.spec, &mut spec);
+                // Before `runs_anew`, whose new run of a job is no redeploy that a user forced.
+                changed.image = match service.is_redeployed_by(&spec) {
+                    true => deploy::unresolved(&self.manager.ledger, &state, &spec).await?,
+                    false => deploy::carried_over(&service.image),
+                };
                 runs_anew(&service.spec, &mut spec);
                 // After this write the leader would take an earlier version for the user's choice.
                 secret_versions::adopt_new_versions(&state, &service, &mut spec.task_template);
@@ -141,6 +148,8 @@ impl Control {
                 })?;
                 validate::references(&state, &changed.spec.task_template)
                     .map_err(|e| invalid_argument(&e.to_string()))?;
+                changed.image =
+                    deploy::carried_over(&service.image_after(&changed.spec, service.previous_image.clone()));
                 // A job has no rolling update that would ever complete the rollback.
                 changed.update_status = (!is_job(&changed.spec)).then(|| UpdateStatus {
                     state: UpdateState::RollbackStarted,

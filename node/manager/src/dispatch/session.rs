@@ -197,6 +197,9 @@ impl Session {
                 self.tell_acknowledged();
             }
             Some(from_agent::Message::Findings(findings)) => self.manager.examiner.found(&node, findings),
+            Some(from_agent::Message::ImageResponse(response)) => {
+                self.manager.image_queries.received(&node, response)
+            }
             Some(from_agent::Message::Goodbye(_)) => self.manager.heartbeats.left(&node),
             Some(from_agent::Message::Hello(_)) | None => {}
         }

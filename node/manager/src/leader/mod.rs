@@ -27,6 +27,7 @@ pub(crate) async fn run(manager: Arc<Manager>) {
             tokio::join!(
                 decide::run(&manager, over.clone()),
                 addresses::run(&manager, over.clone()),
+                crate::images::background::run(&manager, over.clone()),
                 roles::run(&manager, over.clone()),
                 peer_health::run(&manager, over.clone())
             );

@@ -6,8 +6,9 @@ use crate::dispatch::session;
 use shoal_api_wire::dispatcher::dispatcher_server::Dispatcher;
 use shoal_api_wire::dispatcher::{
     AttachRequest, AttachResponse, DetachRequest, DetachResponse, FindRequest, FindResponse, FromAgent,
-    FromManager,
+    FromManager, NeededImagesRequest, NeededImagesResponse,
 };
+use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_raft_objects::{AttachedContainer, codec};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -35,6 +36,24 @@ impl Dispatcher for Service {
         let (out, messages) = mpsc::channel(QUEUE);
         tokio::spawn(session::run(manager, caller, addr, request.into_inner(), out));
         Ok(Response::new(ReceiverStream::new(messages)))
+    }
+
+    async fn needed_images(
+        &self,
+        request: Request<NeededImagesRequest>,
+    ) -> Result<Response<NeededImagesResponse>, Status> {
+        let (_, manager) = self.0.known_caller(request.extensions()).await?;
+        let request = request.into_inner();
+        let needed = |state| match request.node_id.as_str() {
+            "" => needed_by_services(&state, &request.images),
+            node => needed_by_node(&state, &node.into(), &request.images),
+        };
+        let mut images = needed(manager.ledger.state());
+        // "Not needed" is only true of the current state.
+        if images.len() < request.images.len() {
+            images = needed(manager.ledger.current().await.map_err(to_status)?);
+        }
+        Ok(Response::new(NeededImagesResponse { images }))
     }
 
     async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindResponse>, Status> {

@@ -1,7 +1,7 @@
 //! This node's images for other nodes of its cluster: who calls is checked here, the rest is the engine's.
 
 use super::ServerState;
-use crate::host::{BlobPieces, BuildCache};
+use crate::host::{BlobPieces, BuildCache, ImageAccess, ImageCaller};
 use crate::manager::Manager;
 use shoal_api_wire::images::images_server::{Images, ImagesServer};
 use shoal_api_wire::images::{
@@ -70,35 +70,49 @@ impl tower::Service<http::Request<Body>> for ImagesEndpoint {
 #[derive(Clone)]
 pub struct Service(Arc<ServerState>);
 
+type HostImages = Arc<dyn crate::host::Images>;
+
 impl Service {
-    /// Any node of the cluster may ask. A worker does not know which certificates were revoked: it answers those nodes
-    /// that the managers have named to it, and a node that was removed is not among them.
-    fn allowed(&self, extensions: &Extensions) -> Result<(Arc<dyn crate::host::Images>, String), Status> {
-        let caller = self.0.caller(extensions)?.node;
+    fn caller(&self, extensions: &Extensions) -> Result<(HostImages, ImageCaller), Status> {
+        let identity = self.0.caller(extensions)?;
         let images = self
             .0
             .images
             .clone()
             .ok_or_else(|| Status::unimplemented("this node has no images to offer"))?;
-        let is_listed = |manager: Arc<Manager>| manager.ledger.state().node(&caller).is_some();
-        match images.knows(&caller) || self.0.manager().is_ok_and(is_listed) {
-            true => Ok((images, caller.to_string())),
-            false => Err(Status::permission_denied(format!(
-                "node {caller} is not known here as a node of this swarm"
-            ))),
-        }
+        let is_listed = |manager: Arc<Manager>| manager.ledger.state().node(&identity.node).is_some();
+        let caller = ImageCaller {
+            is_member: images.knows(&identity.node) || self.0.manager().is_ok_and(is_listed),
+            node: identity.node,
+            role: identity.role,
+        };
+        Ok((images, caller))
     }
 
-    fn build_cache(&self, extensions: &Extensions) -> Result<Arc<dyn BuildCache>, Status> {
-        let (images, _) = self.allowed(extensions)?;
+    async fn allowed(
+        &self,
+        extensions: &Extensions,
+        access: ImageAccess<'_>,
+    ) -> Result<(HostImages, ImageCaller), Status> {
+        let (images, caller) = self.caller(extensions)?;
+        images.authorize(&caller, access).await?;
+        Ok((images, caller))
+    }
+
+    async fn build_cache(&self, extensions: &Extensions) -> Result<Arc<dyn BuildCache>, Status> {
+        let (images, _) = self.allowed(extensions, ImageAccess::Any).await?;
         images
             .build_cache()
             .ok_or_else(|| Status::unimplemented("this node does not share its build cache"))
     }
 
     async fn blob(&self, request: Request<Body>) -> Result<BlobPieces, Status> {
-        let (images, _) = self.allowed(request.extensions())?;
-        images.read(pieces::request(request.into_inner()).await?).await
+        let (images, caller) = self.caller(request.extensions())?;
+        let request = pieces::request(request.into_inner()).await?;
+        images
+            .authorize(&caller, ImageAccess::Blob(&request.digest))
+            .await?;
+        images.read(request).await
     }
 }
 
@@ -108,20 +122,26 @@ impl Images for Service {
     type ReadCacheMountStream = BlobPieces;
 
     async fn resolve(&self, request: Request<ResolveRequest>) -> Result<Response<ResolveResponse>, Status> {
-        let (images, _) = self.allowed(request.extensions())?;
-        images.resolve(request.into_inner()).await.map(Response::new)
+        let access = ImageAccess::Image(&request.get_ref().name);
+        let (images, caller) = self.allowed(request.extensions(), access).await?;
+        let response = images.resolve(request.into_inner()).await?;
+        if let Some(offer) = &response.offer {
+            images.offered(&caller, offer);
+        }
+        Ok(Response::new(response))
     }
 
     async fn meet(&self, request: Request<MeetRequest>) -> Result<Response<MeetResponse>, Status> {
-        let (images, caller) = self.allowed(request.extensions())?;
+        let (images, caller) = self.allowed(request.extensions(), ImageAccess::Any).await?;
         images
-            .meet(&caller, request.into_inner())
+            .meet(caller.node.as_str(), request.into_inner())
             .await
             .map(Response::new)
     }
 
     async fn read(&self, request: Request<ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let (images, _) = self.allowed(request.extensions())?;
+        let access = ImageAccess::Blob(&request.get_ref().digest);
+        let (images, _) = self.allowed(request.extensions(), access).await?;
         images.read(request.into_inner()).await.map(Response::new)
     }
 
@@ -129,7 +149,7 @@ impl Images for Service {
         &self,
         request: Request<FindStepRequest>,
     ) -> Result<Response<FindStepResponse>, Status> {
-        let cache = self.build_cache(request.extensions())?;
+        let cache = self.build_cache(request.extensions()).await?;
         Ok(Response::new(cache.find_step(&request.get_ref().key)))
     }
 
@@ -137,7 +157,7 @@ impl Images for Service {
         &self,
         request: Request<CacheMountRequest>,
     ) -> Result<Response<FindCacheMountResponse>, Status> {
-        let cache = self.build_cache(request.extensions())?;
+        let cache = self.build_cache(request.extensions()).await?;
         let found = cache.has_mount(&request.get_ref().name);
         Ok(Response::new(FindCacheMountResponse { found }))
     }
@@ -146,7 +166,7 @@ impl Images for Service {
         &self,
         request: Request<CacheMountRequest>,
     ) -> Result<Response<BlobPieces>, Status> {
-        let cache = self.build_cache(request.extensions())?;
+        let cache = self.build_cache(request.extensions()).await?;
         cache.read_mount(&request.get_ref().name).map(Response::new)
     }
 }

@@ -9,7 +9,7 @@ use shoal_api_wire::membership::membership_server::Membership;
 use shoal_api_wire::membership::{
     ExamineRequest, ExamineResponse, HeardRequest, HeardResponse, JoinRequest, JoinResponse, LeaveRequest,
     LeaveResponse, LocateRequest, LocateResponse, Member, PokeRequest, PokeResponse, ProbeRequest,
-    ProbeResponse, ProposeRequest, ProposeResponse,
+    ProbeResponse, ProposeRequest, ProposeResponse, QueryImageRequest, QueryImageResponse,
 };
 use shoal_api_wire::removed;
 use shoal_raft_consensus::ProposeError;
@@ -26,6 +26,16 @@ impl Membership for Service {
         let manager = self.0.manager()?;
         let nodes = manager.examiner.ask(&manager.sessions).await;
         Ok(Response::new(ExamineResponse { nodes }))
+    }
+
+    async fn query_image(
+        &self,
+        request: Request<QueryImageRequest>,
+    ) -> Result<Response<QueryImageResponse>, Status> {
+        self.0.manager_caller(request.extensions())?;
+        let manager = self.0.manager()?;
+        let reports = crate::images::query_own_sessions(&manager, request.get_ref()).await;
+        Ok(Response::new(QueryImageResponse { reports }))
     }
 
     async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {

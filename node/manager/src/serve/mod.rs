@@ -10,7 +10,7 @@
 //! | Logs       | –                   | Publish                    | all     |
 //! | Membership | –                   | Locate                     | all     |
 //! | Raft       | –                   | –                          | all     |
-//! | Images     | –                   | all                        | all     |
+//! | Images     | –                   | as the host authorizes     | same    |
 //!
 //! An expired certificate is good for Renew alone, unless it is a manager's last one (`authority/expiry`).
 //!

@@ -55,6 +55,12 @@ impl Transport for PeerNodes {
         others.into_iter().map(|node| node.to_string()).collect()
     }
 
+    fn trusts(&self, node: &str) -> bool {
+        self.peers
+            .as_ref()
+            .is_some_and(|peers| peers.trusts(&node.into()))
+    }
+
     fn resolve<'a>(&'a self, node: &'a str, name: &'a str) -> BoxFuture<'a, Result<Option<Offer>>> {
         async move {
             let node = NodeId::from(node);

@@ -33,14 +33,21 @@ pub fn updated(old: &Service, new: &mut Service, at: At) {
 /// clean. The status of an earlier update does not apply to the new spec, except that a rollback says it is one.
 pub fn respecified(row: &mut Service, wanted: &Service, at: At) {
     let spec = wanted.spec.clone();
+    let image = row.image_after(&spec, wanted.image.clone());
+    // The previous spec is a new version if its name has been resolved to another image since.
+    let same_image = match (&row.previous_image, &image) {
+        (Some(previous), Some(image)) => previous.same_content(image),
+        (previous, image) => previous == image,
+    };
     let spec_version = match (&row.previous_spec, row.previous_spec_version) {
-        (Some(previous), Some(version)) if *previous == spec => version,
+        (Some(previous), Some(version)) if *previous == spec && same_image => version,
         _ if row.spec == spec => row.spec_version,
         _ => at.index,
     };
     let runs_again = row.spec.task_template.force_update != spec.task_template.force_update;
     row.previous_spec_version = Some(row.spec_version);
     row.previous_spec = Some(std::mem::replace(&mut row.spec, spec));
+    row.previous_image = std::mem::replace(&mut row.image, image);
     row.spec_version = spec_version;
     row.update_status = wanted.update_status.clone().filter(|status| {
         status.state == UpdateState::RollbackStarted && row.update_status != wanted.update_status

@@ -3,7 +3,7 @@
 use crate::mesh::{exec, get, servers, vip};
 use crate::recovery::await_managers;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, binary, busybox_tar, eventually, run, run_ok};
+use shoal_tests_harness::{Host, binary, eventually, run, run_ok};
 use std::fs;
 use std::time::{Duration, Instant};
 
@@ -61,7 +61,7 @@ fn a_backup_runs_its_services_on_three_new_hosts() {
         c.hosts.push(host);
     }
     let (old, first) = (&c.hosts[0], &c.hosts[1]);
-    first.docker_ok(&["import", busybox_tar().to_str().unwrap(), IMAGE]);
+    c.load_image(first);
     for (host, args, why) in [
         (first, "other -i backup", "wrong key"),
         (first, "password -i backup", "invalid backup key"),

@@ -14,6 +14,9 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     if task.ports != allocator::ports_of(service) {
         return true;
     }
+    if crate::images::differs(service.image.as_deref(), task.image.as_deref()) {
+        return true;
+    }
     let wanted = &service.spec.task_template;
     if *wanted == *task.spec {
         return false;

@@ -75,6 +75,10 @@ pub(crate) fn reconcile(
         return wake_at;
     };
     let mut wake_at = enforcer::abandon(draft, id);
+    // No task is made, or stopped for another, before it is known which image the new one would run.
+    if service.is_image_pending() {
+        return wake_at;
+    }
     let mut scene = Scene { draft, running, ids };
     let at = match service.spec.mode.kind() {
         ModeKind::Replicated { replicas } => replicated::reconcile(&mut scene, &service, replicas),

@@ -174,12 +174,8 @@ fn candidate(state: &State, memory: &Memory, service: &ServiceId, task: &Task, n
         of_service: load.of_service(service),
         missing_volumes: volumes::missing(state, task, node),
         total: load.total(),
-        lacks_image: image(task).is_some_and(|image| !node.holds_image(image)),
+        lacks_image: !crate::images::is_held(task, node),
     }
-}
-
-fn image(task: &Task) -> Option<&str> {
-    Some(&task.spec.container_spec.as_ref()?.image)
 }
 
 fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) {

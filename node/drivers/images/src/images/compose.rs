@@ -50,7 +50,7 @@ pub(crate) fn compose(store: &ImageStore, lease: &mut Lease, made: Composition) 
     };
     let names = Names {
         names: made.names.into_iter().map(Reference::or_latest).collect(),
-        index: None,
+        ..Names::default()
     };
     let id = record.id.clone();
     store.commit(record, raw, &names)?;

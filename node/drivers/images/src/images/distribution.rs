@@ -19,6 +19,22 @@ pub struct Distribution {
 }
 
 impl Images {
+    /// The digest of what a pull of the tag would fetch now. Like a pull, it tries the mirrors first.
+    pub async fn current_digest(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<Digest> {
+        let name = name.clone().or_latest();
+        let tag = name.tag().unwrap_or_default();
+        let (registries, endpoints) = self.endpoints();
+        for mirror in registries.mirrors.iter().filter(|_| name.domain() == "docker.io") {
+            if let Ok(session) = Session::mirror(&name, mirror, &registries, &endpoints).await
+                && let Ok((text, _)) = session.manifest(tag).await
+            {
+                return Ok(Digest::of(&text));
+            }
+        }
+        let session = Session::open(&name, Access::Pull, auth, &registries, &endpoints).await?;
+        Ok(Digest::of(&session.manifest(tag).await?.0))
+    }
+
     /// Asks the registry itself, not its mirrors: the answer pins services.
     pub async fn distribution(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<Distribution> {
         let name = name.clone().or_latest();

@@ -18,6 +18,7 @@ mod load;
 mod login;
 mod lookup;
 pub(crate) mod manifests;
+pub(crate) mod origin;
 pub(crate) mod peers;
 mod pull;
 mod push;
@@ -45,6 +46,8 @@ use crate::images::peers::SharedPull;
 use crate::registry::{Endpoints, RegistryConfig};
 use crate::spec::digest::Digest;
 use crate::store::FaultHook;
+
+pub use image_store::records::Origin;
 
 /// A cheap handle on the images of one data root.
 #[derive(Debug, Clone)]

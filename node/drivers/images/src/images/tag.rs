@@ -27,6 +27,7 @@ impl Images {
             let names = Names {
                 names: vec![name],
                 index,
+                ..Names::default()
             };
             store.name(&found.id, &names).map(drop)
         })

@@ -44,6 +44,10 @@ pub fn task(state: &State, task: &Task) -> api::Task {
         },
         job_iteration: task.job_iteration.map(|index| api::Version { index }),
         volumes: Default::default(),
+        resolved_image: match task.attached {
+            Some(_) => Vec::new(),
+            None => shoal_node_core_cluster::images::describe(&task.spec, task.image.as_deref()),
+        },
     }
 }
 

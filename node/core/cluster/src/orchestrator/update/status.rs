@@ -99,16 +99,18 @@ pub(super) fn stop(service: &mut Service, action: FailureAction, cause: Cause, w
     } else if action == FailureAction::Rollback
         && let Some(previous) = service.previous_spec.take_if(helps)
     {
+        let previous_image = service.previous_image.take();
+        service.image = service.image_after(&previous, previous_image);
         service.spec = previous;
         if let Some(version) = service.previous_spec_version.take() {
             service.spec_version = version;
         }
-        *status = UpdateStatus {
+        service.update_status = Some(UpdateStatus {
             state: UpdateState::RollbackStarted,
             started_at: Some(wall),
             message: format!("update rolled back {due_to}"),
             ..Default::default()
-        };
+        });
     } else {
         status.state = UpdateState::Paused;
         status.message = format!("update paused {due_to}");

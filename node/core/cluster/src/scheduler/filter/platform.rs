@@ -42,8 +42,11 @@ pub fn supports(node: &Node, spec: &TaskSpec) -> bool {
 fn matches(platform: &Platform, node: &Node) -> bool {
     let description = &node.description;
     (platform.os.is_empty() || platform.os.eq_ignore_ascii_case(&description.os))
-        && (platform.architecture.is_empty()
-            || normal(&platform.architecture) == normal(&description.architecture))
+        && runs_architecture(node, &platform.architecture)
+}
+
+pub(crate) fn runs_architecture(node: &Node, architecture: &str) -> bool {
+    architecture.is_empty() || normal(architecture) == normal(&node.description.architecture)
 }
 
 /// Registries and kernels name the same thing differently.

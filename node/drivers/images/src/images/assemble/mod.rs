@@ -86,6 +86,7 @@ impl Assembled {
             let names = Names {
                 names: self.names.clone(),
                 index: self.descriptor.is_index().then(|| self.descriptor.plain()),
+                ..Names::default()
             };
             for (record, config) in &self.records {
                 store.commit(record.clone(), config.clone(), &names)?;

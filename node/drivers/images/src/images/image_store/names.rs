@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::sync::Arc;
 
 use super::ImageStore;
-use super::records::{ImageRecord, References, Tagged};
+use super::records::{ImageRecord, Origin, References, Tagged};
 use super::view::{Entry, View};
 use crate::error::{Error, Result};
 use crate::spec::config::{self, ConfigFile};
@@ -20,6 +20,7 @@ use crate::store::files::{encode, sync_directory};
 pub(crate) struct Names {
     pub names: Vec<Reference>,
     pub index: Option<Descriptor>,
+    pub origin: Origin,
 }
 
 /// Tags that meant other images before.
@@ -45,6 +46,7 @@ impl ImageStore {
         };
         let known = self.view().images.get(&id).is_some_and(same);
         if known && self.is_named(&id, names) {
+            self.refresh_tags(names);
             return Ok(Moved::new());
         }
         if known {
@@ -68,6 +70,16 @@ impl ImageStore {
         });
         self.view().images.insert(id.clone(), entry);
         self.rename_locked(|references| self.name_in(references, &id, names))
+    }
+
+    /// An identical rebuild makes a tag the newest in the cluster again. Only its time changes, which is not worth a sync: it
+    /// reaches the disk with the next change of names.
+    fn refresh_tags(&self, names: &Names) {
+        for name in names.names.iter().filter(|_| names.origin == Origin::Built) {
+            if let Some(tagged) = self.view().references.tags.get_mut(&name.to_string()) {
+                tagged.at = config::now();
+            }
+        }
     }
 
     /// Changes names: `change` is given a copy, which is written down and then takes effect.
@@ -101,7 +113,7 @@ impl ImageStore {
     }
 
     /// Whether all these names mean the image already, given by hands or from a registry. So nothing is to be written.
-    pub fn is_named(&self, id: &Digest, Names { names, index }: &Names) -> bool {
+    pub fn is_named(&self, id: &Digest, Names { names, index, origin }: &Names) -> bool {
         let state = self.view();
         let References { tags, digests, .. } = &state.references;
         let known = |index: &Descriptor| state.indexes.contains_key(&index.digest);
@@ -113,9 +125,10 @@ impl ImageStore {
                 let target = if whole { meant } else { id };
                 digests.get(&name.with_digest(digest.clone()).to_string()) == Some(target)
             }
-            None => tags
-                .get(&name.to_string())
-                .is_some_and(|tagged| tagged.id == *meant && tagged.index == *index && !tagged.copied),
+            None => tags.get(&name.to_string()).is_some_and(|tagged| {
+                let same_origin = (tagged.origin == Some(Origin::Built)) == (*origin == Origin::Built);
+                tagged.id == *meant && tagged.index == *index && !tagged.copied && same_origin
+            }),
         };
         state.images.contains_key(id) && index.as_ref().is_none_or(known) && names.iter().all(leads)
     }
@@ -136,15 +149,15 @@ impl ImageStore {
                 _ => return false,
             }
         };
-        let (names, index) = (names.to_vec(), None);
-        self.is_named(&id, &Names { names, index })
+        let (names, index, origin) = (names.to_vec(), None, Origin::Pulled);
+        self.is_named(&id, &Names { names, index, origin })
     }
 
     fn name_in(
         &self,
         references: &mut References,
         id: &Digest,
-        Names { names, index }: &Names,
+        Names { names, index, origin }: &Names,
     ) -> Result<Moved> {
         let state = self.view();
         // Forgetting takes the same lock as writing names does.
@@ -168,6 +181,7 @@ impl ImageStore {
                         index: index.clone(),
                         at: config::now(),
                         copied: false,
+                        origin: Some(*origin),
                     };
                     if let Some(old) = references.tags.insert(name.to_string(), tagged)
                         && old.id != *meant

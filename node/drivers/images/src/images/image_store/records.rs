@@ -58,4 +58,20 @@ pub(crate) struct Tagged {
     /// The name came with a copy from another node of the cluster: it may follow that node's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub copied: bool,
+    /// `None` in what earlier builds wrote.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<Origin>,
+}
+
+/// How a tag got here.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Origin {
+    /// A user built, loaded, imported, committed or tagged the image.
+    #[default]
+    Built,
+    /// The same, and then pushed the tag.
+    Pushed,
+    /// From a registry or another node.
+    Pulled,
 }

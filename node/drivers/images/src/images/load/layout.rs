@@ -49,7 +49,10 @@ pub(super) fn entry(
                 store.keep_blob(lease, &text)?;
                 let found = Found {
                     images: vec![image(store, archive, lease, &descriptor, manifest)?],
-                    names: Names { names, index: None },
+                    names: Names {
+                        names,
+                        ..Names::default()
+                    },
                 };
                 wanted(&found, platforms)?;
                 return Ok(found);
@@ -72,6 +75,7 @@ pub(super) fn entry(
                     names: Names {
                         names,
                         index: Some(descriptor),
+                        ..Names::default()
                     },
                 });
             }

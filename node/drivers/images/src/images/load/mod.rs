@@ -275,7 +275,10 @@ fn docker(
             layers,
             manifest,
         }],
-        names: Names { names, index: None },
+        names: Names {
+            names,
+            ..Names::default()
+        },
     })
 }
 

@@ -12,6 +12,7 @@ use crate::error::{Error, Result};
 use crate::images::Images;
 use crate::images::peers::copy::{check_asked, copy};
 use crate::images::peers::offer::{Asked, Named};
+use crate::images::peers::pinned::Registry;
 use crate::images::peers::{Exchange, Offer, SharedPull, Transport};
 use crate::progress::Sink;
 use crate::spec::digest::Digest;
@@ -56,12 +57,12 @@ impl Exchange {
                 done => return done,
             }
         }
-        self.bring_name(&Reference::parse(name)?, auth, transport, sink)
+        self.bring_name(&Reference::parse(name)?, Registry::Pull(auth), transport, sink)
             .await
     }
 
     /// An image by its id has no registry: this node or another one has it.
-    async fn bring_id(
+    pub(super) async fn bring_id(
         self: &Arc<Self>,
         asked: &Asked,
         transport: &Arc<dyn Transport>,
@@ -89,10 +90,10 @@ impl Exchange {
         Ok(Brought::Copied)
     }
 
-    async fn bring_name(
+    pub(super) async fn bring_name(
         self: &Arc<Self>,
         name: &Reference,
-        auth: Option<AuthConfig>,
+        registry: Registry,
         transport: Arc<dyn Transport>,
         sink: &Sink,
     ) -> Result<Brought> {
@@ -143,6 +144,7 @@ impl Exchange {
                     }
                 }
                 Source::Registry => {
+                    let Registry::Pull(auth) = &registry else { break };
                     let shared = SharedPull::new(self.clone(), transport.clone());
                     let images = self.images.among(shared);
                     match images.pull(&name, None, auth.clone(), sink).await {
@@ -161,7 +163,12 @@ impl Exchange {
             true => PATIENCE_WITH_COPY,
             false => PATIENCE,
         };
-        let (others, text) = (transport.others(), &asked.to_string());
+        let (mut others, text) = (transport.others(), &asked.to_string());
+        let is_verifiable = match asked {
+            Asked::Name(name) => name.digest().is_some(),
+            Asked::Id(digits) => digits.len() == 64,
+        };
+        others.retain(|node| is_verifiable || transport.trusts(node));
         let answers = others.iter().map(|node| async move {
             match timeout(patience, transport.resolve(node, text)).await {
                 Ok(Ok(offer)) => offer.map(|offer| (node.clone(), offer)),

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use shoal_node_core_host::imagesource::ranked;
 
 use crate::error::{Error, Result};
-use crate::images::Images;
 use crate::images::image_store::{ImageStore, Names};
 use crate::images::install::{Fetch, Incoming, Report};
 use crate::images::layer_transfer::IncomingLayer;
@@ -13,6 +12,7 @@ use crate::images::peers::offer::Asked;
 use crate::images::peers::take::{small, take};
 use crate::images::peers::{Offer, Transport};
 use crate::images::sealed::Sealed;
+use crate::images::{Images, Origin};
 use crate::progress::Sink;
 use crate::spec::config::{self, ConfigFile};
 use crate::spec::digest::Digest;
@@ -57,6 +57,7 @@ pub(super) async fn copy(
     let names = Names {
         names: given,
         index: offer.index.clone(),
+        origin: Origin::Pulled,
     };
     let (known, again) = (id.clone(), names.clone());
     let present = images.blocking(move |store| {

@@ -71,7 +71,7 @@ fn id_digits(text: &str) -> bool {
 }
 
 /// What a name leads to here.
-pub(super) struct Named {
+pub(crate) struct Named {
     pub image: Digest,
     pub named_at: i64,
     /// The name came with a copy from another node.

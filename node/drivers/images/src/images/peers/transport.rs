@@ -16,6 +16,11 @@ pub trait Transport: Send + Sync + 'static {
     /// The others that can be asked now.
     fn others(&self) -> Vec<String>;
 
+    /// Whether the node has a say in what a tag or a short id means.
+    fn trusts(&self, _node: &str) -> bool {
+        true
+    }
+
     /// What a node has under a full name.
     fn resolve<'a>(&'a self, node: &'a str, name: &'a str) -> BoxFuture<'a, Result<Option<Offer>>>;
 

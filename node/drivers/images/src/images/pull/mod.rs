@@ -9,9 +9,9 @@ use std::time::Duration;
 use shoal_api_types::auth::AuthConfig;
 
 use crate::error::{Error, Result};
-use crate::images::Images;
 use crate::images::image_store::Names;
 use crate::images::install::{Fetch, Report};
+use crate::images::{Images, Origin};
 use crate::progress::Sink;
 use crate::registry::{Access, Session};
 use crate::spec::digest::Digest;
@@ -117,6 +117,7 @@ impl Images {
         let names = Names {
             names: names(name, &digest)?,
             index,
+            origin: Origin::Pulled,
         };
         let given = names.clone();
         let present = self.blocking(move |store| {

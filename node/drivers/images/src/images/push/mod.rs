@@ -14,8 +14,9 @@ use shoal_api_types::auth::AuthConfig;
 use tokio::task::JoinSet;
 
 use crate::error::{Error, Result};
-use crate::images::Images;
 use crate::images::image_store::Names;
+use crate::images::image_store::records::Tagged;
+use crate::images::{Images, Origin};
 use crate::progress::Sink;
 use crate::registry::{Access, Session};
 use crate::spec::documents::{Annotations, MediaTypes};
@@ -88,6 +89,8 @@ impl Images {
         sink: &Sink,
     ) -> Result<()> {
         let (wanted, for_platform) = (name.clone(), platform.cloned());
+        let full_name = name.to_string();
+        let tagged = self.store.view().references.tags.get(&full_name).cloned();
         let mut lease = Lease::reading(&self.store);
         let (plan, lease) = self
             .blocking(move |store| {
@@ -147,11 +150,21 @@ impl Images {
         let names = Names {
             names: vec![name.with_digest(top.digest.clone())],
             index: plan.index,
+            origin: Origin::Pushed,
         };
         self.blocking(move |store| {
             let _lease = lease;
             store.known.save();
-            store.name(&id, &names).map(drop)
+            store.name(&id, &names)?;
+            store.rename(|references| {
+                // A build that took the tag during the push is not pushed.
+                let same =
+                    |now: &&mut Tagged| tagged.is_some_and(|old| old.id == now.id && old.index == now.index);
+                if let Some(now) = references.tags.get_mut(&full_name).filter(same) {
+                    now.origin = Some(Origin::Pushed);
+                }
+                Ok(())
+            })
         })
         .await?;
         let tag = name.tag().unwrap_or_default();

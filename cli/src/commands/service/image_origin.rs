@@ -1,0 +1,42 @@
+//! The image that a service's tag was resolved to and its origin, in words.
+
+use crate::format::short_id;
+use serde_json::Value as Json;
+use shoal_api_types::swarm::ResolvedImage;
+
+/// With `whole`: the full id or digest, the platform and the details.
+pub fn describe(image: &ResolvedImage, whole: bool) -> String {
+    let origin = match image.origin.as_str() {
+        "spec" => "from the spec".to_owned(),
+        "registry" => "from the registry".to_owned(),
+        "node" => format!("from node {}", image.node),
+        "cache" => format!("cached on node {}", image.node),
+        other => other.to_owned(),
+    };
+    let parts = match whole {
+        true => [
+            image.image.clone(),
+            origin,
+            wrapped("for ", &image.platform, ""),
+            wrapped("(", &image.detail, ")"),
+        ],
+        false => [short_id(&image.image), origin, String::new(), String::new()],
+    };
+    let parts: Vec<String> = parts.into_iter().filter(|part| !part.is_empty()).collect();
+    parts.join(" ")
+}
+
+fn wrapped(before: &str, text: &str, after: &str) -> String {
+    match text {
+        "" => String::new(),
+        text => format!("{before}{text}{after}"),
+    }
+}
+
+/// Empty for a daemon that does not report it.
+pub fn of_task(task: &Json, whole: bool) -> String {
+    let images: Vec<ResolvedImage> =
+        serde_json::from_value(task["ResolvedImage"].clone()).unwrap_or_default();
+    let described: Vec<String> = images.iter().map(|image| describe(image, whole)).collect();
+    described.join(", ")
+}

@@ -1,0 +1,25 @@
+//! Responses to a manager that resolves the image name of a service.
+
+use crate::executor::Executor;
+use shoal_api_wire::dispatcher::{FromAgent, ImageQuery, ImageResponse, from_agent};
+use shoal_raft_objects::{Time, codec};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tokio::sync::mpsc::WeakSender;
+
+/// Responds in the background, and gives up when the manager does.
+pub(super) fn respond(executor: Arc<dyn Executor>, query: ImageQuery, session: WeakSender<FromAgent>) {
+    let timeout = Duration::from_millis(query.timeout_ms.into());
+    tokio::spawn(tokio::time::timeout(timeout, async move {
+        let mut report = executor.query_image(&query).await;
+        report.now = Time::ZERO.after(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
+        let response = from_agent::Message::ImageResponse(ImageResponse {
+            id: query.id,
+            report: codec::encode(&report).unwrap_or_default().into(),
+        });
+        if let Some(session) = session.upgrade() {
+            // The manager asks again on the next session.
+            let _ = session.send(super::wrap(response)).await;
+        }
+    }));
+}

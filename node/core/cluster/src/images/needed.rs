@@ -1,0 +1,59 @@
+//! Filters for the images that the cluster needs. They return a subset of what they are given, so a caller learns no new id.
+
+use super::id_digits;
+use crate::task::{is_over, is_wanted};
+use shoal_raft_objects::{NodeId, ServiceImage, TaskSpec, image_key, image_of};
+use shoal_raft_store::State;
+use std::collections::BTreeSet;
+
+/// Those of `images` (ids and names) that the current or the previous version of a service has.
+pub fn needed_by_services(state: &State, images: &[String]) -> Vec<String> {
+    let mut needed = Needed::default();
+    for service in state.services().iter() {
+        needed.add(&service.spec.task_template, service.image.as_deref());
+        if let Some(previous) = &service.previous_spec {
+            needed.add(&previous.task_template, service.previous_image.as_deref());
+        }
+    }
+    needed.among(images)
+}
+
+/// Those of `images` that a task on `node` is to run.
+pub fn needed_by_node(state: &State, node: &NodeId, images: &[String]) -> Vec<String> {
+    let mut needed = Needed::default();
+    for task in state
+        .tasks_of_node(node)
+        .filter(|task| is_wanted(task) && !is_over(task))
+    {
+        needed.add(&task.spec, task.image.as_deref());
+    }
+    needed.among(images)
+}
+
+#[derive(Default)]
+struct Needed {
+    keys: BTreeSet<String>,
+    /// `sha256:` and the digits of ids in specs.
+    id_prefixes: BTreeSet<String>,
+}
+
+impl Needed {
+    fn add(&mut self, spec: &TaskSpec, image: Option<&ServiceImage>) {
+        if let Some(image) = image.and_then(ServiceImage::resolved) {
+            return self.keys.extend(image.references().map(str::to_owned));
+        }
+        let name = image_of(spec);
+        self.keys.insert(image_key(name));
+        self.id_prefixes
+            .extend(id_digits(name).map(|digits| format!("sha256:{digits}")));
+    }
+
+    fn among(&self, images: &[String]) -> Vec<String> {
+        let has_prefix = |id: &str| {
+            let mut prefixes = (0..=id.len()).filter_map(|length| id.get(..length));
+            id_digits(id).is_some() && prefixes.any(|prefix| self.id_prefixes.contains(prefix))
+        };
+        let is_needed = |image: &&String| self.keys.contains(&image_key(image)) || has_prefix(image);
+        images.iter().filter(is_needed).cloned().collect()
+    }
+}

@@ -1,0 +1,94 @@
+//! The images of a cluster's services on this node: fetched as they are pinned, and kept from cleanup.
+
+use super::{ImagesService, error};
+use crate::clock;
+use crate::error::{Error, Result};
+use async_trait::async_trait;
+use shoal_api_backend::Class;
+use shoal_api_types::auth::AuthConfig;
+use shoal_node_drivers_images::{Brought, Pin, Reference, TagInfo, Transport};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// The cluster, as image cleanup needs it.
+#[async_trait]
+pub trait ServiceImages: Send + Sync + 'static {
+    /// Those of `images` (ids and names) that the current or previous version of a service has.
+    async fn needed(&self, images: Vec<String>) -> std::result::Result<Vec<String>, String>;
+}
+
+impl ImagesService {
+    /// From now on, pruning and automatic removal keep what `services` need.
+    pub fn keep_for(&self, services: Arc<dyn ServiceImages>) {
+        *self.services.write() = Some(services);
+    }
+
+    /// Ids of the listed images that services need. Cleanup must not continue after an error: an image may exist only here.
+    pub(super) async fn needed_by_services(&self) -> Result<HashSet<String>> {
+        let Some(services) = self.services.read().clone() else {
+            return Ok(HashSet::new());
+        };
+        let listed = self.store.list().into_iter().map(|image| {
+            let names = [self.store.platforms(&image), image.repo_tags, image.repo_digests];
+            (image.id, names.concat())
+        });
+        let listed: Vec<(String, Vec<String>)> = listed.collect();
+        let names = listed.iter().flat_map(|(_, names)| names.clone()).collect();
+        let needed = services.needed(names).await.map_err(|why| {
+            let text = format!(
+                "could not ask a manager which images services need: {why}; `docker rmi` still removes images"
+            );
+            Error::new(Class::Unavailable, text)
+        })?;
+        let needed: HashSet<String> = needed.into_iter().collect();
+        let kept = listed
+            .into_iter()
+            .filter(|(_, names)| names.iter().any(|name| needed.contains(name)));
+        Ok(kept.map(|(id, _)| id).collect())
+    }
+
+    /// What this node has under a tag or an id.
+    pub fn tag_info(&self, name: &str) -> Option<TagInfo> {
+        self.store.tag_info(name)
+    }
+
+    /// The digest of what a pull of `name` would fetch now.
+    pub async fn current_digest(&self, name: &str, auth: Option<AuthConfig>) -> Result<String> {
+        let name = Reference::parse(name).map_err(error)?;
+        let digest = self.store.current_digest(&name, auth).await;
+        Ok(digest.map_err(error)?.to_string())
+    }
+
+    /// Makes sure that the image is here for a task of `service`, and returns its id. With `tagged_at` it gets the pin's name,
+    /// unless that is in better use.
+    pub async fn bring_pinned(
+        &self,
+        pin: &Pin,
+        tagged_at: Option<i64>,
+        auth: Option<AuthConfig>,
+        others: Arc<dyn Transport>,
+        service: &str,
+    ) -> Result<String> {
+        let (id, brought) = self
+            .exchange
+            .bring_pinned(pin, auth, others)
+            .await
+            .map_err(error)?;
+        let brought = brought != Brought::WasHere;
+        if let Some(at) = tagged_at
+            && let Err(error) = self
+                .store
+                .tag_for_task(&pin.name, &id, at, pin.digest.as_ref())
+                .await
+        {
+            tracing::warn!(image = %id, %error, "could not tag the image of a task");
+        }
+        if brought {
+            let name = pin.name.clone().or_latest().familiar();
+            self.emit("pull", &name, &name);
+        }
+        self.releases
+            .note(service, id.as_str(), brought, clock::now().0 / 1_000_000_000);
+        Ok(id.to_string())
+    }
+}

@@ -1,0 +1,100 @@
+//! The image part of a request that creates or updates a service.
+
+use super::adopt::adopt;
+use super::lookup::{Timeouts, resolve};
+use crate::feature_level::{self, Scope};
+use crate::ledger::Ledger;
+use crate::manager::Manager;
+use shoal_api_backend::Result;
+use shoal_node_core_cluster::images::is_exact;
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{FeatureLevel, Object, Service, ServiceImage, ServiceSpec, Write, image_of};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a request waits for the nodes, and for the whole resolution, before it leaves the rest to the background.
+const NODES_TIMEOUT: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The image of a version that deploys the name in `spec`: pending, unless the name is exact or a manager could not store it.
+pub(crate) async fn unresolved(
+    ledger: &Ledger,
+    state: &State,
+    spec: &ServiceSpec,
+) -> Result<Option<Arc<ServiceImage>>> {
+    let resolves = !is_exact(image_of(&spec.task_template))
+        && feature_level::enable(ledger, state, Scope::Managers, FeatureLevel::V2).await?;
+    Ok(resolves.then(|| Arc::new(ServiceImage::Pending)))
+}
+
+/// The image of a version that deploys no new name. A resolved one stays, and a missing one is looked for again.
+pub(crate) fn carried_over(image: &Option<Arc<ServiceImage>>) -> Option<Arc<ServiceImage>> {
+    match image.as_deref() {
+        Some(ServiceImage::Missing(_)) => Some(Arc::new(ServiceImage::Pending)),
+        _ => image.clone(),
+    }
+}
+
+/// Writes the service that `decide` makes, with its image resolved if that is quick.
+///
+/// `decide` runs before the queries, so an invalid request causes none, and again after them, since the state moves on meanwhile.
+pub(crate) async fn write_service<F>(manager: &Manager, decide: impl Fn(State) -> F) -> Result<()>
+where
+    F: Future<Output = Result<Write>>,
+{
+    let mut found = None;
+    if manager.ledger.leads()
+        && manager.ledger.consensus().has_quorum()
+        && let Ok(mut draft) = decide(manager.ledger.state()).await
+    {
+        if let Write::Spec {
+            object: Object::Service(service),
+            version,
+        } = &draft
+            && service.is_image_pending()
+        {
+            adopt(manager, &service.id, *version).await;
+        }
+        if let Some(service) = pending_service(&mut draft) {
+            let image = resolve_briefly(manager, service).await;
+            found = image.map(|image| (image_of(&service.spec.task_template).to_owned(), Arc::new(image)));
+        }
+    }
+    let found = &found;
+    let with_image = |state| {
+        let deciding = decide(state);
+        async move {
+            let mut write = deciding.await?;
+            if let Some((service, (name, image))) = pending_service(&mut write).zip(found.as_ref())
+                && image_of(&service.spec.task_template) == name
+            {
+                Arc::make_mut(service).image = Some(image.clone());
+            }
+            Ok(write)
+        }
+    };
+    manager.ledger.decide_and_write(with_image).await.map(drop)
+}
+
+async fn resolve_briefly(manager: &Manager, service: &Service) -> Option<ServiceImage> {
+    let timeouts = Timeouts {
+        query: NODES_TIMEOUT,
+        silent_until: None,
+        // Longer than the attempt: a slow registry is no unreachable one.
+        registry: TIMEOUT * 2,
+    };
+    tokio::time::timeout(TIMEOUT, resolve(manager, service, &timeouts))
+        .await
+        .ok()?
+}
+
+fn pending_service(write: &mut Write) -> Option<&mut Arc<Service>> {
+    match write {
+        Write::Create(Object::Service(service))
+        | Write::Spec {
+            object: Object::Service(service),
+            ..
+        } if service.is_image_pending() => Some(service),
+        _ => None,
+    }
+}

@@ -1,0 +1,106 @@
+//! This node's part in resolving the image names of services, and in keeping their images.
+
+use crate::TaskRunner;
+use crate::image::{decode, with_logins};
+use crate::peers::PeerNodes;
+use async_trait::async_trait;
+use shoal_api_wire::dispatcher::{ImageQuery, ImageQueryKind};
+use shoal_node_agent::Peers;
+use shoal_node_core_host::task::image_name;
+use shoal_node_drivers_images::Origin;
+use shoal_node_engine::ServiceImages;
+use shoal_raft_objects::{ImageReport, PlatformImage, TagOrigin, Time};
+use std::sync::Arc;
+
+/// Of an index with more platforms, the rest is not reported.
+const PLATFORMS_MAX: usize = 32;
+const DIGESTS_MAX: usize = 16;
+
+pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
+    let mut report = ImageReport::default();
+    match query.kind() {
+        ImageQueryKind::Local => report = local(runner, &query.name),
+        ImageQueryKind::Registry => match registry(runner, &query.name, &query.auth).await {
+            Ok(digest) => report.digests.push(digest),
+            Err(error) => report.error = error,
+        },
+        ImageQueryKind::Container => {
+            if let Ok(container) = runner.containers.inspect(&query.name, false).await {
+                report = local(runner, &container.image);
+                report
+                    .images
+                    .iter_mut()
+                    .for_each(|image| image.origin = TagOrigin::Cached);
+            }
+        }
+        ImageQueryKind::Fetch => {
+            let (images, id) = (runner.images.clone(), query.name.clone());
+            let others = Arc::new(PeerNodes::new(runner.peers()));
+            tokio::spawn(async move {
+                if let Err(error) = images.bring(&id, None, others, "").await {
+                    tracing::warn!(image = id, %error, "could not copy the image of a service in advance");
+                }
+            });
+        }
+    }
+    report
+}
+
+/// What this node has under `name`.
+fn local(runner: &TaskRunner, name: &str) -> ImageReport {
+    let Some(info) = runner.images.tag_info(image_name(name)) else {
+        return ImageReport::default();
+    };
+    let origin = match info.origin {
+        Origin::Built => TagOrigin::Built,
+        Origin::Pushed => TagOrigin::Pushed,
+        Origin::Pulled => TagOrigin::Cached,
+    };
+    let images = info
+        .images
+        .into_iter()
+        .take(PLATFORMS_MAX)
+        .map(|(id, platform)| PlatformImage {
+            id: id.to_string(),
+            os: platform.os,
+            architecture: platform.architecture,
+            variant: platform.variant,
+            origin,
+            tagged_at: Time(info.tagged_at),
+            ..PlatformImage::default()
+        });
+    ImageReport {
+        images: images.collect(),
+        digests: info
+            .digests
+            .iter()
+            .take(DIGESTS_MAX)
+            .map(ToString::to_string)
+            .collect(),
+        private: !runner.shares_images,
+        ..ImageReport::default()
+    }
+}
+
+/// The digest that `name` has in its registry now. `auth` is the service's `X-Registry-Auth`.
+async fn registry(runner: &TaskRunner, name: &str, auth: &str) -> Result<String, String> {
+    let name = image_name(name);
+    if name.starts_with("sha256:") {
+        return Err("no node has an image with this id".into());
+    }
+    with_logins(runner, name, decode(auth), |auth| {
+        runner.images.current_digest(name, auth)
+    })
+    .await
+}
+
+/// Asks the managers which images cleanup has to keep.
+pub struct ClusterServices(pub Peers);
+
+#[async_trait]
+impl ServiceImages for ClusterServices {
+    async fn needed(&self, images: Vec<String>) -> Result<Vec<String>, String> {
+        let needed = self.0.needed_images(images, None).await;
+        needed.map_err(|status| status.message().to_owned())
+    }
+}

@@ -1,0 +1,218 @@
+//! One version of a service is one image: the order of resolution, rollback, cleanup, and what is shown of it.
+
+use crate::across_nodes::{has, name, ok, words};
+use crate::images::{LOCAL, await_all, global, id};
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{Guests, Host, Registry, binary, busybox_tar, eventually, run_ok};
+use std::time::Duration;
+
+pub const SOON: Duration = Duration::from_secs(90);
+pub const INSECURE: &str = r#"{"insecure-registries": ["10.84.0.0/24"]}"#;
+/// Tasks stop at once and are replaced together.
+pub const QUICK: &str =
+    "--no-resolve-image --stop-signal KILL --update-parallelism 0 --rollback-parallelism 0";
+
+/// Makes a new image under `tag` and returns its id.
+pub fn build(host: &Host, tag: &str, version: usize) -> String {
+    let (tar, change) = (busybox_tar().display().to_string(), format!("ENV V={version}"));
+    host.docker_ok(&["import", "--change", &change, &tar, tag]);
+    id(host, tag)
+}
+
+pub fn publish(host: &Host, tag: &str, version: usize) -> String {
+    let image = build(host, tag, version);
+    ok(host, &format!("push -q {tag}"));
+    image
+}
+
+/// A host outside the cluster with a daemon and a registry.
+pub fn outside(c: &mut Cluster) -> (Host, Registry) {
+    let mut host = c.world.host();
+    std::fs::write(host.dir().join("daemon.json"), INSECURE).expect("a configuration file");
+    host.start();
+    let registry = Registry::start_at(&host.address, Guests::Everybody, |program| host.command(program));
+    (host, registry.expect("SHOAL_TEST_REGISTRY names docker-registry"))
+}
+
+pub fn update(c: &Cluster, options: &str) {
+    ok(
+        &c.hosts[0],
+        &format!("service update -d --no-resolve-image {options} web"),
+    );
+}
+
+pub fn shoal(host: &Host, line: &str) -> String {
+    run_ok(
+        host.command(binary("shoal"))
+            .args(["-H", &host.url()])
+            .args(words(line)),
+    )
+}
+
+/// Removes the running containers of all tasks, so that every replica restarts.
+fn restart_replicas(c: &Cluster) {
+    for host in &c.hosts {
+        ok(host, &format!("rm -f {}", ok(host, "ps -q").replace('\n', " ")));
+    }
+}
+
+#[test]
+fn force_takes_the_registry_unless_a_node_has_a_build() {
+    let mut c = Cluster::form_with(1, 1, INSECURE);
+    let (ci, registry) = outside(&mut c);
+    let tag = registry.name("app:latest");
+    let first = publish(&ci, &tag, 1);
+    global(&c, 0, "web", &tag, &words(QUICK));
+    await_all(&c, "web", &first);
+
+    let second = publish(&ci, &tag, 2);
+    restart_replicas(&c);
+    await_all(&c, "web", &first);
+    update(&c, "--force");
+    await_all(&c, "web", &second);
+    has(&shoal(&c.hosts[0], "service explain web"), "from the registry");
+    let spec = "service inspect -f {{.Spec.TaskTemplate.ContainerSpec.Image}} web";
+    assert_eq!(
+        ok(&c.hosts[0], spec),
+        tag,
+        "the spec stays as the client wrote it"
+    );
+
+    // The node that has the build is silent during the update, but not down.
+    let third = build(&c.hosts[1], &tag, 3);
+    ok(&c.hosts[0], "swarm update --dispatcher-heartbeat 20s");
+    c.hosts[1].freeze(true);
+    update(&c, "--force");
+    std::thread::sleep(Duration::from_millis(2600));
+    c.hosts[1].freeze(false);
+    await_all(&c, "web", &third);
+    let origin = format!("{} from node {}", &third[7..19], name(&c.hosts[1]));
+    has(&shoal(&c.hosts[0], "service ps web"), &origin);
+
+    // After a push the registry counts again, and while it is down the newest copy does.
+    ok(&c.hosts[1], &format!("push -q {tag}"));
+    let fourth = publish(&ci, &tag, 4);
+    update(&c, "--force");
+    await_all(&c, "web", &fourth);
+    drop(registry);
+    update(&c, "--force");
+    eventually("a copy is deployed", SOON, || {
+        let explained = shoal(&c.hosts[0], "service explain web");
+        explained
+            .contains(&format!("{fourth} cached on node"))
+            .then_some(())
+    });
+    await_all(&c, "web", &fourth);
+}
+
+#[test]
+fn restarts_and_rollbacks_keep_the_deployed_image() {
+    let c = Cluster::form(1, 1);
+    let good = build(&c.hosts[1], LOCAL, 1);
+    let options = format!("{QUICK} --update-failure-action rollback");
+    global(&c, 0, "web", LOCAL, &words(&options));
+    await_all(&c, "web", &good);
+
+    let tar = busybox_tar().display().to_string();
+    c.hosts[1].docker_ok(&["import", "--change", "ENTRYPOINT [\"false\"]", &tar, LOCAL]);
+    restart_replicas(&c);
+    await_all(&c, "web", &good);
+    update(&c, "--force");
+    eventually("the broken build is rolled back", SOON, || {
+        let state = c.hosts[0].api("GET", "/services/web", None).json();
+        (state["UpdateStatus"]["State"] == "rollback_completed").then_some(())
+    });
+    await_all(&c, "web", &good);
+
+    let next = build(&c.hosts[0], LOCAL, 2);
+    let before = c.pids(0);
+    update(&c, "--env-add A=1");
+    eventually("the task is replaced", SOON, || {
+        let now = ok(&c.hosts[0], "ps -q --no-trunc");
+        (!now.is_empty() && !before.contains_key(&now)).then_some(())
+    });
+    await_all(&c, "web", &good);
+    update(&c, "--force");
+    await_all(&c, "web", &next);
+
+    // No container and no service names the earlier image any more.
+    for host in &c.hosts {
+        ok(host, "container prune -f");
+        ok(host, "image prune -af");
+    }
+    ok(&c.hosts[0], "service rollback -d web");
+    await_all(&c, "web", &good);
+    ok(&c.hosts[0], "service rm web");
+    eventually("the images are pruned without the service", SOON, || {
+        ok(&c.hosts[1], "image prune -af");
+        ok(&c.hosts[1], "images -aq").is_empty().then_some(())
+    });
+}
+
+#[test]
+fn an_image_that_appears_later_is_pinned_then() {
+    let c = Cluster::form(1, 1);
+    global(&c, 0, "web", LOCAL, &words(QUICK));
+    eventually("tasks are rejected", SOON, || {
+        let errors = ok(&c.hosts[0], "service ps --no-trunc --format {{.Error}} web");
+        errors.contains("No such image: ").then_some(())
+    });
+    let first = build(&c.hosts[1], LOCAL, 1);
+    await_all(&c, "web", &first);
+    build(&c.hosts[0], LOCAL, 2);
+    restart_replicas(&c);
+    await_all(&c, "web", &first);
+}
+
+#[test]
+fn separate_builds_of_one_tag_survive_the_newest_node() {
+    let mut c = Cluster::form(1, 1);
+    build(&c.hosts[0], LOCAL, 1);
+    let newest = build(&c.hosts[1], LOCAL, 2);
+    ok(
+        &c.hosts[0],
+        &format!("service create -d {QUICK} --replicas 0 --name web {LOCAL} sleep 1000"),
+    );
+    eventually("the other node has a copy", SOON, || {
+        (id(&c.hosts[0], &newest) == newest).then_some(())
+    });
+    drop(c.hosts.pop());
+    update(&c, "--replicas 1");
+    await_all(&c, "web", &newest);
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn mixed_builds_run_one_image_and_roll_back_to_it() {
+    let earlier = crate::mixed_builds::earlier;
+    let mut c = Cluster::form_of_builds(&[earlier(), earlier()]);
+    ok(&c.hosts[0], &format!("node demote {}", name(&c.hosts[1])));
+    let first = build(&c.hosts[0], LOCAL, 1);
+    global(&c, 0, "web", LOCAL, &words(QUICK));
+    await_all(&c, "web", &first);
+    eventually("one manager is left", SOON, || {
+        (ok(&c.hosts[0], "info -f {{.Swarm.Managers}}") == "1").then_some(())
+    });
+    let before = [c.pids(0), c.pids(1)];
+    c.hosts[0].kill();
+    c.hosts[0].programs = None;
+    c.hosts[0].start();
+    c.await_ready(2);
+    has(&shoal(&c.hosts[0], "service explain web"), "unpinned");
+    eventually("new services are pinned", SOON, || {
+        ok(
+            &c.hosts[0],
+            &format!("service create -d {QUICK} --replicas 0 --name probe {LOCAL}"),
+        );
+        let explained = shoal(&c.hosts[0], "service explain probe");
+        ok(&c.hosts[0], "service rm probe");
+        explained.contains(&first).then_some(())
+    });
+    assert_eq!([c.pids(0), c.pids(1)], before);
+
+    let second = build(&c.hosts[1], LOCAL, 2);
+    update(&c, "--force");
+    await_all(&c, "web", &second);
+    ok(&c.hosts[0], "service rollback -d web");
+    await_all(&c, "web", &first);
+}
