@@ -83,6 +83,10 @@ pub trait Images: Send + Sync + 'static {
     async fn save(&self, names: Vec<String>, platforms: Vec<OciPlatform>)
     -> Result<BoxStream<Result<Bytes>>>;
     async fn tag(&self, name: &str, repo: &str, tag: &str) -> Result<()>;
+    /// Tags an image that was copied from another node. For services it does not count as a user's build.
+    async fn tag_copy(&self, id: &str, name: &str) -> Result<()> {
+        self.tag(id, name, "").await
+    }
     async fn remove(&self, name: &str, options: RemoveImage) -> Result<Vec<ImageDeleteItem>>;
     async fn prune(&self, filters: Filters) -> Result<ImagePruneReport>;
 

@@ -46,7 +46,7 @@ pub(crate) async fn provide(source: &Client, target: &Client, id: &str, name: &s
     target
         .call(
             Method::POST,
-            &format!("/images/{}/tag?repo={}", escaped(id), escaped(name)),
+            &format!("/images/{}/tag?copied=1&repo={}", escaped(id), escaped(name)),
         )
         .await
         .map(drop)?;

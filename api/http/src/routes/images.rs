@@ -201,6 +201,10 @@ async fn post_one(
     headers: HeaderMap,
 ) -> Answer {
     match rest.rsplit_once('/') {
+        Some((id, "tag")) if params.flag("copied") => {
+            api.images.tag_copy(id, params.get("repo")).await?;
+            Ok(StatusCode::CREATED.into_response())
+        }
         Some((name, "tag")) => {
             api.images
                 .tag(name, params.get("repo"), params.get("tag"))

@@ -2,11 +2,11 @@
 
 use super::{ImagesService, error};
 use crate::clock;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, invalid};
 use async_trait::async_trait;
 use shoal_api_backend::Class;
 use shoal_api_types::auth::AuthConfig;
-use shoal_node_drivers_images::{Brought, Pin, Reference, TagInfo, Transport};
+use shoal_node_drivers_images::{Brought, Digest, Pin, Reference, TagInfo, Transport};
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -45,6 +45,18 @@ impl ImagesService {
             .into_iter()
             .filter(|(_, names)| names.iter().any(|name| needed.contains(name)));
         Ok(kept.map(|(id, _)| id).collect())
+    }
+
+    pub(super) async fn tag_as_copy(&self, id: &str, name: &str) -> Result<()> {
+        let name = Reference::parse(name).map_err(error)?.or_latest();
+        if name.digest().is_some() {
+            return Err(invalid("refusing to create a tag with a digest reference"));
+        }
+        let id = Digest::parse(&self.find(id)?.id).map_err(|e| error(e.into()))?;
+        let tagged = self.store.tag_for_task(&name, &id, clock::now().0, None).await;
+        tagged.map_err(error)?;
+        self.emit("tag", id.as_str(), &name.familiar());
+        Ok(())
     }
 
     /// What this node has under a tag or an id.

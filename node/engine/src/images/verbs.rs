@@ -289,6 +289,10 @@ impl api::Images for ImagesService {
         Ok(())
     }
 
+    async fn tag_copy(&self, id: &str, name: &str) -> Result<()> {
+        self.tag_as_copy(id, name).await
+    }
+
     async fn remove(&self, name: &str, options: RemoveImage) -> Result<Vec<ImageDeleteItem>> {
         let image = self.find(name)?;
         let images = self.store.platforms(&image);

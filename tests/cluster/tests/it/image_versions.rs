@@ -65,6 +65,12 @@ fn force_takes_the_registry_unless_a_node_has_a_build() {
     global(&c, 0, "web", &tag, &words(QUICK));
     await_all(&c, "web", &first);
 
+    // The tag that comes with another node's container is no build.
+    ok(&c.hosts[1], &format!("rmi -f {tag}"));
+    let remote = format!("create --name {}/copy {tag} true", name(&c.hosts[1]));
+    ok(&c.hosts[0], &remote);
+    assert_eq!(id(&c.hosts[1], &tag), first);
+
     let second = publish(&ci, &tag, 2);
     restart_replicas(&c);
     await_all(&c, "web", &first);
