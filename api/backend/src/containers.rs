@@ -121,6 +121,10 @@ pub struct CommitContainer {
 pub trait Containers: Send + Sync + 'static {
     /// Whether `id` means a container of this engine, or several. Never blocks.
     fn contains(&self, id: &str) -> bool;
+    /// Whether the host has cgroup v1, where old API versions have other defaults.
+    fn uses_cgroup_v1(&self) -> bool {
+        false
+    }
     async fn create(&self, request: CreateContainer) -> Result<CreateResponse>;
     async fn list(&self, options: ListContainers) -> Result<Vec<Arc<Listed>>>;
     async fn inspect(&self, id: &str, size: bool) -> Result<ContainerInspect>;

@@ -132,6 +132,13 @@ fn mounts(list: &mut Option<Vec<Mount>>) -> impl Iterator<Item = &mut Mount> {
     list.iter_mut().flatten()
 }
 
+/// Clients before 1.41 know no cgroup namespaces, and expect the host's on cgroup v1.
+pub(crate) fn old_cgroupns_mode(request: &mut CreateRequest, version: ApiVersion) {
+    if !version.at_least(41) && request.host_config.cgroupns_mode.is_empty() {
+        request.host_config.cgroupns_mode = "host".into();
+    }
+}
+
 /// Before 1.40 no client could tell "no limit" from "leave it".
 pub(crate) fn old_pids_limit(resources: &mut Resources, version: ApiVersion) {
     if !version.at_least(40) {

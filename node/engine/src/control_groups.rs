@@ -1,67 +1,199 @@
-//! Below which control group each process's own is made, and how it is found again.
+//! The parent cgroup of each container and build step, and how their cgroups are found again.
+//!
+//! A parent is a path, or under systemd a slice. In a slice the cgroups are below a delegated scope of this daemon. A daemon
+//! that runs as a systemd service on cgroup v2 uses `system.slice` by default.
 
 use crate::containers::{Record, with_devices};
-use crate::error::{Result, system};
+use crate::error::{Result, invalid, system};
+use oci_spec::runtime::LinuxResources;
+use parking_lot::Mutex;
+use shoal_node_core_host::limit_support::Support;
 use shoal_node_core_host::ocispec::resources;
-use shoal_node_drivers_cgroup::{Cgroup, Hierarchy};
+use shoal_node_drivers_cgroup::{self as cgroup, Cgroup, Controller, Hierarchy, Scope, Slice, Version};
+use std::sync::Arc;
+
+/// Scopes that are kept active without a container. The least recently used one ends with its last container.
+const SCOPES_MAX: usize = 64;
 
 #[derive(Clone)]
 pub struct ControlGroups {
     pub hierarchy: Hierarchy,
-    /// For those that name none.
-    parent: String,
+    pub support: Support,
+    /// `shoal-<id>`: names this daemon's own parent and its scopes.
+    owner: String,
+    /// The daemon's `--cgroup-parent`, or empty.
+    configured: String,
+    /// The parent when none is given and no scope is used.
+    own_parent: String,
+    systemd: bool,
+    /// Containers without a parent go to `system.slice`.
+    system_slice: bool,
+    scopes: Arc<Mutex<Scopes>>,
+}
+
+#[derive(Default)]
+struct Scopes {
+    /// The most recently used one is last.
+    active: Vec<(Slice, Scope)>,
+    /// systemd did not start the default scope, so `own_parent` is used.
+    default_failed: bool,
 }
 
 impl ControlGroups {
-    pub fn new(hierarchy: Hierarchy, parent: String) -> Self {
-        ControlGroups { hierarchy, parent }
+    /// `configured` is the daemon's `--cgroup-parent`, `sid` its short id.
+    pub fn new(hierarchy: Hierarchy, configured: &str, sid: &str) -> Self {
+        let systemd = cgroup::is_systemd_running();
+        ControlGroups {
+            support: support(&hierarchy),
+            owner: format!("shoal-{sid}"),
+            configured: configured.to_owned(),
+            own_parent: hierarchy.parent_for(sid),
+            systemd,
+            system_slice: systemd
+                && hierarchy.version() == Version::V2
+                && hierarchy.delegated_root().is_none()
+                && cgroup::own_service().is_some(),
+            scopes: Arc::default(),
+            hierarchy,
+        }
     }
 
-    pub fn default_parent(&self) -> &str {
-        &self.parent
+    /// The parent that applies to a container with this `--cgroup-parent`; empty if neither it nor the daemon has one.
+    fn effective<'a>(&'a self, asked: &'a str) -> &'a str {
+        if asked.is_empty() { &self.configured } else { asked }
     }
 
-    /// `asked` as `--cgroup-parent` has it.
-    pub fn parent(&self, asked: &str) -> String {
-        match asked {
-            "" => self.parent.clone(),
-            parent if parent.starts_with('/') => parent.into(),
-            parent => format!("/{parent}"),
+    /// The parent, read as a plain path.
+    fn path(&self, asked: &str) -> String {
+        match self.effective(asked) {
+            "" => self.own_parent.clone(),
+            parent => format!("/{}", parent.trim_start_matches('/')),
+        }
+    }
+
+    /// The slice that a `--cgroup-parent` means on this host, if any. Refuses an invalid slice name.
+    pub fn slice(&self, asked: &str) -> Result<Option<Slice>> {
+        match self.effective(asked) {
+            "" => Ok(self.system_slice.then(Slice::system)),
+            parent if self.systemd => Slice::of_parent(parent).map_err(|e| invalid(e.to_string())),
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the path below which a new process gets its cgroup. Blocks if a scope has to be started.
+    pub fn parent_for_start(&self, asked: &str) -> Result<String> {
+        let Some(slice) = self.slice(asked)? else {
+            return Ok(self.path(asked));
+        };
+        let is_default = self.effective(asked).is_empty();
+        let mut scopes = self.scopes.lock();
+        if is_default && scopes.default_failed {
+            return Ok(self.own_parent.clone());
+        }
+        match self.activate(&mut scopes.active, &slice) {
+            Ok(()) => Ok(slice.scope_path(&self.owner)),
+            // A slice that the user named may have limits, so only the default has a fallback.
+            Err(error) if is_default => {
+                tracing::warn!(%error, parent = self.own_parent, "could not start a scope for containers");
+                scopes.default_failed = true;
+                Ok(self.own_parent.clone())
+            }
+            Err(error) => Err(system(error.to_string())),
+        }
+    }
+
+    fn activate(&self, active: &mut Vec<(Slice, Scope)>, slice: &Slice) -> cgroup::Result<()> {
+        let known = active.iter().position(|(known, _)| known == slice);
+        let known = known.map(|at| active.remove(at).1);
+        let scope = match known.and_then(|mut scope| scope.is_active().then_some(scope)) {
+            Some(scope) => scope,
+            None => Scope::start(&self.hierarchy, slice, &self.owner)?,
+        };
+        if active.len() == SCOPES_MAX {
+            active.remove(0);
+        }
+        active.push((slice.clone(), scope));
+        Ok(())
+    }
+
+    /// Opens an existing cgroup. One that was started without a scope, as by earlier versions, is at the plain path.
+    fn open(&self, asked: &str, name: &str) -> cgroup::Result<Cgroup> {
+        let open = |parent: String| Cgroup::open(&self.hierarchy, &parent, name);
+        let slice = self.slice(asked).ok().flatten();
+        match slice.map(|slice| open(slice.scope_path(&self.owner))) {
+            Some(Err(error)) if !error.is_not_found() => Err(error),
+            Some(Ok(group)) => Ok(group),
+            _ => open(self.path(asked)),
         }
     }
 
     /// Of a running container.
     pub fn of(&self, record: &Record) -> Result<Cgroup> {
-        let parent = self.parent(&record.host.resources.cgroup_parent);
-        Cgroup::open(&self.hierarchy, &parent, &record.id).map_err(|e| system(e.to_string()))
+        let opened = self.open(&record.host.resources.cgroup_parent, &record.id);
+        opened.map_err(|e| system(e.to_string()))
+    }
+
+    /// The limits of a record that this host can enforce. It may have lost a controller since the container was created.
+    pub fn resources(&self, record: &Record) -> Result<LinuxResources> {
+        let mut limits = record.host.resources.clone();
+        for warning in self.support.discard(&mut limits) {
+            tracing::warn!(id = record.id, warning, "could not apply a limit");
+        }
+        Ok(resources::resources(&with_devices(&limits)?))
     }
 
     /// Applies a record's limits to its running container.
     pub fn limit(&self, record: &Record) -> Result<()> {
-        let wanted = resources::resources(&with_devices(&record.host.resources)?);
-        let limited = self.of(record)?.update(&self.hierarchy, &wanted);
+        let limited = self.of(record)?.update(&self.hierarchy, &self.resources(record)?);
         limited.map_err(|e| system(e.to_string()))
     }
 
-    /// Makes the parent of those that name none.
+    /// Creates the default parent. A scope is started in the background: only the first container has to wait for it.
     pub fn prepare(&self) -> Result<()> {
-        let prepared = self.hierarchy.prepare_parent(&self.parent);
-        prepared.map_err(|e| system(e.to_string()))
+        if self.slice("")?.is_none() {
+            let prepared = self.hierarchy.prepare_parent(&self.path(""));
+            return prepared.map_err(|e| system(e.to_string()));
+        }
+        let groups = self.clone();
+        tokio::task::spawn_blocking(move || {
+            if let Err(error) = groups.parent_for_start("") {
+                tracing::warn!(%error, "could not start the slice of --cgroup-parent");
+            }
+        });
+        Ok(())
     }
 
-    /// Removes it, unless something runs there.
+    /// Removes the daemon's own parent, unless something runs there. One that `--cgroup-parent` names is the user's.
     pub fn release(&self) -> Result<()> {
-        let released = self.hierarchy.release_parent(&self.parent);
+        let released = self.hierarchy.release_parent(&self.own_parent);
         released.map(drop).map_err(|e| system(e.to_string()))
     }
 
     /// Kills what is left in a group whose shim is gone, and removes it. One that is not there is fine.
-    pub fn clear(&self, parent: &str, name: &str) {
-        if let Ok(group) = Cgroup::open(&self.hierarchy, parent, name) {
+    pub fn clear(&self, asked: &str, name: &str) {
+        if let Ok(group) = self.open(asked, name) {
             let _ = group.kill();
             if let Err(error) = group.delete() {
                 tracing::warn!(name, %error, "could not remove a control group");
             }
         }
+    }
+}
+
+fn support(hierarchy: &Hierarchy) -> Support {
+    let memory = hierarchy.has(Controller::Memory);
+    let memory_v1 = memory && hierarchy.version() == Version::V1;
+    Support {
+        memory,
+        swap: hierarchy.has_swap_limit(),
+        swappiness: memory_v1,
+        oom_kill_disable: memory_v1,
+        pids: hierarchy.has(Controller::Pids),
+        cpu_shares: hierarchy.has(Controller::Cpu),
+        cpu_quota: hierarchy.has_cpu_quota(),
+        cpuset: hierarchy.has(Controller::Cpuset),
+        io_weight: hierarchy.has_io_weight(),
+        io_weight_device: hierarchy.has_io_weight_device(),
+        io_throttling: hierarchy.has_io_throttling(),
     }
 }

@@ -1,5 +1,6 @@
 //! The whole of it: opened, handed out as small services, shut down. Starting is recovering; there is no other way up.
 
+use crate::backing_fs::BackingFs;
 use crate::config::{Config, Live, Settings};
 use crate::containers::{Checks, Containers, Creator, Describer, Directories, Registry, Services};
 use crate::control_groups::ControlGroups;
@@ -45,14 +46,6 @@ pub struct Engine {
     _collecting: Option<Collecting>,
 }
 
-/// A cgroup parent of `--cgroup-parent`, else our own name below what we were delegated.
-fn cgroup_parent(config: &Config, hierarchy: &Hierarchy, sid: &str) -> String {
-    if !config.cgroup_parent.is_empty() {
-        return config.cgroup_parent.clone();
-    }
-    hierarchy.parent_for(sid)
-}
-
 impl Engine {
     /// Opens the data root and takes over what is there. When this returns every container is known and in its true
     /// state; restart policies work from then on.
@@ -96,17 +89,14 @@ impl Engine {
     /// The last thing a daemon does: unless containers run on, it gives back what they need of the kernel, its control
     /// group, nftables rules and bridges. A group that `--cgroup-parent` names is the user's.
     pub async fn release(&self) {
-        let (services, own) = (self.containers.actors.clone(), format!("/shoal-{}", self.sid()));
+        let services = self.containers.actors.clone();
         let released = blocking(move || {
             let live = |handle: &crate::containers::Handle| handle.view().phase().is_live();
             if services.registry().all().iter().any(live) {
                 return Ok(());
             }
             services.networks().release_all()?;
-            match services.groups.default_parent().ends_with(&own) {
-                true => services.groups.release(),
-                false => Ok(()),
-            }
+            services.groups.release()
         });
         if let Err(error) = released.await {
             tracing::warn!(%error, "something of this daemon stays in the kernel");
@@ -145,7 +135,10 @@ fn volumes(config: &Config, quotas: Option<Arc<Quotas>>) -> Result<shoal_node_dr
 fn assemble(config: &Arc<Config>) -> Result<Engine> {
     let home = Home::open(&config.data_root).map_err(|e| system(e.to_string()))?;
     let hierarchy = Hierarchy::detect().map_err(|e| system(e.to_string()))?;
-    let host = Host::read(&hierarchy)?;
+    let hierarchy = hierarchy.only_delegated();
+    files::make_dir(&config.exec_root, 0o711).map_err(io("create", config.exec_root.display()))?;
+    let host = Host::read(&hierarchy, &config.exec_root)?;
+    let backing_fs = BackingFs::check(&config.data_root, &home.tmp())?;
     let subids = Subids::open(&config.userns_remap, &host)?;
     let directories = Directories {
         containers: home.containers(),
@@ -153,17 +146,11 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         tmp: home.tmp(),
     };
     let (profiles, step_dir) = (config.exec_root.join("seccomp"), config.exec_root.join("steps"));
-    for (dir, mode) in [
-        (&config.exec_root, 0o711),
-        (&directories.runs, 0o700),
-        (&step_dir, 0o700),
-        (&profiles, 0o700),
-    ] {
+    for (dir, mode) in [(&directories.runs, 0o700), (&step_dir, 0o700), (&profiles, 0o700)] {
         files::make_dir(dir, mode).map_err(io("create", dir.display()))?;
     }
     let launcher = Launcher::open(&config.shim_bin).map_err(|e| system(e.to_string()))?;
-    let parent = cgroup_parent(config, &hierarchy, home.sid());
-    let groups = ControlGroups::new(hierarchy, parent);
+    let groups = ControlGroups::new(hierarchy, &config.cgroup_parent, home.sid());
     let registries = crate::images::registries(config)?;
     let images = Images::open(&config.data_root, registries).map_err(crate::images::error)?;
     let homes = ["snapshots", "volumes"].map(|name| config.data_root.join(name));
@@ -299,6 +286,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         volumes: volumes.clone(),
         networks: networks.clone(),
         groups,
+        backing_fs,
         answers: Answers::new(&confinement.host),
         confinement,
     };

@@ -1,8 +1,11 @@
 //! What this host is: read once when the engine starts.
 
 use crate::error::{Result, system};
+use rustix::thread::CapabilitySet;
 use shoal_node_drivers_cgroup::{Hierarchy, Version};
 use shoal_node_drivers_runtime::apparmor;
+use shoal_node_os::userns;
+use std::path::Path;
 
 /// That of Debian 11. Older ones lack calls without which no container is made (`openat2`, `close_range`).
 const KERNEL_MIN: (u32, u32) = (5, 10);
@@ -26,14 +29,18 @@ pub struct Host {
     pub last_cap: usize,
     pub thermal_cpus: Vec<u32>,
     pub cgroup_v2: bool,
+    /// The daemon runs in a user namespace.
+    pub in_userns: bool,
+    /// The lowest `oom_score_adj` that the daemon may give a process.
+    pub oom_score_adj_min: i64,
     pub seccomp: bool,
-    /// The kernel confines by AppArmor; and our default profile is loaded.
+    /// The kernel confines by AppArmor; and containers get our default profile.
     pub apparmor: bool,
     pub apparmor_default: bool,
 }
 
 impl Host {
-    pub fn read(hierarchy: &Hierarchy) -> Result<Host> {
+    pub fn read(hierarchy: &Hierarchy, exec_root: &Path) -> Result<Host> {
         let uname = rustix::system::uname();
         let kernel_release = uname.release().to_string_lossy().into_owned();
         let (operating_system, os_version) = os_release();
@@ -45,7 +52,9 @@ impl Host {
         let apparmor = apparmor::is_enabled();
         Ok(Host {
             apparmor,
-            apparmor_default: apparmor && loaded(),
+            apparmor_default: apparmor && load_apparmor_profile(exec_root),
+            in_userns: userns::is_inside(),
+            oom_score_adj_min: oom_score_adj_min(),
             kernel,
             kernel_release,
             architecture: uname.machine().to_string_lossy().into_owned(),
@@ -68,12 +77,37 @@ impl Host {
     }
 }
 
-fn loaded() -> bool {
-    let loaded = apparmor::load();
-    if let Err(error) = &loaded {
-        tracing::warn!(%error, "the AppArmor profile {} could not be loaded: containers go without", apparmor::DEFAULT);
+/// Returns whether containers get the default profile. If the host could confine them and loading fails, they still ask for
+/// it and so do not start. A daemon inside a container is often not allowed to load profiles.
+fn load_apparmor_profile(exec_root: &Path) -> bool {
+    let Err(error) = apparmor::load(&exec_root.join("apparmor-profile")) else {
+        return true;
+    };
+    let in_container = userns::is_inside()
+        || Path::new("/run/systemd/container").exists()
+        || std::env::var_os("container").is_some();
+    let confined = apparmor::is_loaded() || apparmor::has_parser() && !in_container;
+    let profile = apparmor::DEFAULT;
+    match confined {
+        true => tracing::error!(%error, profile, "could not load the AppArmor profile"),
+        false => {
+            tracing::warn!(%error, profile, "could not load the AppArmor profile, so containers run unconfined")
+        }
     }
-    loaded.is_ok()
+    confined
+}
+
+/// Lowering a score takes `CAP_SYS_RESOURCE` in the machine's own user namespace.
+fn oom_score_adj_min() -> i64 {
+    let sets = rustix::thread::capabilities(None);
+    if sets.is_ok_and(|sets| sets.effective.contains(CapabilitySet::SYS_RESOURCE)) && !userns::is_inside() {
+        return -1000;
+    }
+    text("/proc/self/oom_score_adj")
+        .trim()
+        .parse()
+        .unwrap_or(0)
+        .min(0)
 }
 
 /// Whether containers can have user namespaces on this kernel.

@@ -14,6 +14,7 @@
 //!   execs/ images/ networks/ volumes/ system/   events   home (the data root)
 //! ```
 
+mod backing_fs;
 mod clock;
 mod config;
 mod containers;

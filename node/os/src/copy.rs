@@ -17,7 +17,7 @@ use crate::beneath::DEPTH_MAX;
 use crate::descriptor::{directory, kind, subdirectory};
 use crate::listing::Listing;
 use crate::root::{ResolveFlags, open_with};
-use crate::{overlay, xattrs};
+use crate::{overlay, userns, xattrs};
 
 /// Bytes of names remembered to find files that have several; beyond, such a file is copied once per name.
 const NAMES_MAX: usize = 32 << 20;
@@ -235,7 +235,10 @@ impl<'a> Copier<'a> {
             }
             kind => {
                 let mode = Mode::from_raw_mode(0o600);
-                self.put(target, new, || mknodat(target, new, kind, mode, stat.st_rdev))?;
+                match self.put(target, new, || mknodat(target, new, kind, mode, stat.st_rdev)) {
+                    Err(error) if userns::forbids_device(error) => return Ok(None),
+                    made => made?,
+                }
                 self.dress_by_name(target, new, &stat)?;
             }
         }

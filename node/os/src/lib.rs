@@ -10,6 +10,7 @@
 //! copy, tree  copying, removing and measuring a directory with all that is in it
 //! xattrs      extended attributes, and which of them may travel
 //! overlay     the marks that overlayfs leaves in a layer
+//! userns      whether this process runs in a user namespace
 //! decompress  gzip, bzip2, xz and zstd, told by the first bytes (feature `decompress`)
 //! ```
 //!
@@ -27,4 +28,5 @@ pub mod listing;
 pub mod overlay;
 pub mod root;
 pub mod tree;
+pub mod userns;
 pub mod xattrs;

@@ -6,11 +6,30 @@ use rustix::fs::{FileType, Stat, XattrFlags, fgetxattr, fsetxattr, getxattr};
 use rustix::io::Errno;
 
 use crate::descriptor::{kind, proc_path};
+use crate::userns;
 
 /// Each mark has two names: the second is that of mounts with `userxattr`.
 const OPAQUE: [&str; 2] = ["trusted.overlay.opaque", "user.overlay.opaque"];
 const METACOPY: [&str; 2] = ["trusted.overlay.metacopy", "user.overlay.metacopy"];
 const REDIRECT: [&str; 2] = ["trusted.overlay.redirect", "user.overlay.redirect"];
+
+/// Whether overlays are mounted with `userxattr`: a user namespace has no access to `trusted.*` attributes.
+pub fn uses_userxattr() -> bool {
+    userns::is_inside()
+}
+
+/// The option that every overlay mount needs on this host, as the end of a comma-separated list.
+pub fn xattr_option() -> &'static str {
+    if uses_userxattr() { ",userxattr" } else { "" }
+}
+
+/// The prefix of the attributes that overlayfs reads and writes on this host.
+pub fn xattr_prefix() -> &'static str {
+    match uses_userxattr() {
+        true => "user.overlay.",
+        false => "trusted.overlay.",
+    }
+}
 
 /// Whether an entry says that the layers below are not to be seen at its name.
 pub fn is_whiteout(stat: &Stat) -> bool {
@@ -26,7 +45,8 @@ pub fn is_opaque(directory: impl AsFd) -> bool {
 }
 
 pub fn make_opaque(directory: impl AsFd) -> Result<(), Errno> {
-    fsetxattr(directory, OPAQUE[0], b"y", XattrFlags::empty())
+    let name = OPAQUE[usize::from(uses_userxattr())];
+    fsetxattr(directory, name, b"y", XattrFlags::empty())
 }
 
 /// Whether a file's data lies in a layer below: with `metacopy`, only its owner, mode and times were copied up.

@@ -249,7 +249,12 @@ impl EventLoop {
             .cgroup
             .as_ref()
             .map_or(0, |group| group.oom_kills().unwrap_or(0));
-        if kills > self.container.oom_kills {
+        let stalled = self
+            .container
+            .cgroup
+            .as_ref()
+            .is_some_and(Cgroup::waits_for_memory);
+        if kills > self.container.oom_kills || stalled {
             self.container.oom_kills = kills;
             self.notify(&Notice::OutOfMemory);
         }

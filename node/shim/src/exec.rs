@@ -68,6 +68,11 @@ impl EventLoop {
         let birth = group.and_then(|g| g.dir_fd());
         let join = group.map_or(Ok(Vec::new()), |g| g.join_files());
         let join = join.map_err(|e| Reply::Refused(e.to_string()))?;
+        let nested_cgroup = || {
+            let group = group.ok_or_else(|| Error::new("the container has no cgroup"))?;
+            let nested = group.open_nested(container.pid);
+            nested.map_err(|e| Error::new(e.to_string()))
+        };
         let config = exec::Config {
             target: container.pidfd.as_fd(),
             target_pid: container.pid,
@@ -75,6 +80,7 @@ impl EventLoop {
             stdio,
             seccomp: self.container.seccomp.clone().filter(|_| !exec.unconfined),
             cgroup: birth,
+            nested_cgroup: &nested_cgroup,
             join,
         };
         // SAFETY: the shim has one thread.

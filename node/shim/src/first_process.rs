@@ -138,7 +138,6 @@ pub fn spawn(
     };
     let spawned = beside(&child).and_then(|(log, listener)| {
         child.wait_ready().map_err(not_started)?;
-        runtime::hooks::run_created(&launch.spec, bundle(launch), child.pid).map_err(not_started)?;
         if !launch.gate {
             child.wait_exec().map_err(not_started)?;
         }

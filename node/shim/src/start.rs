@@ -6,6 +6,7 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 
+use oci_spec::runtime::{Capability, Mount, Spec};
 use rustix::fs::{Mode, OFlags};
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 use shoal_node_drivers_cgroup::{Cgroup, Config, Hierarchy};
@@ -149,7 +150,10 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
         },
     };
     let group = Hierarchy::detect()
-        .and_then(|hierarchy| Cgroup::create(&hierarchy, &config))
+        .and_then(|hierarchy| match may_manage_cgroups(&launch.spec) {
+            true => Cgroup::create_in_all_trees(&hierarchy, &config),
+            false => Cgroup::create(&hierarchy, &config),
+        })
         .map_err(|e| because("make the control group")(&e))?;
     let spawned = match external {
         None => spawn(&launch, netns, &group, seccomp),
@@ -174,6 +178,18 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
             Err(error)
         }
     }
+}
+
+/// Whether the container can create cgroups, as systemd, kubelet and container engines do.
+fn may_manage_cgroups(spec: &Spec) -> bool {
+    let capabilities = spec.process().as_ref().and_then(|p| p.capabilities().as_ref());
+    let bounding = capabilities.and_then(|sets| sets.bounding().as_ref());
+    let exposes_cgroups = |mount: &Mount| match mount.typ().as_deref() {
+        Some("cgroup") => !mount.options().iter().flatten().any(|option| option == "ro"),
+        _ => mount.destination().starts_with("/sys/fs/cgroup"),
+    };
+    bounding.is_some_and(|set| set.contains(&Capability::SysAdmin))
+        || spec.mounts().iter().flatten().any(exposes_cgroups)
 }
 
 /// A unix socket in `run_dir`, for root only, however long the path is.

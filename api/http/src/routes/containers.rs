@@ -101,6 +101,9 @@ async fn create(
         return Err(Error::invalid("config cannot be empty in order to create a container").into());
     }
     let deprecated = gates::create(&mut request, version)?;
+    if api.containers.uses_cgroup_v1() {
+        gates::old_cgroupns_mode(&mut request, version);
+    }
     let platform = if version.at_least(41) {
         params.platform()?
     } else {

@@ -18,11 +18,13 @@ pub mod devices;
 pub mod dns;
 pub mod durations;
 pub mod env;
+pub mod gpus;
 pub mod health;
 pub mod image_gc;
 pub mod imagesource;
 pub mod ipam;
 pub mod lifecycle;
+pub mod limit_support;
 pub mod links;
 pub mod masked;
 #[cfg(test)]

@@ -55,6 +55,9 @@ fn mounted(layers: impl FnOnce(&OwnedFd, &mut Vec<OwnedFd>) -> Result<(), Errno>
     let mut kept = Vec::new();
     rustix::mount::fsconfig_set_string(&context, "source", "overlay")?;
     layers(&context, &mut kept)?;
+    if shoal_node_os::overlay::uses_userxattr() {
+        rustix::mount::fsconfig_set_flag(&context, "userxattr")?;
+    }
     rustix::mount::fsconfig_create(&context)?;
     rustix::mount::fsmount(
         &context,

@@ -14,7 +14,7 @@ use rustix::io::Errno;
 use shoal_node_core_host::tarball::{Kind, Member, Tar};
 use shoal_node_os::beneath::{self, DEPTH_MAX};
 use shoal_node_os::decompress::decompress;
-use shoal_node_os::{descriptor, root, tree, xattrs};
+use shoal_node_os::{descriptor, root, tree, userns, xattrs};
 
 use crate::error::{Error, Result};
 use crate::layer::{clear, whiteout};
@@ -229,7 +229,10 @@ impl Unpacker {
                     FileType::Fifo => 0,
                     _ => makedev(member.device.0, member.device.1),
                 };
-                mknodat(parent, name, kind, Mode::from_raw_mode(0o600), device).map_err(&failed)?;
+                match mknodat(parent, name, kind, Mode::from_raw_mode(0o600), device) {
+                    Err(error) if userns::forbids_device(error) => return Ok(()),
+                    made => made.map_err(&failed)?,
+                }
                 // The container may have put something else there since; a link must not lead us away.
                 let made = descriptor::entry(parent, name).map_err(&failed)?;
                 if descriptor::kind(&fstat(&made).map_err(&failed)?) != kind {

@@ -5,9 +5,10 @@ use oci_spec::runtime::LinuxResources;
 use rustix::fs::OFlags;
 use serde::{Deserialize, Serialize};
 
+use crate::delegation::{enable_controllers, offered};
 use crate::dir::Dir;
 use crate::error::{Error, Result};
-use crate::hierarchy::{Controller, Hierarchy, Layout, Version, enable_for, group_path};
+use crate::hierarchy::{Controller, Hierarchy, Layout, Mount, ROOT, UNIFIED, Version, below, group_path};
 use crate::oom::OomWatch;
 use crate::stats::Stats;
 use crate::{cpu, cpuset, devices, freezer, hugetlb, io, kill, memory, oom, pids, remove};
@@ -37,8 +38,19 @@ enum Groups {
 /// The directory of one version 1 tree.
 #[derive(Debug)]
 struct Group {
+    tree: String,
     controllers: Vec<Controller>,
     dir: Dir,
+}
+
+impl Group {
+    fn new(mount: &Mount, dir: Dir) -> Group {
+        Group {
+            tree: mount.name.clone(),
+            controllers: mount.controllers.clone(),
+            dir,
+        }
+    }
 }
 
 impl Cgroup {
@@ -48,7 +60,17 @@ impl Cgroup {
     /// On version 1 the trees of `cpuset` and `hugetlb` get a directory only when the config limits them: they count
     /// nothing that anybody reads. [`Cgroup::update`] adds them when a limit comes later.
     pub fn create(hierarchy: &Hierarchy, config: &Config) -> Result<Cgroup> {
-        let cgroup = Self::make(hierarchy, config)?;
+        Self::create_in(hierarchy, config, false)
+    }
+
+    /// As [`Cgroup::create`], but in every version 1 tree, also `name=systemd` and the version 2 tree of a hybrid host. For
+    /// a container that creates cgroups itself: in a tree without its own it would create them in the daemon's.
+    pub fn create_in_all_trees(hierarchy: &Hierarchy, config: &Config) -> Result<Cgroup> {
+        Self::create_in(hierarchy, config, true)
+    }
+
+    fn create_in(hierarchy: &Hierarchy, config: &Config, all_trees: bool) -> Result<Cgroup> {
+        let cgroup = Self::make(hierarchy, config, all_trees)?;
         match cgroup.apply(&config.resources) {
             Ok(()) => Ok(cgroup),
             Err(e) => {
@@ -66,10 +88,7 @@ impl Cgroup {
                 let mut missing = None;
                 for mount in mounts {
                     match Dir::open(group_path(&mount.path, parent, name)?) {
-                        Ok(dir) => groups.push(Group {
-                            controllers: mount.controllers.clone(),
-                            dir,
-                        }),
+                        Ok(dir) => groups.push(Group::new(mount, dir)),
                         Err(e) if e.is_not_found() => missing = Some(e),
                         Err(e) => return Err(e),
                     }
@@ -91,12 +110,31 @@ impl Cgroup {
         }
     }
 
-    /// The directory to hand to `clone3(CLONE_INTO_CGROUP)`. Version 1 has none: use [`Cgroup::add_pid`].
+    /// The directory to hand to `clone3(CLONE_INTO_CGROUP)`. On version 1 only a hybrid host has one.
     pub fn dir_fd(&self) -> Option<BorrowedFd<'_>> {
         match &self.groups {
-            Groups::V1(_) => None,
+            Groups::V1(groups) => groups.iter().find(|g| g.tree == UNIFIED).map(|g| g.dir.fd()),
             Groups::V2(dir) => Some(dir.fd()),
         }
+    }
+
+    /// Opens the version 2 cgroup of a process that has moved to a descendant of this one.
+    pub fn open_nested(&self, pid: u32) -> Result<OwnedFd> {
+        let file = format!("/proc/{pid}/cgroup");
+        let text = std::fs::read_to_string(&file).map_err(|e| Error::io("read", &file, e))?;
+        let group = text.lines().find_map(|line| line.strip_prefix("0::"));
+        let top = match self.version() {
+            Version::V1 => Path::new(ROOT).join(UNIFIED),
+            Version::V2 => PathBuf::from(ROOT),
+        };
+        let path = below(&top, group.unwrap_or_default())?;
+        if !self.dirs().any(|dir| path.starts_with(dir.path())) {
+            return Err(Error::Invalid(format!(
+                "process {pid} has left the container's cgroup for {}",
+                path.display()
+            )));
+        }
+        Dir::open(path)?.open_file(".", OFlags::RDONLY | OFlags::DIRECTORY)
     }
 
     /// Path of the group's directory; on version 1 that of the memory tree (or the first there is).
@@ -119,10 +157,8 @@ impl Cgroup {
             Groups::V2(_) => Vec::new(),
             Groups::V1(groups) => groups
                 .iter()
-                .map(|group| {
-                    let names: Vec<&str> = group.controllers.iter().map(|c| c.v1_name()).collect();
-                    (names.join(","), group.dir.path().to_owned())
-                })
+                .filter(|group| group.tree != UNIFIED)
+                .map(|group| (group.tree.clone(), group.dir.path().to_owned()))
                 .collect(),
         }
     }
@@ -136,7 +172,7 @@ impl Cgroup {
         match &self.groups {
             Groups::V1(groups) => {
                 let open = |group: &Group| group.dir.open_file("tasks", OFlags::WRONLY);
-                groups.iter().map(open).collect()
+                groups.iter().filter(|g| g.tree != UNIFIED).map(open).collect()
             }
             Groups::V2(_) => Ok(Vec::new()),
         }
@@ -179,10 +215,7 @@ impl Cgroup {
                         other => other?,
                     }
                 }
-                groups.push(Group {
-                    controllers: mount.controllers.clone(),
-                    dir,
-                });
+                groups.push(Group::new(mount, dir));
             }
         }
         self.apply(resources)
@@ -215,7 +248,7 @@ impl Cgroup {
         let mut stats = Stats::default();
         match &self.groups {
             Groups::V1(groups) => {
-                for Group { controllers, dir } in groups {
+                for Group { controllers, dir, .. } in groups {
                     for controller in controllers {
                         match controller {
                             Controller::Memory => memory::stats_v1(dir, &mut stats.memory)?,
@@ -247,6 +280,11 @@ impl Cgroup {
             },
             Groups::V2(dir) => oom::kills_v2(dir),
         }
+    }
+
+    /// Whether processes are stalled because memory ran out and the OOM killer is disabled (version 1 only).
+    pub fn waits_for_memory(&self) -> bool {
+        self.version() == Version::V1 && self.dir(Controller::Memory).is_ok_and(oom::is_stalled_v1)
     }
 
     /// A descriptor that becomes readable when the group runs out of memory. `None` without a memory controller.
@@ -282,7 +320,7 @@ impl Cgroup {
         first.map_or(Ok(()), Err)
     }
 
-    fn make(hierarchy: &Hierarchy, config: &Config) -> Result<Cgroup> {
+    fn make(hierarchy: &Hierarchy, config: &Config, all_trees: bool) -> Result<Cgroup> {
         match &hierarchy.layout {
             Layout::V1(mounts) => {
                 let optional = optional_controllers(&config.resources);
@@ -290,7 +328,10 @@ impl Cgroup {
                     !matches!(c, Controller::Cpuset | Controller::Hugetlb) || optional.contains(c)
                 };
                 let mut groups: Vec<Group> = Vec::with_capacity(mounts.len());
-                for mount in mounts.iter().filter(|m| m.controllers.iter().any(needed)) {
+                for mount in mounts
+                    .iter()
+                    .filter(|m| all_trees || m.controllers.iter().any(needed))
+                {
                     let made = group_path(&mount.path, &config.parent, &config.name)
                         .and_then(Dir::make)
                         .and_then(|(dir, _)| {
@@ -300,10 +341,7 @@ impl Cgroup {
                             Ok(dir)
                         });
                     match made {
-                        Ok(dir) => groups.push(Group {
-                            controllers: mount.controllers.clone(),
-                            dir,
-                        }),
+                        Ok(dir) => groups.push(Group::new(mount, dir)),
                         Err(e) => {
                             let _ = Cgroup {
                                 groups: Groups::V1(groups),
@@ -320,8 +358,13 @@ impl Cgroup {
             Layout::V2 { mount, controllers } => {
                 let (dir, new) = Dir::make(group_path(mount, &config.parent, &config.name)?)?;
                 // A parent that was never prepared hands no controllers down.
-                if new && (controllers.contains(&Controller::Memory) && !dir.has("memory.max")) {
-                    enable_for(config, mount, controllers)?;
+                if new {
+                    let offered = offered(&dir)?;
+                    // systemd does not delegate `hugetlb`, and no option of a container needs it.
+                    let missing = |c: &Controller| *c != Controller::Hugetlb && !offered.contains(c);
+                    if controllers.iter().any(missing) {
+                        enable_controllers(mount, &below(mount, &config.parent)?, controllers)?;
+                    }
                 }
                 Ok(Cgroup {
                     groups: Groups::V2(dir),
@@ -333,7 +376,7 @@ impl Cgroup {
     fn apply(&self, resources: &LinuxResources) -> Result<()> {
         match &self.groups {
             Groups::V1(groups) => {
-                for Group { controllers, dir } in groups {
+                for Group { controllers, dir, .. } in groups {
                     for controller in controllers {
                         match controller {
                             Controller::Memory => memory::apply_v1(dir, resources)?,

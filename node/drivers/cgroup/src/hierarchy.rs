@@ -2,11 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::cgroup::Config;
-use crate::dir::{Dir, make_dir};
+use crate::dir::Dir;
 use crate::error::{Error, Result};
 
-const ROOT: &str = "/sys/fs/cgroup";
+pub(crate) const ROOT: &str = "/sys/fs/cgroup";
 const CGROUP_MAGIC: i64 = 0x0027_e0eb;
 const CGROUP2_MAGIC: i64 = 0x6367_7270;
 
@@ -34,7 +33,7 @@ pub enum Controller {
 }
 
 impl Controller {
-    fn parse(name: &str) -> Option<Controller> {
+    pub(crate) fn parse(name: &str) -> Option<Controller> {
         Some(match name {
             "memory" => Controller::Memory,
             "cpu" => Controller::Cpu,
@@ -49,23 +48,8 @@ impl Controller {
         })
     }
 
-    /// The name as version 1 uses it.
-    pub(crate) fn v1_name(self) -> &'static str {
-        match self {
-            Controller::Memory => "memory",
-            Controller::Cpu => "cpu",
-            Controller::Cpuacct => "cpuacct",
-            Controller::Cpuset => "cpuset",
-            Controller::Pids => "pids",
-            Controller::Devices => "devices",
-            Controller::BlockIo => "blkio",
-            Controller::Freezer => "freezer",
-            Controller::Hugetlb => "hugetlb",
-        }
-    }
-
     /// The name as version 2 writes it in `cgroup.subtree_control`.
-    fn v2_name(self) -> Option<&'static str> {
+    pub(crate) fn v2_name(self) -> Option<&'static str> {
         Some(match self {
             Controller::Memory => "memory",
             Controller::Cpu => "cpu",
@@ -82,8 +66,14 @@ impl Controller {
 #[derive(Clone, Debug)]
 pub(crate) struct Mount {
     pub path: PathBuf,
+    /// As `cpu,cpuacct`, `systemd` or [`UNIFIED`].
+    pub name: String,
+    /// Empty for a tree in which nothing is limited or counted here.
     pub controllers: Vec<Controller>,
 }
+
+/// The version 2 tree of a hybrid host.
+pub(crate) const UNIFIED: &str = "unified";
 
 #[derive(Clone, Debug)]
 pub(crate) enum Layout {
@@ -122,19 +112,25 @@ impl Hierarchy {
         let mut mounts = Vec::new();
         for names in text.lines().filter_map(|line| line.split(':').nth(1)) {
             let controllers: Vec<Controller> = names.split(',').filter_map(Controller::parse).collect();
-            if controllers.is_empty() {
-                continue;
-            }
+            let (name, magic) = match names {
+                "" => (UNIFIED, CGROUP2_MAGIC),
+                names => (names.trim_start_matches("name="), CGROUP_MAGIC),
+            };
             // By convention a tree is mounted under its list of names, with a link for each single name.
-            let found = std::iter::once(names)
-                .chain(names.split(','))
+            let found = std::iter::once(name)
+                .chain(name.split(','))
                 .map(|name| root.join(name))
-                .find(|path| file_system(path) == Some(CGROUP_MAGIC));
+                .find(|path| file_system(path) == Some(magic));
             if let Some(path) = found {
-                mounts.push(Mount { path, controllers });
+                let name = name.to_owned();
+                mounts.push(Mount {
+                    path,
+                    name,
+                    controllers,
+                });
             }
         }
-        if mounts.is_empty() {
+        if mounts.iter().all(|mount| mount.controllers.is_empty()) {
             return Err(Error::Unsupported(format!(
                 "no control groups are mounted at {}",
                 root.display()
@@ -167,21 +163,33 @@ impl Hierarchy {
 
     /// Whether block devices can be weighed against each other: a matter of the kernel's schedulers on version 1.
     pub fn has_io_weight(&self) -> bool {
-        self.has_block_io_file(&["blkio.weight", "blkio.bfq.weight"])
+        self.has_feature(Controller::BlockIo, &["blkio.weight", "blkio.bfq.weight"])
     }
 
     /// The same for single devices.
     pub fn has_io_weight_device(&self) -> bool {
-        self.has_block_io_file(&["blkio.weight_device", "blkio.bfq.weight_device"])
+        self.has_feature(
+            Controller::BlockIo,
+            &["blkio.weight_device", "blkio.bfq.weight_device"],
+        )
     }
 
-    fn has_block_io_file(&self, names: &[&str]) -> bool {
+    pub fn has_io_throttling(&self) -> bool {
+        self.has_feature(Controller::BlockIo, &["blkio.throttle.read_bps_device"])
+    }
+
+    pub fn has_cpu_quota(&self) -> bool {
+        self.has_feature(Controller::Cpu, &["cpu.cfs_quota_us"])
+    }
+
+    /// Whether the controller is there, and on version 1 with one of these optional files.
+    fn has_feature(&self, controller: Controller, v1_files: &[&str]) -> bool {
         match &self.layout {
             Layout::V1(mounts) => mounts
                 .iter()
-                .find(|m| m.controllers.contains(&Controller::BlockIo))
-                .is_some_and(|m| names.iter().any(|name| m.path.join(name).exists())),
-            Layout::V2 { .. } => self.has(Controller::BlockIo),
+                .find(|m| m.controllers.contains(&controller))
+                .is_some_and(|m| v1_files.iter().any(|name| m.path.join(name).exists())),
+            Layout::V2 { .. } => self.has(controller),
         }
     }
 
@@ -213,69 +221,12 @@ impl Hierarchy {
                 .iter()
                 .find(|m| m.controllers.contains(&Controller::Memory))
                 .is_some_and(|m| m.path.join("memory.memsw.limit_in_bytes").exists()),
+            Layout::V2 { .. } if !self.has(Controller::Memory) => false,
             // The root group has no limits; any group below it shows.
             Layout::V2 { mount, .. } => match own_group() {
                 Some(own) if own != "/" => mount.join(&own[1..]).join("memory.swap.max").exists(),
                 _ => Path::new("/proc/swaps").exists(),
             },
-        }
-    }
-
-    /// The group that systemd handed to this process for its own use (version 2 only), as a path from the root of the
-    /// tree: groups of containers must then live below it.
-    ///
-    /// A service that sits directly in its delegated group is not answered: systemd could not start it a second time
-    /// while containers of its first life live below. `DelegateSubgroup=` (which leaves the upper group free of
-    /// processes) and scopes are.
-    pub fn delegated_root(&self) -> Option<String> {
-        let Layout::V2 { mount, .. } = &self.layout else {
-            return None;
-        };
-        let own = own_group()?;
-        if own == "/" {
-            return None;
-        }
-        let delegated = |group: &str| {
-            let path = mount.join(group.trim_start_matches('/'));
-            ["trusted.delegate", "user.delegate"].iter().any(|name| {
-                let mut value = [0u8; 8];
-                matches!(rustix::fs::getxattr(&path, *name, &mut value), Ok(1) if value[0] == b'1')
-            })
-        };
-        let (upper, _) = own.rsplit_once('/')?;
-        if !upper.is_empty() && delegated(upper) {
-            return Some(upper.to_owned());
-        }
-        (own.ends_with(".scope") && delegated(&own)).then_some(own)
-    }
-
-    /// Where a daemon's containers live: below its delegated group if it has one, else at the top. `sid` is its short id.
-    pub fn parent_for(&self, sid: &str) -> String {
-        format!("{}/shoal-{sid}", self.delegated_root().unwrap_or_default())
-    }
-
-    /// Makes the group that will hold containers. On version 2 it hands the controllers down to it, and moves the
-    /// processes of a delegated group that stand in the way (a group with controllers for its children can hold none)
-    /// into a leaf beside the parent. Idempotent; call it once when the daemon starts.
-    pub fn prepare_parent(&self, parent: &str) -> Result<()> {
-        match &self.layout {
-            Layout::V1(mounts) => {
-                for mount in mounts {
-                    make_dir(&below(&mount.path, parent)?)?;
-                }
-                Ok(())
-            }
-            Layout::V2 { mount, controllers } => {
-                let target = below(mount, parent)?;
-                make_dir(&target)?;
-                if let Some(root) = self.delegated_root()
-                    && own_group().as_deref() == Some(root.as_str())
-                    && target.starts_with(mount.join(&root[1..]))
-                {
-                    vacate(&mount.join(&root[1..]))?;
-                }
-                enable_controllers(mount, &target, controllers)
-            }
         }
     }
 
@@ -313,12 +264,7 @@ pub(crate) fn group_path(mount: &Path, parent: &str, name: &str) -> Result<PathB
     Ok(below(mount, parent)?.join(name))
 }
 
-/// Version 2: opens the way for a config whose parent nobody prepared (`--cgroup-parent`).
-pub(crate) fn enable_for(config: &Config, mount: &Path, controllers: &[Controller]) -> Result<()> {
-    enable_controllers(mount, &below(mount, &config.parent)?, controllers)
-}
-
-fn below(mount: &Path, group: &str) -> Result<PathBuf> {
+pub(crate) fn below(mount: &Path, group: &str) -> Result<PathBuf> {
     let mut path = mount.to_owned();
     for part in group.split('/').filter(|part| !part.is_empty()) {
         if part == "." || part == ".." {
@@ -331,59 +277,8 @@ fn below(mount: &Path, group: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Writes `+controller` into `cgroup.subtree_control` of every group from the root down to `target`.
-fn enable_controllers(mount: &Path, target: &Path, controllers: &[Controller]) -> Result<()> {
-    let Ok(inside) = target.strip_prefix(mount) else {
-        return Ok(());
-    };
-    let mut path = mount.to_owned();
-    let mut parts = inside.components();
-    loop {
-        let dir = Dir::open(path.clone())?;
-        let enabled = dir.read("cgroup.subtree_control")?;
-        // Only what the group itself was given can be handed on.
-        let offered = dir.read("cgroup.controllers")?;
-        for name in controllers.iter().filter_map(|c| c.v2_name()) {
-            let offers = |list: &str| list.split_whitespace().any(|n| n == name);
-            if offers(&offered) && !offers(&enabled) {
-                // One at a time: one that is refused must not take the others with it. What is missing afterwards is
-                // reported by the write of a limit that needs it.
-                let _ = dir.write("cgroup.subtree_control", &format!("+{name}"));
-            }
-        }
-        match parts.next() {
-            Some(part) => path.push(part),
-            None => return Ok(()),
-        }
-    }
-}
-
-/// Moves the processes of `group` into the leaf `group/daemon`.
-fn vacate(group: &Path) -> Result<()> {
-    let dir = Dir::open(group.to_owned())?;
-    let (leaf, _) = Dir::make(group.join("daemon"))?;
-    // A process that forks meanwhile is seen by the next round.
-    for _ in 0..10 {
-        let pids = dir.processes()?;
-        if pids.is_empty() {
-            return Ok(());
-        }
-        for pid in pids {
-            match leaf.write("cgroup.procs", &pid.to_string()) {
-                Err(Error::Refused { source, .. }) if source.raw_os_error() == Some(libc::ESRCH) => {}
-                other => other?,
-            }
-        }
-    }
-    Err(Error::Timeout {
-        what: "move processes out of",
-        path: group.to_owned(),
-        waited_ms: 0,
-    })
-}
-
 /// This process's group in the version 2 tree, from the tree's root.
-fn own_group() -> Option<String> {
+pub(crate) fn own_group() -> Option<String> {
     let text = std::fs::read_to_string("/proc/self/cgroup").ok()?;
     text.lines()
         .find_map(|line| line.strip_prefix("0::"))

@@ -16,6 +16,12 @@ pub(crate) fn kills_v1(dir: &Dir) -> Result<u64> {
         .map_or(0, |(_, v)| v))
 }
 
+pub(crate) fn is_stalled_v1(dir: &Dir) -> bool {
+    let text = dir.read("memory.oom_control").unwrap_or_default();
+    let is_set = |name: &str| keyed(&text).any(|(key, value)| key == name && value != 0);
+    is_set("oom_kill_disable") && is_set("under_oom")
+}
+
 pub(crate) fn kills_v2(dir: &Dir) -> Result<u64> {
     let text = dir.read_if_there("memory.events")?.unwrap_or_default();
     Ok(keyed(&text).find(|(k, _)| *k == "oom_kill").map_or(0, |(_, v)| v))

@@ -16,9 +16,16 @@ const ENABLED: &str = "/sys/module/apparmor/parameters/enabled";
 const LOADED: &str = "/sys/kernel/security/apparmor/profiles";
 /// Compiles a profile for this kernel and loads it.
 const PARSER: [&str; 2] = ["/sbin/apparmor_parser", "/usr/sbin/apparmor_parser"];
+/// Pins the meaning of the rules: with ABIs after 4.0, `network,` no longer covers unix sockets. AppArmor 2 has no ABI files.
+const ABI_FILE: &str = "/etc/apparmor.d/abi/3.0";
+const ABI_RULE: &str = "abi <abi/3.0>,\n";
+/// Where administrators keep a `docker-default` of their own.
+const ADMIN_PROFILES: [&str; 2] = ["/etc/apparmor.d/docker-default", "/etc/apparmor.d/docker"];
 
 /// What a container may do to the host's files in /proc and /sys is for its own mounts to say; this says it again for
 /// one that mounts them anew. Among themselves its processes may signal and trace each other.
+///
+/// Socket families are denied here as well as by seccomp, which cannot see the arguments of `socketcall`.
 const PROFILE: &str = "\
 #include <tunables/global>
 
@@ -36,12 +43,27 @@ profile docker-default flags=(attach_disconnected,mediate_deleted) {
   ptrace (read,readby,trace,tracedby) peer=docker-default,
 
   deny mount,
+  deny network alg,
+  deny network appletalk,
+  deny network atmsvc,
+  deny network ax25,
+  deny network caif,
+  deny network econet,
+  deny network ipx,
+  deny network irda,
+  deny network isdn,
+  deny network netrom,
+  deny network rose,
+  deny network vsock,
+  deny network wanpipe,
+  deny @{PROC}/* w,
+  deny @{PROC}/sys/[^k]** w,
   deny @{PROC}/sysrq-trigger rwklx,
   deny @{PROC}/kcore rwklx,
   deny @{PROC}/mem rwklx,
   deny @{PROC}/kmem rwklx,
   deny @{PROC}/sys/kernel/{?,??,[^s][^h][^m]**} w,
-  deny @{PROC}/{[^1-9],[^1-9][^0-9],[^1-9s][^0-9y][^0-9s],[^1-9][^0-9][^0-9][^0-9/]*}/** w,
+  deny @{PROC}/{[^1-9/],[^1-9/][^0-9/],[^1-9s/][^0-9y/][^0-9s/],[^1-9/][^0-9/][^0-9/][^0-9/]*}/** w,
   deny /sys/[^f]*/** wklx,
   deny /sys/f[^s]*/** wklx,
   deny /sys/fs/[^c]*/** wklx,
@@ -59,14 +81,42 @@ pub fn is_enabled() -> bool {
     enabled && Path::new(LOADED).exists()
 }
 
-/// Load the default profile unless it is there. `Err` says why containers go without it.
-pub fn load() -> Result<(), String> {
-    let there = |text: String| text.lines().any(|line| line.split(' ').next() == Some(DEFAULT));
-    if std::fs::read_to_string(LOADED).is_ok_and(there) {
+fn parser() -> Option<&'static str> {
+    PARSER.into_iter().find(|path| Path::new(path).exists())
+}
+
+pub fn has_parser() -> bool {
+    parser().is_some()
+}
+
+/// Whether the kernel has a profile named [`DEFAULT`], whoever loaded it.
+pub fn is_loaded() -> bool {
+    let lists_default = |text: String| text.lines().any(|line| line.split(' ').next() == Some(DEFAULT));
+    std::fs::read_to_string(LOADED).is_ok_and(lists_default)
+}
+
+/// Loads the default profile. `copy` keeps the text that was loaded last, so that a restart does not run the parser and an
+/// upgrade does.
+pub fn load(copy: &Path) -> Result<(), String> {
+    let abi = if Path::new(ABI_FILE).exists() {
+        ABI_RULE
+    } else {
+        ""
+    };
+    let profile = format!("{abi}{PROFILE}");
+    let is_current = std::fs::read_to_string(copy).is_ok_and(|text| text == profile);
+    let is_admins = ADMIN_PROFILES.iter().any(|path| Path::new(path).exists());
+    if (is_current || is_admins) && is_loaded() {
         return Ok(());
     }
-    let parser = PARSER.iter().find(|path| Path::new(path).exists());
-    let parser = parser.ok_or("apparmor_parser is not installed")?;
+    run_parser(&profile)?;
+    // Without the copy the next start only loads the profile again.
+    let _ = std::fs::write(copy, profile);
+    Ok(())
+}
+
+fn run_parser(profile: &str) -> Result<(), String> {
+    let parser = parser().ok_or("apparmor_parser is not installed")?;
     let failed = |e: std::io::Error| format!("{parser}: {e}");
     let mut child = Command::new(parser)
         .args(["--replace", "--skip-cache"])
@@ -77,7 +127,7 @@ pub fn load() -> Result<(), String> {
         .map_err(failed)?;
     // The whole of it fits into the pipe.
     let written = match child.stdin.take() {
-        Some(mut input) => input.write_all(PROFILE.as_bytes()),
+        Some(mut input) => input.write_all(profile.as_bytes()),
         None => Ok(()),
     };
     let output = child.wait_with_output().map_err(failed)?;

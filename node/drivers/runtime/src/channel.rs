@@ -2,7 +2,7 @@
 //! reads "end of file" when the exec has happened.
 //!
 //! ```text
-//! child → parent: console (with a descriptor) · ready · failed(code, text)      parent → child: one byte per step
+//! child → parent: console (with a descriptor) · mounted · ready · failed(code, text)      parent → child: one byte per step
 //! ```
 
 use std::io::{IoSlice, IoSliceMut};
@@ -22,6 +22,8 @@ use crate::error::{Error, Result, doing};
 pub enum Step {
     /// User and group ids are mapped.
     Mapped = b'M' as isize,
+    /// The host's hooks have run.
+    Hooked = b'H' as isize,
     /// Exec now.
     Go = b'G' as isize,
 }
@@ -30,6 +32,8 @@ pub enum Step {
 #[derive(Debug)]
 pub enum Report {
     Console(OwnedFd),
+    /// The mounts are in place and the root is not entered yet. Sent only if there are hooks to run on the host.
+    Mounted,
     Ready,
     Failed(Error),
     /// The socket closed: the exec has happened, or the child is dead.
@@ -37,6 +41,7 @@ pub enum Report {
 }
 
 const CONSOLE: u8 = b'T';
+const MOUNTED: u8 = b'M';
 const READY: u8 = b'R';
 const FAILED: u8 = b'E';
 /// A report is one packet; longer texts are cut.
@@ -71,6 +76,12 @@ pub fn tell(socket: BorrowedFd<'_>, step: Step) -> Result<(), Errno> {
         Ok(_) | Err(Errno::PIPE | Errno::CONNRESET) => Ok(()),
         Err(e) => Err(e),
     }
+}
+
+pub fn report_mounted(socket: BorrowedFd<'_>) -> Result<()> {
+    rustix::io::write(socket, &[MOUNTED])
+        .map(drop)
+        .map_err(doing("report to the shim"))
 }
 
 /// Only `write` from here on: a filter may already be in force.
@@ -129,6 +140,7 @@ pub fn next(socket: BorrowedFd<'_>) -> Result<Report> {
     Ok(match (&packet[..length], console) {
         ([], _) => Report::Closed,
         ([CONSOLE], Some(fd)) => Report::Console(fd),
+        ([MOUNTED], _) => Report::Mounted,
         ([READY], _) => Report::Ready,
         ([FAILED, a, b, c, d, text @ ..], _) => Report::Failed(Error::with_code(
             i32::from_le_bytes([*a, *b, *c, *d]),

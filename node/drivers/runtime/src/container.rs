@@ -23,7 +23,7 @@ use crate::channel::{self, Report, Step};
 use crate::error::{Error, Result, doing, on};
 use crate::idmap::{self, Mapping};
 use crate::namespaces::{Namespaces, Netns};
-use crate::process::{NewProcess, Stdio};
+use crate::process::{NewProcess, Stdio, set_oom_score_adj};
 use crate::root::{self, Rootfs};
 use crate::seccomp::Program;
 use crate::{console, devices, hooks, mask, mount_options, mounts, sys};
@@ -72,6 +72,8 @@ struct Prepared {
     nodes: Option<Vec<devices::Node>>,
     /// /dev is the host's, and what is mounted in it would be there on the host too.
     dev_is_shared: bool,
+    /// Devices are bound from the host, since a user namespace allows no `mknod`.
+    bind_devices: bool,
     masked: Vec<PathBuf>,
     readonly: Vec<PathBuf>,
     read_only_root: bool,
@@ -90,7 +92,7 @@ struct Prepared {
 /// # Safety
 /// The calling process must have one thread only.
 pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
-    let cgroup = config.cgroup;
+    let (cgroup, spec, bundle) = (config.cgroup, config.spec, config.bundle);
     let mut prepared = prepare(config)?;
     let (ours, theirs) = channel::pair()?;
     let cloned = match &prepared.namespaces.user {
@@ -105,9 +107,17 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
             child(prepared, theirs)
         }
         sys::Cloned::Parent { pid, pidfd } => {
+            // Otherwise the death of the child would not close the socket.
+            drop(theirs);
             let mut child = Child::new(pid, pidfd, ours);
             child.root = prepared.root.take();
-            match child.write_proc_files(&prepared) {
+            let set_up = child
+                .write_proc_files(&prepared)
+                .and_then(|()| match &prepared.hooks {
+                    Some(hooks) if hooks.after_host => child.run_host_hooks(spec, bundle),
+                    _ => Ok(()),
+                });
+            match set_up {
                 Ok(()) => Ok(child),
                 Err(error) => {
                     child.kill();
@@ -163,10 +173,21 @@ impl Child {
 
     /// Wait until it stands at the gate. If it failed on the way it is dead and reaped.
     pub fn wait_ready(&mut self) -> Result<()> {
+        self.wait_for_pause()
+    }
+
+    fn run_host_hooks(&mut self, spec: &Spec, bundle: hooks::Bundle<'_>) -> Result<()> {
+        self.wait_for_pause()?;
+        hooks::run_on_host(spec, bundle, self.pid)?;
+        channel::tell(self.socket.as_fd(), Step::Hooked).map_err(doing("talk to the container's process"))
+    }
+
+    /// Waits until the process pauses next: for the host's hooks, or at the gate.
+    fn wait_for_pause(&mut self) -> Result<()> {
         loop {
             match channel::next(self.socket.as_fd())? {
                 Report::Console(master) => self.console = Some(master),
-                Report::Ready => return Ok(()),
+                Report::Mounted | Report::Ready => return Ok(()),
                 Report::Failed(error) => {
                     self.kill();
                     return Err(error);
@@ -212,10 +233,7 @@ impl Child {
             let path = proc.join(name);
             std::fs::write(&path, text).map_err(|e| Error::new(format!("write {}: {e}", path.display())))
         };
-        write(
-            "oom_score_adj",
-            &prepared.process.oom_score_adj.unwrap_or(0).to_string(),
-        )?;
+        set_oom_score_adj(self.pid, prepared.process.oom_score_adj)?;
         if prepared.namespaces.new_user()
             && let (Some(uids), Some(gids)) = (&prepared.namespaces.uid_map, &prepared.namespaces.gid_map)
         {
@@ -291,6 +309,7 @@ fn prepare(config: Config<'_>) -> Result<Prepared> {
         },
         rootfs: rootfs.clone(),
         dev_is_shared: mounts.iter().any(mounts::PreparedMount::shares_dev),
+        bind_devices: namespaces.mapped() || shoal_node_os::userns::is_inside(),
         nodes: if dev_is_bound {
             None
         } else {
@@ -366,7 +385,7 @@ fn build(mut p: Prepared, socket: BorrowedFd<'_>) -> Result<NewProcess> {
         proc = mount.attach(root, &mut closing)?.or(proc);
     }
     if let Some(nodes) = &p.nodes {
-        devices::make(root, nodes, p.namespaces.mapped())?;
+        devices::make(root, nodes, p.bind_devices)?;
     }
     let (stdio, terminal) = match p.stdio {
         Stdio::Files(files) => (files, false),
@@ -386,6 +405,10 @@ fn build(mut p: Prepared, socket: BorrowedFd<'_>) -> Result<NewProcess> {
         }
     };
     if let Some(hooks) = &p.hooks {
+        if hooks.after_host {
+            channel::report_mounted(socket)?;
+            channel::wait(socket, Step::Hooked)?;
+        }
         hooks.run()?;
     }
     if let Some(cwd) = p.process.cwd_to_make() {

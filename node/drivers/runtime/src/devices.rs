@@ -1,6 +1,6 @@
 //! What lies in /dev: nodes, links, the console.
 
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
 use oci_spec::runtime::{LinuxDevice, LinuxDeviceType};
@@ -85,7 +85,10 @@ pub fn make(root: BorrowedFd<'_>, nodes: &[Node], bind: bool) -> Result<()> {
     // Almost all lie in /dev itself, which is resolved once.
     let dev = make_directory(root, Path::new("/dev"), 0o755).map_err(on("make", Path::new("/dev")))?;
     for node in nodes {
-        let made = if bind {
+        let made = if bind && node.path == Path::new("/dev/ptmx") {
+            // Becomes a link below, and a mount point could not be replaced by one.
+            Ok(())
+        } else if bind {
             bind_node(root, node)
         } else {
             match (node.path.parent(), node.path.file_name()) {
@@ -139,15 +142,28 @@ fn make_node(dir: BorrowedFd<'_>, name: &Path, node: &Node) -> Result<(), Errno>
     Ok(())
 }
 
+/// Opens `path` if it is this very device.
+fn open_if_same(path: &Path, node: &Node) -> Option<OwnedFd> {
+    let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let fd = rustix::fs::open(path, flags, Mode::empty()).ok()?;
+    let stat = rustix::fs::fstat(&fd).ok()?;
+    (FileType::from_raw_mode(stat.st_mode) == node.kind && stat.st_rdev == node.device).then_some(fd)
+}
+
+/// Searches the host for a device that has another name in the container (`--device /dev/a:/dev/b`).
+fn find_on_host(dir: &Path, node: &Node, depth: u32) -> Option<OwnedFd> {
+    let mut entries = std::fs::read_dir(dir).ok()?.flatten();
+    entries.find_map(|entry| match entry.file_type().ok()?.is_dir() {
+        true => find_on_host(&entry.path(), node, depth.checked_sub(1)?),
+        false => open_if_same(&entry.path(), node),
+    })
+}
+
 fn bind_node(root: BorrowedFd<'_>, node: &Node) -> Result<(), Errno> {
-    let host = rustix::fs::open(
-        &node.path,
-        OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-        Mode::empty(),
-    )?;
-    if rustix::fs::fstat(&host)?.st_rdev != node.device {
-        return Err(Errno::NODEV);
-    }
+    const SEARCH_DEPTH: u32 = 4;
+    let host = open_if_same(&node.path, node)
+        .or_else(|| find_on_host(Path::new("/dev"), node, SEARCH_DEPTH))
+        .ok_or(Errno::NODEV)?;
     let flags = rustix::mount::OpenTreeFlags::OPEN_TREE_CLONE
         | rustix::mount::OpenTreeFlags::OPEN_TREE_CLOEXEC
         | rustix::mount::OpenTreeFlags::AT_EMPTY_PATH;

@@ -8,7 +8,7 @@ use rustix::fs::{Mode, OFlags};
 use crate::channel;
 use crate::container::{Child, join_groups, set_size};
 use crate::error::{Error, Result, doing};
-use crate::process::{NewProcess, Stdio};
+use crate::process::{NewProcess, Stdio, set_oom_score_adj};
 use crate::seccomp::Program;
 use crate::{console, sys};
 
@@ -22,6 +22,9 @@ pub struct Config<'a> {
     pub seccomp: Option<Program>,
     /// The container's version 2 group, to be born in.
     pub cgroup: Option<BorrowedFd<'a>>,
+    /// Opens the cgroup of the first process. Used when the container has enabled controllers for cgroups below its own,
+    /// which can then take no process.
+    pub nested_cgroup: &'a dyn Fn() -> Result<OwnedFd>,
     /// Files of the container's version 1 groups, as in `container::Config`.
     pub join: Vec<OwnedFd>,
 }
@@ -39,6 +42,7 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
         stdio,
         seccomp,
         cgroup,
+        nested_cgroup,
         join,
     } = config;
     let new_process = NewProcess::new(process, seccomp, None, false)?;
@@ -53,7 +57,13 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
         sys::setns(target, libc::CLONE_NEWPID).map_err(doing("enter the container's pid namespace"))?;
     }
     // SAFETY: one thread, by the caller's promise.
-    match unsafe { sys::clone3(0, cgroup) }.map_err(doing("clone the exec's process"))? {
+    let mut cloned = unsafe { sys::clone3(0, cgroup) };
+    if matches!(cloned, Err(rustix::io::Errno::BUSY)) {
+        let nested = nested_cgroup()?;
+        // SAFETY: the same.
+        cloned = unsafe { sys::clone3(0, Some(nested.as_fd())) };
+    }
+    match cloned.map_err(doing("clone the exec's process"))? {
         sys::Cloned::Child => {
             drop(ours);
             child(
@@ -66,12 +76,8 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
             )
         }
         sys::Cloned::Parent { pid, pidfd } => {
-            let adj = new_process.oom_score_adj.unwrap_or(0);
             let child = Child::new(pid, pidfd, ours);
-            if let Err(e) = std::fs::write(format!("/proc/{pid}/oom_score_adj"), adj.to_string()) {
-                child.kill();
-                return Err(Error::new(format!("write /proc/{pid}/oom_score_adj: {e}")));
-            }
+            set_oom_score_adj(pid, new_process.oom_score_adj).inspect_err(|_| child.kill())?;
             Ok(child)
         }
     }

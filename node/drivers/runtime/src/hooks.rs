@@ -1,8 +1,8 @@
 //! Programs of the host that a specification has run while its container is made (OCI's hooks). Vendors' descriptions of
 //! devices ask for them: they put links to drivers into the root, and renew the linker's cache there.
 //!
-//! `createContainer` runs in the container's namespaces before it enters its root; `prestart` and `createRuntime` run on the
-//! host while the process stands at its gate. Others are not run, and the engine refuses them.
+//! All run after the mounts are made and before the process enters its root: first `prestart` and `createRuntime` on the host,
+//! then `createContainer` in the container's namespaces. Others are not run, and the engine refuses them.
 
 use std::io::{Read, Write};
 use std::os::fd::AsFd;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use oci_spec::runtime::{Hook, Spec};
+use oci_spec::runtime::{Hook, Hooks, Spec};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::error::{Error, Result};
@@ -36,29 +36,34 @@ pub struct Bundle<'a> {
 /// Those that the container's own process runs.
 pub(crate) struct CreateHooks {
     hooks: Vec<Hook>,
+    /// The parent runs hooks first, and the process waits for that.
+    pub after_host: bool,
     id: String,
     bundle: PathBuf,
     /// Where the root is attached meanwhile.
     pub root: PathBuf,
 }
 
-/// None without such hooks. `temporary_root` is where the root is attached if the container's user cannot get to the bundle.
+/// None without hooks. `temporary_root` is where the root is attached if the container's user cannot get to the bundle.
 pub(crate) fn prepare(
     spec: &Spec,
     bundle: Bundle<'_>,
     temporary_root: Option<&Path>,
 ) -> Result<Option<CreateHooks>> {
-    let hooks = spec
-        .hooks()
-        .as_ref()
-        .and_then(|hooks| hooks.create_container().clone());
-    let Some(hooks) = hooks.filter(|hooks| !hooks.is_empty()) else {
+    let Some(all) = spec.hooks() else { return Ok(None) };
+    let hooks = all.create_container().clone().unwrap_or_default();
+    let after_host = on_host(all).iter().any(|(_, hooks)| !hooks.is_empty());
+    if hooks.is_empty() && !after_host {
         return Ok(None);
-    };
+    }
     let root = temporary_root.map_or_else(|| bundle.dir.join(ROOT), Path::to_owned);
     let mut described = spec.clone();
     if let Some(described_root) = described.root_mut() {
         described_root.set_path(root.clone());
+    }
+    // These mounts carry secrets in their options, which must not reach a file.
+    if let Some(mounts) = described.mounts_mut() {
+        mounts.retain(|mount| mount.typ().as_deref() != Some(crate::content::KIND));
     }
     let text =
         serde_json::to_vec(&described).map_err(|e| Error::new(format!("describe the container: {e}")))?;
@@ -68,6 +73,7 @@ pub(crate) fn prepare(
         .map_err(|e| Error::new(format!("write {}: {e}", config.display())))?;
     Ok(Some(CreateHooks {
         hooks,
+        after_host,
         id: bundle.id.to_owned(),
         bundle: bundle.dir.to_owned(),
         root,
@@ -89,18 +95,21 @@ impl CreateHooks {
     }
 }
 
-/// On the host, while `pid` stands at its gate.
-pub fn run_created(spec: &Spec, bundle: Bundle<'_>, pid: u32) -> Result<()> {
-    let Some(hooks) = spec.hooks() else { return Ok(()) };
-    let state = state(bundle, "created", pid);
+/// The hooks that run on the host, by kind, in their order.
+fn on_host(hooks: &Hooks) -> [(&'static str, &[Hook]); 2] {
     #[allow(deprecated)]
-    let first = hooks.prestart().as_deref().unwrap_or_default();
-    run_all(first, "prestart", &state)?;
-    run_all(
-        hooks.create_runtime().as_deref().unwrap_or_default(),
-        "createRuntime",
-        &state,
-    )
+    let kinds = [
+        ("prestart", hooks.prestart()),
+        ("createRuntime", hooks.create_runtime()),
+    ];
+    kinds.map(|(kind, hooks)| (kind, hooks.as_deref().unwrap_or_default()))
+}
+
+/// Runs the host's hooks while `pid` waits.
+pub(crate) fn run_on_host(spec: &Spec, bundle: Bundle<'_>, pid: u32) -> Result<()> {
+    let state = state(bundle, "creating", pid);
+    let mut kinds = spec.hooks().iter().flat_map(on_host);
+    kinds.try_for_each(|(kind, hooks)| run_all(hooks, kind, &state))
 }
 
 /// What each program reads.

@@ -4,7 +4,7 @@ use std::ffi::CString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use oci_spec::runtime::{PosixRlimitType, Process};
-use rustix::fs::{FileType, Mode, Uid};
+use rustix::fs::{FileType, Mode, OFlags, Uid};
 use rustix::io::Errno;
 use rustix::process::{Resource, Rlimit};
 
@@ -231,6 +231,18 @@ impl NewProcess {
                 text(errno)
             ),
         )
+    }
+}
+
+/// Sets the OOM score of a new process. Without `CAP_SYS_RESOURCE` on the machine the kernel refuses to lower it, and the
+/// process keeps the score that it inherited.
+pub(crate) fn set_oom_score_adj(pid: u32, score: Option<i32>) -> Result<()> {
+    let path = format!("/proc/{pid}/oom_score_adj");
+    let failed = |e| Error::os(format_args!("write {path}"), e);
+    let file = rustix::fs::open(&path, OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty()).map_err(failed)?;
+    match rustix::io::write(file, score.unwrap_or(0).to_string().as_bytes()) {
+        Ok(_) | Err(Errno::ACCESS) => Ok(()),
+        Err(e) => Err(failed(e)),
     }
 }
 

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{CWD, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, UnmountFlags};
+use shoal_node_os::overlay::{uses_userxattr, xattr_option};
 
 use crate::attributes::{self, Change};
 use crate::error::{Error, Result, doing};
@@ -144,7 +145,12 @@ pub fn attach_detached_at(root: OwnedFd, path: &Path) -> Result<OwnedFd> {
 /// is still being synced. Copied whole, what lies in it can be read without the layers below: `docker commit` does so.
 fn options(partial: bool) -> &'static [(&'static str, &'static str)] {
     const ALL: [(&str, &str); 3] = [("index", "off"), ("redirect_dir", "off"), ("metacopy", "off")];
-    if partial { &ALL[..1] } else { &ALL }
+    // `userxattr` turns the other two off itself, and conflicts with `redirect_dir=off` on some kernels.
+    if partial || uses_userxattr() {
+        &ALL[..1]
+    } else {
+        &ALL
+    }
 }
 
 /// Layers one by one, as kernels from 6.7 on take them; else in one string, which must be short.
@@ -186,6 +192,9 @@ fn overlay_with(
     set("workdir", &work)?;
     for (key, value) in options(partial) {
         set(key, Path::new(value))?;
+    }
+    if uses_userxattr() {
+        rustix::mount::fsconfig_set_flag(&context, "userxattr")?;
     }
     rustix::mount::fsconfig_create(&context)?;
     rustix::mount::fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())
@@ -242,7 +251,10 @@ fn mount_overlay(
 /// The options as the end of a list.
 fn listed(partial: bool) -> String {
     let options = options(partial).iter();
-    options.map(|(key, value)| format!(",{key}={value}")).collect()
+    options
+        .map(|(key, value)| format!(",{key}={value}"))
+        .collect::<String>()
+        + xattr_option()
 }
 
 /// An overlay looks at its layers through their mounts: each is mounted with the mapping in a mount namespace that lasts

@@ -21,6 +21,9 @@ impl api::Containers for Containers {
     fn contains(&self, id: &str) -> bool {
         !self.get(id).is_err_and(|error| error.class == Class::NotFound)
     }
+    fn uses_cgroup_v1(&self) -> bool {
+        !self.creator.checks.confinement.host.cgroup_v2
+    }
     async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
         self.timed("create", Containers::create(self, request)).await
     }

@@ -14,14 +14,14 @@ impl Checks {
         if host.ipc_mode.is_empty() {
             host.ipc_mode.clone_from(&live.ipc_mode);
         }
-        if host.cgroupns_mode.is_empty() && !host.privileged {
-            host.cgroupns_mode.clone_from(&live.cgroupns_mode);
-        }
         if host.cgroupns_mode.is_empty() {
-            host.cgroupns_mode = if self.confinement.host.cgroup_v2 && !host.privileged {
-                "private"
-            } else {
-                "host"
+            // On cgroup v2 a privileged container needs its own namespace too: systemd and Docker-in-Docker rearrange the
+            // tree that they see, and would leave their limits in the host's.
+            host.cgroupns_mode = match (self.confinement.host.cgroup_v2, live.cgroupns_mode.as_str()) {
+                (false, _) if host.privileged => "host",
+                (false, "") => "host",
+                (true, "") => "private",
+                (_, configured) => configured,
             }
             .into();
         }
@@ -63,7 +63,7 @@ impl Checks {
         }
         resources.pids_limit = resources.pids_limit.filter(|n| *n > 0);
         resources.memory_swappiness = resources.memory_swappiness.filter(|n| *n >= 0);
-        if !self.confinement.host.cgroup_v2 && resources.oom_kill_disable.is_none() {
+        if self.groups.support.oom_kill_disable && resources.oom_kill_disable.is_none() {
             resources.oom_kill_disable = Some(false);
         }
         for (name, soft, hard) in &self.defaults.ulimits {

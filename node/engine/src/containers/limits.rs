@@ -3,6 +3,7 @@
 use super::validate::Checks;
 use crate::error::{Result, invalid, system};
 use shoal_api_types::container::{Resources, ThrottleDevice};
+use shoal_node_core_host::limit_support::Support;
 use shoal_node_core_host::ocispec::resources::{DeviceLimit, DeviceLimits, Limits};
 use shoal_node_core_host::{cpuset, ocispec::resources};
 use std::os::unix::fs::MetadataExt;
@@ -26,6 +27,34 @@ pub fn limits(r: &Resources) -> Limits {
         blkio_weight: r.blkio_weight,
         devices: DeviceLimits::default(),
     }
+}
+
+/// Discards those limits of a build step that the host cannot enforce, and returns the warnings.
+pub fn discard_unsupported(support: &Support, step: &mut Limits) -> Vec<String> {
+    let mut asked = Resources {
+        memory: step.memory,
+        memory_reservation: step.memory_reservation,
+        memory_swap: step.memory_swap,
+        memory_swappiness: step.memory_swappiness,
+        oom_kill_disable: Some(step.oom_kill_disable),
+        nano_cpus: step.nano_cpus,
+        cpu_shares: step.cpu_shares,
+        cpu_period: step.cpu_period,
+        cpu_quota: step.cpu_quota,
+        cpu_realtime_period: step.cpu_realtime_period,
+        cpu_realtime_runtime: step.cpu_realtime_runtime,
+        cpuset_cpus: step.cpuset_cpus.clone(),
+        cpuset_mems: step.cpuset_mems.clone(),
+        pids_limit: step.pids,
+        blkio_weight: step.blkio_weight,
+        ..Resources::default()
+    };
+    let warnings = support.discard(&mut asked);
+    *step = Limits {
+        devices: std::mem::take(&mut step.devices),
+        ..limits(&asked)
+    };
+    warnings
 }
 
 /// With the devices that are named, looked up on this host.
@@ -64,31 +93,22 @@ impl Checks {
     /// What create and update refuse alike, and what they leave out with a warning because this kernel cannot do it.
     pub fn limits(&self, asked: &mut Resources, update: bool, warnings: &mut Vec<String>) -> Result<()> {
         let (hierarchy, host) = (&self.groups.hierarchy, &self.confinement.host);
-        // What is not there is left out before it is judged, as Docker does it.
-        if asked.blkio_weight > 0 && !hierarchy.has_io_weight() {
-            warnings.push(
-            "Your kernel does not support Block I/O weight or the cgroup is not mounted. Weight discarded."
-                .into(),
-        );
-            asked.blkio_weight = 0;
+        // Unsupported limits are discarded before they are validated, as Docker does it.
+        let support = &self.groups.support;
+        support.check(asked).map_err(invalid)?;
+        let swap = asked.memory_swap;
+        for warning in support.discard(asked) {
+            // A service's task has no client that would show it.
+            tracing::warn!(warning, "could not apply a limit");
+            warnings.push(warning);
         }
-        if !asked.blkio_weight_device.is_empty() && !hierarchy.has_io_weight_device() {
-            warnings.push("Your kernel does not support Block I/O weight_device or the cgroup is not mounted. Weight-device discarded.".into());
-            asked.blkio_weight_device = Vec::new().into();
-        }
-        resources::check(&limits(asked), host.cpus, update).map_err(invalid)?;
-        if asked.memory > 0 && asked.memory_swap != -1 && !hierarchy.has_swap_limit() {
-            warnings.push("Your kernel does not support swap limit capabilities or the cgroup is not mounted. Memory limited without swap.".into());
-            asked.memory_swap = -1;
-        }
-        if asked.oom_kill_disable == Some(true) {
-            if host.cgroup_v2 {
-                warnings
-                    .push("Your kernel does not support OomKillDisable. OomKillDisable discarded.".into());
-                asked.oom_kill_disable = None;
-            } else if asked.memory == 0 {
-                warnings.push("OOM killer is disabled for the container, but no memory limit is set, this can result in the system running out of resources.".into());
-            }
+        let checked = Limits {
+            memory_swap: if support.memory { swap } else { asked.memory_swap },
+            ..limits(asked)
+        };
+        resources::check(&checked, host.cpus, update).map_err(invalid)?;
+        if asked.oom_kill_disable == Some(true) && asked.memory == 0 {
+            warnings.push("OOM killer is disabled for the container, but no memory limit is set, this can result in the system running out of resources.".into());
         }
         if !asked.cpuset_cpus.is_empty() || !asked.cpuset_mems.is_empty() {
             let (cpus, mems) = hierarchy.cpuset();

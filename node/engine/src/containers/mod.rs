@@ -52,7 +52,7 @@ pub use detach::{Detachable, Keys};
 pub use directories::Directories;
 pub use handle::{Handle, View};
 pub use image_config::merge as merge_image_config;
-pub use limits::with_devices;
+pub use limits::{discard_unsupported, with_devices};
 pub use mounts::{in_use as volume_in_use_error, volume_in_use};
 pub(crate) use prune::until;
 pub use record::{EXIT, MountRecord, Record, Run};

@@ -79,7 +79,7 @@ impl Containers {
             if !known(&name) {
                 tracing::warn!(id = name, "a process of a container that does not exist is ended");
                 let groups = &self.actors.groups;
-                launch::clear(groups, &entry.path(), groups.default_parent(), &name).await;
+                launch::clear(groups, &entry.path(), "", &name).await;
             }
         }
         for key in self.images.snapshots() {

@@ -85,6 +85,8 @@ pub fn merge(record: &mut Record, update: UpdateConfig) -> Result<()> {
         memory_swappiness,
         pids_limit
     );
+    // 0 and below all mean "unlimited", which is shown as 0.
+    old.pids_limit = old.pids_limit.map(|limit| limit.max(0));
     let policy = update.restart_policy;
     if !policy.name.is_empty() {
         Policy::parse(&policy.name, policy.maximum_retry_count).map_err(invalid)?;

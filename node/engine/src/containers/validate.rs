@@ -105,6 +105,13 @@ impl Checks {
                 host.oom_score_adj
             )));
         }
+        let lowest = self.confinement.host.oom_score_adj_min;
+        if host.oom_score_adj < lowest {
+            warnings.push(format!(
+                "The daemon may not set an OOM score below {lowest} on this host. The container gets the daemon's score."
+            ));
+        }
+        self.groups.slice(&host.resources.cgroup_parent)?;
         for limit in host.resources.ulimits.iter() {
             if limit.hard >= 0 && (limit.soft > limit.hard || limit.soft < 0) {
                 return Err(invalid(format!(

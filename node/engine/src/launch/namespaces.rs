@@ -82,7 +82,7 @@ pub fn namespaces(
     let private_cgroup = match host.cgroupns_mode.as_str() {
         "private" => true,
         "host" => false,
-        _ => confinement.host.cgroup_v2 && !host.privileged,
+        _ => confinement.host.cgroup_v2,
     };
     Ok(Namespaces {
         pid: of(&host.pid_mode, PID, "pid")?,

@@ -7,13 +7,13 @@ use super::rights::Confinement;
 use super::start::{Described, Start, Stdin};
 use super::{devices, files, links, requests, seccomp, tmpfs};
 use crate::config::Settings;
-use crate::containers::{EXIT, Record, Registry, Run, TaskFiles, with_devices};
+use crate::containers::{EXIT, Record, Registry, Run, TaskFiles};
 use crate::control_groups::ControlGroups;
 use crate::error::{Result, invalid, io, system};
 use crate::networks::NetworkTable;
 use crate::roots::Roots;
 use crate::runtimes;
-use shoal_node_core_host::ocispec::{Device, Input, Mount, Namespaces, Ns, Process, Rights, Shm, resources};
+use shoal_node_core_host::ocispec::{Device, Input, Mount, Namespaces, Ns, Process, Rights, Shm};
 use shoal_node_core_host::{devices as device_words, env};
 use shoal_node_drivers_shim::Rootfs;
 use shoal_node_os::layers::Layers;
@@ -92,7 +92,9 @@ impl Preparer {
             hooks,
             network,
             filter,
-            cgroup_parent: self.groups.parent(&record.host.resources.cgroup_parent),
+            cgroup_parent: self
+                .groups
+                .parent_for_start(&record.host.resources.cgroup_parent)?,
             log: plan.target,
             stdin: Stdin {
                 open: record.config.open_stdin,
@@ -171,7 +173,7 @@ impl Preparer {
                 .init
                 .unwrap_or(self.init.default)
                 .then(|| self.init.program.clone()),
-            resources: resources::resources(&with_devices(&host.resources)?),
+            resources: self.groups.resources(record)?,
             device_rules: rules.collect::<Result<_, String>>().map_err(invalid)?,
             devices,
             sysctls: host.sysctls.clone().into_map(),
@@ -179,6 +181,7 @@ impl Preparer {
             readonly_paths: host.readonly_paths.0.clone(),
             thermal_cpus: self.confinement.host.thermal_cpus.clone(),
             cgroup_v2: self.confinement.host.cgroup_v2,
+            daemon_in_userns: self.confinement.host.in_userns,
             annotations: host.annotations.clone().into_map(),
             ids: self.confinement.ids(record)?,
             namespaces,

@@ -6,14 +6,15 @@ use oci_spec::runtime::{Hooks, LinuxDevice};
 use serde_json::json;
 use shoal_api_types::container::{DeviceMapping, DeviceRequest};
 use shoal_node_core_host::cdi::{Devices, Hook, Node, Spec};
+use shoal_node_core_host::gpus::{self, Grant, Vendor};
 use shoal_node_core_host::ocispec::{Device, Mount};
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 const FILE_BYTES_MAX: u64 = 4 << 20;
-/// The devices that `--gpus` means.
-const GPUS: &str = "nvidia.com/gpu";
+/// Searched for toolkits if the daemon has no `PATH`.
+const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
 /// What a container gets for its requests.
 #[derive(Default)]
@@ -35,9 +36,19 @@ pub fn grant(requests: &[DeviceRequest], dirs: &[PathBuf]) -> Result<Granted> {
         tracing::warn!(path = %path.display(), error, "a description of devices is left out");
         left_out.borrow_mut().push(format!("{}: {error}", path.display()));
     });
-    let mut names = Vec::new();
+    let (mut names, mut toolkit_env, mut toolkit_hook) = (Vec::new(), Vec::new(), None);
+    let available = described.names();
     for request in requests {
-        names.extend(named(request, &described)?);
+        match gpus::select(request, &available, |vendor| toolkit(vendor).is_some()).map_err(invalid)? {
+            Grant::Devices(devices) => names.extend(devices),
+            Grant::Toolkit(vendor, env) => {
+                toolkit_env.extend(env);
+                // AMD's toolkit is an OCI runtime, which the user selects.
+                if vendor == Vendor::Nvidia {
+                    toolkit_hook = nvidia_hook();
+                }
+            }
+        }
     }
     let edits = described.edits(&names).map_err(|why| match left_out.take() {
         files if files.is_empty() => system(why),
@@ -52,6 +63,8 @@ pub fn grant(requests: &[DeviceRequest], dirs: &[PathBuf]) -> Result<Granted> {
         hooks: edits.hooks,
         ..Granted::default()
     };
+    out.env.extend(toolkit_env);
+    out.hooks.extend(toolkit_hook);
     for node in &edits.device_nodes {
         out.devices.extend(device(node)?);
     }
@@ -76,34 +89,24 @@ pub fn grant(requests: &[DeviceRequest], dirs: &[PathBuf]) -> Result<Granted> {
     Ok(out)
 }
 
-/// Which described devices a request means.
-fn named(request: &DeviceRequest, described: &Devices) -> Result<Vec<String>> {
-    if request.driver == "cdi" {
-        return Ok(request.device_ids.to_vec());
-    }
-    let gpu = request
-        .capabilities
-        .iter()
-        .any(|set| set.iter().any(|c| c == "gpu"));
-    let gpus = matches!(request.driver.as_str(), "" | "nvidia") && gpu;
-    if gpus && described.has(&format!("{GPUS}=all")) {
-        let wanted: Vec<String> = match (request.device_ids.as_slice(), request.count) {
-            ([], 0 | -1) => vec!["all".into()],
-            ([], count) => (0..count.max(0)).map(|n| n.to_string()).collect(),
-            (ids, _) => ids.to_vec(),
-        };
-        return Ok(wanted.iter().map(|name| format!("{GPUS}={name}")).collect());
-    }
-    let sets: Vec<String> = request
-        .capabilities
-        .iter()
-        .map(|set| format!("[{}]", set.join(" ")))
-        .collect();
-    Err(invalid(format!(
-        "could not select device driver {:?} with capabilities: [{}]",
-        request.driver,
-        sets.join(" ")
-    )))
+fn search_path() -> String {
+    std::env::var("PATH").unwrap_or_else(|_| DEFAULT_PATH.into())
+}
+
+fn toolkit(vendor: Vendor) -> Option<PathBuf> {
+    std::env::split_paths(&search_path())
+        .map(|dir| dir.join(vendor.toolkit_program()))
+        .find(|program| program.is_absolute() && program.is_file())
+}
+
+fn nvidia_hook() -> Option<Hook> {
+    Some(Hook {
+        hook_name: "prestart".into(),
+        path: toolkit(Vendor::Nvidia)?.display().to_string(),
+        args: vec![Vendor::Nvidia.toolkit_program().into(), "prestart".into()],
+        env: vec![format!("PATH={}", search_path())],
+        timeout: None,
+    })
 }
 
 fn device(node: &Node) -> Result<Vec<Device>> {

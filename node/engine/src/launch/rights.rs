@@ -68,15 +68,12 @@ impl Confinement {
             .iter()
             .map(|u| (u.name.to_ascii_lowercase(), u.soft, u.hard))
             .collect();
-        let apparmor = match privileged {
-            true => None,
-            false => self.apparmor(record),
-        };
         Ok(Rights {
             user,
             caps,
             no_new_privileges: !privileged && seccomp::no_new_privileges(&host.security_opt),
-            apparmor,
+            // A privileged exec gets all capabilities, and stays in the profile of its container.
+            apparmor: self.apparmor(record),
             rlimits,
             oom_score_adj: i32::try_from(host.oom_score_adj).unwrap_or(0),
         })

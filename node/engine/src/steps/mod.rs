@@ -75,7 +75,7 @@ impl Steps {
             );
             let groups = &self.0.groups;
             let parent = files::host_text(dir.join(PARENT));
-            let parent = parent.unwrap_or_else(|_| groups.default_parent().into());
+            let parent = parent.unwrap_or_default();
             launch::clear(groups, &dir, &parent, &id).await;
         }
     }
@@ -84,13 +84,22 @@ impl Steps {
 impl Runner {
     async fn run(
         &self,
-        step: Step,
+        mut step: Step,
         output: mpsc::Sender<Output>,
         cancel: &CancellationToken,
     ) -> Result<Ended> {
         let id = ids::new();
         let dir = self.dir.join(&id);
-        let parent = self.groups.parent(&step.cgroup_parent);
+        let parent = step.cgroup_parent.clone();
+        let warnings = crate::containers::discard_unsupported(&self.groups.support, &mut step.limits);
+        if !warnings.is_empty() {
+            let text: String = warnings
+                .iter()
+                .map(|text| format!("[Warning] {text}\n"))
+                .collect();
+            let (stream, bytes) = (Stream::Stderr, text.into());
+            let _ = output.try_send(Output { stream, bytes });
+        }
         let record = Arc::new(self.preparer.record(&id, &step));
         let mut endpoints = Vec::new();
         let begun = self.begin(step, &record, &dir, &mut endpoints, cancel).await;

@@ -121,7 +121,7 @@ impl Preparer {
         endpoints: &[Endpoint],
     ) -> Result<Described> {
         check(&step, self.confinement.host.cpus)?;
-        let cgroup_parent = self.groups.parent(&step.cgroup_parent);
+        let cgroup_parent = self.groups.parent_for_start(&step.cgroup_parent)?;
         files::make_dir(dir, 0o700).map_err(io("create", dir.display()))?;
         files::overwrite(&dir.join(PARENT), cgroup_parent.as_bytes(), 0o600)
             .map_err(io("write into", dir.display()))?;
@@ -216,6 +216,7 @@ impl Preparer {
             },
             thermal_cpus: host.thermal_cpus.clone(),
             cgroup_v2: host.cgroup_v2,
+            daemon_in_userns: host.in_userns,
             ..Input::default()
         })
     }

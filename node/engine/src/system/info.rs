@@ -11,7 +11,6 @@ use shoal_api_types::system::{
 use shoal_node_core_host::image_gc::Policy;
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_core_host::masked;
-use shoal_node_drivers_cgroup::Controller;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -31,7 +30,8 @@ impl System {
             .map(|v| v.phase())
             .collect();
         let count = |test: fn(Phase) -> bool| phases.iter().filter(|p| test(**p)).count() as i64;
-        let has = |controller| self.groups.hierarchy.has(controller);
+        let support = self.groups.support;
+        let text = |yes: bool| if yes { "true" } else { "false" };
         let list = |items: &[&str]| -> Slice<String> { items.iter().map(|i| i.to_string()).collect() };
         let commit = || Commit {
             id: "N/A".into(),
@@ -85,11 +85,11 @@ impl System {
             images: self.images.store().list().len() as i64,
             driver: STORAGE_DRIVER.into(),
             driver_status: [
-                ["Backing Filesystem", filesystem(&config.data_root)],
-                ["Supports d_type", "true"],
+                ["Backing Filesystem", self.backing_fs.name],
+                ["Supports d_type", text(self.backing_fs.has_d_type)],
                 ["Using metacopy", "false"],
                 ["Native Overlay Diff", "true"],
-                ["userxattr", "false"],
+                ["userxattr", text(shoal_node_os::overlay::uses_userxattr())],
             ]
             .map(|pair| pair.map(String::from))
             .into_iter()
@@ -115,19 +115,19 @@ impl System {
                     "syslog",
                 ]),
             },
-            memory_limit: has(Controller::Memory),
+            memory_limit: support.memory,
             kernel_memory: kernel_memory("limit_in_bytes"),
             kernel_memory_tcp: kernel_memory("tcp.limit_in_bytes"),
-            swap_limit: self.groups.hierarchy.has_swap_limit(),
-            cpu_cfs_period: has(Controller::Cpu),
-            cpu_cfs_quota: has(Controller::Cpu),
-            cpu_shares: has(Controller::Cpu),
-            cpu_set: has(Controller::Cpuset),
-            pids_limit: has(Controller::Pids),
+            swap_limit: support.swap,
+            cpu_cfs_period: support.cpu_quota,
+            cpu_cfs_quota: support.cpu_quota,
+            cpu_shares: support.cpu_shares,
+            cpu_set: support.cpuset,
+            pids_limit: support.pids,
             ipv4_forwarding: shoal_node_drivers_network::forwarding::is_enabled(false).unwrap_or(false),
             debug: live.debug,
             n_fd: std::fs::read_dir("/proc/self/fd").map_or(-1, |d| d.count() as i64),
-            oom_kill_disable: !host.cgroup_v2,
+            oom_kill_disable: support.oom_kill_disable,
             n_goroutines: tokio::runtime::Handle::try_current()
                 .map_or(0, |h| h.metrics().num_alive_tasks() as i64),
             system_time: clock::timestamp(clock::now()).to_string(),
@@ -190,13 +190,20 @@ impl System {
     }
 
     fn warnings(&self) -> Slice<String> {
-        let (hierarchy, mut out) = (&self.groups.hierarchy, Vec::new());
-        if !hierarchy.has(Controller::Memory) {
-            out.push("WARNING: No memory limit support".to_string());
+        let (support, mut out) = (self.groups.support, Vec::new());
+        for (supported, feature) in [
+            (support.memory, "memory limit"),
+            (support.swap, "swap limit"),
+            (support.cpu_quota, "cpu cfs quota"),
+            (support.cpu_shares, "cpu shares"),
+            (support.cpuset, "cpuset"),
+            (support.pids, "pids limit"),
+        ] {
+            if !supported {
+                out.push(format!("WARNING: No {feature} support"));
+            }
         }
-        if !hierarchy.has_swap_limit() {
-            out.push("WARNING: No swap limit support".into());
-        }
+        out.extend(self.backing_fs.warning().map(|text| format!("WARNING: {text}")));
         if !shoal_node_drivers_network::forwarding::is_enabled(false).unwrap_or(false) {
             out.push("WARNING: IPv4 forwarding is disabled".into());
         }
@@ -251,17 +258,6 @@ fn kernel_memory(file: &str) -> bool {
     Path::new("/sys/fs/cgroup/memory")
         .join(format!("memory.kmem.{file}"))
         .exists()
-}
-
-fn filesystem(path: &Path) -> &'static str {
-    match rustix::fs::statfs(path).map(|s| s.f_type as u64) {
-        Ok(0xEF53) => "extfs",
-        Ok(0x5846_5342) => "xfs",
-        Ok(0x9123_683E) => "btrfs",
-        Ok(0x0102_1994) => "tmpfs",
-        Ok(0x794C_7630) => "overlayfs",
-        _ => "<unknown>",
-    }
 }
 
 /// Which images leave the disk by themselves: nothing unless some do.

@@ -53,6 +53,7 @@ pub struct System {
     pub(crate) volumes: Volumes,
     pub(crate) networks: NetworkTable,
     pub(crate) groups: ControlGroups,
+    pub(crate) backing_fs: crate::backing_fs::BackingFs,
     pub(crate) confinement: Arc<Confinement>,
     pub(crate) answers: Answers,
 }

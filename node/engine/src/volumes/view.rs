@@ -38,7 +38,8 @@ impl View {
             .iter()
             .map(|fd| format!("/proc/self/fd/{}", fd.as_raw_fd()))
             .collect();
-        let options = std::ffi::CString::new(format!("lowerdir={}", names.join(":")))
+        let xattrs = shoal_node_os::overlay::xattr_option();
+        let options = std::ffi::CString::new(format!("lowerdir={}{xattrs}", names.join(":")))
             .map_err(|e| system(format!("mount options: {e}")))?;
         let flags = MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
         let done = mount("overlay", &place, "overlay", flags, Some(options.as_c_str()))

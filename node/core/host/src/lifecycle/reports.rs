@@ -59,6 +59,15 @@ pub(super) fn launch_failed(mut s: State, rules: &Rules, exit_code: i32, error: 
     Ok((s, effects))
 }
 
+/// Reported once per run.
+pub(super) fn out_of_memory(mut s: State) -> Answer {
+    if s.oom_killed {
+        return Ok((s, Vec::new()));
+    }
+    s.oom_killed = true;
+    Ok((s, vec![Effect::Persist, Effect::Emit(Action::Oom)]))
+}
+
 pub(super) fn exited(mut s: State, rules: &Rules, end: End, now: Now) -> Answer {
     if !s.phase.is_live() {
         return Ok((s, Vec::new()));
@@ -78,12 +87,13 @@ pub(super) fn exited(mut s: State, rules: &Rules, end: End, now: Now) -> Answer 
     s.pid = 0;
     s.exit_code = exit_code;
     s.last_exit_code = exit_code;
-    s.oom_killed = oom_killed;
+    let oom_is_new = oom_killed && !s.oom_killed;
+    s.oom_killed |= oom_killed;
     s.error = error;
     s.finished_at = at;
     s.exits += 1;
     let mut effects = Vec::new();
-    if oom_killed {
+    if oom_is_new {
         effects.push(Effect::Emit(Action::Oom));
     }
     effects.push(Effect::Release);

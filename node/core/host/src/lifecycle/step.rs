@@ -76,6 +76,8 @@ pub enum Input {
         at: Time,
         error: String,
     },
+    /// The running container has run out of memory.
+    OutOfMemory,
     Remove {
         force: bool,
     },
@@ -178,6 +180,7 @@ pub fn step(state: &State, rules: &Rules, input: Input, now: Now) -> Answer {
             };
             reports::exited(next, rules, end, now)
         }
+        Input::OutOfMemory => reports::out_of_memory(next),
         Input::Remove { force } => requests::remove(next, force),
         Input::Unhealthy { timeout_ms } => requests::unhealthy(next, rules, timeout_ms, now),
         Input::RemoveFailed { error } => reports::remove_failed(next, error),

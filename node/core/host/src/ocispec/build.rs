@@ -124,6 +124,11 @@ fn namespaces(wanted: &Namespaces) -> Result<Vec<LinuxNamespace>, Error> {
 
 fn resources(input: &Input) -> LinuxResources {
     let mut resources = input.resources.clone();
+    if input.daemon_in_userns {
+        // Only the machine's root may set device rules. Those of the outer container apply, and nobody can create a node.
+        resources.set_devices(None);
+        return resources;
+    }
     let rules = if input.privileged {
         vec![devices::rule(
             true,
@@ -160,7 +165,7 @@ fn sysctls(input: &Input) -> HashMap<String, String> {
         };
         set("net.ipv4.ip_unprivileged_port_start", "0");
         // The last group of that range is nobody's in a user namespace.
-        if input.ids.is_none() {
+        if input.ids.is_none() && !input.daemon_in_userns {
             set("net.ipv4.ping_group_range", "0 2147483647");
         }
     }

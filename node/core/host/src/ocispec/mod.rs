@@ -47,6 +47,8 @@ pub struct Input {
     /// Processors whose thermal throttle counters exist on this host (they tell about neighbours).
     pub thermal_cpus: Vec<u32>,
     pub cgroup_v2: bool,
+    /// The daemon itself runs in a user namespace, as in an unprivileged LXC container.
+    pub daemon_in_userns: bool,
     pub annotations: BTreeMap<String, String>,
     /// Of the user namespace that it is in, if that is not the host's.
     pub ids: Option<IdMap>,

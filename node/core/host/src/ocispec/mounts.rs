@@ -57,20 +57,16 @@ pub(super) fn all(input: &Input) -> Result<Vec<OciMount>, Error> {
         "sysfs",
         &["nosuid", "noexec", "nodev", writable("ro")],
     )?;
-    add(
-        "/sys/fs/cgroup",
-        "cgroup",
-        "cgroup",
-        &[
-            match input.writable_cgroups.unwrap_or(input.privileged) {
-                true => "rw",
-                false => "ro",
-            },
-            "nosuid",
-            "noexec",
-            "nodev",
-        ],
-    )?;
+    let access = match input.writable_cgroups.unwrap_or(input.privileged) {
+        true => "rw",
+        false => "ro",
+    };
+    let options = [access, "nosuid", "noexec", "nodev", "bind"];
+    match input.cgroup_v2 && input.namespaces.cgroup == super::Ns::Host {
+        // A new mount in the host's cgroup namespace would reset the host's mount options, such as `nsdelegate`.
+        true => add("/sys/fs/cgroup", "bind", "/sys/fs/cgroup", &options)?,
+        false => add("/sys/fs/cgroup", "cgroup", "cgroup", &options[..4])?,
+    }
     // Of whichever IPC namespace the container is in, the host's too; from a user namespace that one cannot be mounted.
     let mqueue = ["nosuid", "noexec", "nodev"];
     match (&input.namespaces.ipc, &input.ids) {

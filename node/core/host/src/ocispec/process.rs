@@ -23,16 +23,17 @@ pub fn process(p: &Process) -> Result<OciProcess, Error> {
     let rights = &p.rights;
     let user = &rights.user;
     let all: Capabilities = rights.caps.iter().copied().collect();
-    // Another user than root has its capabilities only in the bounding set. Nothing is inheritable or ambient.
+    // Another user than root loses the permitted set at the exec. It must be there until then: with `no_new_privs` a program
+    // gets only those of its file capabilities that its caller has. Nothing is inheritable or ambient.
     let held = if user.uid == 0 {
         all.clone()
     } else {
         Capabilities::new()
     };
     let caps = LinuxCapabilitiesBuilder::default()
-        .bounding(all)
-        .effective(held.clone())
-        .permitted(held)
+        .bounding(all.clone())
+        .effective(held)
+        .permitted(all)
         .inheritable(Capabilities::new())
         .ambient(Capabilities::new())
         .build()?;

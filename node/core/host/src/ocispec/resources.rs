@@ -21,6 +21,7 @@ pub struct Limits {
     pub cpu_realtime_runtime: i64,
     pub cpuset_cpus: String,
     pub cpuset_mems: String,
+    /// 0 and below lift the limit.
     pub pids: Option<i64>,
     pub blkio_weight: u16,
     /// Of single block devices, which were looked up.
@@ -104,8 +105,8 @@ pub fn resources(limits: &Limits) -> LinuxResources {
     if let Ok(cpu) = cpu.build() {
         out = out.cpu(cpu);
     }
-    if let Some(limit) = limits.pids.filter(|p| *p != 0)
-        && let Ok(pids) = LinuxPidsBuilder::default().limit(limit.max(-1)).build()
+    if let Some(limit) = limits.pids.map(|limit| if limit > 0 { limit } else { -1 })
+        && let Ok(pids) = LinuxPidsBuilder::default().limit(limit).build()
     {
         out = out.pids(pids);
     }

@@ -51,12 +51,28 @@ fn the_default_container_is_dockers() {
 }
 
 #[test]
+fn a_daemon_in_a_user_namespace_sets_no_device_rules() {
+    let mut i = input();
+    i.daemon_in_userns = true;
+    let linux = build(&i).unwrap().linux().clone().unwrap();
+    assert_eq!(linux.resources().as_ref().unwrap().devices(), &None);
+    assert!(
+        !linux
+            .sysctl()
+            .as_ref()
+            .unwrap()
+            .contains_key("net.ipv4.ping_group_range")
+    );
+}
+
+#[test]
 fn another_user_holds_no_capability() {
     let mut i = input();
     i.process.rights.user.uid = 1000;
     let spec = build(&i).unwrap();
     let caps = spec.process().as_ref().unwrap().capabilities().clone().unwrap();
-    assert!(caps.effective().as_ref().unwrap().is_empty() && caps.permitted().as_ref().unwrap().is_empty());
+    assert!(caps.effective().as_ref().unwrap().is_empty() && caps.ambient().as_ref().unwrap().is_empty());
+    assert_eq!(caps.permitted(), caps.bounding());
     assert_eq!(caps.bounding().as_ref().unwrap().len(), 14);
 }
 

@@ -107,14 +107,15 @@ fn strip(path: &[u8], names: &mut [u8]) -> io::Result<bool> {
     };
     let mut whole = true;
     for name in names[..length].split(|&byte| byte == 0) {
-        match name {
-            b"" | b"trusted.overlay.opaque" => {}
-            b"trusted.overlay.metacopy" | b"trusted.overlay.redirect" => whole = false,
-            CAPABILITY => without_namespace(path)?,
-            name if name.starts_with(b"user.overlay.") => whole = false,
+        let mark = name.strip_prefix(overlay::xattr_prefix().as_bytes());
+        match (name, mark) {
+            (b"", _) | (_, Some(b"opaque")) => {}
+            (_, Some(b"metacopy" | b"redirect")) => whole = false,
+            (CAPABILITY, _) => without_namespace(path)?,
+            (name, None) if name.starts_with(b"user.overlay.") => whole = false,
             // Labels of a security module are the host's own affair.
-            name if name.starts_with(b"user.") || name.starts_with(b"security.") => {}
-            name => match lremovexattr(path, name) {
+            (name, None) if name.starts_with(b"user.") || name.starts_with(b"security.") => {}
+            (name, _) => match lremovexattr(path, name) {
                 Ok(()) | Err(Errno::NODATA) => {}
                 Err(error) => return Err(error.into()),
             },

@@ -76,6 +76,7 @@ pub enum Input {
     Recover(Reply<()>),
     Boot,
     Exited(Exit),
+    OutOfMemory,
     Tick,
 }
 
@@ -166,6 +167,7 @@ impl Actor {
                 };
                 let _ = self.step(input).await;
             }
+            Input::OutOfMemory => drop(self.step(lifecycle::Input::OutOfMemory).await),
             Input::Tick => drop(self.step(lifecycle::Input::Tick).await),
         }
     }

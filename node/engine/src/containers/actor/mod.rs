@@ -68,7 +68,7 @@ impl Actor {
             let input = tokio::select! {
                 // An end that has happened comes before anything asked for later.
                 biased;
-                exit = ended(&mut self.process) => Input::Exited(exit),
+                input = reported(&mut self.process, self.run.state.oom_killed) => input,
                 input = inbox.recv() => match input {
                     Some(input) => input,
                     None => return,
@@ -134,9 +134,14 @@ impl Actor {
     }
 }
 
-async fn ended(process: &mut Option<Process>) -> Exit {
-    match process {
-        Some(process) => (&mut process.exit).await,
-        None => std::future::pending().await,
+/// The end of the process, or the first time that it runs out of memory.
+async fn reported(process: &mut Option<Process>, oom_known: bool) -> Input {
+    let Some(process) = process else {
+        return std::future::pending().await;
+    };
+    tokio::select! {
+        biased;
+        exit = &mut process.exit => Input::Exited(exit),
+        () = process.shim.out_of_memory(), if !oom_known => Input::OutOfMemory,
     }
 }

@@ -61,8 +61,7 @@ impl Actor {
             }
             Ok(Found::Lost(_)) => {
                 let groups = &self.services.groups;
-                let parent = groups.parent(&self.record.host.resources.cgroup_parent);
-                groups.clear(&parent, &self.record.id);
+                groups.clear(&self.record.host.resources.cgroup_parent, &self.record.id);
                 let _ = self.step(Input::FoundNothing).await;
             }
             Ok(Found::Exited(_) | Found::Nothing) => drop(self.step(Input::FoundNothing).await),

@@ -12,7 +12,7 @@ use rustix::fs::{
 };
 use rustix::io::Errno;
 use shoal_node_core_host::tarball::{Kind, Member, Tar, damaged};
-use shoal_node_os::{overlay, xattrs};
+use shoal_node_os::{overlay, userns, xattrs};
 
 use super::{CacheBudget, Limits, Unlisted, beneath};
 use crate::store::block::{Block, DirectWriter};
@@ -163,7 +163,10 @@ impl Applier<'_> {
                     _ => FileType::BlockDevice,
                 };
                 let device = makedev(member.device.0, member.device.1);
-                mknodat(parent, name, kind, mode, device).map_err(&failed)?;
+                match mknodat(parent, name, kind, mode, device) {
+                    Err(error) if userns::forbids_device(error) => return Ok(()),
+                    made => made.map_err(&failed)?,
+                }
             }
         }
         chownat(parent, name, owner.0, owner.1, AtFlags::SYMLINK_NOFOLLOW).map_err(&failed)?;

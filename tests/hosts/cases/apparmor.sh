@@ -1,0 +1,32 @@
+# shellcheck shell=bash disable=SC2154
+# The default AppArmor profile denies what Docker's denies, even where seccomp and read-only mounts are turned off.
+
+probe='
+import socket
+def attempt(name, action):
+    try:
+        action()
+        print(name, "allowed")
+    except OSError as error:
+        print(name, "denied" if error.errno == 13 else error)
+attempt("unix", lambda: socket.socketpair())
+attempt("alg", lambda: socket.socket(socket.AF_ALG, socket.SOCK_SEQPACKET))
+attempt("vsock", lambda: socket.socket(socket.AF_VSOCK))
+for path in ["sys/net/ipv4/ip_forward", "sys/vm/swappiness", "sys/kernel/shmmax", "self/oom_score_adj"]:
+    attempt(path, lambda: open("/proc/" + path, "r+"))
+'
+results=$(docker run --rm --security-opt seccomp=unconfined --security-opt systempaths=unconfined "${debian[@]}" python3 -c "$probe")
+for line in "unix allowed" "alg denied" "vsock denied" "ip_forward denied" "swappiness denied" "shmmax allowed" "oom_score_adj allowed"; do
+  has "$line" "$line" "$results"
+done
+has "the ABI is pinned" "abi <abi/3.0>," "$(cat /run/shoal/apparmor-profile)"
+
+docker run -d --name confined --sysctl net.ipv4.ip_forward=1 busybox sleep 1000 >/dev/null
+is "a privileged exec stays confined" "docker-default (enforce)" "$(docker exec --privileged confined cat /proc/self/attr/current)"
+
+# As after an upgrade: the kernel has a weaker profile of the same name.
+echo 'profile docker-default flags=(attach_disconnected) { file, capability, network, signal, }' | apparmor_parser --replace --skip-cache
+rm /run/shoal/apparmor-profile
+systemctl restart shoald
+fails "an outdated profile is replaced" docker run --rm --security-opt systempaths=unconfined busybox \
+  sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
