@@ -143,6 +143,8 @@ fn systemd_run(slice: &Slice, owner: &str) -> Command {
         .arg(format!("--slice={}", slice.name()))
         .args(["--property=Delegate=yes", "--property=TasksMax=infinity"]);
     // Units stop in reverse order: at shutdown the daemon stops its containers before systemd signals them.
+    // shoal-shutdown.service does that when the daemon is already stopped.
+    command.arg("--property=Before=shoal-shutdown.service");
     if let Some(service) = own_service() {
         command.arg(format!("--property=Before={service}"));
     }
