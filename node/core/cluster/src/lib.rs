@@ -20,6 +20,7 @@ mod draft;
 mod enforcer;
 mod explain;
 pub mod failed_joins;
+pub mod images;
 pub mod liveness;
 pub mod manager_count;
 mod memory;
