@@ -3,10 +3,11 @@
 use crate::peers::Peers;
 use async_trait::async_trait;
 use bytes::Bytes;
+use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{Config, NodeDescription, Secret, Task, TaskId, Time};
+use shoal_raft_objects::{Config, ImageReport, NodeDescription, Secret, Task, TaskId, Time};
 use tokio::sync::mpsc;
 
 /// Why an act did not succeed.
@@ -103,14 +104,24 @@ pub trait Executor: Send + Sync + 'static {
         let _ = peers;
     }
 
-    /// Checks that the task can run here, waits for its cluster networks and fetches its image.
-    async fn fetch(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError> {
-        let _ = (task, secrets_and_configs);
-        Ok(())
+    /// Responds to a manager that resolves the image name of a service.
+    async fn query_image(&self, _query: &ImageQuery) -> ImageReport {
+        ImageReport::default()
     }
 
-    /// Creates the container, after `fetch`.
-    async fn prepare(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError>;
+    /// Checks that the task can run here, waits for its cluster networks and fetches its image. Returns the image's ID if the
+    /// managers have resolved its name.
+    async fn fetch(
+        &self,
+        task: &Task,
+        secrets_and_configs: &SecretsAndConfigs,
+    ) -> Result<Option<String>, TaskError> {
+        let _ = (task, secrets_and_configs);
+        Ok(None)
+    }
+
+    /// Creates the container, from the image that `fetch` returned.
+    async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError>;
 
     /// Starts it with its secrets and configs, and returns once it runs.
     async fn start(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs)

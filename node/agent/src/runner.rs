@@ -164,8 +164,8 @@ impl Runner {
         let permit = self.permit(act).await?;
         match act {
             Act::Prepare => {
-                self.unless_changed(act, executor.fetch(&task, &files)).await??;
-                let prepare = async move { executor.prepare(&task, &files).await };
+                let image_id = self.unless_changed(act, executor.fetch(&task, &files)).await??;
+                let prepare = async move { executor.prepare(&task, image_id).await };
                 shared.uninterrupted(prepare).await?;
             }
             Act::Start => return self.start(task, files, permit).await,

@@ -33,6 +33,7 @@ pub(crate) struct Manager {
     pub reports: Reports,
     pub broker: Broker,
     pub examiner: Examiner,
+    pub image_queries: crate::images::ImageQueries,
     pub tickets: Tickets,
     pub stop: CancellationToken,
     http: Arc<OnceLock<Arc<dyn Http>>>,
@@ -55,6 +56,7 @@ impl Manager {
         let manager = Arc::new(Self {
             broker: Broker::new(ledger.clone()),
             examiner: Examiner::default(),
+            image_queries: Default::default(),
             tickets: Tickets::default(),
             ledger,
             autolock,
@@ -102,10 +104,10 @@ impl Manager {
             .ok_or_else(|| Error::unavailable("this daemon's API is not ready yet"))
     }
 
-    /// Serves a connection that another node has passed on.
-    pub fn serve_http(&self, connection: Box<dyn Duplex>) {
+    /// Serves a connection that the node `origin` has passed on.
+    pub fn serve_http(&self, connection: Box<dyn Duplex>, origin: String) {
         match self.http.get() {
-            Some(http) => http.serve(connection),
+            Some(http) => http.serve(connection, origin),
             None => tracing::warn!("a client's connection was passed on before this daemon's API was ready"),
         }
     }

@@ -3,6 +3,7 @@
 mod converge;
 mod exhausted;
 mod explain;
+mod image_origin;
 mod ls;
 mod options;
 mod references;

@@ -89,7 +89,7 @@ impl Executor for FakeHost {
         *self.peers.lock() = Some(peers);
     }
 
-    async fn prepare(&self, task: &Task, _: &SecretsAndConfigs) -> Result<(), TaskError> {
+    async fn prepare(&self, task: &Task, _: Option<String>) -> Result<(), TaskError> {
         if task
             .spec
             .container_spec

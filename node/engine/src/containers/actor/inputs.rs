@@ -78,6 +78,7 @@ pub enum Input {
     /// The daemon shuts down: the last attempt to write a state that is not on disk.
     Save(Reply<()>),
     Exited(Exit),
+    OutOfMemory,
     Tick,
 }
 
@@ -166,6 +167,7 @@ impl Actor {
                 self.drop_process();
                 self.exited(exit).await;
             }
+            Input::OutOfMemory => drop(self.step(lifecycle::Input::OutOfMemory).await),
             Input::Tick => {
                 if self.retry_save_at.is_some() {
                     self.persist_durably();
