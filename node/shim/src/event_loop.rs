@@ -249,12 +249,12 @@ impl EventLoop {
             .cgroup
             .as_ref()
             .map_or(0, |group| group.oom_kills().unwrap_or(0));
-        let stalled = self
+        let is_own = self
             .container
             .cgroup
             .as_ref()
-            .is_some_and(Cgroup::waits_for_memory);
-        if kills > self.container.oom_kills || stalled {
+            .is_some_and(Cgroup::oom_event_is_own);
+        if kills > self.container.oom_kills || is_own {
             self.container.oom_kills = kills;
             self.notify(&Notice::OutOfMemory);
         }

@@ -282,9 +282,10 @@ impl Cgroup {
         }
     }
 
-    /// Whether processes are stalled because memory ran out and the OOM killer is disabled (version 1 only).
-    pub fn waits_for_memory(&self) -> bool {
-        self.version() == Version::V1 && self.dir(Controller::Memory).is_ok_and(oom::is_stalled_v1)
+    /// Whether an event of [`Cgroup::oom_watch`] means "out of memory" even without a counted kill. Version 1 signals before
+    /// it kills, and with the OOM killer disabled it never does. It also signals for ancestors, hence the own limit's count.
+    pub fn oom_event_is_own(&self) -> bool {
+        self.version() == Version::V1 && self.dir(Controller::Memory).is_ok_and(oom::has_hit_limit_v1)
     }
 
     /// A descriptor that becomes readable when the group runs out of memory. `None` without a memory controller.

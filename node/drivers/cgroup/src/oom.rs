@@ -16,10 +16,9 @@ pub(crate) fn kills_v1(dir: &Dir) -> Result<u64> {
         .map_or(0, |(_, v)| v))
 }
 
-pub(crate) fn is_stalled_v1(dir: &Dir) -> bool {
-    let text = dir.read("memory.oom_control").unwrap_or_default();
-    let is_set = |name: &str| keyed(&text).any(|(key, value)| key == name && value != 0);
-    is_set("oom_kill_disable") && is_set("under_oom")
+pub(crate) fn has_hit_limit_v1(dir: &Dir) -> bool {
+    let failed = |name| matches!(dir.number(name), Ok(Some(1..)));
+    failed("memory.failcnt") || failed("memory.memsw.failcnt")
 }
 
 pub(crate) fn kills_v2(dir: &Dir) -> Result<u64> {
