@@ -121,3 +121,36 @@ async fn a_registry_that_changed_is_asked_anew() {
     let log = registry.lock().expect("lock").log.clone();
     assert_eq!(log, ["HEAD /v2/a/manifests/latest [Basic bWU6cHc=] "]);
 }
+
+#[tokio::test]
+async fn a_tag_keeps_its_origin_and_a_task_spares_builds() {
+    use shoal_node_drivers_images::Origin;
+
+    let root = tempfile::tempdir().expect("dir");
+    let images = Images::open(root.path(), impatient()).expect("open");
+    let mut registry = Registry::default();
+    let (pulled, _) = registry.image("a", "latest", OCI, "amd64", &three_layers());
+    let (address, _registry) = registry.serve();
+    let (name, own) = (format!("{address}/a:latest"), format!("{address}/a:own"));
+    pull(&images, &name, None).await.0.expect("pull");
+    images.tag(&name, &crate::reference(&own)).await.expect("tag");
+    let other = crate::import(&images, crate::archive(&[crate::file("f", b"1")]), "other:1").await;
+    let other = shoal_node_drivers_images::Digest::parse(&other).expect("an id");
+    for tag in [&name, &own, "fresh:1"] {
+        let tag = crate::reference(tag);
+        images
+            .tag_for_task(&tag, &other, i64::MAX, None)
+            .await
+            .expect("tag");
+    }
+    drop(images);
+
+    let images = Images::open(root.path(), impatient()).expect("open");
+    let found = |tag: &str| {
+        let info = images.tag_info(tag).expect("a tag");
+        (info.images[0].0.to_string(), info.origin)
+    };
+    assert_eq!(found(&name), (pulled.to_string(), Origin::Pulled));
+    assert_eq!(found(&own), (pulled.to_string(), Origin::Built));
+    assert_eq!(found("fresh:1"), (other.to_string(), Origin::Pulled));
+}

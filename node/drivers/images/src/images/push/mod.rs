@@ -162,6 +162,10 @@ impl Images {
                     |now: &&mut Tagged| tagged.is_some_and(|old| old.id == now.id && old.index == now.index);
                 if let Some(now) = references.tags.get_mut(&full_name).filter(same) {
                     now.origin = Some(Origin::Pushed);
+                    // Pushing a task's copy supersedes the build that it was copied from.
+                    if std::mem::take(&mut now.copied) {
+                        now.at = crate::spec::config::now();
+                    }
                 }
                 Ok(())
             })
