@@ -3,10 +3,11 @@
 use crate::peers::Peers;
 use async_trait::async_trait;
 use bytes::Bytes;
+use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{Config, NodeDescription, Secret, Task, TaskId, Time};
+use shoal_raft_objects::{Config, ImageReport, NodeDescription, Secret, Task, TaskId, Time};
 use tokio::sync::mpsc;
 
 /// Why an act did not succeed.
@@ -72,8 +73,10 @@ pub struct LogOptions {
 }
 
 /// Runs tasks. Every call is idempotent: after a restart of the daemon the agent asks again for what is already
-/// done, and the answer is that it is done. The futures of `prepare`, `start` and `wait` may be dropped at any point;
-/// `shutdown` is then called and must find and end whatever had been begun.
+/// done, and the answer is that it is done.
+///
+/// Calls that wait or download (`fetch`, `await_ready`, `wait`, `shutdown`) may be dropped at any point, and must leave
+/// nothing behind then. `prepare`, `start` and `remove` always run to their end, so they must not wait without a bound.
 ///
 /// A task's container is named [`Task::name`] and carries Docker's labels (`com.docker.swarm.task.id`, `.task.name`,
 /// `.service.id`, `.service.name`, `.node.id`, `com.docker.swarm.task` = ``), by which it is found again.
@@ -108,12 +111,34 @@ pub trait Executor: Send + Sync + 'static {
         let _ = peers;
     }
 
-    /// Fetches the image and creates the container.
-    async fn prepare(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError>;
+    /// Responds to a manager that resolves the image name of a service.
+    async fn query_image(&self, _query: &ImageQuery) -> ImageReport {
+        ImageReport::default()
+    }
 
-    /// Starts it with its secrets and configs, and returns once it runs; where it has a health check, once it is healthy.
+    /// Checks that the task can run here, waits for its cluster networks and fetches its image. Returns the image's ID if the
+    /// managers have resolved its name.
+    async fn fetch(
+        &self,
+        task: &Task,
+        secrets_and_configs: &SecretsAndConfigs,
+    ) -> Result<Option<String>, TaskError> {
+        let _ = (task, secrets_and_configs);
+        Ok(None)
+    }
+
+    /// Creates the container, from the image that `fetch` returned.
+    async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError>;
+
+    /// Starts it with its secrets and configs, and returns once it runs.
     async fn start(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs)
     -> Result<Started, TaskError>;
+
+    /// Returns once the started container can take requests; where it has a health check, once it is healthy.
+    async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {
+        let _ = task;
+        Ok(())
+    }
 
     /// Returns when it has ended, at once if it has ended already. A container that does not exist is an error.
     /// One that becomes unhealthy is stopped and has ended with an error.

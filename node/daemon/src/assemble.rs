@@ -90,6 +90,7 @@ async fn serve_with(
         allowed: AllowList::parse(&config.service_allow).map_err(anyhow::Error::msg)?,
         credential_helpers: shoal_node_tasks::CredentialHelpers::parse(&config.credential_helpers)
             .map_err(anyhow::Error::msg)?,
+        shares_images: config.cluster_access,
         others: Arc::default(),
     });
     let authorization = Authorization::new(Plugins::default(), config.authorization_plugins.clone());
@@ -113,6 +114,13 @@ async fn serve_with(
     let warnings = Warnings::default();
     let cache = Arc::new(Builds::new(builder.clone()));
     let buildkit = builds::buildkit(builder, cache.clone(), &engine, config)?;
+    let remote = Arc::new(RemoteContainers::new(
+        Arc::new(swarm.clone()),
+        Arc::new(engine.containers.clone()),
+        Arc::new(engine.system.clone()),
+        config.data_root.join("moves"),
+    ));
+    remote.resume_moves();
     let api = router(Backends {
         containers: Arc::new(engine.containers.clone()),
         execs: Arc::new(engine.execs.clone()),
@@ -138,11 +146,7 @@ async fn serve_with(
         )),
         swarm: Arc::new(swarm.clone()),
         forwarding: Arc::new(swarm.clone()),
-        remote: Some(Arc::new(RemoteContainers::new(
-            Arc::new(swarm.clone()),
-            Arc::new(engine.containers.clone()),
-            Arc::new(engine.system.clone()),
-        ))),
+        remote: Some(remote.clone()),
     })
     .serving_from(oldest)
     .authorized_by(Arc::new(authorization.clone()));

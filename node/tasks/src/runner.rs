@@ -4,7 +4,7 @@
 //! here and every act may be asked for twice.
 
 use crate::attachments::Attachments;
-use crate::{VolumeDrivers, health, image, listening, logs, networks};
+use crate::{VolumeDrivers, health, image, image_reports, listening, logs, networks};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use parking_lot::RwLock;
@@ -15,6 +15,7 @@ use shoal_api_backend::{
 use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::swarm::AllowList;
+use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_agent::{Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, Started, TaskError};
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options};
@@ -22,7 +23,7 @@ use shoal_node_engine::{ImagesService, OverlayNetworks, TaskFiles};
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{NodeDescription, Task, TaskId};
+use shoal_raft_objects::{ImageReport, NodeDescription, Task, TaskId};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
@@ -43,6 +44,8 @@ pub struct TaskRunner {
     /// The options of `docker run` that services may use here.
     pub allowed: AllowList,
     pub credential_helpers: crate::CredentialHelpers,
+    /// Other nodes may copy images from this one.
+    pub shares_images: bool,
     /// The other nodes, while this one is in a cluster.
     pub others: Arc<RwLock<Option<Peers>>>,
 }
@@ -66,6 +69,24 @@ impl TaskRunner {
         };
         let found = self.containers.list(options).await;
         found.map_err(|e| TaskError::Temporary(e.to_string()))
+    }
+
+    async fn create(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError> {
+        let networks = networks::of_task(self, task).await?;
+        let request = task::request(task, &networks, &hostname()).map_err(fatal)?;
+        let create = CreateContainer {
+            name: task.name(),
+            platform: None,
+            request,
+            of_task: true,
+            image_id,
+        };
+        match self.containers.create(create).await {
+            Ok(_) => Ok(()),
+            // Made by an earlier attempt whose answer was cut off.
+            Err(e) if e.class == Class::Conflict && self.inspect(task).await.is_ok() => Ok(()),
+            Err(e) => Err(fatal(e)),
+        }
     }
 
     async fn has_run(&self, task: &Task) -> bool {
@@ -181,31 +202,44 @@ impl Executor for TaskRunner {
     }
 
     fn set_peers(&self, peers: Peers) {
+        self.images
+            .keep_for(Arc::new(image_reports::ClusterServices(peers.clone())));
         *self.others.write() = Some(peers);
     }
 
-    async fn prepare(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<(), TaskError> {
+    async fn query_image(&self, query: &ImageQuery) -> ImageReport {
+        image_reports::respond(self, query).await
+    }
+
+    async fn fetch(
+        &self,
+        task: &Task,
+        secrets_and_configs: &SecretsAndConfigs,
+    ) -> Result<Option<String>, TaskError> {
         // What cannot be had is told before anything is fetched or made.
         run_options::admit(task, &self.allowed).map_err(fatal)?;
         files(task, secrets_and_configs)?;
         if self.containers.inspect(&task.name(), false).await.is_ok() {
+            return Ok(None);
+        }
+        for attachment in &task.networks {
+            networks::wait(&self.overlays, attachment.network.as_str()).await?;
+        }
+        image::ensure(self, task).await
+    }
+
+    async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError> {
+        if self.containers.contains(&task.name()) {
             return Ok(());
         }
-        let networks = networks::of_task(self, task).await?;
-        let request = task::request(task, &networks, &hostname()).map_err(fatal)?;
-        image::ensure(self, task).await?;
-        let create = CreateContainer {
-            name: task.name(),
-            platform: None,
-            request,
-            of_task: true,
-        };
-        match self.containers.create(create).await {
-            Ok(_) => Ok(()),
-            // Made by an earlier attempt whose answer was cut off.
-            Err(e) if e.class == Class::Conflict && self.inspect(task).await.is_ok() => Ok(()),
-            Err(e) => Err(fatal(e)),
+        let created = self.create(task, image_id).await;
+        if created.is_err() {
+            // Without a container, no removal would find the networks that were made for it.
+            for network in &task.node_networks {
+                networks::forget_own(self, &network.name).await;
+            }
         }
+        created
     }
 
     async fn start(
@@ -224,24 +258,20 @@ impl Executor for TaskRunner {
             Err(e) => return Err(fatal(e)),
         }
         drop(supplied);
-        let mut container = self.inspect(task).await?;
-        match health::is_checked(&container) {
-            true => {
-                let healthy =
-                    health::await_healthy(self.system.as_ref(), self.containers.as_ref(), &task.name()).await;
-                // Nothing stops a task that has failed, and its replacement needs its ports and volumes.
-                if let Err(TaskError::Fatal(_)) = healthy {
-                    self.shutdown(task).await?;
-                }
-                healthy?;
-                container = self.inspect(task).await?;
-            }
-            false => listening::await_listening(task, container.state.pid).await,
-        }
+        let container = self.inspect(task).await?;
         Ok(Started {
             container: status_of(task, &container),
             ports: ports(&container),
         })
+    }
+
+    async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {
+        let container = self.inspect(task).await?;
+        if health::is_checked(&container) {
+            return health::await_healthy(self.system.as_ref(), self.containers.as_ref(), &task.name()).await;
+        }
+        listening::await_listening(task, container.state.pid).await;
+        Ok(())
     }
 
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError> {
@@ -270,7 +300,8 @@ impl Executor for TaskRunner {
         let status = status_of(task, &container);
         let error = match sick {
             true => Some("unhealthy container".to_owned()),
-            false => Some(container.state.error.clone()).filter(|e| !e.is_empty()),
+            // With code 0 the error only says that a full disk did not take the record of the exit.
+            false => Some(container.state.error.clone()).filter(|e| !e.is_empty() && status.exit_code != 0),
         };
         Ok(Exit {
             code: status.exit_code,

@@ -1,7 +1,9 @@
 //! `shoal service …`.
 
 mod converge;
+mod exhausted;
 mod explain;
+mod image_origin;
 mod ls;
 mod options;
 mod references;

@@ -5,6 +5,7 @@ mod delete;
 mod effects;
 mod inputs;
 mod networks;
+mod persist;
 mod probe;
 mod recover;
 mod services;
@@ -19,7 +20,6 @@ use super::attach::Waiting;
 use super::handle::View;
 use super::record::{Record, Run};
 use crate::clock;
-use crate::error::Error;
 use shoal_node_core_host::lifecycle::{self, Refusal};
 use shoal_node_drivers_shim::{Exit, Shim};
 use std::collections::VecDeque;
@@ -27,7 +27,9 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use tokio::sync::{mpsc, watch};
+use tokio::time::Instant;
 use waiters::Waiters;
 
 type ExitFuture = Pin<Box<dyn Future<Output = Exit> + Send>>;
@@ -43,6 +45,10 @@ pub(super) struct Actor {
     view: watch::Sender<Arc<View>>,
     /// Clients that were attached before there is a process.
     waiting: Arc<Waiting>,
+    /// Set while the state on disk is out of date.
+    retry_save_at: Option<Instant>,
+    /// The same fact, for the daemon's shutdown.
+    unsaved: Arc<AtomicBool>,
 }
 
 /// The container's process, while there is one.
@@ -65,10 +71,14 @@ impl Actor {
     async fn serve(mut self, mut inbox: mpsc::Receiver<Input>) {
         loop {
             let wake = self.run.state.wake_at().map(clock::until_tick);
+            let retry = self
+                .retry_save_at
+                .map(|at| at.saturating_duration_since(Instant::now()));
+            let wake = wake.into_iter().chain(retry).min();
             let input = tokio::select! {
                 // An end that has happened comes before anything asked for later.
                 biased;
-                exit = ended(&mut self.process) => Input::Exited(exit),
+                input = reported(&mut self.process, self.run.state.oom_killed) => input,
                 input = inbox.recv() => match input {
                     Some(input) => input,
                     None => return,
@@ -126,17 +136,16 @@ impl Actor {
         };
         self.view.send_replace(Arc::new(view));
     }
-
-    fn persist(&self) -> Result<(), Error> {
-        self.run
-            .save(&self.dir)
-            .map_err(crate::error::io("write the state of container", &self.record.id))
-    }
 }
 
-async fn ended(process: &mut Option<Process>) -> Exit {
-    match process {
-        Some(process) => (&mut process.exit).await,
-        None => std::future::pending().await,
+/// The end of the process, or the first time that it runs out of memory.
+async fn reported(process: &mut Option<Process>, oom_known: bool) -> Input {
+    let Some(process) = process else {
+        return std::future::pending().await;
+    };
+    tokio::select! {
+        biased;
+        exit = &mut process.exit => Input::Exited(exit),
+        () = process.shim.out_of_memory(), if !oom_known => Input::OutOfMemory,
     }
 }
