@@ -278,7 +278,8 @@ fn counts(state: &State, service: &Service) -> api::ServiceStatus {
         ModeKind::Replicated { replicas } => replicas,
         ModeKind::ReplicatedJob { max_concurrent, .. } => max_concurrent,
         // One for each node that may run it: exactly those that the orchestrator wants.
-        ModeKind::Global => wanted,
+        // While its image is pending it has no tasks yet, and clients must not take it for converged.
+        ModeKind::Global => wanted.max(service.is_image_pending().into()),
         // What is done is not wanted any more: clients add the two up.
         ModeKind::GlobalJob => wanted.saturating_sub(counts.completed_tasks),
     };

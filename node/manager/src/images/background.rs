@@ -123,7 +123,7 @@ impl Jobs {
         let timeouts = Timeouts {
             query: QUERY_TIMEOUT,
             silent_until,
-            registry,
+            registry: Some(registry),
         };
         if let Some(image) = resolve(&self.manager, service, &timeouts).await {
             self.store(service, Arc::new(image)).await;

@@ -77,11 +77,13 @@ where
 }
 
 async fn resolve_briefly(manager: &Manager, service: &Service) -> Option<ServiceImage> {
+    let slow_registries = &manager.image_queries.slow_registries;
+    let is_slow = slow_registries.has_registry_of(image_of(&service.spec.task_template));
     let timeouts = Timeouts {
         query: NODES_TIMEOUT,
         silent_until: None,
         // Longer than the attempt: a slow registry is no unreachable one.
-        registry: TIMEOUT * 2,
+        registry: (!is_slow).then_some(TIMEOUT * 2),
     };
     tokio::time::timeout(TIMEOUT, resolve(manager, service, &timeouts))
         .await

@@ -25,7 +25,8 @@ pub(super) struct Timeouts {
     /// Until then, nodes that have not responded and are not down are queried again. After it they are left out. With `None`
     /// they are queried once, and the attempt has no result without them.
     pub silent_until: Option<Instant>,
-    pub registry: Duration,
+    /// With `None` the attempt has no result if it needs the registry.
+    pub registry: Option<Duration>,
 }
 
 pub(super) async fn resolve(
@@ -45,7 +46,7 @@ pub(super) async fn resolve(
         .await;
     }
     let registry = match resolution.needs_registry() {
-        true => Some(query_registry(manager, spec, timeouts.registry).await),
+        true => Some(query_registry(manager, spec, timeouts.registry?).await),
         false => None,
     };
     Some(resolution.finish(registry, crate::ids::now()))
@@ -104,6 +105,7 @@ async fn query_registry(manager: &Manager, spec: &TaskSpec, limit: Duration) -> 
         .container_spec
         .as_ref()
         .and_then(|container| container.pull_auth.clone());
+    let mut measured = manager.image_queries.slow_registries.measure(image_of(spec));
     let first_failed = CancellationToken::new();
     let mut responses = FuturesUnordered::new();
     for node in std::iter::once(me).chain(&others) {
@@ -129,6 +131,7 @@ async fn query_registry(manager: &Manager, spec: &TaskSpec, limit: Duration) -> 
         first_failed.cancel();
         let mut report = response.unwrap_or_default();
         if let Some(digest) = report.digests.pop() {
+            measured.succeeded = true;
             return Ok(digest);
         }
         error = error.or(Some(report.error).filter(|error| !error.is_empty()));

@@ -8,5 +8,6 @@ pub(crate) mod background;
 pub(crate) mod deploy;
 mod lookup;
 mod queries;
+mod slow_registries;
 
 pub(crate) use queries::{ImageQueries, query_own_sessions};

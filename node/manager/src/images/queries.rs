@@ -29,6 +29,7 @@ pub(super) type Reports = BTreeMap<NodeId, ImageReport>;
 /// Queries on this manager's sessions that wait for their response.
 #[derive(Default)]
 pub(crate) struct ImageQueries {
+    pub(super) slow_registries: super::slow_registries::SlowRegistries,
     next: AtomicU64,
     open: Mutex<HashMap<(NodeId, u64), oneshot::Sender<bytes::Bytes>>>,
 }

@@ -26,7 +26,7 @@ fn sigkill_of_all_under_load_loses_no_acknowledged_write() {
                         let name = format!("r{round}w{writer}n{n}");
                         let body = json!({
                             "Name": name, "Mode": {"Replicated": {"Replicas": 0}},
-                            "TaskTemplate": {"ContainerSpec": {"Image": "x"}}
+                            "TaskTemplate": {"ContainerSpec": {"Image": shoal_tests_cluster::IMAGE}}
                         });
                         // A cut connection says nothing: the write may or may not be there.
                         if request(&socket, "POST", "/v1.44/services/create", Some(&body))
