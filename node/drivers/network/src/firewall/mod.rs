@@ -31,7 +31,7 @@ pub struct HostFirewall {
 impl HostFirewall {
     pub fn open(iptables: bool, ip6tables: bool) -> Result<HostFirewall> {
         Ok(HostFirewall {
-            enabled: [iptables, ip6tables],
+            enabled: [iptables, iptables && ip6tables],
             socket: Mutex::new(Socket::open(Family::Netfilter)?),
             opened: Mutex::default(),
         })

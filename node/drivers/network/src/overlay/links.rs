@@ -100,7 +100,9 @@ impl Walk<'_> {
                 known.insert(segment.vxlan.clone(), vxlan);
             }
             if let Some(reason) = self.failed.as_ref().and_then(|error| conflict(segment, error)) {
+                // Only this network's tasks fail. The node goes on acknowledging changes of the others.
                 unusable.insert(segment.id.clone(), reason);
+                self.failed = None;
             }
             self.failed = earlier.or(self.failed.take());
         }

@@ -122,9 +122,10 @@ impl OverlayNetworks {
         }
         // Into networks that are in the table by now.
         table.put_names(changes.as_ref());
-        if let Some(changes) = &changes {
-            table.log_conflicts(&doctor::port_conflicts(changes.ports.iter()));
-        }
+        table.log_conflicts(&match &changes {
+            Some(changes) => doctor::port_conflicts(changes.ports.iter()),
+            None => state.driver.unusable().into_values().collect(),
+        });
         done
     }
 
