@@ -251,7 +251,7 @@ fn remove(c: &Cluster, plan: &Expected, limit: Duration) {
             };
             let there = entries(host);
             let mut left: Vec<String> = there.iter().filter(of_mesh).cloned().collect();
-            let ingress = format!("ov{}1000", &host.short_id().expect("an id")[..6]);
+            let ingress = format!("ov{}101000", &host.short_id().expect("an id")[..6]);
             let hosts = host.address.rsplit_once('.').expect("an address").0;
             // Of other nodes, the ingress network's interface knows their own places and no task's.
             let known: Vec<String> = there
