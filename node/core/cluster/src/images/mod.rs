@@ -40,9 +40,11 @@ pub fn id_digits(name: &str) -> Option<&str> {
 /// Whether the node may change services. No other node has a say in what a name means.
 fn is_trusted(state: &State, node: &Node) -> bool {
     node.role == Role::Manager
-        || state
-            .cluster()
-            .is_some_and(|cluster| cluster.spec.worker_forwarding)
+        || state.cluster().is_some_and(|cluster| {
+            // An earlier build left the field set for a label with a wrong value.
+            cluster.spec.worker_forwarding
+                && shoal_node_core_host::labels::worker_forwarding(&cluster.spec.annotations.labels)
+        })
 }
 
 fn is_up(node: &Node) -> bool {
