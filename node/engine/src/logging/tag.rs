@@ -134,7 +134,7 @@ mod tests {
             ),
             ("{{with .ContainerLabels}}{{or .none .team}}{{end}}", "<a>"),
             ("{{(.ExtraAttributes nil).team}}", "<a>"),
-            ("{{.Hostname}}", &crate::host::Host::name_now()),
+            ("{{.Hostname}}", crate::host::Host::name_now().as_str()),
         ] {
             assert_eq!(tag(&record, text), Ok(want.to_string()), "{text}");
         }

@@ -105,7 +105,7 @@ fn json(value: &Value) -> serde_json::Value {
         Value::Int(number) => (*number).into(),
         Value::Uint(number) => (*number).into(),
         Value::Float(number) => (*number).into(),
-        Value::String(text) => (**text).into(),
+        Value::String(text) => text.to_string().into(),
         Value::List(items) => items.iter().map(json).collect(),
         Value::Map(map) => map
             .iter()

@@ -143,12 +143,6 @@ impl Foreign {
         })
     }
 
-    /// Drivers that have been used.
-    pub fn drivers(&self) -> Vec<String> {
-        let found = self.plugins.known(INTERFACE);
-        found.iter().map(|plugin| plugin.name().to_owned()).collect()
-    }
-
     /// All that are installed.
     pub async fn installed(&self) -> Vec<String> {
         let found = self.plugins.all(INTERFACE).await;
