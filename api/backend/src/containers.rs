@@ -18,6 +18,8 @@ pub struct CreateContainer {
     pub request: CreateRequest,
     /// The container of a cluster's task, which comes with its addresses on networks. No client can ask for it.
     pub of_task: bool,
+    /// The image of a task, whatever the name in `request` means on this node.
+    pub image_id: Option<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -121,6 +123,10 @@ pub struct CommitContainer {
 pub trait Containers: Send + Sync + 'static {
     /// Whether `id` means a container of this engine, or several. Never blocks.
     fn contains(&self, id: &str) -> bool;
+    /// Whether the host has cgroup v1, where old API versions have other defaults.
+    fn uses_cgroup_v1(&self) -> bool {
+        false
+    }
     async fn create(&self, request: CreateContainer) -> Result<CreateResponse>;
     async fn list(&self, options: ListContainers) -> Result<Vec<Arc<Listed>>>;
     async fn inspect(&self, id: &str, size: bool) -> Result<ContainerInspect>;

@@ -11,6 +11,7 @@ mod cluster_cache;
 mod config;
 mod host;
 mod host_shutdown;
+mod image_access;
 mod listen;
 mod logging;
 mod metrics;

@@ -249,7 +249,12 @@ impl EventLoop {
             .cgroup
             .as_ref()
             .map_or(0, |group| group.oom_kills().unwrap_or(0));
-        if kills > self.container.oom_kills {
+        let is_own = self
+            .container
+            .cgroup
+            .as_ref()
+            .is_some_and(Cgroup::oom_event_is_own);
+        if kills > self.container.oom_kills || is_own {
             self.container.oom_kills = kills;
             self.notify(&Notice::OutOfMemory);
         }

@@ -16,6 +16,11 @@ pub(crate) fn kills_v1(dir: &Dir) -> Result<u64> {
         .map_or(0, |(_, v)| v))
 }
 
+pub(crate) fn has_hit_limit_v1(dir: &Dir) -> bool {
+    let failed = |name| matches!(dir.number(name), Ok(Some(1..)));
+    failed("memory.failcnt") || failed("memory.memsw.failcnt")
+}
+
 pub(crate) fn kills_v2(dir: &Dir) -> Result<u64> {
     let text = dir.read_if_there("memory.events")?.unwrap_or_default();
     Ok(keyed(&text).find(|(k, _)| *k == "oom_kill").map_or(0, |(_, v)| v))

@@ -17,7 +17,7 @@ use shoal_api_backend::CreateContainer;
 use shoal_api_types::container::{CreateRequest, CreateResponse, HostConfig};
 use shoal_api_types::image::OciPlatform;
 use shoal_api_types::network::EndpointSettings;
-use shoal_node_core_host::{binds, names, signals};
+use shoal_node_core_host::{binds, labels, names, signals};
 use shoal_node_drivers_images::{Image, Images};
 use shoal_node_drivers_runtime::quota::Quotas;
 use std::collections::BTreeMap;
@@ -38,12 +38,14 @@ pub struct Creator {
 }
 
 impl Containers {
+    /// Undoes its work on errors only: the caller must not drop the future.
     pub async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
         let CreateContainer {
             name,
             platform,
             request,
             of_task,
+            image_id,
         } = request;
         let id = ids::new();
         let name = match name.as_str() {
@@ -54,7 +56,10 @@ impl Containers {
                 given.to_string()
             }
         };
-        let done = self.creator.create(&id, &name, platform, request, of_task).await;
+        let done = self
+            .creator
+            .create(&id, &name, platform, request, of_task, image_id)
+            .await;
         if done.is_err() {
             self.registry.release(&name, &id);
         }
@@ -70,6 +75,7 @@ impl Creator {
         platform: Option<OciPlatform>,
         request: CreateRequest,
         of_task: bool,
+        image_id: Option<String>,
     ) -> Result<CreateResponse> {
         let CreateRequest {
             config,
@@ -81,7 +87,8 @@ impl Creator {
         if config.image.is_empty() {
             return Err(invalid("config cannot be empty in order to create a container"));
         }
-        let image = crate::images::find_for(&self.images, &config.image, platform.as_ref())?;
+        let image = image_id.as_ref().unwrap_or(&config.image);
+        let image = crate::images::find_for(&self.images, image, platform.as_ref())?;
         if platform.is_none() {
             warnings.extend(crate::images::foreign(&image));
         }
@@ -107,6 +114,11 @@ impl Creator {
         let legacy = mode == "bridge" && networks.contains_key("bridge");
         self.name_links(&mut host_config, legacy)?;
         let stop_signal = signals::number(&config.stop_signal).unwrap_or(15);
+        match of_task {
+            true => self.volumes.check_task_mounts(&host_config.mounts).await?,
+            // Only warnings: labels also come from images, which the user may be unable to change.
+            false => warnings.extend(labels::container_warnings(&config, &host_config)),
+        }
         let resolved = mounts::resolve(self, id, &config, &host_config).await?;
         let record = Record {
             id: id.into(),

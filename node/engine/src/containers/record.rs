@@ -87,9 +87,6 @@ pub struct HealthRun {
     pub log: VecDeque<HealthcheckResult>,
 }
 
-/// `--label` or `--annotation` of this name and `true`: restart the container when its health check fails.
-pub const RESTART_UNHEALTHY: &str = "shoal.restart-unhealthy";
-
 const CONFIG: &str = "config.json";
 const STATE: &str = "state.json";
 pub const EXIT: &str = "exit.json";
@@ -101,7 +98,7 @@ impl Record {
             policy: Policy::parse(&policy.name, policy.maximum_retry_count).unwrap_or_default(),
             auto_remove: self.host.auto_remove,
             stop_signal: self.stop_signal,
-            restart_unhealthy: self.asks_for(RESTART_UNHEALTHY),
+            restart_unhealthy: self.asks_for(shoal_node_core_host::labels::RESTART_UNHEALTHY),
         }
     }
 
@@ -150,6 +147,26 @@ impl Record {
 impl Run {
     pub fn save(&self, dir: &Path) -> io::Result<()> {
         files::replace_json(dir, STATE, self, Durability::Written)
+    }
+
+    /// Survives a power cut. On a full disk it uses the space that the file has, and drops the health log to fit.
+    pub fn save_durably(&self, dir: &Path) -> io::Result<()> {
+        let full = match files::replace_json(dir, STATE, self, Durability::Synced) {
+            Err(e)
+                if matches!(
+                    e.kind(),
+                    io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded
+                ) =>
+            {
+                e
+            }
+            saved => return saved,
+        };
+        let mut short = self.clone();
+        if let Some(health) = &mut short.health {
+            health.log.clear();
+        }
+        files::rewrite_json_in_place(&dir.join(STATE), &short).map_err(|_| full)
     }
 
     pub fn load(dir: &Path) -> io::Result<Option<Run>> {

@@ -1,10 +1,11 @@
 //! `/services`.
 
 use super::convert::service::{self as convert, invalid_argument};
-use super::{Control, known_filters, label, only};
+use super::{Control, known_filters, label, labels, only};
 use crate::error;
 use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
+use crate::images::deploy;
 use crate::ledger::Ledger;
 use async_trait::async_trait;
 use shoal_api_backend::{Error, Result, Services, UpdateService};
@@ -51,10 +52,10 @@ impl Services for Control {
         }
         let id = ServiceId::draw(&mut Ids);
         let decide = |state| self.creation(state, &id, spec.clone());
-        self.manager.ledger.decide_and_write(decide).await?;
+        deploy::write_service(&self.manager, decide).await?;
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
-            warnings: Slice::nil(),
+            warnings: labels::service_warnings(&spec, None),
         })
     }
 
@@ -64,10 +65,14 @@ impl Services for Control {
         options: UpdateService,
         spec: api::ServiceSpec,
     ) -> Result<api::ServiceUpdateResponse> {
+        let old = find_service(&self.manager.ledger.state(), id).ok();
         let decide = |state| self.change(state, id, &options, spec.clone());
-        self.manager.ledger.decide_and_write(decide).await?;
+        deploy::write_service(&self.manager, decide).await?;
         Ok(api::ServiceUpdateResponse {
-            warnings: Slice::nil(),
+            warnings: match options.rollback.as_str() {
+                "previous" => Slice::nil(),
+                _ => labels::service_warnings(&spec, old.as_ref().map(|old| &old.spec)),
+            },
         })
     }
 
@@ -96,6 +101,7 @@ impl Control {
         let service = Service {
             id: id.clone(),
             endpoint: endpoint(&state, id, &spec, &Default::default())?,
+            image: deploy::unresolved(&self.manager.ledger, &state, &spec).await?,
             spec,
             ..Default::default()
         };
@@ -124,7 +130,13 @@ impl Control {
                 endpoint(&state, &service.id, &spec, &service.endpoint)?;
                 validate::change(&service, &spec)
                     .map_err(|e| error::rpc(shoal_api_backend::Class::NotImplemented, "Unimplemented", e))?;
+                super::volume_options::check(&state, &service, &spec)?;
                 convert::carry_over(&service.spec, &mut spec);
+                // Before `runs_anew`, whose new run of a job is no redeploy that a user forced.
+                changed.image = match service.is_redeployed_by(&spec) {
+                    true => deploy::unresolved(&self.manager.ledger, &state, &spec).await?,
+                    false => deploy::carried_over(&service.image),
+                };
                 runs_anew(&service.spec, &mut spec);
                 // After this write the leader would take an earlier version for the user's choice.
                 secret_versions::adopt_new_versions(&state, &service, &mut spec.task_template);
@@ -141,6 +153,8 @@ impl Control {
                 })?;
                 validate::references(&state, &changed.spec.task_template)
                     .map_err(|e| invalid_argument(&e.to_string()))?;
+                changed.image =
+                    deploy::carried_over(&service.image_after(&changed.spec, service.previous_image.clone()));
                 // A job has no rolling update that would ever complete the rollback.
                 changed.update_status = (!is_job(&changed.spec)).then(|| UpdateStatus {
                     state: UpdateState::RollbackStarted,
@@ -201,7 +215,8 @@ fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
 }
 
 async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
-    validate::service(spec).map_err(|e| invalid_argument(&e.to_string()))?;
+    let new_labels = labels::check_service(spec, old)?;
+    validate::service(&new_labels).map_err(|e| invalid_argument(&e.to_string()))?;
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
         old.task_template == spec.task_template && old.endpoint_spec == spec.endpoint_spec
@@ -269,7 +284,8 @@ fn counts(state: &State, service: &Service) -> api::ServiceStatus {
         ModeKind::Replicated { replicas } => replicas,
         ModeKind::ReplicatedJob { max_concurrent, .. } => max_concurrent,
         // One for each node that may run it: exactly those that the orchestrator wants.
-        ModeKind::Global => wanted,
+        // While its image is pending it has no tasks yet, and clients must not take it for converged.
+        ModeKind::Global => wanted.max(service.is_image_pending().into()),
         // What is done is not wanted any more: clients add the two up.
         ModeKind::GlobalJob => wanted.saturating_sub(counts.completed_tasks),
     };
