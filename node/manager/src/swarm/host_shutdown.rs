@@ -19,15 +19,15 @@ impl Swarm {
             return;
         };
         let Some(agent) = membership.agent() else { return };
-        let announce = async {
-            agent.say_goodbye().await;
-            await_marked_down(&membership).await;
+        let deadline = tokio::time::Instant::now() + ANNOUNCE_TIMEOUT;
+        agent.say_goodbye().await;
+        let reroute = async {
+            match tokio::time::timeout_at(deadline, await_marked_down(&membership)).await {
+                Ok(()) => tokio::time::sleep(REROUTE_DELAY).await,
+                Err(_) => tracing::warn!("could not announce the shutdown to the leader: timed out"),
+            }
         };
-        match tokio::time::timeout(ANNOUNCE_TIMEOUT, announce).await {
-            Ok(()) => tokio::time::sleep(REROUTE_DELAY).await,
-            Err(_) => tracing::warn!("could not announce the shutdown to the leader: timed out"),
-        }
-        agent.stop().await;
+        tokio::join!(agent.stop(), reroute);
     }
 }
 
