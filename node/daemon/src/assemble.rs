@@ -9,7 +9,7 @@ use crate::listen::{self, Sockets};
 use crate::networks::AllNetworks;
 use crate::offered_images::OfferedImages;
 use crate::signals::{Action, Signals};
-use crate::{metrics, systemd_notify};
+use crate::{host_shutdown, metrics, systemd_notify};
 use anyhow::{Context, Result, anyhow};
 use shoal_api_http::{Backends, Serving, router, serve};
 use shoal_api_types::swarm::AllowList;
@@ -59,6 +59,7 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     let attachments = Attachments::new(shoal_node_manager::is_member(&config.data_root.join("swarm")));
     engine.cluster = Some(attachments.as_cluster());
     let engine = Engine::start(engine).await.map_err(|e| anyhow!("{e}"))?;
+    host_shutdown::save_data_root(config);
     let ended = serve_with(engine.clone(), attachments, signals, &loaded, sockets).await;
     // Also when the daemon could not serve.
     engine.release().await;
@@ -90,6 +91,7 @@ async fn serve_with(
         allowed: AllowList::parse(&config.service_allow).map_err(anyhow::Error::msg)?,
         credential_helpers: shoal_node_tasks::CredentialHelpers::parse(&config.credential_helpers)
             .map_err(anyhow::Error::msg)?,
+        shares_images: config.cluster_access,
         others: Arc::default(),
     });
     let authorization = Authorization::new(Plugins::default(), config.authorization_plugins.clone());
@@ -113,6 +115,13 @@ async fn serve_with(
     let warnings = Warnings::default();
     let cache = Arc::new(Builds::new(builder.clone()));
     let buildkit = builds::buildkit(builder, cache.clone(), &engine, config)?;
+    let remote = Arc::new(RemoteContainers::new(
+        Arc::new(swarm.clone()),
+        Arc::new(engine.containers.clone()),
+        Arc::new(engine.system.clone()),
+        config.data_root.join("moves"),
+    ));
+    remote.resume_moves();
     let api = router(Backends {
         containers: Arc::new(engine.containers.clone()),
         execs: Arc::new(engine.execs.clone()),
@@ -138,11 +147,7 @@ async fn serve_with(
         )),
         swarm: Arc::new(swarm.clone()),
         forwarding: Arc::new(swarm.clone()),
-        remote: Some(Arc::new(RemoteContainers::new(
-            Arc::new(swarm.clone()),
-            Arc::new(engine.containers.clone()),
-            Arc::new(engine.system.clone()),
-        ))),
+        remote: Some(remote.clone()),
     })
     .serving_from(oldest)
     .authorized_by(Arc::new(authorization.clone()));
@@ -183,13 +188,16 @@ async fn serve_with(
 
     tokio::spawn(swarm.clone().keep_resuming());
     systemd_notify::notify(systemd_notify::READY);
-    let signals = attend(signals, loaded, &engine, &authorization).await;
+    let (signals, host_stops) = attend(signals, loaded, &engine, &authorization).await;
     systemd_notify::notify(systemd_notify::STOPPING);
     let done = CancellationToken::new();
     tokio::spawn(signals.impatient(done.clone()));
     tracing::info!("shutting down");
     shutdown.cancel();
-    swarm.shutdown().await;
+    match host_stops {
+        true => host_shutdown::stop_node(&swarm, &engine).await,
+        false => swarm.shutdown().await,
+    }
     engine.shutdown().await;
     serving.wait().await;
     done.cancel();
@@ -197,16 +205,17 @@ async fn serve_with(
     Ok(())
 }
 
-/// Serves signals until one of them ends the daemon.
+/// Serves signals until one of them ends the daemon. Also returns whether the host is shutting down.
 async fn attend(
     mut signals: Signals,
     loaded: &Loaded,
     engine: &Engine,
     authorization: &Authorization,
-) -> Signals {
+) -> (Signals, bool) {
     loop {
         match signals.next().await {
-            Action::Stop => return signals,
+            Action::Stop => return (signals, host_shutdown::is_in_progress().await),
+            Action::HostShutdown => return (signals, true),
             Action::Reload => {
                 tracing::info!("reloading the configuration");
                 systemd_notify::notify(systemd_notify::RELOADING);
@@ -257,6 +266,8 @@ fn engine_config(config: &Config) -> Result<EngineConfig> {
         masquerade: config.ip_masq,
         forward: config.ip_forward,
         drop_between_others: !config.ip_forward_no_drop,
+        iptables: config.iptables,
+        ip6tables: config.ip6tables,
         gateway: network("default-gateway", &config.default_gateway)?,
         gateway_v6: network("default-gateway-v6", &config.default_gateway_v6)?,
         host_gateways: host_gateways(&config.host_gateway_ips)?,

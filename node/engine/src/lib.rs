@@ -14,6 +14,7 @@
 //!   execs/ images/ networks/ volumes/ system/   events   home (the data root)
 //! ```
 
+mod backing_fs;
 mod clock;
 mod config;
 mod containers;
@@ -46,17 +47,17 @@ mod volumes;
 pub use config::{
     Bridge, Config, DEFAULT_BRIDGE, Defaults, ImageGc, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault,
 };
-pub use containers::{Containers, Handle, Supplied, TaskFiles, View};
+pub use containers::{Containers, Handle, Supplied, TaskFiles, View, stop_without_daemon};
 pub use engine::Engine;
 pub use events::Events;
 pub use execs::Execs;
 pub use home::{Error as HomeError, Home};
-pub use images::{Exchange, ImagesService};
+pub use images::{Exchange, ImagesService, ServiceImages};
 pub use logging::check as check_log_options;
 pub use metrics::{ACTIONS, BOUNDS, Histogram, Metrics, Reading};
 pub use networks::{
     AttachRequest, Attached, Cluster, ClusterNetworks, Found, GATEWAY_BRIDGE, Grant, Networks,
-    OverlayNetwork, OverlayNetworks,
+    OverlayNetwork, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL,
 };
 pub use system::{SERVER_VERSION, System};
 pub use volumes::Volumes;

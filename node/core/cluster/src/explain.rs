@@ -10,7 +10,7 @@ use crate::secret_versions::{Versioned, successor};
 use crate::{allocator, task};
 use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{Config, Secret, Service, Task, TaskState};
+use shoal_raft_objects::{Config, Secret, Service, Task, TaskState, image_of};
 use shoal_raft_store::State;
 
 pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
@@ -35,6 +35,8 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
             .as_ref()
             .map(|status| status.message.clone())
             .unwrap_or_default(),
+        image: image_of(&service.spec.task_template).to_owned(),
+        resolved_image: crate::images::describe(&service.spec.task_template, service.image.as_deref()),
         waiting: not_running(wanted),
         failed: not_running(ended),
         nodes: verdicts(state, service, &bindings(state, &slots)),

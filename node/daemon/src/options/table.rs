@@ -41,6 +41,12 @@ pub const KNOWN: &[Known] = &[
         "Daemon configuration file (default /etc/shoal/daemon.json)",
     ),
     works("validate", "", Bool, "Validate daemon configuration and exit"),
+    works(
+        "stop-containers",
+        "",
+        Bool,
+        "Stop the containers that a stopped daemon left running, and exit",
+    ),
     letter(
         'G',
         works(
@@ -405,14 +411,24 @@ pub const KNOWN: &[Known] = &[
         List,
         "IP addresses that 'host-gateway' in --add-host stands for (default those of the default bridge)",
     ),
-    none("ip6tables", "ip6tables", Bool),
+    works(
+        "ip6tables",
+        "ip6tables",
+        Bool,
+        "Add rules to ip6tables that let containers' traffic pass (default true)",
+    ),
     works(
         "ip-forward-no-drop",
         "ip-forward-no-drop",
         Bool,
         "Do not drop what goes between the host's other interfaces when IP forwarding is switched on",
     ),
-    none("iptables", "iptables", Bool),
+    works(
+        "iptables",
+        "iptables",
+        Bool,
+        "Configure iptables, ufw and firewalld to let containers' traffic pass (default true)",
+    ),
     none("network-control-plane-mtu", "network-control-plane-mtu", Number),
     none("network-diagnostic-port", "network-diagnostic-port", Number),
     file("allow-nondistributable-artifacts", List),

@@ -83,6 +83,9 @@ impl AgentHandle for Handle {
     fn renew(&self) {
         self.0.renew();
     }
+    async fn say_goodbye(&self) {
+        self.0.say_goodbye().await;
+    }
     async fn stop(&self) {
         self.0.stop().await;
     }
@@ -118,7 +121,7 @@ impl Http for Echo {
         Ok(LogStream { tty: true, frames })
     }
 
-    fn serve(&self, mut connection: Box<dyn Duplex>) {
+    fn serve(&self, mut connection: Box<dyn Duplex>, _: String) {
         let name = self.0.clone();
         tokio::spawn(async move {
             while let Ok(1..) = connection.read(&mut [0]).await {

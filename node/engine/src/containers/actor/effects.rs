@@ -38,9 +38,7 @@ impl Actor {
                 None
             }
             Effect::Persist => {
-                if let Err(error) = self.persist() {
-                    tracing::error!(%error, "a container's state could not be written");
-                }
+                self.persist();
                 None
             }
             Effect::Emit(action) => {
@@ -98,6 +96,7 @@ impl Actor {
     pub(super) fn drop_process(&mut self) {
         self.unwatched();
         self.process = None;
+        self.services.logs.end(&self.record.id);
         self.services.execs.table.container_ended(&self.record.id);
     }
 
