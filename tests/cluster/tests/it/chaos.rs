@@ -71,7 +71,7 @@ fn random_faults_heal() {
                     let name = format!("w{w}n{n}");
                     let body = json!({
                         "Name": name, "Mode": {"Replicated": {"Replicas": 0}},
-                        "TaskTemplate": {"ContainerSpec": {"Image": "x"}}
+                        "TaskTemplate": {"ContainerSpec": {"Image": shoal_tests_cluster::IMAGE}}
                     });
                     if request(&socket, "POST", "/v1.44/services/create", Some(&body))
                         .is_ok_and(|a| a.status == 201)

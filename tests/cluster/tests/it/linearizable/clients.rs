@@ -124,6 +124,6 @@ impl Register {
 fn spec(value: u64) -> Value {
     json!({
         "Name": "register", "Labels": {"value": value.to_string()},
-        "Mode": {"Replicated": {"Replicas": 0}}, "TaskTemplate": {"ContainerSpec": {"Image": "x"}}
+        "Mode": {"Replicated": {"Replicas": 0}}, "TaskTemplate": {"ContainerSpec": {"Image": shoal_tests_cluster::IMAGE}}
     })
 }
