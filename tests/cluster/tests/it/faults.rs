@@ -99,7 +99,7 @@ fn faults_of_a_nodes_network_are_repaired_within_seconds() {
         ),
         format!("ip link del {}", link(host, "ob", "1000")),
         format!("ip link del {}", link(host, "ov", "1000")),
-        format!("ip link del ob{}1000", &host.short_id().expect("an id")[..6]),
+        format!("ip link del ob{}101000", &host.short_id().expect("an id")[..6]),
         format!("ip link set {} down", link(host, "ov", "1000")),
         format!("ip link del {veth}"),
     ];
