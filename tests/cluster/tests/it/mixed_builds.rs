@@ -54,6 +54,43 @@ fn an_upgrade_and_a_downgrade_replace_no_task() {
 
 #[test]
 #[ignore = "needs the programs of an earlier build"]
+fn an_upgrade_node_by_node_restarts_no_task() {
+    let mut c = Cluster::form_of_builds(&[earlier(), earlier(), earlier()]);
+    ok(&c.hosts[0], "network create -d overlay net");
+    servers(&c, "web", 6, &["--network", "net", "--publish", "8080:80"]);
+    c.sleepers(0, "data", 3, &["--mount", "src=d{{.Task.Slot}},dst=/d"]);
+    c.await_running(0, "data", 3, LIMIT);
+    let processes = |c: &Cluster| (0..3).map(|host| c.pids(host)).collect::<Vec<_>>();
+    let before = processes(&c);
+    for host in 0..3 {
+        c.hosts[host].stop();
+        c.hosts[host].programs = None;
+        c.hosts[host].start();
+        c.await_ready(3);
+        // A write through the upgraded node makes the leader look at the service again.
+        let update = format!("service update --detach --label-add upgraded={host} web");
+        eventually("the upgraded node takes a write", LIMIT, || {
+            c.hosts[host]
+                .docker(&words(&update))
+                .status
+                .success()
+                .then_some(())
+        });
+        c.await_running(host, "web", 6, LIMIT);
+        assert_eq!(processes(&c), before, "after the upgrade of host {host}");
+    }
+    ok(&c.hosts[0], "service scale --detach web=7 data=4");
+    for (service, replicas) in [("web", 7), ("data", 4)] {
+        c.await_running(0, service, replicas, LIMIT);
+        assert_eq!(c.tasks(0, service).len(), replicas);
+    }
+    for (before, after) in before.iter().zip(processes(&c)) {
+        assert!(before.iter().all(|(id, pid)| after.get(id) == Some(pid)));
+    }
+}
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
 fn service_logs_come_from_nodes_of_both_builds() {
     for builds in [[earlier(), None], [None, earlier()]] {
         let c = Cluster::form_of_builds(&builds);
