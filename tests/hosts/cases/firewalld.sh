@@ -11,7 +11,8 @@ docker run -d --name plain busybox sleep 10000 >/dev/null
 web=$(docker inspect -f '{{.NetworkSettings.Networks.lan.IPAddress}}' web)
 
 published() { in_outside curl -fs -m 5 "http://198.51.100.1:$1/"; }
-gets() { docker exec "$1" wget -qO /dev/null -T 5 "http://$2/"; }
+get='printf "GET / HTTP/1.0\r\n\r\n" | nc -w 5'
+gets() { docker exec "$1" sh -c "$get $2 80 | grep -q hello"; }
 check() {
   await "$1: a container reaches outside" gets client 198.51.100.2
   await "$1: so does one on the default bridge" gets plain 198.51.100.2
@@ -28,7 +29,7 @@ systemctl restart firewalld
 check "after firewalld's restart"
 
 late=$(docker network create late)
-succeeds "a new network works at once" docker run --rm --network late busybox wget -qO /dev/null -T 5 http://198.51.100.2/
+succeeds "a new network works at once" docker run --rm --network late busybox sh -c "$get 198.51.100.2 80 | grep -q hello"
 docker network rm late >/dev/null
 lacks "a removed network leaves the zone" "br-${late:0:12}" "$(firewall-cmd --zone=trusted --list-interfaces)"
 in_outside ip route add "$web" via 198.51.100.1

@@ -11,7 +11,8 @@ docker run -d --name plain busybox sleep 10000 >/dev/null
 web=$(docker inspect -f '{{.NetworkSettings.Networks.lan.IPAddress}}' web)
 
 published() { in_outside curl -fs -m 5 "http://198.51.100.1:$1/"; }
-gets() { docker exec "$1" wget -qO /dev/null -T 5 "http://$2/"; }
+get='printf "GET / HTTP/1.0\r\n\r\n" | nc -w 5'
+gets() { docker exec "$1" sh -c "$get $2 80 | grep -q hello"; }
 check() {
   await "$1: a container reaches outside" gets client 198.51.100.2
   await "$1: so does one on the default bridge" gets plain 198.51.100.2

@@ -30,11 +30,9 @@ fn a_forward_policy_of_drop_does_not_cut_containers_off() {
             &host,
             "inspect -f {{.NetworkSettings.Networks.bridge.IPAddress}} web",
         );
-        let peer = docker(
-            &host,
-            &format!("run --rm {IMAGE} wget -qO- -T 10 http://{address}/"),
-        );
-        assert_eq!(peer, "hello");
+        let get = format!("printf 'GET / HTTP/1.0\\r\\n\\r\\n' | nc -w 10 {address} 80");
+        let peer = host.docker_ok(&["run", "--rm", IMAGE, "sh", "-c", &get]);
+        assert!(peer.ends_with("hello"), "{peer}");
         assert!(!warnings(&host).contains("firewall"), "{}", warnings(&host));
         // The accept rules do not open what is not published.
         let direct = format!(
