@@ -193,7 +193,7 @@ fn streams_survive_a_rotation_of_the_root() {
         ok(&c.hosts[0], "exec web.1 touch /done");
         for follower in followers {
             eventually(&follower.description, LIMIT, || {
-                follower.output().contains("| last").then_some(())
+                follower.output().contains("last\n").then_some(())
             });
         }
     });
