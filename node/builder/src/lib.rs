@@ -77,11 +77,15 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + '
 }
 
 /// Turns a panic into an error. Otherwise the client would see its build end without a reason, or never end.
-async fn catch_panic<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
-    let caught = futures_util::FutureExt::catch_unwind(std::panic::AssertUnwindSafe(work)).await;
-    caught.unwrap_or_else(|_| {
-        Err(Error::system(
-            "internal error in the builder: see the daemon's log",
-        ))
+fn catch_panic<T>(work: impl Future<Output = Result<T>>) -> impl Future<Output = Result<T>> {
+    use futures_util::FutureExt;
+    // Boxed at once: a build's future is large, and each copy of it costs stack.
+    let caught = std::panic::AssertUnwindSafe(Box::pin(work)).catch_unwind();
+    caught.map(|caught| {
+        caught.unwrap_or_else(|_| {
+            Err(Error::system(
+                "internal error in the builder: see the daemon's log",
+            ))
+        })
     })
 }
