@@ -11,6 +11,7 @@ pub fn check(before: &State, after: &State) -> Verdict {
         let Some(volume) = new.spec.mounts().next().filter(|_| given) else {
             continue;
         };
+        let name = volume.source.replace("{{.Task.Slot}}", &new.slot.to_string());
         let ran = before.tasks_of_slot(&new.service_id, new.slot).filter(|task| {
             task.status.container.is_some()
                 && task.desired < TaskState::Remove
@@ -22,7 +23,7 @@ pub fn check(before: &State, after: &State) -> Verdict {
             .filter(|last| last.status.state != TaskState::Running || last.meta.entered < after.clock());
         if let Some(node) = last.and_then(|last| after.node(&last.node_id))
             && node.id != new.node_id
-            && !node.holds_volume(&volume.source, VolumeStorage::External)
+            && !node.holds_volume(&name, VolumeStorage::External)
             && !is_released(after, new, node)
         {
             return Err(format!(
