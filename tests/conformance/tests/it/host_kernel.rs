@@ -98,7 +98,7 @@ fn running_out_of_memory_is_reported_while_the_container_runs() {
     });
     e.ok(&["rm", "-f", &id]);
     let filter = format!("container={id}");
-    let events = e.ok(&[
+    let history = [
         "events",
         "--since",
         "0",
@@ -108,7 +108,11 @@ fn running_out_of_memory_is_reported_while_the_container_runs() {
         &filter,
         "--format",
         "{{.Action}}",
-    ]);
+    ];
+    // The client rounds `--until` down to a second.
+    let events = eventually("the removal is reported", Duration::from_secs(30), || {
+        Some(e.ok(&history)).filter(|events| events.contains("destroy"))
+    });
     assert_eq!(
         events.lines().filter(|action| *action == "oom").count(),
         1,
