@@ -28,7 +28,7 @@ pub(crate) async fn json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -
     gojson::decode(&bytes).map_err(|reason| Error::invalid(reason).into())
 }
 
-/// Reads the new spec of a stored object. The backend checks its labels, since it knows how many the object has already.
+/// Reads the new spec of a stored object. The backend checks its labels and ports, since it knows how many the object has already.
 pub(crate) async fn json_update<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Failure> {
     let bytes = read(headers, body).await?;
     gojson::decode_update(&bytes).map_err(|reason| Error::invalid(reason).into())

@@ -3,7 +3,9 @@
 use shoal_api_backend::Error;
 use shoal_api_types::container::CreateRequest;
 use shoal_api_types::go::Json;
-use shoal_api_types::limits::{Exceeded, JSON_VALUES, LABEL_BYTES, LABELS, MOUNTS, NETWORKS, SUBNETS};
+use shoal_api_types::limits::{
+    Exceeded, JSON_VALUES, LABEL_BYTES, LABELS, MOUNTS, NETWORKS, SERVICE_PORTS, SUBNETS,
+};
 use shoal_api_types::network::NetworkCreateRequest;
 
 /// Counts the values of a JSON text without building them.
@@ -24,10 +26,10 @@ pub(crate) fn check_values(text: &[u8]) -> Result<(), Exceeded> {
     JSON_VALUES.check(values)
 }
 
-/// Checks every `Labels` field, wherever it is. The parser has bounded the depth.
-pub(crate) fn check_labels(value: &Json) -> Result<(), Exceeded> {
+/// Checks every `Labels` and `Ports` field, wherever it is. The parser has bounded the depth.
+pub(crate) fn check_fields(value: &Json) -> Result<(), Exceeded> {
     match value {
-        Json::List(items) => items.iter().try_for_each(check_labels),
+        Json::List(items) => items.iter().try_for_each(check_fields),
         Json::Object(fields) => {
             // A field that is given twice is merged.
             let (mut count, mut bytes) = (0, 0);
@@ -37,7 +39,10 @@ pub(crate) fn check_labels(value: &Json) -> Result<(), Exceeded> {
                         count += labels.len();
                         bytes += labels.iter().map(label_bytes).sum::<usize>();
                     }
-                    other => check_labels(other)?,
+                    Json::List(ports) if name.eq_ignore_ascii_case("Ports") => {
+                        SERVICE_PORTS.check(ports.len())?
+                    }
+                    other => check_fields(other)?,
                 }
             }
             LABELS.check(count)?;

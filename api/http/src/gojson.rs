@@ -11,11 +11,11 @@ const PROBES_MAX: usize = 1_000;
 /// Reads exactly one value.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let value = parse(bytes)?;
-    bounds::check_labels(&value).map_err(|error| error.to_string())?;
+    bounds::check_fields(&value).map_err(|error| error.to_string())?;
     typed(value, bytes)
 }
 
-/// The same without the limits on labels.
+/// The same without the limits on labels and ports.
 pub(crate) fn decode_update<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     typed(parse(bytes)?, bytes)
 }

@@ -5,10 +5,11 @@ use crate::buildkit::Client;
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::{Mode, mkdirat};
 use shoal_tests_conformance::{IMAGE, tar};
-use shoal_tests_harness::{eventually, request_raw};
+use shoal_tests_harness::{eventually, request_raw, run};
 use std::fs::File;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::time::Duration;
 
 #[test]
@@ -48,6 +49,15 @@ fn chained_stages_are_built() {
     assert_healthy(&mut engine);
 }
 
+/// Removes a directory with `rm`. After a failure the harness would overflow its own stack on what is in it.
+struct Cleanup(PathBuf);
+
+impl Drop for Cleanup {
+    fn drop(&mut self) {
+        run(Command::new("rm").args(["-rf", "--one-file-system"]).arg(&self.0));
+    }
+}
+
 /// Nests directories in `top`, as a container can.
 fn dig(top: &Path, depth: usize) {
     let mut at = OwnedFd::from(File::open(top).expect("a directory"));
@@ -61,6 +71,8 @@ fn dig(top: &Path, depth: usize) {
 fn deep_trees_are_refused_or_copied_and_then_removed() {
     let Some(mut engine) = capped() else { return };
     let depth = if long_run().is_some() { 200_000 } else { 25_000 };
+    let root = engine.host().expect("our daemon").data_root();
+    let _cleanup = Cleanup(root.join("volumes"));
     engine.ok(&["volume", "create", "deep"]);
     let volume = engine.ok(&["volume", "inspect", "-f", "{{.Mountpoint}}", "deep"]);
     dig(Path::new(&volume), depth);
@@ -68,7 +80,7 @@ fn deep_trees_are_refused_or_copied_and_then_removed() {
     engine.ok(&[
         "run",
         "--name",
-        "c",
+        "digger",
         "--network",
         "none",
         "-v",
@@ -79,26 +91,25 @@ fn deep_trees_are_refused_or_copied_and_then_removed() {
         script,
     ]);
     for (method, path) in [
-        ("GET", "/containers/c/changes"),
-        ("GET", "/containers/c/json?size=1"),
-        ("GET", "/containers/c/export"),
-        ("GET", "/containers/c/archive?path=/v"),
-        ("POST", "/commit?container=c"),
+        ("GET", "/containers/digger/changes"),
+        ("GET", "/containers/digger/json?size=1"),
+        ("GET", "/containers/digger/export"),
+        ("GET", "/containers/digger/archive?path=/v"),
+        ("POST", "/commit?container=digger"),
         ("GET", "/system/df"),
     ] {
         // A stream that fails midway is cut, which is an error here. What counts is that the daemon lives.
         let _ = request_raw(&engine.socket(), method, path, "", b"");
         assert_healthy(&mut engine);
     }
-    engine.ok(&["rm", "c"]);
+    engine.ok(&["rm", "digger"]);
     engine.ok(&["volume", "rm", "deep"]);
-    let root = engine.host().expect("our daemon").data_root();
     eventually("the trees are gone", Duration::from_secs(120), || {
         std::thread::sleep(Duration::from_millis(200));
-        let mut find = std::process::Command::new("find");
+        let mut find = Command::new("find");
         find.arg(&root)
             .args(["-maxdepth", "12", "-path", "*/d/d/d", "-print", "-quit"]);
-        let found = shoal_tests_harness::run(&mut find);
+        let found = run(&mut find);
         (found.status.success() && found.stdout.is_empty()).then_some(())
     });
     assert_healthy(&mut engine);
