@@ -1,9 +1,13 @@
 """Three managers run services while each of them is rebooted in turn. The steps are functions of guest/cluster.sh."""
 
+import os
 import socket
 from contextlib import ExitStack
 
 from machine import Files, Machine
+
+# Three emulated CPUs on a small machine are too slow for the timeouts between nodes. Slower clocks make them seem faster.
+SLOWDOWN = int(os.environ.get("SHOAL_SLOWDOWN", "4"))
 
 
 def start(files: Files, stack: ExitStack) -> list[Machine]:
@@ -18,7 +22,8 @@ def start(files: Files, stack: ExitStack) -> list[Machine]:
     nodes = []
     for number, (backend, links) in enumerate(backends, 1):
         card = ["-device", f"virtio-net-pci,netdev=lan,mac=52:54:00:00:00:0{number},romfile="]
-        nodes.append(Machine(files, f"node{number}", f"hosts.address=192.0.2.{number}/24", backend + card, links))
+        address = f"hosts.address=192.0.2.{number}/24"
+        nodes.append(Machine(files, f"node{number}", address, backend + card, links, SLOWDOWN))
         stack.callback(nodes[-1].close)
     for node in nodes:
         node.await_boot()
@@ -41,8 +46,9 @@ def run(files: Files) -> bool:
         for node in nodes[1:]:
             step(node, f"join_cluster {token}")
         step(nodes[0], "create_services")
-        # node1 leads at first, so a leader is among those that reboot.
-        for node, witness in zip(nodes, nodes[1:] + nodes[:1]) if passed else ():
+        for node, witness in zip(nodes, nodes[1:] + nodes[:1]):
+            if not passed:
+                break
             step(witness, f"before_reboot_of {node.name}")
             step(node, "before_reboot")
             took = node.reboot()

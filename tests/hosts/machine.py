@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 BOOT_TIMEOUT = 600
+LIBFAKETIME = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
 # Without address randomization and mitigations, emulated code is translated less often and runs faster.
 KERNEL_ARGUMENTS = (
     "console=ttyS0 quiet no_timer_check tsc=reliable mitigations=off nokaslr norandmaps init_on_alloc=0 cryptomgr.notests "
@@ -39,12 +40,19 @@ class Result:
 
 
 class Machine:
-    """Writes to the disk survive reboots and are discarded at close."""
+    """Writes to the disk survive reboots and are discarded at close. The guest's clocks run `slowdown` times slower than ours."""
 
     def __init__(
-        self, files: Files, name: str, kernel: str = "", devices: Sequence[str] = (), links: Sequence[socket.socket] = ()
+        self,
+        files: Files,
+        name: str,
+        kernel: str = "",
+        devices: Sequence[str] = (),
+        links: Sequence[socket.socket] = (),
+        slowdown: int = 1,
     ) -> None:
         self.name = name
+        self.slowdown = slowdown
         self.console = files.logs / f"{name}.console"
         self.channel, theirs = socket.socketpair()
         self.buffer = b""
@@ -59,6 +67,8 @@ class Machine:
             *("-device", "virtio-serial-pci,max_ports=2", "-device", "virtserialport,chardev=agent"),
             *devices,
         ]
+        if slowdown > 1:
+            command = ["env", f"LD_PRELOAD={LIBFAKETIME}", f"FAKETIME=+0 x{1 / slowdown}", *command]
         with theirs:
             descriptors = [end.fileno() for end in (theirs, *links)]
             # setpriv ends qemu with this process, however that ends.
@@ -92,7 +102,7 @@ class Machine:
     def run(self, command: str, timeout: float = 600, echo: bool = True) -> Result:
         """Runs one line of bash, with the helpers of guest/lib.sh."""
         self.channel.sendall(command.encode() + b"\n")
-        deadline = time.monotonic() + timeout
+        deadline = time.monotonic() + timeout * self.slowdown
         lines: list[str] = []
         while not (line := self.read_line(deadline)).startswith("@@status "):
             if line:

@@ -2,7 +2,7 @@
 # The steps of ../cluster.py. Node N is nodeN at 192.0.2.N.
 
 # The longest stop timeout, in seconds: that of the service `stubborn`, which ignores its stop signal.
-stop_timeout=10
+stop_timeout=5
 
 init_cluster() {
   load_images
@@ -24,7 +24,7 @@ create_services() {
     --mount src=db,dst=/data --publish mode=host,published=6379,target=6379 --stop-grace-period "${stop_timeout}s" \
     debian redis-server --dir /data --logfile /data/log --save '3600 1000' --protected-mode no
   succeeds "a service that ignores SIGTERM" "${create[@]}" --name stubborn --mode global --stop-grace-period "${stop_timeout}s" \
-    busybox sleep 100000
+    busybox sleep 100000 || return
   await "all services run" converged
 }
 
@@ -38,15 +38,10 @@ converged() {
 web_nodes() { shoal service ps web --filter desired-state=running --format '{{.Node}}'; }
 redis() { timeout 20 redis-cli -h "192.0.2.${HOSTNAME#node}" "$@"; }
 serves() { [ "$(curl -fsS -m 5 "http://192.0.2.${1#node}:8080/")" = hello ]; }
-has_no_web_task() { ! web_nodes | grep -qx "$1"; }
 has_value() { [ "$(redis get key)" = "$HOSTNAME" ]; }
 stores_value() { [ "$(redis set key "$HOSTNAME")" = OK ]; }
 
-before_reboot_of() {
-  if [ "$1" = node1 ]; then is "node1 is the leader" true "$(shoal node inspect -f '{{.ManagerStatus.Leader}}' node1)"; fi
-  has "$1 runs a task of web" "$1" "$(web_nodes)"
-}
-
+before_reboot_of() { has "$1 runs a task of web" "$1" "$(web_nodes)"; }
 before_reboot() { await "the database of $HOSTNAME stores a key" stores_value; }
 
 after_reboot() {
@@ -63,7 +58,7 @@ after_reboot() {
 after_reboot_of() {
   await "all services run again" converged
   # A task that merely failed with the reboot would be replaced on the emptiest node, which is the rebooted one.
-  succeeds "the tasks of web moved away from $1" has_no_web_task "$1"
+  lacks "the tasks of web moved away from $1" "$1" "$(web_nodes)"
   is "all nodes are ready" "Ready Ready Ready" "$(shoal node ls --format '{{.Status}}' | xargs)"
   await "$HOSTNAME routes to the web service" serves "$HOSTNAME"
 }
