@@ -216,14 +216,12 @@ fn limits_translate() {
     assert_eq!(r.memory().as_ref().unwrap().swap(), Some(1 << 27));
     assert_eq!(r.cpu().as_ref().unwrap().quota(), Some(150_000));
     assert_eq!(r.pids().as_ref().unwrap().limit(), 50);
-    assert!(
-        resources(&Limits {
-            pids: Some(0),
-            ..Limits::default()
-        })
-        .pids()
-        .is_none()
-    );
+    let lifted = resources(&Limits {
+        pids: Some(0),
+        ..Limits::default()
+    });
+    assert_eq!(lifted.pids().as_ref().unwrap().limit(), -1);
+    assert!(resources(&Limits::default()).pids().is_none());
 }
 
 #[test]
