@@ -7,7 +7,7 @@ use std::time::Duration;
 const SOON: Duration = Duration::from_secs(60);
 
 fn mount(size: &str) -> String {
-    format!("src=v,dst=/d,volume-opt=type=tmpfs,volume-opt=device=tmpfs,volume-opt=o=size={size}")
+    format!("src=data,dst=/d,volume-opt=type=tmpfs,volume-opt=device=tmpfs,volume-opt=o=size={size}")
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn changed_volume_options_give_an_error_that_names_them() {
 
     // The volume as an earlier build has stored it.
     host.kill();
-    let path = host.data_root().join("volumes/v/volume.json");
+    let path = host.data_root().join("volumes/data/volume.json");
     let mut record: serde_json::Value =
         serde_json::from_slice(&std::fs::read(&path).expect("read")).expect("JSON");
     record
