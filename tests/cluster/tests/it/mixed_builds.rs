@@ -10,8 +10,13 @@
 use crate::across_nodes::{has, name, ok, sh, words};
 use crate::mesh::{LIMIT, await_whole, servers};
 use shoal_tests_cluster::Cluster;
-use shoal_tests_harness::{Host, eventually};
+use shoal_tests_harness::{Host, eventually, run_ok};
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// The host still responds to other managers, but its own requests are lost.
+const MUTE: &str = "add table inet mute; add chain inet mute out { type filter hook output priority -500; }; \
+                    add rule inet mute out oifname eth0 tcp dport 2377 drop";
 
 pub fn earlier() -> Option<PathBuf> {
     Some(PathBuf::from(
@@ -140,7 +145,17 @@ fn survives_its_leaders(builds: &[Option<PathBuf>]) {
         let leader = eventually("there is a leader", LIMIT, || c.leader(round % 3));
         let other = (leader + 1) % 3;
         let before = versions(&c.hosts[leader]);
+        // This build notices a dead leader first, so an earlier one wins only while this one cannot ask for votes.
+        let muted = (0..3).find(|host| this_led && *host != leader && builds[*host].is_none());
+        let nft = |host: &Host, rules: &str| run_ok(host.command("nft").arg(rules));
+        if let Some(host) = muted {
+            nft(&c.hosts[host], MUTE);
+        }
         c.hosts[leader].crash();
+        if let Some(host) = muted {
+            std::thread::sleep(Duration::from_secs(2));
+            nft(&c.hosts[host], "delete table inet mute");
+        }
         let next = eventually("another manager leads", LIMIT, || {
             c.leader(other).filter(|next| *next != leader)
         });
