@@ -41,4 +41,20 @@ docker network create -d overlay mesh >/dev/null
 docker service create -d --no-resolve-image --name app --network mesh -p 8081:80 busybox httpd -f -h /www >/dev/null
 await "a service's port answers" published 8081
 await "a task reaches outside" gets "$(docker ps -q --filter name=app.1)" 198.51.100.2
-lacks "docker info has no warning" "firewall" "$(docker info 2>&1)"
+lacks "docker info has no warning" "host's firewall" "$(docker info -f '{{.Warnings}}')"
+
+# A second node, without a firewall and without tasks: requests to it cross the ingress network.
+second=$(mktemp -d)
+nsenter --net=/run/netns/outside shoald --data-root "$second/data" --exec-root "$second/run" --pidfile "$second/pid" \
+  -H "unix://$second/sock" >/dev/null 2>&1 &
+defer "kill $!; timeout 30 tail --pid $! -f /dev/null; rm -rf $second"
+await "the second daemon starts" docker -H "unix://$second/sock" version
+firewall-cmd -q --add-port=2377/tcp
+succeeds "it joins" docker -H "unix://$second/sock" swarm join --advertise-addr 198.51.100.2 \
+  --token "$(docker swarm join-token -q worker)" 198.51.100.1:2377
+defer "docker -H unix://$second/sock swarm leave"
+blocked() { grep -q 4789/udp <<<"$(shoal network doctor)"; }
+await "the doctor reports the closed data path" blocked
+firewall-cmd -q --add-port=4789/udp
+await "the doctor is content once it is open" shoal network doctor
+await "a service's port answers on the other node" in_outside curl -fs -m 5 http://198.51.100.2:8081/
