@@ -11,7 +11,7 @@ use shoal_node_os::beneath::DEPTH_MAX;
 use shoal_node_os::root::open_with;
 use std::fs::File;
 use std::io::{self, Read};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tonic::{Response, Status, Streaming};
@@ -72,7 +72,7 @@ fn failed(error: io::Error) -> Error {
 fn list(directory: &Directory, out: &mpsc::Sender<Packet>) -> io::Result<FileSources> {
     let mut sources = FileSources::new();
     let root = openat(&directory.root, ".", DIRECTORY, Mode::empty())?;
-    walk(root.as_fd(), &[], &mut |path, stat| {
+    walk(root, &mut |path, stat| {
         let bytes = stat.mode & (1 << 31 | 1 << 27 | 1 << 26 | 1 << 25 | 1 << 24) == 0;
         sources.push(bytes.then(|| path.to_vec()));
         let path = path.to_vec().into();
@@ -98,16 +98,43 @@ pub(crate) fn described(stat: &rustix::fs::Stat) -> Stat {
     }
 }
 
-fn walk(
-    directory: BorrowedFd<'_>,
-    path: &[u8],
-    tell: &mut dyn FnMut(&[u8], Stat) -> io::Result<()>,
-) -> io::Result<()> {
-    if path.split(|byte| *byte == b'/').count() > DEPTH_MAX {
-        return Err(io::Error::other(format!(
-            "directories are nested more than {DEPTH_MAX} deep"
-        )));
+/// Visits everything below `root` in the order of names, a directory before its contents.
+fn walk(root: OwnedFd, tell: &mut dyn FnMut(&[u8], Stat) -> io::Result<()>) -> io::Result<()> {
+    let mut levels = vec![(sorted_names(&root)?, root, Vec::new())];
+    while let Some((names, directory, above)) = levels.last_mut() {
+        let Some(name) = names.next() else {
+            levels.pop();
+            continue;
+        };
+        let stat = statat(&*directory, &name[..], AtFlags::SYMLINK_NOFOLLOW)?;
+        let kind = FileType::from_raw_mode(stat.st_mode);
+        let link = match kind {
+            FileType::Symlink => readlinkat(&*directory, &name[..], Vec::new())?.into_bytes(),
+            _ => Vec::new(),
+        };
+        let path = match above.is_empty() {
+            true => name.clone(),
+            false => [&above[..], b"/", &name].concat(),
+        };
+        let entry = Stat {
+            link: link.into(),
+            ..described(&stat)
+        };
+        tell(&path, entry)?;
+        if kind == FileType::Directory {
+            let below = openat(&*directory, &name[..], DIRECTORY, Mode::empty())?;
+            if levels.len() > DEPTH_MAX {
+                return Err(io::Error::other(format!(
+                    "directories are nested more than {DEPTH_MAX} deep"
+                )));
+            }
+            levels.push((sorted_names(&below)?, below, path));
+        }
     }
+    Ok(())
+}
+
+fn sorted_names(directory: &OwnedFd) -> io::Result<std::vec::IntoIter<Vec<u8>>> {
     let mut names = Vec::new();
     for entry in Dir::read_from(directory)? {
         let name = entry?.file_name().to_bytes().to_vec();
@@ -116,28 +143,7 @@ fn walk(
         }
     }
     names.sort();
-    for name in names {
-        let stat = statat(directory, &name[..], AtFlags::SYMLINK_NOFOLLOW)?;
-        let kind = FileType::from_raw_mode(stat.st_mode);
-        let link = match kind {
-            FileType::Symlink => readlinkat(directory, &name[..], Vec::new())?.into_bytes(),
-            _ => Vec::new(),
-        };
-        let path = match path.is_empty() {
-            true => name.clone(),
-            false => [path, b"/", &name].concat(),
-        };
-        let entry = Stat {
-            link: link.into(),
-            ..described(&stat)
-        };
-        tell(&path, entry)?;
-        if kind == FileType::Directory {
-            let below = openat(directory, &name[..], DIRECTORY, Mode::empty())?;
-            walk(below.as_fd(), &path, tell)?;
-        }
-    }
-    Ok(())
+    Ok(names.into_iter())
 }
 
 /// Sends one file whole.

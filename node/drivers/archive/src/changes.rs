@@ -1,6 +1,7 @@
 //! What a container changed: its own layer compared with what lies below, as `docker diff` shows it.
 
 use std::collections::BTreeSet;
+use std::ffi::CString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{AtFlags, FileType, OFlags, Stat, statat};
@@ -39,25 +40,44 @@ pub fn changes(
 ) -> Result<Vec<Change>> {
     let mut differ = Differ {
         whole,
-        in_whole: false,
         out: Vec::new(),
         path: Vec::new(),
-        depth: 0,
     };
     let failed = Error::on("open", b"/");
     let upper = descriptor::directory(upper).map_err(&failed)?;
     let lower = descriptor::directory(lower).map_err(&failed)?;
-    differ.directory(upper, Some(lower))?;
+    let mut levels = vec![differ.enter(upper, Some(lower), false, None)?];
+    while let Some(level) = levels.last_mut() {
+        match differ.next_directory(level)? {
+            Some(_) if levels.len() >= DEPTH_MAX => {
+                return Err(Error::on("read", &differ.path)(Errno::NAMETOOLONG));
+            }
+            Some(below) => levels.push(below),
+            None => drop(levels.pop()),
+        }
+    }
     Ok(differ.out)
 }
 
 struct Differ<'a> {
     whole: Option<BorrowedFd<'a>>,
-    /// What is compared now lies in `whole`, where nothing shines through.
-    in_whole: bool,
     out: Vec<Change>,
     path: Vec<u8>,
-    depth: usize,
+}
+
+/// A directory that is being compared.
+struct Level {
+    own: Listing,
+    /// What was at its path, if that was a directory too.
+    lower: Option<OwnedFd>,
+    /// What an opaque directory hides. Those that it does not have itself are gone.
+    hidden: BTreeSet<CString>,
+    /// The length of its path.
+    length: usize,
+    /// It is read from `whole`, where nothing shines through.
+    in_whole: bool,
+    /// Its place in the list, if it is not listed for a change of its own.
+    unreported: Option<usize>,
 }
 
 impl Differ<'_> {
@@ -72,20 +92,18 @@ impl Differ<'_> {
         Ok(())
     }
 
-    /// Everything in a directory. `lower` is what was at its path, if that was a directory too.
-    fn directory(&mut self, upper: OwnedFd, lower: Option<OwnedFd>) -> Result<()> {
-        self.depth += 1;
-        if self.depth > DEPTH_MAX {
-            return Err(Error::on("read", &self.path)(Errno::NAMETOOLONG));
-        }
+    /// Begins to compare the directory at the current path.
+    fn enter(
+        &self,
+        upper: OwnedFd,
+        lower: Option<OwnedFd>,
+        in_whole: bool,
+        unreported: Option<usize>,
+    ) -> Result<Level> {
         let failed = Error::on("read", &self.path);
-        let opaque = self.in_whole || overlay::is_opaque(upper.as_fd());
-        let mut own = Listing::open(upper).map_err(&failed)?;
-        let length = self.path.len();
-        let lower = lower.as_ref().map(|fd| fd.as_fd());
-        // What an opaque directory hides and does not have itself is gone.
+        let opaque = in_whole || overlay::is_opaque(upper.as_fd());
         let mut hidden = BTreeSet::new();
-        if let (true, Some(lower)) = (opaque, lower) {
+        if let (true, Some(lower)) = (opaque, &lower) {
             let mut below = Listing::open(descriptor::directory(lower).map_err(&failed)?).map_err(&failed)?;
             while let Some(name) = below.next().map_err(&failed)? {
                 if hidden.len() >= CHANGES_MAX {
@@ -94,24 +112,58 @@ impl Differ<'_> {
                 hidden.insert(name);
             }
         }
-        while let Some(name) = own.next().map_err(&failed)? {
-            while let Some(gone) = hidden.first().filter(|gone| **gone <= name).cloned() {
-                hidden.remove(&gone);
-                if gone < name {
-                    self.at(length, gone.to_bytes());
+        let own = Listing::open(upper).map_err(&failed)?;
+        Ok(Level {
+            own,
+            lower,
+            hidden,
+            length: self.path.len(),
+            in_whole,
+            unreported,
+        })
+    }
+
+    /// Compares the entries of `level` up to the next directory, and returns that. `None` at its end.
+    fn next_directory(&mut self, level: &mut Level) -> Result<Option<Level>> {
+        loop {
+            self.path.truncate(level.length);
+            let name = level
+                .own
+                .next()
+                .map_err(|errno| Error::on("read", &self.path)(errno))?;
+            while level
+                .hidden
+                .first()
+                .is_some_and(|gone| name.as_ref().is_none_or(|name| gone <= name))
+            {
+                if let Some(gone) = level
+                    .hidden
+                    .pop_first()
+                    .filter(|gone| Some(gone) != name.as_ref())
+                {
+                    self.at(level.length, gone.to_bytes());
                     self.say(Kind::Deleted)?;
                 }
             }
-            self.at(length, name.to_bytes());
-            self.entry(own.fd.as_fd(), lower, name.to_bytes())?;
+            let Some(name) = name else {
+                self.path.truncate(level.length);
+                self.report_if_changed_below(level.unreported);
+                return Ok(None);
+            };
+            self.at(level.length, name.to_bytes());
+            if let Some(below) = self.entry(level, name.to_bytes())? {
+                return Ok(Some(below));
+            }
         }
-        for gone in hidden {
-            self.at(length, gone.to_bytes());
-            self.say(Kind::Deleted)?;
+    }
+
+    /// Lists the current path as modified at `index`, if anything was listed since.
+    fn report_if_changed_below(&mut self, index: Option<usize>) {
+        if let Some(index) = index.filter(|index| self.out.len() > *index) {
+            let path = String::from_utf8_lossy(&self.path).into_owned();
+            let kind = Kind::Modified;
+            self.out.insert(index, Change { kind, path });
         }
-        self.path.truncate(length);
-        self.depth -= 1;
-        Ok(())
     }
 
     fn at(&mut self, length: usize, name: &[u8]) {
@@ -120,10 +172,12 @@ impl Differ<'_> {
         self.path.extend_from_slice(name);
     }
 
-    fn entry(&mut self, upper: BorrowedFd<'_>, lower: Option<BorrowedFd<'_>>, name: &[u8]) -> Result<()> {
+    /// Compares one entry. Returns it if it is a directory, whose entries come next.
+    fn entry(&mut self, level: &Level, name: &[u8]) -> Result<Option<Level>> {
+        let (upper, lower) = (level.own.fd.as_fd(), level.lower.as_ref());
         // The container may be taking it away right now.
         let Ok(now) = statat(upper, name, AtFlags::SYMLINK_NOFOLLOW) else {
-            return Ok(());
+            return Ok(None);
         };
         let before = match lower.map(|lower| statat(lower, name, AtFlags::SYMLINK_NOFOLLOW)) {
             Some(Ok(stat)) => Some(stat),
@@ -132,8 +186,8 @@ impl Differ<'_> {
         };
         if overlay::is_whiteout(&now) {
             return match before {
-                Some(_) => self.say(Kind::Deleted),
-                None => Ok(()),
+                Some(_) => self.say(Kind::Deleted).map(|()| None),
+                None => Ok(None),
             };
         }
         let is_dir = |stat: &Stat| descriptor::kind(stat) == FileType::Directory;
@@ -150,23 +204,27 @@ impl Differ<'_> {
             Some(before) if differs(before, &now) => self.say(Kind::Modified)?,
             Some(_) => {}
         }
-        let reported = self.out.len() > index;
+        let unreported = (self.out.len() == index).then_some(index);
         if is_dir(&now) {
             let Ok(upper) = descriptor::subdirectory(upper, name) else {
-                return Ok(());
+                return Ok(None);
             };
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW;
-            match self.whole.filter(|_| overlay::lacks_contents(upper.as_fd())) {
-                Some(whole) if !self.in_whole => {
+            let entered = match self.whole.filter(|_| overlay::lacks_contents(upper.as_fd())) {
+                Some(whole) if !level.in_whole => {
                     let contents = root::open(whole, &self.path, flags);
-                    self.in_whole = true;
-                    let done = self.directory(contents.map_err(Error::on("open", &self.path))?, below);
-                    self.in_whole = false;
-                    done?;
+                    self.enter(
+                        contents.map_err(Error::on("open", &self.path))?,
+                        below,
+                        true,
+                        unreported,
+                    )
                 }
-                _ => self.directory(upper, below)?,
-            }
-        } else if let Some(below) = below {
+                _ => self.enter(upper, below, level.in_whole, unreported),
+            };
+            return entered.map(Some);
+        }
+        if let Some(below) = below {
             let failed = Error::on("read", &self.path);
             let length = self.path.len();
             let mut listing = Listing::open(below).map_err(&failed)?;
@@ -176,12 +234,8 @@ impl Differ<'_> {
             }
             self.path.truncate(length);
         }
-        if !reported && self.out.len() > index {
-            let path = String::from_utf8_lossy(&self.path).into_owned();
-            let kind = Kind::Modified;
-            self.out.insert(index, Change { kind, path });
-        }
-        Ok(())
+        self.report_if_changed_below(unreported);
+        Ok(None)
     }
 }
 

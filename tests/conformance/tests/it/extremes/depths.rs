@@ -98,6 +98,7 @@ fn deep_trees_are_refused_or_copied_and_then_removed() {
         ("POST", "/commit?container=digger"),
         ("GET", "/system/df"),
     ] {
+        println!("{method} {path}");
         // A stream that fails midway is cut, which is an error here. What counts is that the daemon lives.
         let _ = request_raw(&engine.socket(), method, path, "", b"");
         assert_healthy(&mut engine);
