@@ -167,10 +167,7 @@ impl ImagesService {
         if choose(&HashSet::new()).is_empty() {
             return;
         }
-        let gone = match self.needed_by_services().await {
-            Ok(needed) => choose(&needed),
-            Err(error) => return tracing::warn!(%error, "could not remove unused images"),
-        };
+        let gone = choose(&self.needed_by_services().await);
         for (id, why) in gone {
             // A container may have come since.
             match self.store.remove_unused(&id, &self.in_use()).await {

@@ -26,7 +26,7 @@ impl ImagesService {
                 continue;
             }
             if needed.is_none() {
-                needed = Some(self.needed_by_services().await?);
+                needed = Some(self.needed_by_services().await);
             }
             if needed.as_ref().is_some_and(|needed| needed.contains(&image.id)) {
                 continue;

@@ -2,9 +2,8 @@
 
 use super::{ImagesService, error};
 use crate::clock;
-use crate::error::{Error, Result, invalid};
+use crate::error::{Result, invalid};
 use async_trait::async_trait;
-use shoal_api_backend::Class;
 use shoal_api_types::auth::AuthConfig;
 use shoal_node_drivers_images::{Brought, Digest, Pin, Reference, TagInfo, Transport};
 use std::collections::HashSet;
@@ -23,28 +22,28 @@ impl ImagesService {
         *self.services.write() = Some(services);
     }
 
-    /// Ids of the listed images that services need. Cleanup must not continue after an error: an image may exist only here.
-    pub(super) async fn needed_by_services(&self) -> Result<HashSet<String>> {
+    /// Ids of the listed images that services need. If no manager responds, those that no registry can supply again: a full
+    /// disk may be what cost the quorum, so cleanup cannot wait for one.
+    pub(super) async fn needed_by_services(&self) -> HashSet<String> {
         let Some(services) = self.services.read().clone() else {
-            return Ok(HashSet::new());
+            return HashSet::new();
         };
         let listed = self.store.list().into_iter().map(|image| {
+            let is_local = image.repo_digests.is_empty();
             let names = [self.store.platforms(&image), image.repo_tags, image.repo_digests];
-            (image.id, names.concat())
+            (image.id, names.concat(), is_local)
         });
-        let listed: Vec<(String, Vec<String>)> = listed.collect();
-        let names = listed.iter().flat_map(|(_, names)| names.clone()).collect();
-        let needed = services.needed(names).await.map_err(|why| {
-            let text = format!(
-                "could not ask a manager which images services need: {why}; `docker rmi` still removes images"
-            );
-            Error::new(Class::Unavailable, text)
-        })?;
-        let needed: HashSet<String> = needed.into_iter().collect();
-        let kept = listed
-            .into_iter()
-            .filter(|(_, names)| names.iter().any(|name| needed.contains(name)));
-        Ok(kept.map(|(id, _)| id).collect())
+        let listed: Vec<(String, Vec<String>, bool)> = listed.collect();
+        let names = listed.iter().flat_map(|(_, names, _)| names.clone()).collect();
+        let needed = services.needed(names).await.map(HashSet::<String>::from_iter);
+        if let Err(error) = &needed {
+            tracing::warn!(%error, "could not query the images of services; keeping all that are in no registry");
+        }
+        let kept = listed.into_iter().filter(|(_, names, is_local)| match &needed {
+            Ok(needed) => names.iter().any(|name| needed.contains(name)),
+            Err(_) => *is_local,
+        });
+        kept.map(|(id, ..)| id).collect()
     }
 
     pub(super) async fn tag_as_copy(&self, id: &str, name: &str) -> Result<()> {

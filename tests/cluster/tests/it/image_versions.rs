@@ -156,6 +156,18 @@ fn restarts_and_rollbacks_keep_the_deployed_image() {
 }
 
 #[test]
+fn without_a_quorum_prune_removes_only_registry_images() {
+    let mut c = Cluster::form_with(1, 1, INSECURE);
+    let (_outside, registry) = outside(&mut c);
+    let built = build(&c.hosts[1], "only-here", 1);
+    let pushed = publish(&c.hosts[1], &registry.name("app"), 2);
+    c.hosts[0].kill();
+    ok(&c.hosts[1], "image prune -af");
+    let left = ok(&c.hosts[1], "images -aq --no-trunc");
+    assert!(left.contains(&built) && !left.contains(&pushed), "{left}");
+}
+
+#[test]
 fn an_image_that_appears_later_is_pinned_then() {
     let c = Cluster::form(1, 1);
     global(&c, 0, "web", LOCAL, &words(QUICK));
