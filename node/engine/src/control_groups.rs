@@ -116,10 +116,14 @@ impl ControlGroups {
         Ok(())
     }
 
-    /// Opens an existing cgroup. One that was started without a scope, as by earlier versions, is at the plain path.
+    /// Opens an existing cgroup. One that was started without a scope, as by earlier versions, is at the plain path. A daemon
+    /// that is started by hand also finds those that it started as a service.
     fn open(&self, asked: &str, name: &str) -> cgroup::Result<Cgroup> {
         let open = |parent: String| Cgroup::open(&self.hierarchy, &parent, name);
-        let slice = self.slice(asked).ok().flatten();
+        let slice = match self.effective(asked) {
+            "" => self.systemd.then(Slice::system),
+            _ => self.slice(asked).ok().flatten(),
+        };
         match slice.map(|slice| open(slice.scope_path(&self.owner))) {
             Some(Err(error)) if !error.is_not_found() => Err(error),
             Some(Ok(group)) => Ok(group),
