@@ -222,11 +222,13 @@ impl Hierarchy {
                 .find(|m| m.controllers.contains(&Controller::Memory))
                 .is_some_and(|m| m.path.join("memory.memsw.limit_in_bytes").exists()),
             Layout::V2 { .. } if !self.has(Controller::Memory) => false,
-            // The root group has no limits; any group below it shows.
-            Layout::V2 { mount, .. } => match own_group() {
-                Some(own) if own != "/" => mount.join(&own[1..]).join("memory.swap.max").exists(),
-                _ => Path::new("/proc/swaps").exists(),
-            },
+            // The root group has no limits; a group below it shows once the controller is enabled there.
+            Layout::V2 { mount, .. } => {
+                match own_group().map(|own| mount.join(own.trim_start_matches('/'))) {
+                    Some(own) if own.join("memory.max").exists() => own.join("memory.swap.max").exists(),
+                    _ => Path::new("/proc/swaps").exists(),
+                }
+            }
         }
     }
 
