@@ -84,7 +84,9 @@ fn load_apparmor_profile(exec_root: &Path) -> bool {
         return true;
     };
     let in_container = userns::is_inside()
-        || Path::new("/run/systemd/container").exists()
+        || ["/run/systemd/container", "/.dockerenv", "/run/.containerenv"]
+            .iter()
+            .any(|marker| Path::new(marker).exists())
         || std::env::var_os("container").is_some();
     let confined = apparmor::is_loaded() || apparmor::has_parser() && !in_container;
     let profile = apparmor::DEFAULT;
