@@ -343,6 +343,8 @@ impl Cgroup {
                         });
                     match made {
                         Ok(dir) => groups.push(Group::new(mount, dir)),
+                        // A tree that limits nothing may be read-only, as `name=systemd` is for a daemon in a container.
+                        Err(_) if !mount.controllers.iter().any(needed) => {}
                         Err(e) => {
                             let _ = Cgroup {
                                 groups: Groups::V1(groups),
