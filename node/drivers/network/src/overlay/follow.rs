@@ -33,7 +33,7 @@ pub(super) fn to_targets<'b>(leads: impl Iterator<Item = (&'b Vip, &'b BTreeSet<
 }
 
 /// Whether the container of this socket has sent UDP to a service's address since its table was written. A table of an older
-/// version has no counter, so it may have.
+/// version has no counter; once it is rewritten, the next datagram of an existing flow is counted.
 pub(super) fn has_sent_udp(socket: &mut Socket) -> Result<bool> {
     const PACKETS: u16 = 2;
     let chain = ChainName {
@@ -46,10 +46,7 @@ pub(super) fn has_sent_udp(socket: &mut Socket) -> Result<bool> {
         .iter()
         .flat_map(expression::of_rule)
         .find(|(name, _)| *name == "counter");
-    Ok(match counter {
-        Some((_, data)) => data.get(PACKETS) != Some(&[0; 8]),
-        None => !rules.is_empty(),
-    })
+    Ok(counter.is_some_and(|(_, data)| data.get(PACKETS) != Some(&[0; 8])))
 }
 
 /// Deletes a container's UDP flows to these addresses that lead to none of their targets. The next datagram gets a new task.

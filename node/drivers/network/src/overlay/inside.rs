@@ -76,7 +76,8 @@ impl Inside {
         let found = tables.bring(wanted, recheck, change)?;
         if sends_udp && !found.is_empty() {
             let leads = balance.iter().map(|(vip, targets)| (vip, Some(targets)));
-            follow::in_container(tables.socket(), leads)?;
+            // The table is written. A stale flow must not fail the container's attachment.
+            let _ = follow::in_container(tables.socket(), leads);
         }
         Ok(found)
     }
