@@ -97,10 +97,17 @@ impl Link {
         let sending = self.sending.run(&self.outbox, outgoing, next);
         let receiving = self.receiving.run(&self.outbox, incoming, &weak);
         tokio::pin!(sending);
+        let both = async {
+            tokio::select! {
+                end = receiving => end,
+                end = async { sending.as_mut().await; std::future::pending::<End>().await } => end,
+            }
+        };
         let end = tokio::select! {
-            end = receiving => end,
+            // A stop also makes the pipe's owner drop it, which must not be sent as the regular end of its bytes.
+            biased;
             () = self.stop.cancelled() => End::Closed,
-            end = async { sending.as_mut().await; std::future::pending().await } => end,
+            end = both => end,
         };
         if end == End::Closed
             && let Some(outgoing) = weak.upgrade()
