@@ -85,6 +85,18 @@ pub(crate) fn differs(service: Option<&ServiceImage>, task: Option<&ServiceImage
     })
 }
 
+/// For a task that was made while its image was missing: the image that its service has been resolved to since.
+pub(crate) fn found_since(state: &State, task: &Task) -> Option<Arc<ServiceImage>> {
+    if task.image.as_deref()?.resolved().is_some() {
+        return None;
+    }
+    let service = state.service(&task.service_id)?;
+    let spec = &service.spec.task_template;
+    let same_version = image_of(spec) == image_of(&task.spec) && spec.force_update == task.spec.force_update;
+    let image = service.image.clone();
+    image.filter(|image| same_version && image.resolved().is_some())
+}
+
 /// For a version without a resolved image: one running task for each architecture, whose image can stand for the version.
 pub fn tasks_to_adopt<'a>(state: &'a State, service: &'a Service) -> Vec<(&'a Arc<Task>, &'a Arc<Node>)> {
     if service.image.is_some() || is_exact(image_of(&service.spec.task_template)) {

@@ -260,6 +260,24 @@ fn only_a_redeploy_changes_the_image_of_a_service() {
 }
 
 #[test]
+fn a_waiting_task_takes_the_image_that_was_found_meanwhile() {
+    let mut state = cluster(true, "x86_64");
+    let image = built(&state, "sha256:1");
+    let missing = deploy(&mut state, "app", 0, Some(ServiceImage::Missing("down".into())));
+    let task = Task {
+        service_id: missing.id.clone(),
+        spec: missing.spec.task_template.clone().into(),
+        image: missing.image.clone(),
+        ..Task::default()
+    };
+    assert_eq!(found_since(&state, &task), None);
+    deploy(&mut state, "app", 0, image.clone());
+    assert_eq!(found_since(&state, &task).as_deref(), image.as_ref());
+    deploy(&mut state, "app", 1, image);
+    assert_eq!(found_since(&state, &task), None, "another version");
+}
+
+#[test]
 fn a_redeploy_keeps_the_build_of_a_node_that_is_down() {
     let mut state = cluster(true, "x86_64");
     let image = built(&state, "deployed");

@@ -213,6 +213,9 @@ fn candidate(memory: &Memory, task: &Task, volumes: &[VolumeName], node: &Node) 
 fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) {
     let mut task = task.clone();
     task.node_id = node.id.clone();
+    if let Some(image) = crate::images::found_since(draft.state(), &task) {
+        task.image = Some(image);
+    }
     task.status.state = TaskState::Assigned;
     task.status.timestamp = draft.wall;
     // Docker's text.
