@@ -71,7 +71,12 @@ impl Resolution {
             .filter(|c| c.available && c.image.origin != TagOrigin::Cached);
         let mut built = Vec::new();
         add_first_per_architecture(&mut built, made);
-        built.retain(|image| image.origin == TagOrigin::Built);
+        // An image that was loaded on several nodes is pushed from one of them.
+        let is_pushed = |id: &str| {
+            let mut images = candidates.iter().map(|c| &c.image);
+            images.any(|image| image.id == id && image.origin == TagOrigin::Pushed)
+        };
+        built.retain(|image| image.origin == TagOrigin::Built && !is_pushed(&image.id));
         let covers = |node: &Node| {
             built
                 .iter()

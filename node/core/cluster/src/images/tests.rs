@@ -117,6 +117,8 @@ fn a_push_supersedes_only_earlier_builds() {
     assert_eq!(references, ["pushed", "digest-of-pushed"]);
     let reports = [has("m", "later", Built, 3), has("a", "pushed", Pushed, 2)];
     assert_eq!(shown(&state, &reports, Some("D")), "later node m");
+    let reports = [has("m", "same", Built, 3), has("a", "same", Pushed, 2)];
+    assert_eq!(shown(&state, &reports, Some("D")), "D registry");
 }
 
 #[test]
