@@ -89,6 +89,14 @@ impl ImagesService {
             }
             let platforms = self.store.platforms(&image);
             let containers = in_use.iter().filter(|u| platforms.contains(&u.image)).count();
+            let listed = manifests.then(|| self.manifests(&image, &in_use));
+            // Clients show `Size` as the sum of the manifests' totals, which include the compressed blobs.
+            let size = match &listed {
+                Some(listed) => listed
+                    .iter()
+                    .fold(0, |sum: i64, one| sum.saturating_add(one.size.total)),
+                None => signed(self.store.unpacked_size(&platforms)),
+            };
             out.push(ImageSummary {
                 containers: i64::try_from(containers).unwrap_or(i64::MAX),
                 created: image.created_unix,
@@ -102,13 +110,9 @@ impl ImagesService {
                 } else {
                     -1
                 },
-                size: signed(self.store.unpacked_size(&platforms)),
+                size,
                 descriptor: Some(target(&image)),
-                manifests: if manifests {
-                    self.manifests(&image, &in_use).into()
-                } else {
-                    Slice::nil()
-                },
+                manifests: Slice(listed),
                 ..ImageSummary::default()
             });
         }

@@ -177,6 +177,9 @@ fn manifests_and_statements_are_told() {
     let content = amd["Size"]["Content"].as_u64().expect("bytes");
     assert!(unpacked > 500_000 && content > unpacked, "{amd}");
     assert_eq!(amd["Size"]["Total"].as_u64(), Some(unpacked + content));
+    let manifests = image["Manifests"].as_array().expect("manifests").iter();
+    let total: u64 = manifests.filter_map(|one| one["Size"]["Total"].as_u64()).sum();
+    assert_eq!(image["Size"].as_u64(), Some(total));
     let stated = &image["Manifests"][2];
     assert_eq!(stated["AttestationData"], json!({"For": layout.amd}));
     // Not told to who does not ask, and not before it could be asked.
