@@ -72,9 +72,15 @@ impl Inside {
         tables.counts.take_up(balance);
         let rules = services(balance, &tables.counts);
         let wanted = (!balance.is_empty()).then_some(&rules);
-        let sends_udp = change && self.sends_udp(&mut tables);
+        // A recheck may find that the kernel did not have what was written last.
+        let stale = change
+            && self.sends_udp(&mut tables)
+            && (recheck
+                || balance
+                    .iter()
+                    .any(|(vip, targets)| strands_flows(&tables, vip, Some(targets))));
         let found = tables.bring(wanted, recheck, change)?;
-        if sends_udp && !found.is_empty() {
+        if stale && !found.is_empty() {
             let leads = balance.iter().map(|(vip, targets)| (vip, Some(targets)));
             // The table is written. A stale flow must not fail the container's attachment.
             let _ = follow::in_container(tables.socket(), leads);
@@ -91,18 +97,36 @@ impl Inside {
         let Some(parts) = parts.collect::<Option<Vec<_>>>() else {
             return Ok(false);
         };
+        let stale = changes
+            .iter()
+            .any(|(vip, targets)| strands_flows(&tables, vip, *targets));
         if tables
             .change(&parts.into_iter().flatten().collect::<Vec<_>>())?
             .is_none()
         {
             return Ok(false);
         }
-        if self.sends_udp(&mut tables) {
+        if stale && self.sends_udp(&mut tables) {
             let leads = changes.iter().map(|(vip, targets)| (vip, *targets));
             follow::in_container(tables.socket(), leads)?;
         }
         Ok(true)
     }
+}
+
+/// Whether writing these targets can leave a flow that leads to none of them: a target leaves, or the address gets its first
+/// one. A flow that began while the table did not know the address stays untranslated.
+fn strands_flows(tables: &Tables, vip: &Vip, targets: Option<&BTreeSet<Target>>) -> bool {
+    let Vip::Address(address) = vip else {
+        return false;
+    };
+    let before = tables.targets(&octets(*address));
+    let after: BTreeSet<Vec<u8>> = targets
+        .into_iter()
+        .flatten()
+        .map(|target| octets(target.address))
+        .collect();
+    !before.is_subset(&after) || (before.is_empty() && !after.is_empty())
 }
 
 /// What is answered from `address` leaves over `gateway`, which is on the same link, whatever the container's own default route

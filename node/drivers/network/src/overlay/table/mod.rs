@@ -106,6 +106,19 @@ impl Tables {
         self.reads
     }
 
+    /// Returns what was last written for this key in the maps of targets, whose keys end in a target's number.
+    pub fn targets(&self, key: &[u8]) -> BTreeSet<Vec<u8>> {
+        let mut targets = BTreeSet::new();
+        for set in self.written.iter().flat_map(BTreeMap::values) {
+            let entries = set
+                .range(key.to_vec()..)
+                .take_while(|(numbered, _)| numbered.starts_with(key))
+                .filter(|(numbered, _)| numbered.len() == key.len() + size_of::<u32>());
+            targets.extend(entries.map(|(_, target)| target.clone()));
+        }
+        targets
+    }
+
     /// Makes the table what the ruleset says, or removes it. Answers what differed. `recheck` compares with the kernel
     /// instead of with what was written last; unless only a comparison is asked for, the kernel's word that nobody changed
     /// anything since is enough for that.
