@@ -93,8 +93,8 @@ fn own_side(rule: &Message) -> Option<Side> {
 }
 
 /// Appends the rules with the host's `iptables-legacy`: that kernel interface can only replace a whole table, under a lock file
-/// that belongs to the program.
-pub(super) fn allow_legacy(ip6tables: bool) -> Result<()> {
+/// that belongs to the program. Returns whether IPv4 packets reach the rules.
+pub(super) fn allow_legacy(ip6tables: bool) -> Result<bool> {
     let tables6 = std::fs::read_to_string("/proc/thread-self/net/ip6_tables_names").unwrap_or_default();
     let six = ip6tables && tables6.lines().any(|table| table == TABLE);
     for program in std::iter::once("iptables-legacy").chain(six.then_some("ip6tables-legacy")) {
@@ -120,5 +120,60 @@ pub(super) fn allow_legacy(ip6tables: bool) -> Result<()> {
             }
         }
     }
-    Ok(())
+    let listed = Command::new("iptables-legacy")
+        .args(["--wait", "2", "--list-rules", "FORWARD"])
+        .stdin(Stdio::null())
+        .output()
+        .map_err(|e| Error::io("run iptables-legacy", e))?;
+    if !listed.status.success() {
+        let reason = String::from_utf8_lossy(&listed.stderr);
+        return Err(Error::Invalid(format!(
+            "list rules with iptables-legacy: {}",
+            reason.trim()
+        )));
+    }
+    Ok(reaches_own_rules(&String::from_utf8_lossy(&listed.stdout)))
+}
+
+/// Whether both of our rules come before any that drops everything, in the output of `iptables --list-rules FORWARD`.
+fn reaches_own_rules(listed: &str) -> bool {
+    ["-m devgroup --src-group ", "-m devgroup --dst-group "]
+        .into_iter()
+        .all(|own| {
+            listed
+                .lines()
+                .filter_map(|line| line.strip_prefix("-A FORWARD "))
+                .take_while(|rule| !listed_rule_drops_all(rule))
+                .any(|rule| rule.starts_with(own))
+        })
+}
+
+fn listed_rule_drops_all(rule: &str) -> bool {
+    let after_comment = rule
+        .strip_prefix("-m comment --comment ")
+        .and_then(|comment| comment.split_once(if comment.starts_with('"') { "\" " } else { " " }));
+    let rule = after_comment.map_or(rule, |(_, rest)| rest);
+    let mut words = rule.split_whitespace();
+    words.next() == Some("-j") && matches!(words.next(), Some("DROP" | "REJECT"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn legacy_rules_behind_a_final_reject_are_not_reached() {
+        let own = "-A FORWARD -m devgroup --src-group 0x5a5a -j ACCEPT\n-A FORWARD -m devgroup --dst-group 0x5a5a -j ACCEPT\n";
+        for (rule, reached) in [
+            ("-j REJECT --reject-with icmp-host-prohibited", false),
+            ("-m comment --comment \"all others\" -j DROP", false),
+            ("-m comment --comment rest -j DROP", false),
+            ("-i eth1 -j DROP", true),
+            ("-j DOCKER-USER", true),
+        ] {
+            let listed = format!("-P FORWARD DROP\n-A FORWARD {rule}\n{own}");
+            assert_eq!(reaches_own_rules(&listed), reached, "{rule}");
+            assert!(reaches_own_rules(&format!("{own}-A FORWARD {rule}\n")));
+        }
+    }
 }

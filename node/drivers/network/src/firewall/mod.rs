@@ -53,10 +53,7 @@ impl HostFirewall {
             }
         }
         if self.enabled[0] && legacy_drops() {
-            record(
-                LEGACY_CHAIN.into(),
-                iptables::allow_legacy(self.enabled[1]).map(|()| true),
-            );
+            record(LEGACY_CHAIN.into(), iptables::allow_legacy(self.enabled[1]));
         }
         let trusted = self.firewalld(&mut socket).and_then(|firewalld| match firewalld {
             Some(mut firewalld) => firewalld.trust(&bridges()).map(|()| true),
