@@ -7,9 +7,9 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use shoal_node_drivers_network::{LinkWatch, Touched, Watch};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// After so long without a notice everything is checked, for changes that cause none: a veth that was taken off its bridge, a
+/// Everything is checked this often, for changes that cause no notice: a veth that was taken off its bridge, a
 /// sysctl, a rule of iptables-legacy.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The first delay after the firewall could not be configured; it doubles up to [`CHECK_INTERVAL`].
@@ -25,6 +25,7 @@ pub fn tend(table: &NetworkTable) -> Result<()> {
         rules,
         links: LinkWatch::open().map_err(driver)?,
         retry: None,
+        check_at: Instant::now() + CHECK_INTERVAL,
     };
     let weak = Arc::downgrade(&table.inner);
     let work = move || {
@@ -33,9 +34,9 @@ pub fn tend(table: &NetworkTable) -> Result<()> {
             watcher.configure_firewall(&NetworkTable { inner });
         }
         loop {
-            let notified = watcher.wait();
+            let due = watcher.wait();
             let Some(inner) = weak.upgrade() else { return };
-            if watcher.handle(&NetworkTable { inner }, notified) {
+            if watcher.handle(&NetworkTable { inner }, due) {
                 std::thread::sleep(REPAIR_PAUSE);
             }
         }
@@ -54,21 +55,24 @@ struct Watcher {
     links: LinkWatch,
     /// Set while the firewall is not configured.
     retry: Option<Duration>,
+    /// When everything is checked next, however many notices come before.
+    check_at: Instant,
 }
 
 impl Watcher {
-    /// Returns false after a timeout.
+    /// Waits for a notice or the deadline. Returns whether everything is to be checked.
     fn wait(&self) -> bool {
         let mut fds = [
             PollFd::new(&self.rules, PollFlags::IN),
             PollFd::new(&self.links, PollFlags::IN),
         ];
-        let timeout = Timespec::try_from(self.retry.unwrap_or(CHECK_INTERVAL)).unwrap_or_default();
-        !matches!(poll(&mut fds, Some(&timeout)), Ok(0) | Err(_))
+        let left = self.check_at.saturating_duration_since(Instant::now());
+        let timeout = Timespec::try_from(left).unwrap_or_default();
+        matches!(poll(&mut fds, Some(&timeout)), Ok(0) | Err(_)) || Instant::now() >= self.check_at
     }
 
     /// Returns whether there was anything to do.
-    fn handle(&mut self, table: &NetworkTable, notified: bool) -> bool {
+    fn handle(&mut self, table: &NetworkTable, due: bool) -> bool {
         let rules = self.rules.touched().unwrap_or(Touched::ALL);
         let (own_link, other_link) = match self.links.touched() {
             Ok(Some(names)) if names.is_empty() => (false, false),
@@ -79,7 +83,7 @@ impl Watcher {
             ),
             Ok(None) | Err(_) => (true, true),
         };
-        let repair = !notified || rules.own || own_link;
+        let repair = due || rules.own || own_link;
         if repair {
             user_chains();
             if let Err(error) = table.mend_overlays() {
@@ -89,10 +93,13 @@ impl Watcher {
                 tracing::warn!(%error, "could not repair networks");
             }
         }
-        if !notified || rules.firewall {
+        if due {
+            self.check_at = Instant::now() + CHECK_INTERVAL;
+        }
+        if due || rules.firewall {
             self.configure_firewall(table);
         }
-        let inspect = !notified || rules.firewall || other_link;
+        let inspect = due || rules.firewall || other_link;
         if inspect {
             let changed = table.inspect_other_engines();
             if let Err(error) = changed.and_then(|changed| Ok(changed && table.converge(false)?)) {
@@ -113,5 +120,8 @@ impl Watcher {
                 RETRY_DELAY
             }
         });
+        if let Some(delay) = self.retry {
+            self.check_at = self.check_at.min(Instant::now() + delay);
+        }
     }
 }
