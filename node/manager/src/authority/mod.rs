@@ -14,7 +14,7 @@ pub(crate) use signer::{Signed, sign_locally};
 use crate::ids::{Ids, now};
 use crate::ledger::{Ledger, WriteError};
 use crate::{error, feature_level};
-use shoal_api_backend::Result;
+use shoal_api_backend::{Error, Result};
 use shoal_node_drivers_certs::Token;
 use shoal_raft_objects::node::NodeStatus;
 use shoal_raft_objects::{Availability, Cluster, Node, NodeDescription, NodeId, NodeSpec, Refusal, Write};
@@ -82,12 +82,22 @@ pub(crate) async fn renew(
     node: &NodeId,
     shown_serial: &str,
 ) -> Result<Option<Granted>> {
+    let mut first_seen: Option<String> = None;
     loop {
         let state = ledger.current().await?;
         let cluster = state.cluster().ok_or_else(error::not_ready)?;
         let Some(known) = state.node(node) else {
             return Ok(None);
         };
+        // A request that timed out must not displace the certificate that its retry has obtained.
+        let last = known.certificate_serial.as_str();
+        let overtaken = first_seen.get_or_insert_with(|| last.to_owned()).as_str() != last;
+        let retired = known.previous_retired && known.previous_serial == shown_serial && shown_serial != last;
+        if overtaken || retired {
+            return Err(Error::unavailable(format!(
+                "another request has renewed the certificate of node {node}"
+            )));
+        }
         let certificate =
             signer::sign(cluster, ledger.peers.credentials(), csr_pem, node, known.role).await?;
         let mut changed = Node::clone(known);
