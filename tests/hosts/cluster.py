@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from machine import Files, Machine
 
 # Three emulated CPUs on a small machine are too slow for the timeouts between nodes. Slower clocks make them seem faster.
-SLOWDOWN = int(os.environ.get("SHOAL_SLOWDOWN", "4"))
+SLOWDOWN = int(os.environ.get("SHOAL_SLOWDOWN", "8"))
 
 
 def start(files: Files, stack: ExitStack) -> list[Machine]:
