@@ -8,7 +8,7 @@ async fn a_panic_fails_its_own_request_alone() {
     let daemon = Daemon::start().await;
     let reply = daemon.get("/containers/panics/json").await;
     assert_eq!(reply.status, 500);
-    assert!(reply.message().starts_with("internal error") && reply.header("api-version").is_some());
+    assert!(reply.message().starts_with("internal error") && reply.header("Api-Version").is_some());
     assert_eq!(daemon.get("/containers/echo/json").await.status, 200);
 }
 
