@@ -8,7 +8,7 @@ pub use shoal_node_os::file::{
 };
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
 /// Of all files of ours.
@@ -65,20 +65,9 @@ pub fn replace_json<T: Serialize>(
     replace(dir, name, &serde_json::to_vec(value)?, durability)
 }
 
-/// Rewrites a JSON file durably without allocating space, which works on a full disk unless it is copy-on-write. It is one write
-/// within one page, padded with spaces, so a killed daemon leaves the old content or the new. Larger files are refused.
+/// For a full disk. JSON may end in spaces, which pad a shorter version.
 pub fn rewrite_json_in_place<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
-    const PAGE_BYTES: u64 = 4096;
-    let mut bytes = serde_json::to_vec(value)?;
-    let mut file = OpenOptions::new().write(true).open(path)?;
-    let metadata = file.metadata()?;
-    let length = metadata.len().max(bytes.len() as u64);
-    if length > PAGE_BYTES.min(metadata.blocks() * 512) {
-        return Err(io::ErrorKind::StorageFull.into());
-    }
-    bytes.resize(usize::try_from(length).map_err(io::Error::other)?, b' ');
-    file.write_all(&bytes)?;
-    file.sync_data()
+    file::rewrite_in_place(path, serde_json::to_vec(value)?, b' ')
 }
 
 /// For a file that nothing depends on after a crash: its contents and mode, whatever the umask. It stays the same file,

@@ -72,6 +72,21 @@ pub fn remove(path: &Path) -> io::Result<()> {
     unless_gone(fs::remove_file(path))
 }
 
+/// Rewrites a file durably without allocating space, which works on a full disk unless it is copy-on-write. It is one write within
+/// one page, filled to the old length with `padding`, so a killed daemon leaves the old content or the new. Larger files are refused.
+pub fn rewrite_in_place(path: &Path, mut bytes: Vec<u8>, padding: u8) -> io::Result<()> {
+    const PAGE_BYTES: u64 = 4096;
+    let mut file = OpenOptions::new().write(true).open(path)?;
+    let metadata = file.metadata()?;
+    let length = metadata.len().max(bytes.len() as u64);
+    if length > PAGE_BYTES.min(metadata.blocks() * 512) {
+        return Err(ErrorKind::StorageFull.into());
+    }
+    bytes.resize(usize::try_from(length).map_err(io::Error::other)?, padding);
+    file.write_all(&bytes)?;
+    file.sync_data()
+}
+
 /// Fills the file at `path` with zeros once `unlink` has taken its last name, so that no key stays in free blocks.
 pub fn overwrite_after(path: &Path, unlink: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let old = OpenOptions::new().write(true).open(path);
