@@ -96,7 +96,17 @@ impl Drop for World {
     fn drop(&mut self) {
         run(Command::new("ip").args(["netns", "del", &self.tag]));
         if std::env::var_os("SHOAL_TEST_KEEP").is_none() {
+            unmount_below(&self.dir);
             let _ = std::fs::remove_dir_all(&self.dir);
         }
+    }
+}
+
+/// A host that crashed leaves the mounts of its volumes.
+fn unmount_below(dir: &Path) {
+    let mounts = std::fs::read_to_string("/proc/self/mounts").unwrap_or_default();
+    let targets = mounts.lines().rev().filter_map(|line| line.split(' ').nth(1));
+    for target in targets.map(Path::new).filter(|target| target.starts_with(dir)) {
+        let _ = nix::mount::umount2(target, nix::mount::MntFlags::MNT_DETACH);
     }
 }
