@@ -1,0 +1,254 @@
+"""Starts our daemon or the reference dockerd in private namespaces, and talks to either over its socket.
+
+    with start_ours() as ours, start_reference() as reference:
+        for engine in (ours, reference):
+            engine.import_image("busybox", busybox_rootfs())
+            print(engine.request("GET", "/version").json())
+
+An engine has its own mount, network, PID, UTS and IPC namespaces, no route to the outside, and its data on a tmpfs. The first
+process of its PID namespace waits on a pipe from this process, so the engine and its containers end even after a SIGKILL here.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import http.client
+import io
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import tarfile
+import tempfile
+import threading
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlencode
+
+# The newest version that both engines serve.
+API_VERSION = "1.51"
+START_TIMEOUT = 120
+CACHE = Path(os.environ.get("SHOAL_CACHE", Path.home() / ".cache/shoal"))
+CLONE_NEWNET = 0x40000000
+
+# Arguments: the caller's mount namespace, the engine's folder, a root file system ("/" to keep ours), the daemon's command.
+INIT = r"""
+outer=$1 folder=$2 root=$3; shift 3
+[ $$ = 1 ] && [ "$(readlink /proc/self/ns/mnt)" != "$outer" ] || { echo "not in private namespaces" >&2; exit 1; }
+hostname engine
+ip link set lo up
+mount -t tmpfs -o mode=0711 data "$folder/data"
+mkdir "$folder/data/cgroup"
+mount --rbind /sys/fs/cgroup "$folder/data/cgroup"
+[ "$root" = / ] || mount --rbind "$root" "$root"
+cd "$root"
+mount -t proc proc proc
+mount -t sysfs sysfs sys
+mount -n --move "$folder/data/cgroup" sys/fs/cgroup
+mount -t tmpfs run run
+if [ "$root" != / ]; then
+  mount --rbind /dev dev
+  mount -t tmpfs tmp tmp
+  mkdir -p tmp/.old ".$folder"
+  mount --rbind "$folder" ".$folder"
+  pivot_root . tmp/.old
+  hash -r
+  umount -l /tmp/.old
+fi
+"$@" </dev/null &
+cat <&0 >/dev/null &
+wait -n
+"""
+
+
+@dataclass(frozen=True)
+class Response:
+    status: int
+    headers: http.client.HTTPMessage
+    body: bytes
+
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+
+class ApiError(Exception):
+    """A request that had to succeed did not."""
+
+
+@dataclass(frozen=True)
+class Engine:
+    """A running daemon. Requests may come from several threads."""
+
+    name: str
+    # Has the same path inside the engine's namespaces, so it can hold the sources of bind mounts.
+    folder: Path
+    # A process in the engine's network namespace.
+    pid: int
+
+    @property
+    def socket_path(self) -> Path:
+        return self.folder / "api.sock"
+
+    @property
+    def url(self) -> str:
+        return f"unix://{self.socket_path}"
+
+    def log(self) -> str:
+        return (self.folder / "log").read_text(errors="replace")
+
+    def connect(self, timeout: float = 120) -> socket.socket:
+        stream = socket.socket(socket.AF_UNIX)
+        try:
+            stream.settimeout(timeout)
+            stream.connect(str(self.socket_path))
+        except OSError:
+            stream.close()
+            raise
+        return stream
+
+    def request(
+        self, method: str, path: str, body: Any = None, headers: Mapping[str, str] | None = None, timeout: float = 120
+    ) -> Response:
+        """Sends bytes as a tar and any other body as JSON. A path without a version gets API_VERSION."""
+        kind = "application/x-tar" if isinstance(body, bytes) else "application/json"
+        data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
+        all_headers = {**({} if data is None else {"Content-Type": kind}), **(headers or {})}
+        connection = http.client.HTTPConnection("localhost")
+        connection.sock = self.connect(timeout)
+        try:
+            # An engine may respond and close before it has read the whole body.
+            with suppress(BrokenPipeError):
+                connection.request(method, path if path.startswith("/v1.") else f"/v{API_VERSION}{path}", data, all_headers)
+            response = connection.getresponse()
+            return Response(response.status, response.headers, response.read())
+        finally:
+            connection.close()
+
+    def require(self, method: str, path: str, body: Any = None) -> Response:
+        """Like `request`, but raises ApiError for a status of 400 or more."""
+        response = self.request(method, path, body)
+        if response.status >= 400:
+            raise ApiError(f"{self.name}: {method} {path}: {response.status} {response.body.decode(errors='replace')}")
+        return response
+
+    def import_image(self, name: str, rootfs: bytes, changes: Sequence[str] = ('CMD ["sh"]',)) -> None:
+        query = urlencode([("fromSrc", "-"), ("repo", name), *(("changes", change) for change in changes)])
+        self.require("POST", f"/images/create?{query}", rootfs)
+        self.require("GET", f"/images/{name}/json")
+
+    def listen(self, port: int) -> socket.socket:
+        """Returns a TCP listener on the engine's own 127.0.0.1."""
+
+        def enter_and_listen() -> socket.socket:
+            with open(f"/proc/{self.pid}/ns/net") as namespace:
+                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
+                    raise OSError(ctypes.get_errno(), f"could not enter the network namespace of {self.name}")
+            return socket.create_server(("127.0.0.1", port))
+
+        # setns changes only the calling thread.
+        with ThreadPoolExecutor(1) as thread:
+            return thread.submit(enter_and_listen).result()
+
+
+def start_ours(*arguments: str) -> AbstractContextManager[Engine]:
+    """Starts the shoald in SHOAL_TEST_BIN."""
+    if "SHOAL_TEST_BIN" not in os.environ:
+        sys.exit("set SHOAL_TEST_BIN to the folder with shoald and shoal-shim")
+    return _start("ours", Path("/"), [str(Path(os.environ["SHOAL_TEST_BIN"], "shoald").absolute()), *arguments])
+
+
+def start_reference(*arguments: str) -> AbstractContextManager[Engine]:
+    """Starts the dockerd in LAB_ROOT, or in the place where tests/perf/prepare puts it."""
+    root = Path(os.environ.get("LAB_ROOT", CACHE / "lab/root"))
+    if not (root / ".lab-ready").exists():
+        sys.exit(f"no reference engine in {root}: run tests/perf/prepare")
+    return _start("reference", root, ["dockerd", *arguments])
+
+
+@contextmanager
+def _start(name: str, root: Path, daemon: list[str]) -> Iterator[Engine]:
+    if threading.current_thread() is threading.main_thread():
+        for number in (signal.SIGTERM, signal.SIGHUP):
+            signal.signal(number, lambda received, _: sys.exit(128 + received))
+    # Always in /tmp: the reference's root gets a tmpfs there, and socket paths must be short.
+    folder = Path(tempfile.mkdtemp(prefix="shoal-differential-", dir="/tmp"))
+    try:
+        folder.chmod(0o711)
+        (folder / "data").mkdir()
+        (folder / "daemon.json").write_text("{}")
+        command = [
+            *("unshare", "--mount", "--net", "--pid", "--uts", "--ipc", "--fork", "--kill-child", "--propagation", "private"),
+            *("bash", "-euc", INIT, "init", os.readlink("/proc/self/ns/mnt"), str(folder), str(root), *daemon),
+            *("--data-root", f"{folder}/data/root", "--exec-root", "/run/engine", "--pidfile", "/run/engine.pid"),
+            *("--config-file", f"{folder}/daemon.json", "--cgroup-parent", f"/{folder.name}", "--log-level", "warn"),
+            *("-H", f"unix://{folder}/api.sock"),
+        ]
+        environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": f"{folder}/data"}
+        with (
+            (folder / "log").open("wb") as log,
+            # Leaving this block closes the pipe and waits until the PID namespace is empty.
+            subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=log, stderr=log, env=environment, start_new_session=True
+            ) as process,
+        ):
+            engine = Engine(name, folder, process.pid)
+            _wait_until_ready(engine, process)
+            yield engine
+    finally:
+        _remove_cgroups(folder.name)
+        shutil.rmtree(folder, ignore_errors=True)
+
+
+def _wait_until_ready(engine: Engine, process: subprocess.Popen[bytes]) -> None:
+    deadline = time.monotonic() + START_TIMEOUT
+    while process.poll() is None and time.monotonic() < deadline:
+        with suppress(OSError, http.client.HTTPException):
+            if engine.request("GET", "/_ping").status == 200:
+                return
+        time.sleep(0.05)
+    raise RuntimeError(f"could not start the engine '{engine.name}':\n{engine.log()}")
+
+
+def _remove_cgroups(name: str) -> None:
+    """Retries for a while, because the kernel releases the cgroup of a killed process asynchronously."""
+    mount = Path("/sys/fs/cgroup")
+    deadline = time.monotonic() + 20
+    while (tops := [*mount.glob(name), *mount.glob(f"*/{name}")]) and time.monotonic() < deadline:
+        for top in tops:
+            for directory, _, _ in os.walk(top, topdown=False):
+                with suppress(OSError):
+                    os.rmdir(directory)
+        time.sleep(0.01)
+
+
+def busybox_rootfs(applets: Sequence[str] | None = None) -> bytes:
+    """Returns a tar with the machine's static busybox, its applets (all by default), and the users of tests/harness."""
+    if applets is None:
+        applets = subprocess.run(["/bin/busybox", "--list"], capture_output=True, text=True, check=True).stdout.split()
+    packed = io.BytesIO()
+    with tarfile.open(fileobj=packed, mode="w") as archive:
+
+        def add(name: str, kind: bytes, mode: int, content: bytes = b"", owner: int = 0) -> None:
+            entry = tarfile.TarInfo(name)
+            entry.type, entry.mode, entry.size, entry.uid, entry.gid = kind, mode, len(content), owner, owner
+            entry.linkname = "busybox" if kind == tarfile.SYMTYPE else ""
+            archive.addfile(entry, io.BytesIO(content))
+
+        for directory in ("bin", "etc", "home", "root"):
+            add(directory, tarfile.DIRTYPE, 0o755)
+        add("home/app", tarfile.DIRTYPE, 0o755, owner=1000)
+        add("tmp", tarfile.DIRTYPE, 0o1777)
+        add("bin/busybox", tarfile.REGTYPE, 0o755, Path("/bin/busybox").read_bytes())
+        for applet in sorted(set(applets) - {"busybox"}):
+            add(f"bin/{applet}", tarfile.SYMTYPE, 0o777)
+        add("etc/passwd", tarfile.REGTYPE, 0o644, b"root:x:0:0:root:/root:/bin/sh\napp:x:1000:1000:app:/home/app:/bin/sh\n")
+        add("etc/group", tarfile.REGTYPE, 0o644, b"root:x:0:\napp:x:1000:\nextra:x:2000:app\n")
+    return packed.getvalue()
