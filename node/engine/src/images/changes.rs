@@ -49,6 +49,14 @@ mod tests {
     }
 
     #[test]
+    fn a_trigger_is_stored_without_being_parsed() {
+        let mut config = ImageConfig::default();
+        let changes = ["ONBUILD /opt/hook --now", "ONBUILD COPY --newer a b"];
+        apply(&mut config, &changes.map(String::from)).expect("valid");
+        assert_eq!(&config.on_build[..], ["/opt/hook --now", "COPY --newer a b"]);
+    }
+
+    #[test]
     fn variables_are_those_of_the_image() {
         let mut config = ImageConfig {
             env: vec!["PATH=/bin".to_owned(), "WHO=web".to_owned()].into(),

@@ -57,7 +57,7 @@ pub(crate) fn parse(statement: Statement, escape: char) -> Result<Instruction, E
         "FROM" => from(&list(rest), &mut flags)?,
         "HEALTHCHECK" => Kind::Healthcheck(health(some()?, &mut flags)?),
         "MAINTAINER" => Kind::Maintainer(one()?),
-        "ONBUILD" => Kind::Onbuild(trigger(some()?, heredocs, escape)?),
+        "ONBUILD" => Kind::Onbuild(trigger(some()?, &heredocs)?),
         "RUN" => Kind::Run {
             command: command(some()?)?,
             heredocs,
@@ -227,8 +227,8 @@ pub(crate) fn no_variable() -> Error {
     )
 }
 
-/// An image keeps the text, so it is checked here and read again where it is run.
-fn trigger(text: &str, heredocs: Vec<Heredoc>, escape: char) -> Result<String, Error> {
+/// The image stores the text. It is parsed when the trigger fires, perhaps by a builder that knows more instructions.
+fn trigger(text: &str, heredocs: &[Heredoc]) -> Result<String, Error> {
     let name = words::first(text).0.to_ascii_uppercase();
     match &*name {
         "ONBUILD" => return Err(Error::new("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed")),
@@ -238,17 +238,9 @@ fn trigger(text: &str, heredocs: Vec<Heredoc>, escape: char) -> Result<String, E
         _ => {}
     }
     let mut trigger = text.to_owned();
-    for heredoc in &heredocs {
+    for heredoc in heredocs {
         trigger = trigger + "\n" + &heredoc.content + &heredoc.name;
     }
-    parse(
-        Statement {
-            text: text.to_owned(),
-            heredocs,
-            ..Statement::default()
-        },
-        escape,
-    )?;
     Ok(trigger)
 }
 
