@@ -39,7 +39,10 @@ impl Access {
             _ => false,
         };
         if !allowed {
-            tracing::warn!(path, "refused a call that no node may pass on");
+            tracing::warn!(
+                path,
+                "refused a forwarded request: nodes may not forward this route"
+            );
             return Err(Error::forbidden("this call is not passed on between nodes"));
         }
         Ok(())

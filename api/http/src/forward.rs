@@ -144,7 +144,7 @@ async fn send(mut request: Request<Body>, duplex: Box<dyn Duplex>) -> Result<Res
         .map_err(|e| e.to_string())?;
     tokio::spawn(async move {
         if let Err(reason) = connection.with_upgrades().await {
-            tracing::debug!(%reason, "the connection to another node ended early");
+            tracing::debug!(%reason, "connection to another node closed early");
         }
     });
     let response = sender
@@ -204,7 +204,7 @@ fn strip_hop_headers(headers: &mut HeaderMap) {
 }
 
 fn unreachable(reason: String) -> Error {
-    tracing::warn!(reason, "could not pass a call on to a manager");
+    tracing::warn!(reason, "could not forward a request to a manager");
     Error::unavailable(format!(
         "rpc error: code = Unavailable desc = could not reach a manager of the swarm: {reason}"
     ))

@@ -91,7 +91,7 @@ impl Takeover {
             match upgrade.await {
                 Ok(connection) => serve(TokioIo::new(connection)).await,
                 Err(reason) => {
-                    tracing::debug!(%reason, "the client left before its connection was taken over")
+                    tracing::debug!(%reason, "client disconnected before the connection upgrade")
                 }
             }
         });

@@ -97,7 +97,7 @@ fn encoded(status: StatusCode, text: Result<Bytes, serde_json::Error>) -> Respon
     match text {
         Ok(bytes) => typed(status, "application/json", Body::from(bytes)),
         Err(reason) => {
-            tracing::error!(%reason, "could not encode a reply");
+            tracing::error!(%reason, "could not encode a response");
             typed(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "application/json",

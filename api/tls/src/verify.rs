@@ -22,7 +22,7 @@ pub fn authorities(
     if system {
         let found = rustls_native_certs::load_native_certs();
         for error in &found.errors {
-            tracing::debug!("certificates of authorities cannot be read: {error}");
+            tracing::debug!("could not read CA certificates: {error}");
         }
         theirs = found.certs;
     }

@@ -228,20 +228,20 @@ impl Agent {
         self.shared.changes.wait().await;
         match self.shared.executor.tasks().await {
             Ok(present) => ids.extend(present),
-            Err(error) => tracing::warn!(%error, "cannot list the containers of tasks"),
+            Err(error) => tracing::warn!(%error, "could not list the containers of tasks"),
         }
         ids.sort();
         ids.dedup();
         let removals = ids.iter().map(|id| async move {
             let _permit = self.shared.permits.acquire().await;
             if let Err(error) = self.shared.executor.remove(id).await {
-                tracing::warn!(%error, task = %id, "cannot remove a task's container");
+                tracing::warn!(%error, task = %id, "could not remove a task's container");
             }
         });
         futures_util::future::join_all(removals).await;
         let nothing = NetworkUpdate::Whole(NodeId::default(), NetworkEntries::new());
         if let Err(error) = self.shared.executor.apply_networks(nothing).await {
-            tracing::warn!(%error, "something of the cluster's networks is left on this host");
+            tracing::warn!(%error, "could not remove the cluster's networks from this host");
         }
     }
 }

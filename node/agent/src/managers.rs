@@ -100,7 +100,7 @@ impl Managers {
             .send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
         let text = match serde_json::to_vec(&new) {
             Ok(text) => text,
-            Err(error) => return tracing::warn!(%error, "cannot encode the list of managers"),
+            Err(error) => return tracing::warn!(%error, "could not encode the list of managers"),
         };
         let saved = file::replace(&self.path, &text, 0o600);
         if let Err(error) = &saved {

@@ -150,7 +150,7 @@ impl NetworkState {
                 look = Instant::now() + if doubtful { RETRY } else { LOOK_EVERY };
             }
             if let Err(error) = done {
-                tracing::warn!(%error, "could not apply the cluster's networks to this node; trying again");
+                tracing::warn!(%error, "could not apply the cluster's networks to this node; retrying");
             }
             // Changes that come fast are applied together.
             tokio::select! {

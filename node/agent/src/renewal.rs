@@ -77,7 +77,7 @@ impl Renewal {
                     return;
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "cannot renew this node's certificate");
+                    tracing::warn!(%error, "could not renew this node's certificate");
                     tokio::select! {
                         () = self.stop.cancelled() => return,
                         () = tokio::time::sleep(RETRY) => self.asked.notify_one(),

@@ -73,7 +73,7 @@ impl Reporter {
                     status: bytes.into(),
                 }),
                 Err(error) => {
-                    tracing::error!(%error, %task, "cannot encode a task's status");
+                    tracing::error!(%error, %task, "could not encode a task's status");
                     None
                 }
             })

@@ -25,12 +25,12 @@ impl SavedTasks {
     pub fn load(&self) -> Vec<(Task, TaskStatus)> {
         match fs::read(&self.path) {
             Ok(bytes) => codec::decode(&bytes).unwrap_or_else(|error| {
-                tracing::warn!(%error, path = %self.path.display(), "cannot read the tasks of this node");
+                tracing::warn!(%error, path = %self.path.display(), "could not read the saved tasks of this node");
                 Vec::new()
             }),
             Err(error) => {
                 if error.kind() != io::ErrorKind::NotFound {
-                    tracing::warn!(%error, path = %self.path.display(), "cannot read the tasks of this node");
+                    tracing::warn!(%error, path = %self.path.display(), "could not read the saved tasks of this node");
                 }
                 Vec::new()
             }

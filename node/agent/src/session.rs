@@ -218,7 +218,7 @@ impl Session {
         self.shared.reporter.restart();
         self.channel.send_replace(Some(channel.clone()));
         self.connected.send_replace(true);
-        tracing::debug!(addr, "session open");
+        tracing::debug!(addr, "session opened");
 
         let over = CancellationToken::new();
         let _ends_with_us = over.clone().drop_guard();

@@ -71,7 +71,7 @@ impl Worker {
         let present: BTreeSet<TaskId> = match self.shared.executor.tasks().await {
             Ok(present) => present.into_iter().collect(),
             Err(error) => {
-                tracing::warn!(%error, "cannot list the containers of tasks");
+                tracing::warn!(%error, "could not list the containers of tasks");
                 BTreeSet::new()
             }
         };
@@ -215,7 +215,7 @@ impl Worker {
                 let (executor, task) = (worker.shared.executor.clone(), id.clone());
                 let remove = async move { executor.remove(&task).await };
                 if let Err(error) = worker.shared.uninterrupted(remove).await {
-                    tracing::warn!(%error, task = %id, "cannot remove a container that is no longer this node's");
+                    tracing::warn!(%error, task = %id, "could not remove the container of an unassigned task");
                 }
             };
             tokio::select! {

@@ -145,7 +145,7 @@ impl Cache {
             let images = cache.images.clone();
             tokio::spawn(async move {
                 if let Err(error) = images.let_go(&orphans).await {
-                    tracing::warn!(%error, "could not let go of layers of the build cache");
+                    tracing::warn!(%error, "could not release build cache layers");
                 }
             });
         }
@@ -246,7 +246,7 @@ impl Cache {
         let path = self.path(&record.key.digest);
         let written = serde_json::to_vec(record).map_err(std::io::Error::other);
         if let Err(error) = written.and_then(|text| file::replace_unsynced(&path, &text, 0o600)) {
-            tracing::warn!(path = %path.display(), %error, "could not remember a build step");
+            tracing::warn!(path = %path.display(), %error, "could not save a build step in the cache");
         }
     }
 
@@ -277,7 +277,7 @@ impl Cache {
                     .hold(&owner(&key), std::slice::from_ref(&layer.chain))
                     .await;
                 if let Err(error) = held {
-                    tracing::warn!(%error, "could not keep a layer of the build cache");
+                    tracing::warn!(%error, "could not retain a build cache layer");
                 }
                 let forgotten = {
                     let mut state = cache.state.lock();

@@ -214,7 +214,7 @@ impl CacheMounts {
                 tracing::info!(
                     id = mount.about.id,
                     bytes = mount.bytes,
-                    "removed a cache mount that outgrew its space"
+                    "removed a cache mount that exceeded its size limit"
                 );
             }
         }

@@ -179,7 +179,7 @@ impl Builder {
                 ..PruneBuildCache::default()
             };
             if let Err(error) = builder.prune(&options).await {
-                tracing::warn!(%error, "could not keep the build cache within its space");
+                tracing::warn!(%error, "could not prune the build cache to its size limit");
             }
         });
     }

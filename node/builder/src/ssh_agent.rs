@@ -31,7 +31,7 @@ impl ForwardedAgent {
                     match client.ssh(&id).await {
                         Ok(mut agent) => drop(tokio::io::copy_bidirectional(&mut user, &mut agent).await),
                         Err(error) => {
-                            tracing::warn!(%error, "could not reach the ssh agent of a build's client")
+                            tracing::warn!(%error, "could not connect to the build client's SSH agent")
                         }
                     }
                 });

@@ -85,7 +85,7 @@ impl Control for Controller {
         let shared = self.shared.clone();
         tokio::spawn(async move {
             if let Err(reason) = session::hold(&shared.sessions, offer, connection).await {
-                tracing::debug!(%reason, "a session was refused");
+                tracing::debug!(%reason, "refused a BuildKit session");
             }
         });
         Ok(Response::new(answers))

@@ -103,7 +103,7 @@ impl History {
         record.logs = described(&self.log(&build), LOG_TYPE);
         let path = self.dir.join(format!("{build}.record"));
         if let Err(error) = file::replace_unsynced(&path, &record.encode_to_vec(), 0o644) {
-            tracing::warn!(path = %path.display(), %error, "could not keep the record of a build");
+            tracing::warn!(path = %path.display(), %error, "could not save the record of a build");
         }
         self.records.lock().insert(build, record.clone());
         self.tell(BuildHistoryEventType::Complete, record);
@@ -221,7 +221,7 @@ impl History {
             };
             let path = self.attachment(&record.r#ref, &blob);
             if let Err(error) = file::replace_unsynced(&path, text.as_bytes(), 0o600) {
-                tracing::warn!(path = %path.display(), %error, "could not keep the provenance of a build");
+                tracing::warn!(path = %path.display(), %error, "could not save the provenance of a build");
                 continue;
             }
             let result = match several {

@@ -35,7 +35,7 @@ pub(crate) async fn serve(connection: Box<dyn Duplex>, routes: Routes) {
         move |request: hyper::Request<hyper::body::Incoming>| catch_panic(routes.clone().oneshot(request));
     let service = TowerToHyperService::new(tower::service_fn(call));
     if let Err(reason) = http.serve_connection(TokioIo::new(connection), service).await {
-        tracing::debug!(%reason, "a connection for BuildKit's protocol ended early");
+        tracing::debug!(%reason, "BuildKit connection closed early");
     }
 }
 

@@ -229,7 +229,7 @@ async fn attend(
                         engine.reload(live);
                         crate::reload::tell(engine, &config);
                     }
-                    Err(e) => tracing::error!("the configuration is not reloaded: {e:#}"),
+                    Err(e) => tracing::error!("could not reload the configuration: {e:#}"),
                 }
                 systemd_notify::notify(systemd_notify::READY);
             }

@@ -161,12 +161,12 @@ impl OccupiedPort {
     /// Tries again until the port is free.
     pub async fn bind_when_free(&self) -> Listener {
         let mut pause = PAUSE;
-        tracing::warn!("{}: trying again", self.reason);
+        tracing::warn!("{}; retrying", self.reason);
         loop {
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
             if let Ok(listener) = tcp_listener(&self.address, self.tls.as_ref()).await {
-                tracing::info!(address = self.address, "API listening at last");
+                tracing::info!(address = self.address, "API listening: the port has become free");
                 return listener;
             }
         }

@@ -80,7 +80,7 @@ fn start(loaded: Loaded) -> anyhow::Result<()> {
         tracing::warn!("{warning}");
     }
     if let Err(e) = shoal_node_drivers_shim::raise_descriptors() {
-        tracing::warn!("raise the limit of descriptors to the hard limit: {e}");
+        tracing::warn!("could not raise the limit of open files: {e}");
     }
     shoal_node_drivers_shim::release_relocations();
     // Before anything is touched: a wrong socket must not leave a half-started daemon.

@@ -18,7 +18,7 @@ pub async fn write(exec_root: &Path, engine: &Engine) {
     let path = exec_root.join(format!("task-states-{seconds}.log"));
     match std::fs::write(&path, text) {
         Ok(()) => tracing::info!("task states written to {}", path.display()),
-        Err(error) => tracing::error!(%error, "task states could not be written to {}", path.display()),
+        Err(error) => tracing::error!(%error, "could not write task states to {}", path.display()),
     }
 }
 

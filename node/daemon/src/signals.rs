@@ -51,11 +51,11 @@ impl Signals {
     pub async fn impatient(mut self, done: CancellationToken) {
         for _ in 0..2 {
             tokio::select! {
-                _ = self.int.recv() => tracing::warn!("another interrupt; one more ends the daemon at once"),
+                _ = self.int.recv() => tracing::warn!("received another interrupt; one more forces the daemon to exit"),
                 () = done.cancelled() => return,
             }
         }
-        tracing::error!("forced to end without an orderly shutdown");
+        tracing::error!("forced to exit without an orderly shutdown");
         std::process::exit(1);
     }
 }

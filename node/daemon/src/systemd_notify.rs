@@ -14,7 +14,7 @@ pub fn notify(state: &str) {
     if let Some(socket) = std::env::var_os("NOTIFY_SOCKET")
         && let Err(error) = send(&socket, state)
     {
-        tracing::warn!(%error, "systemd could not be told {state}");
+        tracing::warn!(%error, "could not notify systemd of {state}");
     }
 }
 

@@ -178,7 +178,7 @@ impl ControlGroups {
         if let Ok(group) = self.open(asked, name) {
             let _ = group.kill();
             if let Err(error) = group.delete() {
-                tracing::warn!(name, %error, "could not remove a control group");
+                tracing::warn!(name, %error, "could not remove a cgroup");
             }
         }
     }

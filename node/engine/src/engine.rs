@@ -83,7 +83,7 @@ impl Engine {
         }
         self.containers.save_states().await;
         if let Err(error) = self.images.store().sync_layers().await {
-            tracing::warn!("the next start may have to unpack layers again: {error}");
+            tracing::warn!("could not sync layers; the next start may unpack them again: {error}");
         }
     }
 
@@ -101,7 +101,7 @@ impl Engine {
             services.groups.release()
         });
         if let Err(error) = released.await {
-            tracing::warn!(%error, "something of this daemon stays in the kernel");
+            tracing::warn!(%error, "could not remove the daemon's networks or cgroups at shutdown");
         }
     }
 

@@ -64,7 +64,7 @@ pub(crate) async fn from_worker(peers: &Peers, managers: Vec<String>) -> Route {
                     return Route::Refuse(Error::unavailable(error::WORKER));
                 }
                 Ok(Err(status)) => {
-                    tracing::debug!(%addr, %status, "a manager did not take a client's call");
+                    tracing::debug!(%addr, %status, "could not forward a request to a manager");
                     peers.forget(addr);
                     last = error::no_leader();
                 }

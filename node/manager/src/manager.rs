@@ -108,7 +108,7 @@ impl Manager {
     pub fn serve_http(&self, connection: Box<dyn Duplex>, origin: String) {
         match self.http.get() {
             Some(http) => http.serve(connection, origin),
-            None => tracing::warn!("a client's connection was passed on before this daemon's API was ready"),
+            None => tracing::warn!("received a forwarded connection before the API was ready"),
         }
     }
 
@@ -176,7 +176,7 @@ impl Manager {
         self.loops.spawn(async move {
             // One that takes longer is promoted by the roles' loop once it is there.
             if let Err(error) = promoting.promote_manager(id, CATCH_UP).await {
-                tracing::warn!(%error, raft_id = %id, "a new manager does not vote yet");
+                tracing::warn!(%error, raft_id = %id, "could not promote a new manager to voter yet");
             }
         });
         Ok(Admitted {

@@ -166,7 +166,7 @@ impl Attachments {
                 continue;
             }
             if let Err(error) = managers.detach(&key.0, &key.1).await {
-                tracing::debug!(network = key.0, container = key.1, %error, "an address is given back later");
+                tracing::debug!(network = key.0, container = key.1, %error, "could not release an attachment's address; retrying");
             }
         }
     }
@@ -191,7 +191,11 @@ impl Attachments {
             match managers.attach(&asked(&held.request)).await {
                 Ok(attachment) if is_attached_as(&attachment, &held) => {}
                 Err(CallError::Unreachable(why)) => {
-                    tracing::debug!(container = key.1, why, "a container is attached again later");
+                    tracing::debug!(
+                        container = key.1,
+                        why,
+                        "could not reattach a container to a network; retrying"
+                    );
                 }
                 other => {
                     let why = other.err().map(|e| e.to_string()).unwrap_or_default();
@@ -228,7 +232,7 @@ impl Attachments {
             endpoint_config: Some(asked),
         };
         if let Err(error) = parts.networks.connect(&held.network, request).await {
-            tracing::warn!(container = held.request.container, %error, "a container is off its network");
+            tracing::warn!(container = held.request.container, %error, "could not reconnect a container to its network");
         }
     }
 
@@ -240,7 +244,7 @@ impl Attachments {
         match parts.networks.disconnect(&held.network, request).await {
             Ok(()) => true,
             Err(error) => {
-                tracing::warn!(container = held.request.container, %error, "a container cannot leave its network");
+                tracing::warn!(container = held.request.container, %error, "could not disconnect a container from its network");
                 false
             }
         }

@@ -152,7 +152,7 @@ pub async fn forget_own(runner: &TaskRunner, names: &str) {
             continue;
         }
         if let Err(error) = runner.networks.remove(name).await {
-            tracing::debug!(network = name, %error, "a network that no task is on stays");
+            tracing::debug!(network = name, %error, "could not remove an unused network");
         }
     }
 }

@@ -229,7 +229,7 @@ impl Consensus {
         if self.engine.leadership().borrow().is_self
             && let Err(error) = self.engine.transfer_leader(None, HAND_OVER).await
         {
-            tracing::debug!(%error, "stopping without having handed over");
+            tracing::debug!(%error, "could not transfer leadership before stopping");
         }
         self.engine.shutdown().await;
     }

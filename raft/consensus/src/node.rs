@@ -153,7 +153,7 @@ impl<RT: AsyncRuntime> Node<RT> {
                 None => Err(ReadError::NoQuorum),
                 Some(leader) if leader.id == self.me.id => self.read_index().await,
                 Some(leader) => self.ask.read_index(leader).await.map_err(|error| {
-                    tracing::debug!(%error, leader = %leader.addr, "cannot ask the leader for the read index");
+                    tracing::debug!(%error, leader = %leader.addr, "could not get the read index from the leader");
                     ReadError::NoQuorum
                 }),
             };
@@ -299,7 +299,7 @@ impl<RT: AsyncRuntime> Engine for Node<RT> {
 
     async fn shutdown(&self) {
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(?error, "raft did not end well");
+            tracing::warn!(?error, "could not shut down Raft cleanly");
         }
     }
 }

@@ -133,7 +133,7 @@ pub(crate) async fn serve_connection<IO>(
         }
     };
     if let Err(reason) = ended {
-        tracing::debug!(%reason, "a connection ended early");
+        tracing::debug!(%reason, "client connection closed early");
     }
 }
 

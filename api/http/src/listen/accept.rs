@@ -65,7 +65,7 @@ pub async fn serve(listener: Listener, router: Router, serving: Serving) {
             let idle = slot.idle.clone();
             tokio::select! {
                 () = socket.run(router, limits, shutdown, idle.clone()) => {}
-                () = idle.must_close() => tracing::debug!("closed an idle connection for another"),
+                () = idle.must_close() => tracing::debug!("closed an idle connection: the connection limit is reached"),
                 () = cut.cancelled() => {}
             }
         });
@@ -160,6 +160,6 @@ fn prepare(socket: &tokio::net::TcpStream) {
         .and_then(|()| sockopt::set_tcp_keepintvl(socket, KEEPALIVE))
         .and_then(|()| sockopt::set_socket_keepalive(socket, true));
     if let Err(error) = asks {
-        tracing::debug!(%error, "could not have the kernel ask after a silent client");
+        tracing::debug!(%error, "could not enable TCP keepalive");
     }
 }

@@ -66,7 +66,7 @@ fn chown(path: &Path, group: Option<&str>) -> Result<(), BindError> {
         (None, Err(_), None) => {
             tracing::warn!(
                 group = name,
-                "there is no such group: the socket is for root only"
+                "could not find the socket's group; only root can connect"
             );
             return Ok(());
         }

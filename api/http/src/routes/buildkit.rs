@@ -19,7 +19,7 @@ async fn control(State(api): Api, mut request: Request) -> Answer {
     let takeover = http2(&mut request)?;
     Ok(takeover.serve(async move |connection| {
         if let Err(reason) = api.buildkit.control(Box::new(connection)).await {
-            tracing::debug!(%reason, "a connection for BuildKit ended early");
+            tracing::debug!(%reason, "BuildKit connection closed early");
         }
     }))
 }
@@ -30,7 +30,7 @@ async fn session(State(api): Api, mut request: Request) -> Answer {
     let takeover = http2(&mut request)?;
     Ok(takeover.serve(async move |connection| {
         if let Err(reason) = api.buildkit.session(offer, Box::new(connection)).await {
-            tracing::debug!(%reason, "a session of BuildKit ended early");
+            tracing::debug!(%reason, "BuildKit session closed early");
         }
     }))
 }

@@ -85,7 +85,7 @@ async fn events(
     let lines = events.map(move |event| {
         let mut event = event.map_err(|reason| {
             // The broken end of the stream is how a reader learns that it lacks something.
-            tracing::warn!(%reason, "a reader of events is cut off");
+            tracing::warn!(%reason, "disconnected an events client");
             std::io::Error::other(reason)
         })?;
         gates::event(&mut event, version);

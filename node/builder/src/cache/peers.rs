@@ -134,7 +134,7 @@ impl<'a, T> Holders<'a, T> {
                     return Some((node, offer));
                 }
                 Ok(Ok(None)) => {}
-                Ok(Err(error)) => tracing::debug!(node, %error, "could not ask a node for its build cache"),
+                Ok(Err(error)) => tracing::debug!(node, %error, "could not query a node's build cache"),
                 Err(_) => peers.transport().shun(&node),
             }
         }

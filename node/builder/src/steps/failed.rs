@@ -47,6 +47,6 @@ impl FailedSteps {
 /// Unless it was given a name, or a container has it.
 async fn remove(images: &Images, id: &str, in_use: &[InUse]) {
     if let Err(error) = images.remove_dangling(id, in_use).await {
-        tracing::debug!(id, %error, "the files of a failed step are gone already");
+        tracing::debug!(id, %error, "the files of a failed build step are already removed");
     }
 }

@@ -186,6 +186,6 @@ async fn keep_failed(
             inner.failed.remove_later(&inner.images, id);
         }
         Ok(None) => {}
-        Err(error) => tracing::warn!(%error, "could not keep the files of a failed step"),
+        Err(error) => tracing::warn!(%error, "could not retain the files of a failed build step"),
     }
 }

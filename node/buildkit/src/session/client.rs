@@ -75,7 +75,7 @@ impl SessionClient {
             }
         };
         if let Err(error) = tokio::task::spawn_blocking(show).await {
-            tracing::debug!(%error, "warnings have no source");
+            tracing::debug!(%error, "could not get the source file for build warnings");
         }
     }
 

@@ -87,7 +87,7 @@ pub(crate) async fn hold(
     }
     tokio::select! {
         () = gone.cancelled() => {}
-        () = session.unhealthy() => tracing::info!(session = offer.id, "the client of a build does not answer any more"),
+        () = session.unhealthy() => tracing::info!(session = offer.id, "build client stopped responding"),
     }
     gone.cancel();
     sessions.remove(&offer.id);

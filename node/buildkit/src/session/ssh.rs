@@ -40,7 +40,7 @@ pub(super) fn connect(session: Arc<Session>, id: &str) -> DuplexStream {
             Ok::<_, tonic::Status>(())
         };
         if let ((), Err(status)) = tokio::join!(asking, answering) {
-            tracing::debug!(%status, "a connection to a client's ssh agent ended early");
+            tracing::debug!(%status, "connection to a client's SSH agent closed early");
         }
     });
     near

@@ -141,7 +141,11 @@ impl Plugin {
                 Ok(stream) => break stream,
                 Err(why) if !again => return Err(unreachable(why)),
                 Err(why) => {
-                    tracing::debug!(plugin = inner.name, why, "a plugin is not there yet");
+                    tracing::debug!(
+                        plugin = inner.name,
+                        why,
+                        "could not connect to a plugin; retrying"
+                    );
                     tokio::time::sleep(PAUSE).await;
                 }
             }

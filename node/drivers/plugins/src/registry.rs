@@ -121,10 +121,10 @@ impl Plugins {
                 Ok((_, Ok(Ok(plugin)))) => out.push(plugin),
                 Ok((_, Ok(Err(Error::NotImplemented { .. })))) | Err(_) => {}
                 Ok((name, Ok(Err(error)))) => {
-                    tracing::debug!(plugin = name, %error, "a plugin does not answer")
+                    tracing::debug!(plugin = name, %error, "could not activate a plugin")
                 }
                 Ok((name, Err(_))) => {
-                    tracing::warn!(plugin = name, "a plugin has not answered within {LISTING:?}")
+                    tracing::warn!(plugin = name, "plugin did not respond within {LISTING:?}")
                 }
             }
         }

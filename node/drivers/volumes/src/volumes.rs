@@ -264,7 +264,7 @@ impl Volumes {
         let path = directory.join("volume.json");
         let record = match fs::read(&path) {
             Ok(text) => serde_json::from_slice(&text).unwrap_or_else(|error| {
-                tracing::warn!("volume {name}: {} cannot be read: {error}", path.display());
+                tracing::warn!("could not load volume {name} from {}: {error}", path.display());
                 Record::default()
             }),
             Err(error) if error.kind() == ErrorKind::NotFound => Record::default(),
@@ -305,15 +305,15 @@ fn delete_later(path: PathBuf) {
         if mounting::is_mounted(&data).unwrap_or(false) && mounting::detach(&data).is_err()
             || mounting::is_mounted(&data).unwrap_or(false)
         {
-            tracing::warn!("{} is still mounted and stays", data.display());
+            tracing::warn!("could not remove {}: it is still mounted", data.display());
             return;
         }
         if let Err(error) = file::remove_directory(&path) {
             // Tried again at the next start.
-            tracing::warn!("cannot remove {}: {error}", path.display());
+            tracing::warn!("could not remove {}: {error}", path.display());
         }
     });
     if let Err(error) = spawned {
-        tracing::warn!("cannot start a thread to delete a volume: {error}");
+        tracing::warn!("could not start a thread to delete a volume: {error}");
     }
 }

@@ -26,7 +26,7 @@ impl Containers {
             actors.volumes().relocate(&mut stored.record);
             let (id, name) = (stored.record.id.clone(), stored.record.name.clone());
             if let Err(error) = registry.reserve(&name, &id) {
-                tracing::error!(%id, %name, %error, "two containers of one name: this one goes by its id");
+                tracing::error!(%id, %name, %error, "duplicate container name; using the ID as this container's name");
             }
             let handle = spawn(actors, stored);
             registry.insert(handle.clone());
@@ -36,7 +36,7 @@ impl Containers {
             let waits = some.iter().map(|handle: &Handle| handle.ask(Input::Recover));
             for (handle, done) in some.iter().zip(futures_util::future::join_all(waits).await) {
                 if let Err(error) = done {
-                    tracing::error!(id = handle.id(), %error, "a container could not be recovered");
+                    tracing::error!(id = handle.id(), %error, "could not recover container");
                 }
             }
         }
@@ -61,7 +61,7 @@ impl Containers {
             for network in self.actors.networks().left_behind(&view.endpoints) {
                 let asked = view.record.networks.get(&network).cloned();
                 if let Err(error) = reconnect(&handle, &network, asked.unwrap_or_default()).await {
-                    tracing::warn!(id = handle.id(), network, %error, "a container has an address that its network has not any more: restart it");
+                    tracing::warn!(id = handle.id(), network, %error, "a container's address is no longer in its network; restart the container");
                 }
             }
         }
@@ -77,7 +77,10 @@ impl Containers {
         for entry in entries {
             let name = entry.file_name().to_string_lossy().into_owned();
             if !known(&name) {
-                tracing::warn!(id = name, "a process of a container that does not exist is ended");
+                tracing::warn!(
+                    id = name,
+                    "killing the process of a container that no longer exists"
+                );
                 let groups = &self.actors.groups;
                 launch::clear(groups, &entry.path(), "", &name).await;
             }
@@ -87,7 +90,7 @@ impl Containers {
             if !known(key.split('.').next().unwrap_or(&key))
                 && let Err(error) = self.images.discard(&key).await
             {
-                tracing::warn!(key, %error, "a layer of no container stays");
+                tracing::warn!(key, %error, "could not remove orphaned layer");
             }
         }
     }
@@ -127,7 +130,7 @@ fn read(root: &Path, tmp: &Path) -> Result<Vec<Stored>> {
                 let run = match Run::load(&dir) {
                     Ok(run) => run.unwrap_or_default(),
                     Err(error) => {
-                        tracing::warn!(id = %record.id, %error, "a container's last state cannot be read");
+                        tracing::warn!(id = %record.id, %error, "could not read a container's saved state");
                         Run::default()
                     }
                 };
@@ -136,14 +139,14 @@ fn read(root: &Path, tmp: &Path) -> Result<Vec<Stored>> {
             // Its create was cut short: nobody was told of it.
             Ok(None) => {
                 if let Err(error) = files::remove_tree(&dir) {
-                    tracing::warn!(path = %dir.display(), %error, "a half-made container stays");
+                    tracing::warn!(path = %dir.display(), %error, "could not remove a partly created container");
                 }
             }
             Ok(Some(_)) => {
-                tracing::error!(path = %dir.display(), "a configuration lies in another container's place")
+                tracing::error!(path = %dir.display(), "could not load container: its ID does not match its directory")
             }
             Err(error) => {
-                tracing::error!(path = %dir.display(), %error, "a container's configuration cannot be read")
+                tracing::error!(path = %dir.display(), %error, "could not read a container's configuration")
             }
         }
     }

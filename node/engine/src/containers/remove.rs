@@ -47,7 +47,7 @@ impl Containers {
                 "cannot remove container {reference:?}: container is running: stop the container before removing or force remove"
             ))),
             Err(_) => {
-                tracing::debug!(id, "a second removal while the first is under way");
+                tracing::debug!(id, "removal of the container is already in progress");
                 Err(busy())
             }
         }
@@ -61,7 +61,12 @@ impl Containers {
             ));
         };
         let from = self.registry.get(from)?;
-        tracing::debug!(from = from.id(), to = linked.id(), alias, "a link is taken away");
+        tracing::debug!(
+            from = from.id(),
+            to = linked.id(),
+            alias,
+            "removed a container link"
+        );
         let alias = alias.to_owned();
         from.ask(|reply| Input::Unlink { alias, reply }).await
     }

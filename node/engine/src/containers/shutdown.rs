@@ -25,7 +25,7 @@ impl Containers {
                     reply,
                 };
                 if let Err(error) = handle.ask(stop).await {
-                    tracing::warn!(id = handle.id(), %error, "a container could not be stopped");
+                    tracing::warn!(id = handle.id(), %error, "could not stop container");
                 }
             });
         futures_util::future::join_all(stops).await;

@@ -31,10 +31,10 @@ impl Containers {
                     in_container(&container, &source, destination, !point.rw)
                 });
                 match renewed.await {
-                    Ok(true) => tracing::info!(id = handle.id(), "a container has the new socket of the API"),
+                    Ok(true) => tracing::info!(id = handle.id(), "mounted the new API socket in a container"),
                     Ok(false) => {}
                     Err(error) => {
-                        tracing::warn!(id = handle.id(), %error, "a container cannot reach the API until it restarts")
+                        tracing::warn!(id = handle.id(), %error, "could not mount the new API socket in a container; restart the container")
                     }
                 }
             }

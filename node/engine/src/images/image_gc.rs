@@ -95,7 +95,7 @@ impl Releases {
             .map_err(std::io::Error::other)
             .and_then(|text| replace_unsynced(&self.path, &text, 0o644));
         if let Err(error) = written {
-            tracing::debug!("cannot keep which images services ran: {error}");
+            tracing::debug!("could not save the image history of services: {error}");
         }
     }
 
@@ -135,7 +135,7 @@ impl ImagesService {
         }
         let space = match self.store.disk_space() {
             Ok(space) => space,
-            Err(error) => return tracing::warn!("cannot see how full the disk is: {error}"),
+            Err(error) => return tracing::warn!("could not read disk usage: {error}"),
         };
         let (stored, in_use, now) = (
             self.store.stored_images(),
@@ -181,7 +181,7 @@ impl ImagesService {
                         self.told(item, &id, ids.unwrap_or_default(), Some(why));
                     }
                 }
-                Err(error) => tracing::debug!(image = %id, "an image that could go stays: {error}"),
+                Err(error) => tracing::debug!(image = %id, "could not remove an unused image: {error}"),
             }
         }
     }

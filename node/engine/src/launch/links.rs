@@ -108,7 +108,7 @@ pub fn moved(registry: &Registry, record: &Record, endpoints: &[Endpoint]) {
             _ => Ok(()),
         });
         if let Err(error) = told.map_err(io("write", path.display())) {
-            tracing::warn!(id = %view.record.id, %error, "a linked container does not learn of an address");
+            tracing::warn!(id = %view.record.id, %error, "could not update the hosts file of a linked container");
         }
     }
 }

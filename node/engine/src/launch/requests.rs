@@ -33,7 +33,7 @@ pub fn grant(requests: &[DeviceRequest], dirs: &[PathBuf]) -> Result<Granted> {
     }
     let left_out = RefCell::new(Vec::new());
     let described = read(dirs, |path, error| {
-        tracing::warn!(path = %path.display(), error, "a description of devices is left out");
+        tracing::warn!(path = %path.display(), error, "could not load a CDI specification; skipping it");
         left_out.borrow_mut().push(format!("{}: {error}", path.display()));
     });
     let (mut names, mut toolkit_env, mut toolkit_hook) = (Vec::new(), Vec::new(), None);

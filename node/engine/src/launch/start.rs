@@ -210,6 +210,6 @@ pub async fn clear(groups: &ControlGroups, run_dir: &Path, parent: &str, id: &st
     }
     groups.clear(parent, id);
     if let Err(error) = files::remove_tree(run_dir) {
-        tracing::warn!(id, %error, "a stray run directory stays");
+        tracing::warn!(id, %error, "could not remove a stale run directory");
     }
 }

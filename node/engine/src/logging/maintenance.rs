@@ -158,7 +158,7 @@ impl Maintenance {
         let work = move || maintenance.pack_all();
         match std::thread::Builder::new().name("log-packer".into()).spawn(work) {
             Ok(_) => packer.working = true,
-            Err(error) => tracing::warn!(%error, "no thread to compress logs"),
+            Err(error) => tracing::warn!(%error, "could not start the log compression thread"),
         }
     }
 
@@ -179,7 +179,7 @@ impl Maintenance {
             if path.exists()
                 && let Err(error) = logs::compress(&path)
             {
-                tracing::warn!(%error, "a rotated log stays as it is");
+                tracing::warn!(%error, "could not compress a rotated log");
             }
         }
     }

@@ -64,7 +64,7 @@ fn forget_datagrams(endpoints: &[Endpoint]) {
     let udp = |e: &&Endpoint| e.published.iter().any(|p| p.protocol == "udp");
     let addresses: BTreeSet<IpAddr> = endpoints.iter().filter(udp).flat_map(|e| e.addresses()).collect();
     if let Err(error) = conntrack::forget(Protocol::Udp, &addresses) {
-        tracing::warn!(%error, "datagrams of a stopped container may still be sent to it");
+        tracing::warn!(%error, "could not flush UDP conntrack entries of a stopped container");
     }
 }
 
@@ -89,7 +89,7 @@ fn lead_datagrams(endpoints: &[Endpoint]) {
         }
     }
     if let Err(error) = conntrack::forget_led_elsewhere(&led) {
-        tracing::warn!(%error, "who has sent datagrams to a container's port for long is not answered");
+        tracing::warn!(%error, "could not flush UDP conntrack entries of a published port");
     }
 }
 

@@ -57,7 +57,7 @@ impl NetworkTable {
     fn drop_gateway(&self, netns: &Netns, endpoint: Option<Endpoint>) {
         let Some(endpoint) = endpoint else { return };
         if let Err(error) = self.detach_one(netns, &endpoint) {
-            tracing::warn!(%error, "a default route that is not needed any more is left");
+            tracing::warn!(%error, "could not remove an unused default route");
         }
         give_back(&mut self.inner.state.lock(), &endpoint);
     }

@@ -53,7 +53,7 @@ impl Forwarding {
             ..Switched::default()
         };
         let noted = files::read_json::<Switched>(&dir.join(FILE)).unwrap_or_else(|error| {
-            tracing::warn!(%error, "whether forwarding was switched on for containers cannot be read");
+            tracing::warn!(%error, "could not read the saved IP forwarding state");
             None
         });
         let noted = noted.filter(|noted| noted.boot == now.boot && noted.netns == now.netns);
@@ -86,7 +86,7 @@ impl Forwarding {
         if switched != state.switched {
             // Noted first: whoever starts after a crash would take the setting for somebody else's.
             if let Err(error) = files::replace_json(&self.dir, FILE, &switched, Durability::Synced) {
-                tracing::warn!(%error, "that forwarding is switched on for containers cannot be noted");
+                tracing::warn!(%error, "could not save the IP forwarding state");
             }
             state.switched = switched;
         }
@@ -112,7 +112,7 @@ impl Forwarding {
                 continue;
             }
             if let Err(error) = forwarding::enable(v6) {
-                tracing::warn!(%error, "forwarding could not be switched on: containers reach only this host");
+                tracing::warn!(%error, "could not enable IP forwarding; containers can reach only this host");
             }
         }
     }
@@ -133,7 +133,7 @@ impl Forwarding {
             if ours[usize::from(v6)]
                 && let Err(error) = forwarding::disable(v6)
             {
-                tracing::warn!(%error, "forwarding stays on, and so do the rules that bound it");
+                tracing::warn!(%error, "could not disable IP forwarding; keeping its firewall rules");
                 return false;
             }
         }
@@ -153,7 +153,7 @@ impl Forwarding {
             ..state.switched.clone()
         };
         if let Err(error) = files::replace_json(&self.dir, FILE, &none, Durability::Synced) {
-            tracing::warn!(%error, "that forwarding is off again cannot be noted");
+            tracing::warn!(%error, "could not save the IP forwarding state");
         }
         state.switched = none;
         true

@@ -285,7 +285,7 @@ impl NetworkTable {
         if (endpoints.iter().any(|e| !e.published.is_empty()) || self.inner.registry.any_linked())
             && let Err(error) = self.converge(false)
         {
-            tracing::warn!(container, %error, "published ports could not be closed");
+            tracing::warn!(container, %error, "could not close published ports");
         }
         let _ = self.inner.cleaning.send(Cleanup::Left(endpoints.to_vec()));
     }
@@ -304,7 +304,7 @@ impl NetworkTable {
                 if let Some(pool) = net.and_then(|n| n.pool(ip.address.is_ipv6()))
                     && let Err(error) = pool.take(ip.address)
                 {
-                    tracing::warn!(id, address = %ip.address, %error, "an address in use could not be taken again");
+                    tracing::warn!(id, address = %ip.address, %error, "could not reserve a running container's address again");
                 }
             }
             for p in endpoint.published.iter().filter(|p| p.host_port > 0) {
@@ -320,7 +320,7 @@ impl NetworkTable {
                 match self.inner.ports.reserve(&wanted) {
                     Ok(guards) => held.guards.extend(guards),
                     Err(error) => {
-                        tracing::warn!(id, port = p.host_port, %error, "a published port is lost")
+                        tracing::warn!(id, port = p.host_port, %error, "could not restore a published port")
                     }
                 }
             }
@@ -336,7 +336,7 @@ impl NetworkTable {
             self.enter_overlays(id, &netns, endpoints)?;
             self.sync_names(container, endpoints, Some(netns))
         }) {
-            tracing::warn!(id, %error, "a container's names are not answered");
+            tracing::warn!(id, %error, "could not start a container's DNS resolver");
         }
     }
 
@@ -361,7 +361,7 @@ impl NetworkTable {
             let key = (Some(guard.protocol()), Some(guard.address().ip()), guard.port());
             let target = targets.get(&key).copied();
             if let Err(error) = guard.lead_to(target) {
-                tracing::warn!(port = guard.port(), %error, "a published port does not answer there");
+                tracing::warn!(port = guard.port(), %error, "could not start the proxy of a published port");
             }
         }
     }

@@ -168,7 +168,7 @@ impl NetworkTable {
                 tracing::warn!(
                     network = record.name,
                     error = error.message,
-                    "a network's interface could not be put right"
+                    "could not repair a network's interface"
                 );
             }
         }
@@ -241,10 +241,7 @@ impl NetworkTable {
         };
         let ports: Vec<BridgePort> = held.iter().flat_map(|(_, e)| e).filter_map(port).collect();
         for link in self.inner.links.reattach(&ports).map_err(driver)? {
-            tracing::warn!(
-                link,
-                "a container was cut off from its bridge and is attached again"
-            );
+            tracing::warn!(link, "reattached a container that was detached from its bridge");
         }
         self.recreate_veths(&held)?;
         self.converge(true).map(drop)
@@ -269,10 +266,10 @@ impl NetworkTable {
                         created = true;
                         tracing::warn!(
                             link = endpoint.host_link(),
-                            "a container's veth was deleted and was created again"
+                            "recreated a container's deleted veth"
                         )
                     }
-                    Err(error) => tracing::warn!(%error, "a container's veth was deleted"),
+                    Err(error) => tracing::warn!(%error, "could not recreate a container's deleted veth"),
                 }
             }
         }

@@ -33,8 +33,8 @@ pub fn open(
     let links = Links::open().map_err(driver)?;
     match delete_orphans(sid, &links) {
         Ok(gone) if gone.is_empty() => {}
-        Ok(gone) => tracing::info!(tables = ?gone, "nftables rules of engines that are gone were deleted"),
-        Err(error) => tracing::warn!(%error, "nftables rules of engines that are gone could not be deleted"),
+        Ok(gone) => tracing::info!(tables = ?gone, "deleted nftables rules of daemons that no longer run"),
+        Err(error) => tracing::warn!(%error, "could not delete nftables rules of daemons that no longer run"),
     }
     if !config.iptables {
         tracing::warn!(
@@ -96,7 +96,7 @@ pub fn open(
 /// There for the rules of whoever runs the host, also after a flush.
 pub(super) fn user_chains() {
     if let Err(error) = shoal_node_drivers_network::ensure_user_chains() {
-        tracing::warn!(%error, "the chains for the host's own rules could not be made");
+        tracing::warn!(%error, "could not create the nftables chains for user rules");
     }
 }
 
@@ -113,7 +113,9 @@ fn read(dir: &Path) -> Result<Vec<Record>> {
         match files::read_json::<Record>(&path) {
             Ok(Some(record)) => out.push(record),
             Ok(None) => {}
-            Err(error) => tracing::error!(path = %path.display(), %error, "a network's file cannot be read"),
+            Err(error) => {
+                tracing::error!(path = %path.display(), %error, "could not read a network's configuration")
+            }
         }
     }
     Ok(out)
@@ -152,7 +154,7 @@ pub fn finish_recovery(table: &NetworkTable) -> Result<()> {
             continue;
         }
         if let Err(error) = table.inner.links.delete_veth(&link) {
-            tracing::warn!(link, %error, "a stale veth could not be pulled");
+            tracing::warn!(link, %error, "could not delete stale veth");
         }
     }
     Ok(())

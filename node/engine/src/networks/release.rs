@@ -78,7 +78,7 @@ impl NetworkTable {
                 None => sub::remove_parent(links, record),
             };
             if let Err(error) = removed {
-                tracing::warn!(link = %record.link, %error, "a network's interface could not be removed");
+                tracing::warn!(link = %record.link, %error, "could not remove a network's interface");
             }
         }
     }

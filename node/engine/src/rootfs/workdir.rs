@@ -29,7 +29,7 @@ pub(crate) async fn make_working_dir(roots: &Roots, record: &Record) {
         make_directory(view.root(), &ClientPath::new(&dir)).map_err(fail)
     });
     if let Err(error) = made.await {
-        tracing::debug!(id = %record.id, %error, "the working directory is left to the start");
+        tracing::debug!(id = %record.id, %error, "could not create the working directory; deferring it to the container's start");
     }
 }
 

@@ -69,10 +69,7 @@ impl Steps {
         let entries = std::fs::read_dir(&self.0.dir).into_iter().flatten().flatten();
         for entry in entries {
             let (dir, id) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
-            tracing::info!(
-                id,
-                "a step of a build was left by an earlier daemon and is removed"
-            );
+            tracing::info!(id, "removing a build step left by an earlier run of the daemon");
             let groups = &self.0.groups;
             let parent = files::host_text(dir.join(PARENT));
             let parent = parent.unwrap_or_default();
@@ -117,7 +114,7 @@ impl Runner {
             Ok(())
         });
         if let Err(error) = removed.await {
-            tracing::warn!(%error, "a step of a build has left something behind");
+            tracing::warn!(%error, "could not clean up after a build step");
         }
         ended
     }
@@ -179,7 +176,7 @@ async fn follow(shim: &Shim, output: mpsc::Sender<Output>, cancel: &Cancellation
     match exit {
         Ok(exit) => {
             if let Some(error) = &exit.error {
-                tracing::warn!(error, "the end of a build's step is not an ordinary one");
+                tracing::warn!(error, "build step ended abnormally");
             }
             Ok(Ended {
                 code: exit.code,

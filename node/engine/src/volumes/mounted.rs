@@ -104,7 +104,7 @@ impl VolumeTable {
                 volume = name,
                 user,
                 error = error.message,
-                "a volume could not be unmounted"
+                "could not unmount a volume"
             );
         }
     }
@@ -152,7 +152,7 @@ impl VolumeTable {
                     tracing::warn!(
                         volume = volume.name,
                         error = error.message,
-                        "an unused volume stays mounted"
+                        "could not unmount an unused volume"
                     );
                 }
             }

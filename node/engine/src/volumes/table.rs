@@ -273,7 +273,11 @@ impl VolumeTable {
                 Ok(place) => places.push((place.unwrap_or_else(|| self.path(name)), fill.clone())),
                 // The container's start says why, as in Docker.
                 Err(error) => {
-                    tracing::debug!(volume = name, error = error.message, "not filled");
+                    tracing::debug!(
+                        volume = name,
+                        error = error.message,
+                        "could not copy the image's files into a volume"
+                    );
                 }
             }
         }

@@ -75,7 +75,7 @@ async fn write(manager: Arc<Manager>, caller: Identity, description: Arc<NodeDes
             }
             Err(WriteError::Refused(_)) => return,
             Err(WriteError::Other(error)) => {
-                tracing::debug!(%error, %node, "the node's description waits");
+                tracing::debug!(%error, %node, "could not store a node's description; retrying");
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
         }

@@ -54,10 +54,10 @@ impl Reports {
                     Ok(_) => {}
                     // Statuses are merged or ignored, never refused; nothing to be gained by trying again.
                     Err(WriteError::Refused(refusal)) => {
-                        tracing::error!(%refusal, "statuses of tasks were refused")
+                        tracing::error!(%refusal, "could not store task statuses: refused")
                     }
                     Err(WriteError::Other(error)) => {
-                        tracing::debug!(%error, "statuses of tasks wait");
+                        tracing::debug!(%error, "could not store task statuses; retrying");
                         self.put_back(&ledger, proposal);
                         failed = true;
                     }

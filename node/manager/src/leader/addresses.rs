@@ -24,7 +24,7 @@ async fn record(manager: &Manager) {
     for member in manager.ledger.consensus().members() {
         let node = member.peer.node.clone();
         if let Err(error) = record_one(manager, member.peer).await {
-            tracing::debug!(%error, %node, "a manager's new address is not recorded yet");
+            tracing::debug!(%error, %node, "could not record a manager's new address; retrying");
         }
     }
 }

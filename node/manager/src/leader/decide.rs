@@ -60,12 +60,12 @@ pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
             match outcome {
                 Ok(_) => memory.applied(),
                 Err(ProposeError::Refused(refusal)) => {
-                    tracing::debug!(%refusal, "decided over a stale view; deciding again");
+                    tracing::debug!(%refusal, "decision was based on stale state; retrying");
                     memory.refused();
                     refused = true;
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "a decision could not be written");
+                    tracing::debug!(%error, "could not commit a scheduling decision");
                     memory.rescan();
                     unknown = true;
                 }
@@ -105,7 +105,7 @@ fn tell_unheard(proposal: &Proposal) {
             && !unheard.is_empty()
         {
             let nodes: Vec<&str> = unheard.iter().map(|id| id.as_str()).collect();
-            tracing::warn!(%task, nodes = nodes.join(", "), "stopped before these nodes acknowledged that they send nothing more to it");
+            tracing::warn!(%task, nodes = nodes.join(", "), "stopped a task before these nodes confirmed that they no longer route to it");
         }
     }
 }
@@ -122,7 +122,7 @@ async fn await_earlier_proposals(manager: &Manager, over: &CancellationToken) ->
             () = over.cancelled() => return false,
             outcome = manager.ledger.consensus().propose(&empty) => match outcome {
                 Ok(_) => return true,
-                Err(error) => tracing::debug!(%error, "the log does not move yet"),
+                Err(error) => tracing::debug!(%error, "could not append to the Raft log; retrying"),
             }
         }
         tokio::time::sleep(RETRY_PAUSE).await;

@@ -21,7 +21,7 @@ pub(crate) async fn run(manager: Arc<Manager>) {
             leads = leadership.wait_for(|l| l.is_self) => leads.map(|l| l.term),
         };
         let Ok(term) = leads else { return };
-        tracing::info!(term, "this manager leads the swarm");
+        tracing::info!(term, "this manager is now the leader");
         let over = manager.stop.child_token();
         let loops = async {
             tokio::join!(

@@ -22,9 +22,9 @@ pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
         for (member, answers) in peer_health.look(manager.ledger.consensus().members()) {
             let (node, addr) = (member.peer.node, member.peer.addr);
             if answers {
-                tracing::info!(%node, addr, "a manager answers again");
+                tracing::info!(%node, addr, "manager is reachable again");
             } else {
-                tracing::warn!(%node, addr, "a manager does not answer");
+                tracing::warn!(%node, addr, "manager is unreachable");
             }
         }
     }

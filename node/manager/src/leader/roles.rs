@@ -59,7 +59,7 @@ async fn node_changes(watcher: &mut shoal_raft_consensus::Watcher) -> bool {
 async fn look(manager: &Manager) -> bool {
     let consensus = manager.ledger.consensus();
     if let Err(error) = consensus.finish_membership_change().await {
-        tracing::debug!(%error, "a change of the managers is not finished yet");
+        tracing::debug!(%error, "could not finish a change of Raft membership; retrying");
     }
     let state = manager.ledger.state();
     let members = Members(consensus.members());
@@ -80,7 +80,7 @@ async fn look(manager: &Manager) -> bool {
         };
         match done {
             Ok(()) => progress = true,
-            Err(error) => tracing::warn!(?action, %error, "a node's role could not be changed yet"),
+            Err(error) => tracing::warn!(?action, %error, "could not change a node's role; retrying"),
         }
     }
     // A member that did not catch up in the time of its joining, and one whose node is gone or came back as another.
@@ -94,7 +94,7 @@ async fn look(manager: &Manager) -> bool {
             Ok(())
         };
         if let Err(error) = result {
-            tracing::debug!(%error, "a member of raft is not in line yet");
+            tracing::debug!(%error, "could not reconcile a Raft member; retrying");
         }
     }
     progress
@@ -181,7 +181,7 @@ async fn demote(manager: &Manager, id: &NodeId) -> Result<(), String> {
         let mut client = MembershipClient::new(channel);
         let poked = tokio::time::timeout(Duration::from_secs(2), client.poke(PokeRequest {})).await;
         if !matches!(poked, Ok(Ok(_))) {
-            tracing::debug!(node = %id, "the demoted manager could not be told; it will find out by itself");
+            tracing::debug!(node = %id, "could not notify the demoted manager; it detects the change by itself");
         }
     }
     Ok(())

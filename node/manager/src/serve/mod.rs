@@ -247,7 +247,7 @@ pub(crate) async fn run(
     };
     let (served, ()) = tokio::join!(server, accepting);
     if let Err(error) = served {
-        tracing::error!(%error, "the cluster's listener ended");
+        tracing::error!(%error, "cluster listener stopped");
     }
 }
 
@@ -292,7 +292,7 @@ async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 // Out of descriptors, most likely: some will come free.
-                tracing::warn!(%error, "cannot accept a connection");
+                tracing::warn!(%error, "could not accept a connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }
@@ -303,7 +303,7 @@ async fn accept(
             match acceptor.accept(tcp, from).await {
                 // The listener has stopped meanwhile: the connection is dropped with it.
                 Ok((stream, peer)) => drop(ready.send(Ok(Conn::new(stream, peer, &acceptor))).await),
-                Err(error) => tracing::debug!(%error, %from, "a handshake failed"),
+                Err(error) => tracing::debug!(%error, %from, "TLS handshake failed"),
             }
             drop(slot);
         });

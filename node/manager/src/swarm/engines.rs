@@ -117,7 +117,9 @@ pub(super) fn dial_back(parts: &Inner, stop: CancellationToken) -> OnDialBack {
         tokio::spawn(async move {
             let call = match within(DIAL_TIMEOUT, Call::dial_back(channel, request.ticket)).await {
                 Ok(call) => call,
-                Err(error) => return tracing::debug!(%error, "could not dial back"),
+                Err(error) => {
+                    return tracing::debug!(%error, "could not open a reverse connection to a manager");
+                }
             };
             let Some(pipe) = acceptor.accept(call, &request.caller, &stop).await else {
                 return;

@@ -86,7 +86,7 @@ impl Watch {
             {
                 drop(manager);
                 if let Err(error) = membership.step_down(parts).await {
-                    tracing::error!(%error, "cannot stop being a manager");
+                    tracing::error!(%error, "could not demote this node to a worker");
                 }
             }
             _ => membership.offer_images_again(parts).await,
@@ -97,7 +97,7 @@ impl Watch {
         if let Some(failure) = manager.ledger.consensus().failed() {
             let resolved = failure.disk_full && parts.home.has_room();
             if self.retry.is_due(Instant::now(), resolved) {
-                tracing::warn!(why = failure.why, "this manager's log failed; opening it again");
+                tracing::warn!(why = failure.why, "this manager's Raft log failed; reopening it");
                 // Whoever holds the manager holds the log.
                 drop(manager);
                 membership.reopen(parts).await;
@@ -106,12 +106,12 @@ impl Watch {
             self.led = Instant::now();
             self.retry.succeeded();
             if std::mem::take(&mut self.lost) {
-                tracing::info!("a leader of the swarm counts this manager in again");
+                tracing::info!("this manager is in contact with the leader again");
             }
         } else if self.led.elapsed() > LEADERLESS {
             self.led = Instant::now();
             if !std::mem::replace(&mut self.lost, true) {
-                tracing::warn!("no leader of the swarm counts this manager in");
+                tracing::warn!("this manager has lost contact with the leader");
             }
             if let Some(agent) = membership.agent() {
                 agent.renew();

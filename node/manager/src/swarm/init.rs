@@ -159,7 +159,7 @@ impl Swarm {
             // A pool with no room for it leaves the cluster without: publishing says so then.
             match ingress(&proposal) {
                 Ok(network) => proposal.writes.push(Write::Create(network.into())),
-                Err(error) => tracing::warn!(%error, "the swarm has no ingress network"),
+                Err(error) => tracing::warn!(%error, "could not create the ingress network"),
             }
         }
         consensus
@@ -178,7 +178,7 @@ impl Swarm {
     pub(super) async fn forget_files(&self) {
         let home = self.inner.home.clone();
         if let Err(error) = blocking(move || home.clear()).await {
-            tracing::error!(%error, "cannot remove the files of a swarm that was given up");
+            tracing::error!(%error, "could not remove the files of a failed swarm init or join");
         }
     }
 }

@@ -178,9 +178,7 @@ impl Swarm {
             let mut connected = agent.connected();
             let session = connected.wait_for(|connected| *connected);
             if tokio::time::timeout(SESSION, session).await.is_err() {
-                tracing::warn!(
-                    "joined, but no manager holds this node's session yet; it is sought in the background"
-                );
+                tracing::warn!("joined, but not connected to a manager yet; retrying in the background");
             }
         }
         membership.follow();

@@ -42,7 +42,7 @@ impl Swarm {
                 .await
                 .is_err()
             {
-                tracing::warn!("left the swarm without telling the other managers");
+                tracing::warn!("left the swarm without notifying the other managers");
             }
         }
         self.inner.membership.write().take();
@@ -62,7 +62,7 @@ async fn in_order(membership: &Membership, manager: &Manager) {
     if manager.ledger.leads()
         && let Err(error) = consensus.transfer_leader(None, Duration::from_secs(2)).await
     {
-        tracing::warn!(%error, "the leadership could not be handed over");
+        tracing::warn!(%error, "could not transfer leadership");
         return;
     }
     let mut leadership = consensus.leadership();
@@ -79,7 +79,7 @@ async fn in_order(membership: &Membership, manager: &Manager) {
         client.leave(LeaveRequest {}).await
     });
     if let Err(status) = told.await {
-        tracing::warn!(%status, "the leader did not let this manager go");
+        tracing::warn!(%status, "the leader refused to remove this manager");
     }
 }
 

@@ -80,7 +80,7 @@ impl Membership {
         if membership.saved() != saved
             && let Err(error) = membership.save(|_| {}).await
         {
-            tracing::warn!(%error, "cannot write down this host's addresses");
+            tracing::warn!(%error, "could not save this host's addresses");
         }
         if membership.credentials.identity().role == Role::Manager
             && let Some(id) = raft_id
@@ -167,7 +167,7 @@ impl Membership {
                 *self.server.lock() = Some(server);
                 self.images_addr.send_replace(Some(saved.advertise_addr));
             }
-            Err(error) => tracing::debug!(%error, "this node's images cannot be offered to others"),
+            Err(error) => tracing::debug!(%error, "could not serve this node's images to other nodes"),
         }
     }
 
@@ -258,7 +258,7 @@ impl Membership {
         if let Some(error) = &failure
             && before.as_ref().map(ToString::to_string) != Some(error.to_string())
         {
-            tracing::warn!(%error, "cannot become a manager yet");
+            tracing::warn!(%error, "could not promote this node to a manager; retrying");
         }
         *before = failure;
     }

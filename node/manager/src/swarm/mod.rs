@@ -106,7 +106,7 @@ impl Swarm {
         });
         let swarm = Self { inner };
         if let Err(error) = swarm.resume(None).await {
-            tracing::error!(%error, "cannot resume this node's membership in its swarm");
+            tracing::error!(%error, "could not resume this node's swarm membership");
             *swarm.inner.failure.lock() = Some(error);
         }
         swarm

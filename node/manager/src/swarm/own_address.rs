@@ -44,7 +44,7 @@ impl OwnAddress {
         if looks < LOOKS {
             self.moved = Some((found, looks));
         } else if let Err(error) = membership.relocate(parts, current(&found)).await {
-            tracing::warn!(%error, "cannot write down this host's new address");
+            tracing::warn!(%error, "could not save this host's new address");
         }
     }
 }

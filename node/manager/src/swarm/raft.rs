@@ -99,7 +99,7 @@ impl RunningManager {
         self.server.close().await;
         drop(self.manager);
         if tokio::time::timeout(CLOSE, self.consensus.close()).await.is_err() {
-            tracing::warn!("a call is still open; the log is closed when it ends");
+            tracing::warn!("a request is still in progress; the Raft log closes when it ends");
         }
     }
 }

@@ -19,13 +19,13 @@ impl Inner {
         {
             return;
         }
-        tracing::error!(%why, "this node is not part of its swarm any more; its tasks are stopped");
+        tracing::error!(%why, "this node was removed from its swarm; stopping its tasks");
         *self.failure.lock() = Some(SwarmError::Removed(why.clone()));
         self.membership.write().take();
         membership.leave().await;
         // Last: a daemon that is killed before asks the managers again, and ends the rest of its tasks.
         if let Err(error) = membership.save(|saved| saved.removed = Some(why)).await {
-            tracing::warn!(%error, "cannot write down that this node was removed from its swarm");
+            tracing::warn!(%error, "could not save that this node was removed from its swarm");
         }
     }
 }

@@ -53,7 +53,7 @@ impl Server {
         self.state.close();
         self.stop.cancel();
         if let Err(error) = self.server.await {
-            tracing::error!(%error, "the cluster's listener ended badly");
+            tracing::error!(%error, "cluster listener failed");
         }
     }
 }

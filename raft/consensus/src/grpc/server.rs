@@ -123,7 +123,7 @@ impl Raft for Service {
                             Some((request, (messages, connection)))
                         }
                         Err(status) => {
-                            tracing::debug!(%status, "stream of entries ends");
+                            tracing::debug!(%status, "Raft replication stream ended");
                             None
                         }
                     }

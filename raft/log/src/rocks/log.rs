@@ -41,7 +41,7 @@ impl<RT: AsyncRuntime> RocksLog<RT> {
         let thread = std::thread::Builder::new().name("raft-log".into());
         if let Err(error) = thread.spawn(move || writer::run::<RT>(base, tail, queue)) {
             // The queue's receiver is gone with the closure, so every request is answered with an error.
-            tracing::error!(%error, "cannot start the Raft log's writer thread");
+            tracing::error!(%error, "could not start the Raft log's writer thread");
         }
         RocksLog { reader, writer }
     }
@@ -96,7 +96,7 @@ impl RocksReader {
             let record = self.base.db.get_pinned_cf(table, key).map_err(io::Error::other)?;
             let Some(record) = record else {
                 // Purged between the look at the tail and here, or a hole: the caller sees what there is.
-                tracing::debug!(index, ?range, "log entry is gone");
+                tracing::debug!(index, ?range, "Raft log entry is missing");
                 entries.clear();
                 bytes = 0;
                 continue;

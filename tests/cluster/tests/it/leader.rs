@@ -83,7 +83,7 @@ fn busy_cores_depose_nobody() {
     let led: usize = c
         .hosts
         .iter()
-        .map(|h| h.log().matches("this manager leads").count())
+        .map(|h| h.log().matches("this manager is now the leader").count())
         .sum();
     println!("led {led} times");
     assert!(led <= 2, "the leader changed {} times", led - 1);

@@ -190,7 +190,7 @@ fn a_reload_counts_at_once_and_is_told() {
     signal(&host, nix::sys::signal::Signal::SIGHUP);
     eventually("the mistake is in the log", Duration::from_secs(10), || {
         host.log()
-            .contains("the configuration is not reloaded")
+            .contains("could not reload the configuration")
             .then_some(())
     });
     assert_eq!(

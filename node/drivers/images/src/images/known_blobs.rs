@@ -95,7 +95,7 @@ impl KnownBlobs {
             .map_err(std::io::Error::other)
             .and_then(|bytes| replace_unsynced(&self.path, &bytes, 0o644));
         if let Err(error) = written {
-            tracing::debug!("cannot keep what is known of layers: {error}");
+            tracing::debug!("could not save layer metadata: {error}");
         }
     }
 }

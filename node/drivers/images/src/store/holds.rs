@@ -103,7 +103,7 @@ impl Store {
                     state.holds.insert(owner.to_owned(), hold);
                 }
                 (_, Err(error)) => {
-                    tracing::warn!("cannot read which layers {name} holds: {error}");
+                    tracing::warn!("could not read the layers retained by {name}: {error}");
                     self.trash.put(&path)?;
                 }
                 (None, Ok(_)) => self.trash.put(&path)?,
@@ -127,7 +127,7 @@ impl Store {
             .map(|(owner, _)| owner.clone())
             .collect();
         for owner in broken {
-            tracing::warn!(owner, "layers that were kept for an owner are lost");
+            tracing::warn!(owner, "retained layers are missing");
             self.trash.put(&self.paths.hold(&owner))?;
             holds.remove(&owner);
         }

@@ -143,7 +143,7 @@ fn spread(directory: &Path) {
         ioctl_setflags(&directory, flags | IFlags::TOPDIR)
     });
     if !matches!(set, Ok(Ok(()))) {
-        tracing::debug!("what is unpacked lies where the file system puts it");
+        tracing::debug!("could not set the directory placement flag on the layer store");
     }
 }
 

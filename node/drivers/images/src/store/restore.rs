@@ -54,7 +54,7 @@ impl Store {
         let wanted = self.wanted(chains);
         if !wanted.is_empty() {
             tracing::info!(
-                "unpacking {} layers again that were not on the disk yet",
+                "unpacking {} layers again that were not synced to disk",
                 wanted.len()
             );
         }
@@ -71,7 +71,7 @@ impl Store {
                 coming.done(&id.chain);
                 match made {
                     Err(error @ Error::Corrupt(_)) => {
-                        tracing::warn!("layer {} is lost: {error}", id.chain);
+                        tracing::warn!("could not restore layer {}: {error}", id.chain);
                         let before = before.map(|before| (id.chain.clone(), before));
                         lost_now.lock().extend(before);
                     }

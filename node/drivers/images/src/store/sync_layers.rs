@@ -93,7 +93,9 @@ impl Store {
                 match told {
                     Ok(()) => drop(state.unsynced_layers.remove(&chain)),
                     Err(error) => {
-                        tracing::warn!("layer {chain} will be unpacked again at the next start: {error}");
+                        tracing::warn!(
+                            "could not mark layer {chain} as synced; the next start unpacks it again: {error}"
+                        );
                         state.unsynced_layers.insert(chain, LayerSync::Refused);
                     }
                 }
@@ -122,7 +124,7 @@ impl Store {
                     Some(left) => pause = left,
                     None => {
                         if let Err(error) = store.sync_layers() {
-                            tracing::warn!("layers are not known to be on the disk: {error}");
+                            tracing::warn!("could not sync layers to disk: {error}");
                         }
                         return;
                     }

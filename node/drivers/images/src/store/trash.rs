@@ -65,7 +65,7 @@ impl Trash {
                 };
                 if let Err(error) = removed {
                     // Busy, perhaps: it stays and is tried again by the next sweep or the next start.
-                    tracing::warn!("cannot remove {}: {error}", path.display());
+                    tracing::warn!("could not remove {}: {error}", path.display());
                 }
             }
             let mut sweeper = self.sweeper.lock();

@@ -172,7 +172,7 @@ async fn serve(
             Ok(Some(exit)) => End::Exited(exit),
             Ok(None) => End::Lost,
             Err(error) => {
-                tracing::warn!(path = %exit_file.display(), %error, "cannot read an exit file");
+                tracing::warn!(path = %exit_file.display(), %error, "could not read a container's exit status file");
                 End::Lost
             }
         };
@@ -222,7 +222,7 @@ fn take_all(buffer: &mut Vec<u8>, waiting: &mut VecDeque<oneshot::Sender<Reply>>
                 return true;
             }
             Err(error) => {
-                tracing::warn!(%error, "a shim sent something that is no message");
+                tracing::warn!(%error, "could not decode a message from a shim");
                 return false;
             }
         }

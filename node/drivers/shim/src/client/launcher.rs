@@ -174,7 +174,7 @@ fn reap_later(pid: i32) {
     // SAFETY: a plain system call; the result is checked before it becomes an owned descriptor.
     let raw = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, libc::PIDFD_NONBLOCK) };
     if raw < 0 {
-        tracing::warn!(pid, error = %io::Error::last_os_error(), "cannot watch a shim");
+        tracing::warn!(pid, error = %io::Error::last_os_error(), "could not watch a shim process");
         return;
     }
     // SAFETY: the kernel has just given us this descriptor.
@@ -185,7 +185,7 @@ fn reap_later(pid: i32) {
             Ok(pidfd) => {
                 let _ = pidfd.readable().await;
             }
-            Err(error) => tracing::warn!(pid, %error, "cannot watch a shim"),
+            Err(error) => tracing::warn!(pid, %error, "could not watch a shim process"),
         }
         let mut status = 0;
         // SAFETY: waits for our own child only; `status` is live.

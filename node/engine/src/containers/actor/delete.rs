@@ -16,7 +16,7 @@ impl Actor {
         self.release();
         if let Err(error) = self.run.save(&self.dir) {
             // The directory may be the very thing that is broken; the removal goes on.
-            tracing::debug!(%error, "the removal could not be noted");
+            tracing::debug!(%error, "could not save the container's removal state");
         }
         self.drop_process();
         let id = self.record.id.clone();
@@ -35,7 +35,7 @@ impl Actor {
                     .remove_unused(&mount.point.name, &id)
                     .await
                 {
-                    tracing::debug!(volume = %mount.point.name, %error, "an anonymous volume stays");
+                    tracing::debug!(volume = %mount.point.name, %error, "could not remove an anonymous volume");
                 }
             }
         }

@@ -17,7 +17,7 @@ impl Actor {
                 if let Some(process) = &self.process
                     && let Err(error) = process.shim.signal(signal).await
                 {
-                    tracing::debug!(id = %self.record.id, signal, %error, "the process could not be signalled");
+                    tracing::debug!(id = %self.record.id, signal, %error, "could not signal the container's process");
                 }
                 None
             }
@@ -69,7 +69,7 @@ impl Actor {
                 Input::Launched { pid, at }
             }
             Err(failure) => {
-                tracing::debug!(id = %self.record.id, error = %failure.error.message, "start failed");
+                tracing::debug!(id = %self.record.id, error = %failure.error.message, "could not start container");
                 let input = Input::LaunchFailed {
                     exit_code: failure.exit_code,
                     error: failure.error.message.clone(),
@@ -85,7 +85,7 @@ impl Actor {
     pub(super) fn take_process(&mut self, shim: Shim, run: u64, age_ms: u64) {
         match crate::logging::plan(&self.record, &self.dir) {
             Ok(plan) => self.services.logs.begin(&self.record, &shim, &plan),
-            Err(error) => tracing::warn!(id = %self.record.id, %error, "the log is not looked after"),
+            Err(error) => tracing::warn!(id = %self.record.id, %error, "could not start log maintenance"),
         }
         let watched = shim.clone();
         let exit = Box::pin(async move { watched.exited().await });
@@ -105,7 +105,7 @@ impl Actor {
         if let Some(process) = &self.process
             && process.shim.signal(9).await.is_err()
         {
-            tracing::debug!(id = %self.record.id, "the process was gone before it could be killed");
+            tracing::debug!(id = %self.record.id, "the container's process exited before it was killed");
         }
         let private = self.record.host.pid_mode.is_empty();
         if !private && let Ok(cgroup) = self.services.groups.of(&self.record) {
@@ -119,7 +119,7 @@ impl Actor {
             done.map_err(|e| crate::error::system(e.to_string()))
         });
         if let Err(error) = done {
-            tracing::warn!(id = %self.record.id, %error, freeze, "the control group could not be frozen or thawed");
+            tracing::warn!(id = %self.record.id, %error, freeze, "could not freeze or thaw the container's cgroup");
         }
     }
 

@@ -113,7 +113,7 @@ impl Actor {
                 Ok(answer) => answer,
                 Err(refusal) if first => return Err(refusal),
                 Err(refusal) => {
-                    tracing::error!(id = %self.record.id, ?refusal, "an effect's result does not fit the state");
+                    tracing::error!(id = %self.record.id, ?refusal, "internal error: invalid container state transition");
                     break;
                 }
             };

@@ -197,7 +197,7 @@ impl Actor {
         if self.run.state.phase.is_live()
             && let Err(error) = networks_changed(&self.record, &self.dir, before, &self.run.endpoints)
         {
-            tracing::warn!(error = %error.message, "a container's files do not show its networks");
+            tracing::warn!(error = %error.message, "could not update a container's hosts file and resolv.conf");
         }
         self.publish();
     }

@@ -205,7 +205,7 @@ async fn end_children(groups: &ControlGroups, view: &Arc<View>, leader: u32) {
         Ok(())
     });
     if let Err(error) = ended.await {
-        tracing::debug!(id = %view.record.id, %error, "what a health check has started could not be looked for");
+        tracing::debug!(id = %view.record.id, %error, "could not list the child processes of a health check");
     }
 }
 

@@ -59,7 +59,7 @@ impl Actor {
             }
             Ok(Found::Exited(_) | Found::Nothing) => drop(self.step(Input::FoundNothing).await),
             Err(error) => {
-                tracing::error!(id = %self.record.id, %error, "what is left of a container could not be found out");
+                tracing::error!(id = %self.record.id, %error, "could not determine the state of a container at recovery");
                 let _ = self.step(Input::FoundNothing).await;
             }
         }

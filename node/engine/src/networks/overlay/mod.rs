@@ -194,14 +194,14 @@ impl NetworkTable {
         let state = &self.inner.overlay;
         let (found, done) = state.driver.converge(plan, recheck);
         for difference in &found {
-            tracing::debug!(%difference, "cluster networks");
+            tracing::debug!(%difference, "updated cluster networks");
         }
         self.keep_records(plan)?;
         let parts: Vec<Arc<Part>> = state.now.lock().inside.values().cloned().collect();
         for part in parts {
             if let Err(error) = part.bring(plan, recheck, true) {
                 // Its container ended meanwhile, most likely; the next look tells.
-                tracing::debug!(%error, "a container's services were not brought up to date");
+                tracing::debug!(%error, "could not update a container's service addresses");
             }
         }
         // A bridge that somebody deleted took its veths' ports with it.
@@ -218,13 +218,13 @@ impl NetworkTable {
         let state = &self.inner.overlay;
         let (found, done) = state.driver.change(plan, changes);
         for difference in &found {
-            tracing::debug!(%difference, "cluster networks");
+            tracing::debug!(%difference, "updated cluster networks");
         }
         if changes.special || !changes.addresses.is_empty() {
             let parts: Vec<Arc<Part>> = state.now.lock().inside.values().cloned().collect();
             for part in parts {
                 if let Err(error) = part.change(plan, changes) {
-                    tracing::debug!(%error, "a container's services were not brought up to date");
+                    tracing::debug!(%error, "could not update a container's service addresses");
                 }
             }
         }
@@ -233,7 +233,7 @@ impl NetworkTable {
             self.mend()?;
             self.bypass(plan, false);
         } else if let Err(error) = state.driver.change_bypass(plan, changes) {
-            tracing::debug!(%error, "frames go by the bridges until the next look");
+            tracing::debug!(%error, "could not update the overlay fast path; using bridges until the next check");
         }
         self.forward_for_overlays()?;
         done.map_err(driver)
@@ -265,11 +265,11 @@ impl NetworkTable {
         match applied {
             Ok(found) => {
                 for difference in found {
-                    tracing::debug!(%difference, "cluster networks");
+                    tracing::debug!(%difference, "updated cluster networks");
                 }
             }
             Err(error) => {
-                tracing::warn!(%error, "frames of cluster networks go the long way, by their bridges")
+                tracing::warn!(%error, "could not set up the overlay fast path; using bridges")
             }
         }
     }

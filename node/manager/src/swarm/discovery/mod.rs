@@ -134,7 +134,7 @@ impl Search {
         let ip = ip_of(&saved.advertise_addr).filter(|ip| needed && saved.interfaces.contains_key(ip));
         if self.link.as_ref().map(|link| link.net.addr()) != ip {
             self.link = ip.map_or(Ok(None), Link::open).unwrap_or_else(|error| {
-                tracing::debug!(%error, "cannot listen for announcements on the local link");
+                tracing::debug!(%error, "could not listen for node announcements on the local network");
                 None
             });
         }
@@ -156,7 +156,7 @@ impl Search {
         };
         self.announced = Some(Instant::now());
         if let Err(error) = link.send(&announcement).await {
-            tracing::debug!(%error, "cannot announce this node on the local link");
+            tracing::debug!(%error, "could not announce this node on the local network");
             // The interface may have been made anew.
             self.link = None;
         }
@@ -229,7 +229,7 @@ impl Search {
         let led = self.membership.manager().is_some_and(|m| m.heartbeats.is_led());
         if *addr != known.addr && (led || self.ticks < EAGER_TICKS) {
             if led && self.reported.replace(node.clone()).as_ref() != Some(node) {
-                tracing::error!(%node, addr, "another manager has forced a new cluster, and this one works beside it: run \"docker swarm leave --force\" on the managers of one of them");
+                tracing::error!(%node, addr, "another manager has forced a new cluster, and both clusters are running: run \"docker swarm leave --force\" on the managers of one of them");
             }
             return false;
         }
@@ -237,7 +237,7 @@ impl Search {
         if let Some(parts) = self.membership.parts.upgrade()
             && let Err(error) = self.membership.step_down(&parts).await
         {
-            tracing::error!(%error, "cannot stop being a manager");
+            tracing::error!(%error, "could not demote this node to a worker");
         }
         true
     }

@@ -207,6 +207,6 @@ fn a_reader_that_does_not_read_is_cut_off_visibly() {
         "the stream ended as if it were whole"
     );
     let log = e.host().expect("ours").log();
-    assert!(log.contains("a reader of events is cut off"), "{log}");
+    assert!(log.contains("disconnected an events client"), "{log}");
     e.ok(&["rm", "-f", &name]);
 }

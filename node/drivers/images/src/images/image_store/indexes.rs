@@ -101,7 +101,7 @@ impl ImageStore {
                 layers: manifest.layers,
             }),
             Some(Err(error)) => {
-                tracing::warn!("manifest {} cannot be read: {error}", descriptor.digest);
+                tracing::warn!("could not read manifest {}: {error}", descriptor.digest);
                 None
             }
             None => None,

@@ -100,7 +100,7 @@ impl ImageStore {
         }
         for index in wanted.0 {
             if let Err(error) = self.learn(&index) {
-                tracing::warn!("index {} cannot be used: {error}", index.digest);
+                tracing::warn!("could not load image index {}: {error}", index.digest);
             }
         }
     }
@@ -161,7 +161,7 @@ fn read_images(store: &Store, records: &Path) -> Result<Vec<(String, Entry)>> {
 
 fn leave_out(store: &Store, record: &Path, error: &Error) -> Result<()> {
     let name = record.file_name().unwrap_or_default().display();
-    tracing::warn!("image {name} is left out: {error}");
+    tracing::warn!("could not load image {name}; skipping it: {error}");
     store.discard(record)
 }
 

@@ -138,7 +138,7 @@ impl Exchange {
                         Err(error @ Error::Storage { .. }) => return Err(error),
                         Err(error) => {
                             let name = name.familiar();
-                            tracing::warn!(name, %error, "an image cannot be copied from other nodes");
+                            tracing::warn!(name, %error, "could not copy an image from other nodes");
                             last = error;
                         }
                     }
@@ -173,7 +173,7 @@ impl Exchange {
             match timeout(patience, transport.resolve(node, text)).await {
                 Ok(Ok(offer)) => offer.map(|offer| (node.clone(), offer)),
                 Ok(Err(error)) => {
-                    tracing::debug!(%node, %error, "a node does not say what it has");
+                    tracing::debug!(%node, %error, "could not query a node's images");
                     None
                 }
                 Err(_) => {

@@ -199,7 +199,7 @@ impl Holders {
                     return Ok(text);
                 }
                 Err(error) => {
-                    tracing::warn!(node, %error, "a node does not give a part of an image");
+                    tracing::warn!(node, %error, "could not fetch part of an image from a node");
                     last = error;
                 }
             }
@@ -244,7 +244,7 @@ impl Fetch for Holders {
                     error
                 }
             };
-            tracing::warn!(node, %error, "a node does not give a part of an image");
+            tracing::warn!(node, %error, "could not fetch part of an image from a node");
             last = error;
         }
         Err(last)

@@ -106,7 +106,7 @@ impl SharedPull {
             match timeout(PATIENCE, asked).await {
                 Ok(Ok(meeting)) => Some((node.clone(), meeting)),
                 Ok(Err(error)) => {
-                    tracing::debug!(%node, %error, "a node takes no part in a pull");
+                    tracing::debug!(%node, %error, "could not share a pull with a node");
                     None
                 }
                 Err(_) => {
@@ -202,14 +202,14 @@ impl SharedPull {
                 Ok(()) => return Ok(None),
                 Err(error @ Error::Storage { .. }) => return Err(error),
                 Err(Error::Corrupt(_)) if writer.is_none() && !(gave && givers == 1) => {
-                    tracing::debug!(%node, "a blob that several nodes gave is not right: once more from the last one");
+                    tracing::debug!(%node, "blob fetched from several nodes is corrupt; retrying from the last node");
                     givers = 0;
                 }
                 Err(error) => {
                     if matches!(error, Error::Corrupt(_)) {
                         (writer, givers) = (None, 0);
                     }
-                    tracing::debug!(%node, %error, "a node does not give a blob");
+                    tracing::debug!(%node, %error, "could not fetch a blob from a node");
                     if !matches!(error, Error::NotFound(_)) {
                         joined.lost.lock().insert(node.clone());
                     }

@@ -117,11 +117,14 @@ impl Fetch for Download {
             if let Some(registry) = upstream.take() {
                 match registry.session(&self.images).await {
                     Ok(next) => session = next,
-                    Err(why) => tracing::debug!("the registry behind a mirror cannot be asked: {why}"),
+                    Err(why) => tracing::debug!("could not reach the registry behind a mirror: {why}"),
                 }
-                tracing::warn!(%error, "a mirror does not give layer {}: the registry is asked", layer.digest);
+                tracing::warn!(%error, "could not fetch layer {} from a mirror; trying the registry", layer.digest);
             } else if matches!(error, Error::Unreachable(_)) && attempt < config.attempts_max {
-                tracing::debug!("layer {}: try {attempt} failed: {error}", layer.digest);
+                tracing::debug!(
+                    "could not download layer {} (attempt {attempt}): {error}",
+                    layer.digest
+                );
                 let delay = config.retry_delay * attempt;
                 self.sink
                     .status(id, format!("Retrying in {}", seconds(delay)))

@@ -111,7 +111,11 @@ impl Images {
         for listed in attestations {
             // The image is worth having without what is said of it.
             if let Err(error) = self.attest(&fetch, &listed, &mut lease).await {
-                tracing::warn!("statements {} about {} stay away: {error}", listed.digest, name);
+                tracing::warn!(
+                    "could not pull attestation {} of {}: {error}",
+                    listed.digest,
+                    name
+                );
             }
         }
         let names = Names {
@@ -185,7 +189,7 @@ impl Images {
             };
             match attempt.await {
                 Ok(found) => return Ok(found),
-                Err(error) => tracing::warn!(mirror, %error, "a mirror does not give an image"),
+                Err(error) => tracing::warn!(mirror, %error, "could not pull an image from a mirror"),
             }
         }
         if let Some(session) =
@@ -194,7 +198,9 @@ impl Images {
             match self.found(session, name, which, platform.clone(), lease).await {
                 Ok(found) => return Ok(found),
                 // It may be another by now, or speak in another way.
-                Err(error) => tracing::debug!(%error, "a registry is asked anew what it is"),
+                Err(error) => {
+                    tracing::debug!(%error, "could not use the cached registry endpoint; probing it again")
+                }
             }
             endpoints.forget(name.domain());
         }

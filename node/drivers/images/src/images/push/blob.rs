@@ -77,7 +77,10 @@ impl Upload {
             match self.send(id, &source).await {
                 Ok(()) => break,
                 Err(error @ Error::Unreachable(_)) if attempt < registries.attempts_max => {
-                    tracing::debug!("blob {}: try {attempt} failed: {error}", blob.digest);
+                    tracing::debug!(
+                        "could not upload blob {} (attempt {attempt}): {error}",
+                        blob.digest
+                    );
                     let delay = registries.retry_delay * attempt;
                     let seconds = crate::images::pull::seconds(delay);
                     self.sink.status(id, format!("Retrying in {seconds}")).await;
@@ -115,7 +118,10 @@ impl Upload {
                 }
                 // The upload that it began instead is let go: the registry forgets it.
                 Ok(Mounted::No(_)) => {}
-                Err(error) => tracing::debug!("cannot mount {} from {other}: {error}", blob.digest),
+                Err(error) => tracing::debug!(
+                    "could not mount blob {} from repository {other}: {error}",
+                    blob.digest
+                ),
             }
         }
         Ok(false)

@@ -193,7 +193,7 @@ impl Images {
         match session.put_manifest(tag, &descriptor, &text).await {
             Ok(()) => Ok(descriptor),
             Err(Error::Refused(why)) => {
-                tracing::debug!("the registry of {name} takes no OCI manifest: {why}");
+                tracing::debug!("the registry of {name} rejects OCI manifests: {why}");
                 let (descriptor, text) = MediaTypes::Docker.manifest(config, layers, &Annotations::new())?;
                 session.put_manifest(tag, &descriptor, &text).await?;
                 Ok(descriptor)
