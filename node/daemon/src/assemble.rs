@@ -35,6 +35,8 @@ use tokio_util::task::TaskTracker;
 const PROFILE_BYTES_MAX: u64 = 1 << 20;
 /// Replies under way may finish within this time when the daemon ends.
 const GRACE: Duration = Duration::from_millis(500);
+/// Work of the start that goes on in the background is usually over after this time.
+const STARTUP_TAIL: Duration = Duration::from_millis(500);
 
 /// From the configuration to the end of the daemon.
 pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
@@ -144,6 +146,7 @@ async fn serve_with(
             cache.clone(),
             swarm.clone(),
             warnings.clone(),
+            config.experimental,
         )),
         swarm: Arc::new(swarm.clone()),
         forwarding: Arc::new(swarm.clone()),
@@ -188,6 +191,10 @@ async fn serve_with(
 
     tokio::spawn(swarm.clone().keep_resuming());
     systemd_notify::notify(systemd_notify::READY);
+    tokio::spawn(async {
+        tokio::time::sleep(STARTUP_TAIL).await;
+        shoal_node_drivers_shim::release_program_pages();
+    });
     let (signals, host_stops) = attend(signals, loaded, &engine, &authorization).await;
     systemd_notify::notify(systemd_notify::STOPPING);
     let done = CancellationToken::new();
@@ -366,6 +373,7 @@ fn live(config: &Config) -> Result<Live> {
         ipc_mode: config.default_ipc_mode.clone(),
         cgroupns_mode: config.default_cgroupns_mode.clone(),
         images: image_gc(config)?,
+        classic_builder: config.features.get("buildkit") == Some(&false.into()),
     })
 }
 

@@ -63,7 +63,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             // The text of a second daemon begins with these words already.
-            let text = format!("{e:#}");
+            let text = shoal_api_types::os_error::reword(&format!("{e:#}")).into_owned();
             let text = match text.starts_with("failed to start daemon") {
                 true => text,
                 false => format!("failed to start daemon: {text}"),
@@ -82,7 +82,6 @@ fn start(loaded: Loaded) -> anyhow::Result<()> {
     if let Err(e) = shoal_node_drivers_shim::raise_descriptors() {
         tracing::warn!("could not raise the limit of open files: {e}");
     }
-    shoal_node_drivers_shim::release_relocations();
     // Before anything is touched: a wrong socket must not leave a half-started daemon.
     let sockets = listen::sockets(&loaded.config)?;
     let pidfile = Some(&loaded.config.pidfile).filter(|path| !path.as_os_str().is_empty());

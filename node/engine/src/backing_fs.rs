@@ -36,14 +36,25 @@ pub struct BackingFs {
 
 impl BackingFs {
     /// Fails if no container could start on this file system. `tmp` is a directory in `data_root`.
-    pub fn check(data_root: &Path, tmp: &Path) -> Result<BackingFs> {
+    pub fn check(data_root: &Path, tmp: &Path, exec_root: &Path) -> Result<BackingFs> {
         let magic = rustix::fs::statfs(tmp).map(|stat| stat.f_type as u32);
         let known = NAMES.iter().find(|(number, _)| magic == Ok(*number));
         let name = known.map_or("<unknown>", |(_, name)| name);
+        // The probe takes an eighth of the daemon's start, so a restart does not repeat it.
+        let (marker, identity) = (exec_root.join("overlay-checked"), identity(tmp, name));
+        if identity.is_some() && std::fs::read_to_string(&marker).ok() == identity {
+            return Ok(BackingFs {
+                name,
+                has_d_type: true,
+            });
+        }
         let dir = tmp.join("overlay-check");
         let _ = files::remove_tree(&dir);
         let probed = probe(&dir);
         let _ = files::remove_tree(&dir);
+        if let (Ok(true), Some(identity)) = (probed, identity) {
+            let _ = std::fs::write(&marker, identity);
+        }
         let has_d_type = match probed {
             Ok(has_d_type) => has_d_type,
             // The daemon must start on a full disk, so that users can free space with it.
@@ -73,6 +84,13 @@ impl BackingFs {
             )
         })
     }
+}
+
+/// A text that changes with a reboot, and with another file system below `dir`.
+fn identity(dir: &Path, name: &str) -> Option<String> {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let (stat, volume) = (rustix::fs::stat(dir).ok()?, rustix::fs::statvfs(dir).ok()?);
+    Some(format!("{name} {} {} {boot}", stat.st_dev, volume.f_fsid))
 }
 
 /// Returns whether the file system has `d_type`, or the step that failed.

@@ -140,7 +140,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
     let hierarchy = hierarchy.only_delegated();
     files::make_dir(&config.exec_root, 0o711).map_err(io("create", config.exec_root.display()))?;
     let host = Host::read(&hierarchy, &config.exec_root)?;
-    let backing_fs = BackingFs::check(&config.data_root, &home.tmp())?;
+    let backing_fs = BackingFs::check(&config.data_root, &home.tmp(), &config.exec_root)?;
     let subids = Subids::open(&config.userns_remap, &host)?;
     let directories = Directories {
         containers: home.containers(),
@@ -218,6 +218,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
             confinement: confinement.clone(),
             settings: settings.clone(),
             defaults: config.defaults.clone(),
+            cdi_dirs: config.cdi_dirs.clone(),
             tmp: home.tmp(),
         }),
         dir: step_dir,

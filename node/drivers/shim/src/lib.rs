@@ -22,7 +22,7 @@ mod message;
 mod mutated;
 
 #[cfg(feature = "client")]
-pub use client::{Error, ExecHandle, Found, Launcher, Shim, raise_descriptors, release_relocations};
+pub use client::{Error, ExecHandle, Found, Launcher, Shim, raise_descriptors, release_program_pages};
 pub use exit::{Exit, FALLBACK_EXIT_NAME, read_exit, write_exit};
 pub use launch::{CgroupName, Launch, LogTarget, Netns, Rootfs, Runtime};
 pub use message::{

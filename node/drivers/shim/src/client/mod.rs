@@ -6,7 +6,7 @@ mod descriptors;
 mod error;
 mod exec;
 mod launcher;
-mod relocations;
+mod program_pages;
 mod shim;
 mod spawn;
 
@@ -15,5 +15,5 @@ pub use descriptors::raise_descriptors;
 pub use error::Error;
 pub use exec::ExecHandle;
 pub use launcher::Launcher;
-pub use relocations::release_relocations;
+pub use program_pages::release_program_pages;
 pub use shim::Shim;
