@@ -1,0 +1,46 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+    tags: ["v*"]
+  pull_request:
+
+permissions:
+  contents: read
+
+env:
+  SHOAL_CACHE: /var/tmp/shoal-cache
+
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # The tests create containers, cgroups and network namespaces.
+    container: &debian
+      image: rust:1-bookworm
+      options: --privileged --cgroupns=host --volume /tmp --volume /var/tmp
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/cache@v4
+        with:
+          path: ${{ env.SHOAL_CACHE }}/rocksdb-*
+          key: rocksdb-${{ hashFiles('Cargo.lock') }}
+          restore-keys: rocksdb-
+      - run: rustup component add clippy rustfmt
+      - run: cargo install --locked cargo-nextest
+      - run: .ci/run
+
+  package:
+    if: startsWith(github.ref, 'refs/tags/')
+    needs: test
+    runs-on: ubuntu-24.04
+    container: *debian
+    steps:
+      - uses: actions/checkout@v4
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: deploy/package
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: target/package
