@@ -1,0 +1,61 @@
+# deploy/package passes the version and the prepared tree, and inserts the shared shell functions.
+%global debug_package %{nil}
+%global __os_install_post %{nil}
+%global _build_id_links none
+# xz, which every rpm since RHEL 6 unpacks.
+%global _binary_payload w6.xzdio
+
+Name: shoal
+Version: %{shoal_version}
+Release: 1
+Summary: Docker-compatible container engine with clustering built in
+License: Apache-2.0
+Requires(post): /usr/sbin/groupadd
+Recommends: ca-certificates
+Conflicts: podman-docker
+
+%description
+Every host runs one daemon, shoald, and the daemons run services across all
+hosts. The docker command line, Compose and the SDKs work with it, on any
+node; the package brings a command line of its own, shoal.
+
+%install
+cp -a %{shoal_tree}/. %{buildroot}
+
+%files
+%dir /etc/shoal
+/usr/bin/*
+/usr/lib/systemd/system/*
+/usr/share/shoal
+/usr/share/doc/shoal
+/usr/share/man/man?/*
+/usr/share/bash-completion/completions/shoal
+/usr/share/fish/vendor_completions.d/shoal.fish
+/usr/share/zsh/site-functions/_shoal
+
+# The argument is 1 at the first installation and more at an upgrade, which restarts only the daemon.
+%post
+# free_to_start
+# docker_stand_in
+add_stand_in /usr
+groupadd --force --system docker
+[ -d /run/systemd/system ] || exit 0
+systemctl daemon-reload
+systemctl reset-failed shoald.socket shoald.service 2>/dev/null
+if [ "$1" -gt 1 ]; then
+  systemctl try-restart shoald.service
+elif free_to_start; then
+  systemctl enable --quiet --now shoald.socket shoald.service
+fi || echo "shoald did not start: see journalctl -u shoald" >&2
+
+# The argument is 0 when the package is removed. Data is never deleted.
+%preun
+# docker_stand_in
+[ "$1" = 0 ] || exit 0
+remove_stand_in /usr
+[ -d /run/systemd/system ] || exit 0
+systemctl disable --quiet --now shoald.service shoald.socket
+systemctl stop shoal-shutdown.service || true
+
+%postun
+[ ! -d /run/systemd/system ] || systemctl daemon-reload
