@@ -56,8 +56,8 @@ pub use images::{Exchange, ImagesService, ServiceImages};
 pub use logging::check as check_log_options;
 pub use metrics::{ACTIONS, BOUNDS, Histogram, Metrics, Reading};
 pub use networks::{
-    AttachRequest, Attached, Cluster, ClusterNetworks, Found, GATEWAY_BRIDGE, Grant, Networks,
-    OverlayNetwork, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL,
+    AttachRequest, Attached, Cluster, ClusterNetworks, Found, GATEWAY_BRIDGE, Grant, NameFilter, Networks,
+    OverlayNetwork, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL, unknown_network_driver,
 };
 pub use system::{SERVER_VERSION, System};
 pub use volumes::Volumes;

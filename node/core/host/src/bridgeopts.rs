@@ -84,6 +84,7 @@ impl BridgeOptions {
                 _ => Err(bad(format!("nil ip for {key}"))),
             };
             match key.as_str() {
+                NAME | PREFIX | HOST_BINDING if value.is_empty() => {}
                 NAME => {
                     check_link(value)?;
                     out.name = Some(value.clone());
@@ -92,7 +93,6 @@ impl BridgeOptions {
                 MASQUERADE => out.masquerade = truth()?,
                 MODE_V4 => out.mode_v4 = mode()?,
                 MODE_V6 => out.mode_v6 = mode()?,
-                HOST_BINDING if value.is_empty() => {}
                 HOST_BINDING => {
                     let address = value.parse().map_err(|_| bad("nil ip".into()))?;
                     out.host_binding = Some(address);
@@ -136,6 +136,23 @@ impl BridgeOptions {
     pub fn mode(&self, v6: bool) -> Mode {
         if v6 { self.mode_v6 } else { self.mode_v4 }
     }
+}
+
+/// Returns whether a network has IPv4 and IPv6. The request's own fields override the options, which are then removed.
+pub fn families(
+    ipv4: Option<bool>,
+    ipv6: Option<bool>,
+    options: &mut BTreeMap<String, String>,
+) -> Result<(bool, bool), String> {
+    let mut enabled = |field: Option<bool>, key: &str, default: bool| match (field, options.get(key)) {
+        (Some(enabled), _) => {
+            options.remove(key);
+            Ok(enabled)
+        }
+        (None, Some(text)) => go_bool(text).ok_or_else(|| format!("driver-opt {key:?} is not a valid bool")),
+        (None, None) => Ok(default),
+    };
+    Ok((enabled(ipv4, ENABLE_V4, true)?, enabled(ipv6, ENABLE_V6, false)?))
 }
 
 impl Mode {
@@ -214,9 +231,20 @@ mod tests {
         assert_eq!((all.mode(false), all.mode(true)), (Mode::Routed, Mode::Isolated));
         assert_eq!((all.mtu, all.prefix.as_str()), (9000, "lan"));
         assert_eq!(
-            parse(&[(MTU, ""), (HOST_BINDING, "")], false),
+            parse(&[(MTU, ""), (HOST_BINDING, ""), (NAME, ""), (PREFIX, "")], false),
             Ok(BridgeOptions::default())
         );
+    }
+
+    #[test]
+    fn fields_override_the_options_for_address_families() {
+        let mut options = BTreeMap::from([ENABLE_V4, ENABLE_V6].map(|key| (key.into(), "true".into())));
+        assert_eq!(families(None, None, &mut options), Ok((true, true)));
+        assert_eq!(families(Some(false), None, &mut options), Ok((false, true)));
+        assert_eq!(options.keys().collect::<Vec<_>>(), [ENABLE_V6]);
+        options.insert(ENABLE_V6.into(), "yes".into());
+        assert!(families(None, None, &mut options).is_err());
+        assert_eq!(families(None, None, &mut BTreeMap::new()), Ok((true, false)));
     }
 
     #[test]
@@ -246,7 +274,6 @@ mod tests {
             assert_eq!(parse(&[(key, value)], false).unwrap_err(), why);
         }
         for (key, value) in [
-            (NAME, ""),
             (NAME, ".."),
             (NAME, "a/b"),
             (NAME, "a b"),

@@ -16,7 +16,7 @@ pub enum Error {
     OutOfRange(IpAddr),
     #[error("all predefined address pools have been fully subnetted")]
     NoSubnet,
-    #[error("Invalid subnet {0} : it should be a network of at least four addresses, and not of all")]
+    #[error("Invalid subnet {0} : it contains every address")]
     BadSubnet(IpNet),
     #[error("no matching subnet for gateway {0}")]
     BadGateway(IpAddr),
@@ -44,14 +44,14 @@ impl Pool {
     pub fn new(subnet: IpNet, range: Option<IpNet>, gateway: Option<IpAddr>) -> Result<Pool, Error> {
         let subnet = subnet.trunc();
         // One that is everything would take the host's own way out.
-        if !(1..=subnet.max_prefix_len() - 2).contains(&subnet.prefix_len()) {
+        if subnet.prefix_len() == 0 {
             return Err(Error::BadSubnet(subnet));
         }
         let range = range.unwrap_or(subnet).trunc();
         if !contains(subnet, range) {
             return Err(Error::BadRange(range));
         }
-        let first = number(range.network()) + u128::from(range.network() == subnet.network());
+        let first = number(range.network()).saturating_add(is_reserved(subnet, range.network()).into());
         let gateway = gateway.unwrap_or_else(|| address(first, is_v6(subnet)));
         if !subnet.contains(&gateway) {
             return Err(Error::BadGateway(gateway));
@@ -155,11 +155,32 @@ impl Pool {
     }
 
     fn may_give(&self, candidate: u128) -> bool {
-        candidate != number(self.subnet.network())
-            && (is_v6(self.subnet) || candidate != number(self.subnet.broadcast()))
+        !is_reserved(self.subnet, address(candidate, is_v6(self.subnet)))
             && self.gateway.map(number) != Some(candidate)
             && !self.kept.contains(&candidate)
     }
+}
+
+/// Whether it is the subnet's own address or its broadcast address. An IPv4 /31 or /32 has neither (RFC 3021).
+pub fn is_reserved(subnet: IpNet, address: IpAddr) -> bool {
+    match subnet {
+        IpNet::V4(v4) => v4.prefix_len() < 31 && (address == v4.network() || address == v4.broadcast()),
+        IpNet::V6(v6) => address == v6.network(),
+    }
+}
+
+/// Checks that a bridge can have this subnet. `fe80::/64` itself works, since the kernel's own addresses have that prefix too.
+pub fn check_bridge_subnet(subnet: IpNet) -> Result<(), String> {
+    let link_local = Ipv6Net::new_assert(Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0), 64).into();
+    if subnet.addr().is_multicast() {
+        return Err(format!("multicast subnet '{subnet}' is not allowed"));
+    }
+    if subnet != link_local && overlaps(subnet, link_local) {
+        return Err(format!(
+            "'{subnet}' clashes with the Link-Local prefix '{link_local}'"
+        ));
+    }
+    Ok(())
 }
 
 fn number(address: IpAddr) -> u128 {
@@ -310,13 +331,32 @@ mod tests {
             Err(Error::BadRange(net("10.2.0.0/24")))
         );
         assert_eq!(
-            Pool::new(net("10.1.0.0/31"), None, None),
-            Err(Error::BadSubnet(net("10.1.0.0/31")))
-        );
-        assert_eq!(
             Pool::new(net("0.0.0.0/0"), None, None),
             Err(Error::BadSubnet(net("0.0.0.0/0")))
         );
+    }
+
+    #[test]
+    fn point_to_point_subnets_reserve_no_address() {
+        let all =
+            |mut pool: Pool| -> Vec<u8> { std::iter::from_fn(|| pool.take_next().ok()).map(last).collect() };
+        let pool = |text| Pool::new(net(text), None, None).unwrap();
+        assert_eq!(pool("10.1.0.4/31").gateway(), Some(ip("10.1.0.4")));
+        assert_eq!(all(pool("10.1.0.4/31")), [5]);
+        assert_eq!(all(pool("10.1.0.4/31").without_gateway()), [4, 5]);
+        assert_eq!(all(pool("10.1.0.4/32").without_gateway()), [4]);
+        assert_eq!(all(pool("fd00::4/127").without_gateway()), [5]);
+        assert!(Pool::new(net("fd00::4/128"), None, None).is_err());
+    }
+
+    #[test]
+    fn bridges_refuse_multicast_and_odd_link_local_subnets() {
+        for good in ["fe80::/64", "fe80:1::/64", "fd00::/64", "10.0.0.0/8"] {
+            assert_eq!(check_bridge_subnet(net(good)), Ok(()));
+        }
+        for bad in ["fe80::/80", "fe80::/10", "ff05::/64", "239.0.0.0/24"] {
+            assert!(check_bridge_subnet(net(bad)).is_err(), "{bad}");
+        }
     }
 
     fn last(address: IpAddr) -> u8 {

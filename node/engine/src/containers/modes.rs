@@ -9,11 +9,12 @@ pub const HOST_AND_LINKS: &str = "conflicting options: host type networking can'
 /// `remaps`: the daemon gives containers user namespaces.
 pub fn check(config: &Config, host: &HostConfig, remaps: bool) -> Result<()> {
     let joined = |mode: &str| mode.starts_with("container:");
-    for (mode, what) in [
-        (&host.ipc_mode, "IPC"),
-        (&host.pid_mode, "PID"),
-        (&host.network_mode, "network"),
-    ] {
+    if matches!(host.network_mode.as_str(), "container" | "container:") {
+        return Err(invalid(
+            "invalid network mode: invalid container format container:<name|id>",
+        ));
+    }
+    for (mode, what) in [(&host.ipc_mode, "IPC"), (&host.pid_mode, "PID")] {
         if mode.as_str() == "container:" {
             return Err(invalid(format!("invalid {what} mode: {mode}")));
         }

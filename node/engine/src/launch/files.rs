@@ -4,7 +4,7 @@ use super::namespaces::Network;
 use crate::containers::{Record, Registry};
 use crate::error::{Result, io};
 use crate::files;
-use crate::networks::{Endpoint, HOST_FILE, NetworkTable, dns_overrides, is_shown};
+use crate::networks::{Endpoint, HOST_FILE, NetworkTable, dns_overrides, has_ipv6_loopback, is_shown};
 use shoal_node_core_host::resolvconf::{self, Namespace};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -13,7 +13,8 @@ pub const HOSTS: &str = "hosts";
 pub const HOSTNAME: &str = "hostname";
 pub const RESOLV_CONF: &str = "resolv.conf";
 
-const LOCAL: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::\tip6-localnet\nff00::\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
+const LOCAL_V4: &str = "127.0.0.1\tlocalhost\n";
+const LOCAL_V6: &str = "::1\tlocalhost ip6-localhost ip6-loopback\nfe00::\tip6-localnet\nff00::\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
 /// systemd-resolved keeps the real servers here; `/etc/resolv.conf` then only names its own stub.
 const RESOLVED: &str = "/run/systemd/resolve/resolv.conf";
 
@@ -71,8 +72,9 @@ fn hosts(
 ) -> String {
     let host_text = || files::host_text("/etc/hosts").ok();
     let mut text = match network {
-        Network::Host => host_text().unwrap_or_else(|| LOCAL.into()),
-        _ => LOCAL.to_string(),
+        Network::Host => host_text().unwrap_or_else(|| [LOCAL_V4, LOCAL_V6].concat()),
+        _ if has_ipv6_loopback(record) => [LOCAL_V4, LOCAL_V6].concat(),
+        _ => LOCAL_V4.to_owned(),
     };
     for extra in record.host.extra_hosts.iter() {
         let Some((name, address)) = extra.split_once(['=', ':']) else {
@@ -87,9 +89,7 @@ fn hosts(
         }
     }
     // Those whom it is linked to on the default bridge; elsewhere the resolver knows them.
-    if endpoints.iter().all(|e| !e.has_names()) {
-        text.push_str(&super::links::hosts(registry, record));
-    }
+    text.push_str(&super::links::hosts(registry, record));
     for endpoint in endpoints.iter().filter(|e| is_shown(record, e)) {
         for address in endpoint.addresses() {
             text.push_str(&own_line(record, address));

@@ -2,12 +2,16 @@
 
 use super::asked;
 use super::endpoint::{Attach, Endpoint, EndpointIp};
+use super::ipv6::has_ipv6;
 use super::record::Record;
 use super::table::{NetworkTable, State};
 use crate::containers::Record as Container;
 use crate::error::{Result, conflict, invalid, not_found};
 use shoal_api_types::network::EndpointSettings;
-use shoal_node_core_host::{ipam, netplan};
+use shoal_node_core_host::ipam::{self, Pool};
+use shoal_node_core_host::netplan;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 impl NetworkTable {
     /// One of each family that the network has.
@@ -33,15 +37,13 @@ impl NetworkTable {
             .networks
             .get_mut(&record.id)
             .ok_or_else(|| not_found(format!("network {} not found", record.name)))?;
-        let families = [Some(false), Some(true).filter(|_| !without_six(container))];
+        let families = [Some(false), has_ipv6(container, endpoint).then_some(true)];
         for v6 in families.into_iter().flatten() {
             let led_by = net.record.default_gateway(v6);
-            let Some(pool) = net.pool(v6) else { continue };
-            let taken = match asked::address(asked, v6)? {
-                Some(address) => pool.take(address).map(|()| address),
-                None => pool.take_next_beside(&requested),
+            let Some(taken) = take(&mut net.pools, v6, asked::address(asked, v6)?, &requested) else {
+                continue;
             };
-            let ip = taken.map(|address| EndpointIp {
+            let ip = taken.map(|(address, pool)| EndpointIp {
                 address,
                 prefix_len: pool.subnet().prefix_len(),
                 gateway: match pool.gateway() {
@@ -64,16 +66,33 @@ impl NetworkTable {
     }
 }
 
-/// Whether IPv6 is switched off inside of the container: an address that nobody answers at must not be in its names.
-fn without_six(container: &Container) -> bool {
-    let off = container.host.sysctls.get("net.ipv6.conf.all.disable_ipv6");
-    off.is_some_and(|off| off.trim() == "1")
+/// Takes the wanted address from the subnet that contains it, or else any from the first subnet that has one left. `None` if
+/// there is no subnet of the family.
+fn take<'p>(
+    pools: &'p mut [Pool],
+    v6: bool,
+    wanted: Option<IpAddr>,
+    requested_by_others: &BTreeSet<IpAddr>,
+) -> Option<std::result::Result<(IpAddr, &'p Pool), ipam::Error>> {
+    let mut failure = None;
+    for pool in pools.iter_mut().filter(|pool| ipam::is_v6(pool.subnet()) == v6) {
+        let taken = match wanted {
+            Some(address) => pool.take(address).map(|()| address),
+            None => pool.take_next_beside(requested_by_others),
+        };
+        match taken {
+            Ok(address) => return Some(Ok((address, pool))),
+            Err(ipam::Error::InUse) => return Some(Err(ipam::Error::InUse)),
+            Err(error) => failure = Some(Err(error)),
+        }
+    }
+    failure
 }
 
 pub(super) fn give_back(state: &mut State, endpoint: &Endpoint) {
     for ip in endpoint.ips() {
         let net = state.networks.get_mut(&endpoint.network_id);
-        if let Some(pool) = net.and_then(|n| n.pool(ip.address.is_ipv6())) {
+        if let Some(pool) = net.and_then(|n| n.pool_of(ip.address)) {
             pool.release(ip.address);
         }
     }

@@ -49,9 +49,9 @@ pub fn check(asked: &EndpointSettings, record: &Record) -> Result<()> {
             wrong.push("user specified IP address is supported on user defined networks only".into());
         }
         match text.parse::<IpAddr>() {
-            Ok(address) if address.is_ipv6() == v6 => {
+            Ok(address) if address.is_ipv6() == v6 && !address.is_unspecified() => {
                 let subnets = record.subnets.iter().filter(|s| s.net.addr().is_ipv6() == v6);
-                if record.is_predefined() {
+                if record.name == "bridge" {
                     // Said above.
                 } else if !by_user(v6) {
                     wrong.push(
@@ -71,14 +71,21 @@ pub fn check(asked: &EndpointSettings, record: &Record) -> Result<()> {
         }
     }
     for text in config.link_local_ips.iter() {
-        if text.parse::<IpAddr>().is_err() {
-            wrong.push(format!("invalid link-local IP address: {text}"));
+        match text.parse::<IpAddr>() {
+            Ok(IpAddr::V4(address)) if address.is_link_local() => {}
+            Ok(IpAddr::V6(address)) if address.is_unicast_link_local() => {}
+            Ok(address) if !address.is_unspecified() => {
+                wrong.push(format!("invalid link local IP address: {text}"))
+            }
+            _ => wrong.push(format!("invalid link-local IP address: {text}")),
         }
     }
-    if !asked.mac_address.is_empty()
-        && let Err(e) = super::parse_mac(&asked.mac_address)
-    {
-        wrong.push(e.message);
+    wrong.extend(sysctls(asked, "").err());
+    if record.driver == "ipvlan" && !asked.mac_address.is_empty() {
+        wrong.push("ipvlan interfaces do not support custom mac address assignment".into());
+    }
+    if !asked.mac_address.is_empty() && super::parse_mac(&asked.mac_address).is_err() {
+        return Err(invalid(format!("invalid MAC address {}", asked.mac_address)));
     }
     said("invalid endpoint settings", &wrong)
 }
@@ -144,30 +151,44 @@ pub fn shown_names(c: &Container, asked: &EndpointSettings) -> shoal_api_types::
     super::endpoint::names(&dns_names(c, asked))
 }
 
-/// The one that was asked for, else the first free number behind the network's prefix.
-pub fn interface_name(asked: &EndpointSettings, prefix: &str, beside: &[Endpoint]) -> Result<String> {
+/// The one that was asked for, else the first number behind the network's prefix that no endpoint has or asks for.
+pub fn interface_name(
+    c: &Container,
+    asked: &EndpointSettings,
+    prefix: &str,
+    beside: &[Endpoint],
+) -> Result<String> {
     let taken = |name: &str| name == "lo" || beside.iter().any(|e| e.name == name);
     if let Some(name) = asked.driver_opts.get(INTERFACE) {
         check_link(name).map_err(invalid)?;
         if taken(name) {
-            return Err(invalid(format!("interface name {name:?} is used already")));
+            return Err(invalid(format!(
+                "error renaming interface to {name:?}: file exists: the container has an interface of that name"
+            )));
         }
         return Ok(name.clone());
     }
-    let name = (0..).map(|n| format!("{prefix}{n}")).find(|name| !taken(name));
+    let wanted = |name: &String| {
+        c.networks
+            .values()
+            .any(|other| other.driver_opts.get(INTERFACE) == Some(name))
+    };
+    let mut names = (0..).map(|n| format!("{prefix}{n}"));
+    let name = names.find(|name| !taken(name) && !wanted(name));
     name.ok_or_else(|| invalid("no interface name is left"))
 }
 
 /// `net.ipv4.conf.IFNAME.log_martians=1,…` as (path below /proc/sys/net, value).
-pub fn sysctls(asked: &EndpointSettings, interface: &str) -> Result<Vec<(String, String)>> {
+pub fn sysctls(asked: &EndpointSettings, interface: &str) -> Result<Vec<(String, String)>, String> {
     let Some(text) = asked.driver_opts.get(SYSCTLS) else {
         return Ok(Vec::new());
     };
     let parse = |word: &str| {
         let bad = || {
-            invalid(format!(
-                "invalid endpoint settings:\nunable to parse sysctl {word}: expected net.X.Y.IFNAME.Z=V"
-            ))
+            format!(
+                "unrecognised network interface sysctl '{word}'; represent 'net.X.Y.ethN.Z=V' as 'net.X.Y.IFNAME.Z=V', \
+                 'X' must be 'ipv4', 'ipv6' or 'mpls'"
+            )
         };
         let (key, value) = word.split_once('=').ok_or_else(bad)?;
         let parts: Vec<&str> = key.split('.').collect();

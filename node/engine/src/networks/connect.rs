@@ -4,7 +4,7 @@ use super::addresses::give_back;
 use super::attached::Grant;
 use super::cleanup::Cleanup;
 use super::endpoint::{Endpoint, default_routes};
-use super::kernel::routes;
+use super::kernel::route;
 use super::table::{NetworkTable, driver};
 use crate::containers::Record as Container;
 use crate::error::{Error, Result, forbidden, system};
@@ -42,6 +42,7 @@ impl NetworkTable {
             let after = self.rearrange(container, &before, after)?;
             self.enter_overlays(&container.id, &netns, &after)?;
             self.drop_gateway(&netns, went);
+            self.announce(&container.id, &new);
             Ok(after)
         });
         if done.is_err() {
@@ -73,7 +74,6 @@ impl NetworkTable {
             )));
         };
         let gone = after.remove(at);
-        self.forget_names(&container.id, std::slice::from_ref(&gone));
         let (came, went) = self.turn_gateway(container, &mut after)?;
         if let Some(came) = &came {
             self.attach_one(&netns, came, (false, false))?;
@@ -84,6 +84,7 @@ impl NetworkTable {
         }
         // Nobody is led to it any more before it goes.
         let left = self.rearrange(container, &before, after)?;
+        self.forget_names(&container.id, std::slice::from_ref(&gone));
         self.enter_overlays(&container.id, &netns, &left)?;
         self.detach_one(&netns, &gone)?;
         self.drop_gateway(&netns, went);
@@ -132,15 +133,23 @@ impl NetworkTable {
         let moved = default_routes(before).0.map(|at| &before[at].endpoint_id)
             != default_routes(&after).0.map(|at| &after[at].endpoint_id)
             || before.len() > after.len();
-        if (published(before) || published(&after)) && moved {
+        if (published(before) || published(&after)) && moved || self.inner.registry.any_linked() {
             self.converge(false).map_err(undo)?;
             let _ = self.inner.cleaning.send(Cleanup::Published(after.clone()));
         }
-        if routes(before) != routes(&after) {
-            let (v4, v6) = routes(&after);
-            Links::set_default_routes(&netns, v4.as_ref(), v6.as_ref())
-                .map_err(driver)
-                .map_err(undo)?;
+        // The route of a family that does not change stays: the container may have set its own.
+        for v6 in [false, true] {
+            let new = route(&after, v6);
+            if route(before, v6) == new {
+                continue;
+            }
+            if let Err(error) = Links::set_default_route(&netns, v6, new.as_ref()) {
+                // The container may have reconfigured an interface that it had already, as VPN clients do.
+                if new.is_some_and(|route| before.iter().all(|e| e.name != route.name)) {
+                    return Err(undo(driver(error)));
+                }
+                tracing::warn!(id = container.id, %error, "could not change the default route");
+            }
         }
         self.sync_names(container, &after, None).map_err(undo)?;
         Ok(after)

@@ -158,7 +158,8 @@ impl Endpoint {
             ipv6_gateway: gateway(self.v6.as_ref()),
             global_ipv6_address: text(self.v6.map(|p| p.address)),
             global_ipv6_prefix_len: self.v6.map_or(0, |p| i64::from(p.prefix_len)),
-            mac_address: if self.attach == Attach::None {
+            // An ipvlan interface has the MAC address of its parent.
+            mac_address: if self.attach == Attach::None || self.driver == "ipvlan" {
                 String::new()
             } else {
                 netplan::mac_text(self.mac)

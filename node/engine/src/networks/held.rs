@@ -14,6 +14,7 @@ use crate::containers::Record as Container;
 use crate::error::{Error, Result, invalid, system};
 use crate::ids;
 use shoal_api_types::network::EndpointSettings;
+use shoal_node_core_host::bridgeopts;
 use shoal_node_core_host::netplan::{self, Mode, Protocol};
 use shoal_node_drivers_network::{HostPort, Netns, PortGuard, Resolver, has_v6};
 use std::collections::HashMap;
@@ -119,9 +120,11 @@ impl NetworkTable {
             return Ok(endpoint);
         }
         let options = record.bridge_options();
-        endpoint.mtu = options.mtu;
-        endpoint.name = asked::interface_name(asked, &options.prefix, beside)?;
-        endpoint.sysctls = asked::sysctls(asked, &endpoint.name)?;
+        // 0 inherits the MTU of the parent interface.
+        let inherits = sub::is_sub(&record) && !record.options.contains_key(bridgeopts::MTU);
+        endpoint.mtu = if inherits { 0 } else { options.mtu };
+        endpoint.name = asked::interface_name(c, asked, &options.prefix, beside)?;
+        endpoint.sysctls = asked::sysctls(asked, &endpoint.name).map_err(invalid)?;
         endpoint.link_local = asked::link_local(asked)?;
         if !record.is_predefined() {
             endpoint.dns_names = asked::dns_names(c, asked);
@@ -301,7 +304,7 @@ impl NetworkTable {
             for ip in endpoint.ips() {
                 let mut state = self.inner.state.lock();
                 let net = state.networks.get_mut(&endpoint.network_id);
-                if let Some(pool) = net.and_then(|n| n.pool(ip.address.is_ipv6()))
+                if let Some(pool) = net.and_then(|n| n.pool_of(ip.address))
                     && let Err(error) = pool.take(ip.address)
                 {
                     tracing::warn!(id, address = %ip.address, %error, "could not reserve a running container's address again");

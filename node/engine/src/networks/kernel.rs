@@ -40,7 +40,9 @@ impl NetworkTable {
             let _ = self.inner.cleaning.send(Cleanup::Published(endpoints.to_vec()));
         }
         self.enter_overlays(&container.id, &netns, endpoints)?;
-        self.sync_names(container, endpoints, Some(netns))
+        self.sync_names(container, endpoints, Some(netns))?;
+        self.announce(&container.id, endpoints);
+        Ok(())
     }
 
     /// One interface; `ways` says for which families it has the default route.
@@ -308,15 +310,12 @@ fn inside(endpoint: &Endpoint, ways: (bool, bool)) -> Inside {
     }
 }
 
-/// The default routes that these endpoints call for.
-pub(super) fn routes(endpoints: &[Endpoint]) -> (Option<DefaultRoute>, Option<DefaultRoute>) {
-    let (v4, v6) = default_routes(endpoints);
-    let way = |at: Option<usize>, v6: bool| {
-        let endpoint = endpoints.get(at?)?;
-        Some(DefaultRoute {
-            name: endpoint.name.clone(),
-            gateway: endpoint.ip(v6)?.gateway?,
-        })
-    };
-    (way(v4, false), way(v6, true))
+/// The default route of one family that these endpoints call for.
+pub(super) fn route(endpoints: &[Endpoint], v6: bool) -> Option<DefaultRoute> {
+    let (at_v4, at_v6) = default_routes(endpoints);
+    let endpoint = endpoints.get(if v6 { at_v6 } else { at_v4 }?)?;
+    Some(DefaultRoute {
+        name: endpoint.name.clone(),
+        gateway: endpoint.ip(v6)?.gateway?,
+    })
 }

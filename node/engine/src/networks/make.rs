@@ -10,8 +10,9 @@ use crate::error::{Result, conflict, forbidden, invalid, not_found, system};
 use crate::ids;
 use ipnet::IpNet;
 use shoal_api_types::network::{IpamConfig, NetworkCreateRequest};
-use shoal_node_core_host::bridgeopts::{self, BridgeOptions, go_bool};
+use shoal_node_core_host::bridgeopts::{self, BridgeOptions};
 use shoal_node_core_host::ipam::{self, Pool};
+use shoal_node_core_host::netplan::announce::Schedule;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -19,20 +20,21 @@ pub(super) const OVERLAPS: &str = "invalid pool request: Pool overlaps with othe
 
 pub(super) fn make(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record> {
     let mut record = read(table, request)?;
+    if !record.config_only {
+        Schedule::parse(&record.options).map_err(invalid)?;
+        check_pools(&record)?;
+    }
     if record.driver == "bridge" && !record.config_only {
         let options = BridgeOptions::parse(&record.options, record.internal).map_err(invalid)?;
         let own = || format!("br-{}", ids::short(&record.id));
         record.link = options.name.unwrap_or_else(own);
         let there = table.inner.links.get(&record.link).map_err(driver)?;
         record.link_of_user = there.is_some_and(|shown| !shown.is_made_here());
-        if record.ipam_driver == "null" && record.enable_ipv4 {
-            return Err(invalid("ipv4 pool is empty"));
-        }
-        one_of_each(&record)?;
+        check_bridge_subnets(&record)?;
     }
     if sub::is_sub(&record) {
-        sub::choose_parent(&mut record);
-        sub::check(&record)?;
+        sub::choose_parent(table, &mut record)?;
+        sub::check(table, &record)?;
     }
     allocate_subnets(table, &mut record)?;
     // The file comes first and goes last, so a daemon that is killed leaves no interface without a network.
@@ -58,6 +60,12 @@ pub(super) fn make(table: &NetworkTable, request: NetworkCreateRequest) -> Resul
 
 /// What the request says, with a configuration-only network's part in it.
 fn read(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record> {
+    if request.config_only && (request.ingress || request.attachable || !request.scope.is_empty()) {
+        return Err(forbidden(
+            "configuration network can only contain network specific fields. \
+             Network operator fields like [ ingress | internal | attachable | scope ] are not supported.",
+        ));
+    }
     let mut options = request.options.into_map();
     let kind = match request.driver.as_str() {
         "" => "bridge",
@@ -73,20 +81,8 @@ fn read(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record> {
     }
     let ipam = request.ipam.unwrap_or_default();
     let from = request.config_from.map(|c| c.network).unwrap_or_default();
-    let truth = |key: &str| match options.get(key) {
-        Some(text) => go_bool(text)
-            .map(Some)
-            .ok_or_else(|| invalid(format!("invalid value for {key}: {text}"))),
-        None => Ok(None),
-    };
-    let enable_ipv4 = request
-        .enable_ipv4
-        .or(truth(bridgeopts::ENABLE_V4)?)
-        .unwrap_or(true);
-    let enable_ipv6 = request
-        .enable_ipv6
-        .or(truth(bridgeopts::ENABLE_V6)?)
-        .unwrap_or(false);
+    let (enable_ipv4, enable_ipv6) =
+        bridgeopts::families(request.enable_ipv4, request.enable_ipv6, &mut options).map_err(invalid)?;
     if !matches!(ipam.driver.as_str(), "" | "default" | "null") {
         return Err(super::foreign::refusal(&ipam.driver));
     }
@@ -112,30 +108,42 @@ fn read(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record> {
             ipam.driver.clone()
         },
         ipam_options: ipam.options.clone().into_map(),
+        ipam_options_null: ipam.options.0.is_none(),
         subnets: subnets(&ipam.config)?,
         options,
         ..Record::default()
     };
     if !from.is_empty() {
-        let given = !record.options.is_empty()
-            || !record.subnets.is_empty()
+        if record.config_only {
+            return Err(forbidden(
+                "a configuration network cannot depend on another configuration network",
+            ));
+        }
+        let given = !record.subnets.is_empty()
             || !record.labels.is_empty()
-            || record.internal
+            || !record.ipam_options.is_empty()
+            || record.ipam_driver != "default"
+            || !record.enable_ipv4
             || record.enable_ipv6;
-        let source = table.find(&from).ok().filter(|r| r.config_only);
-        let source =
-            source.ok_or_else(|| not_found(format!("configuration network {from:?} does not exist")))?;
-        if given || record.config_only {
+        if given {
             return Err(forbidden(
                 "user specified configurations are not supported if the network depends on a configuration network",
             ));
         }
+        if !record.options.is_empty() {
+            return Err(forbidden(
+                "network driver options are not supported if the network depends on a configuration network",
+            ));
+        }
+        let source = table.find(&from).ok().filter(|r| r.config_only);
+        let source =
+            source.ok_or_else(|| not_found(format!("configuration network {from:?} does not exist")))?;
         record.options = source.options;
         record.labels = source.labels;
         record.subnets = source.subnets;
         record.ipam_driver = source.ipam_driver;
         record.ipam_options = source.ipam_options;
-        record.internal = source.internal;
+        record.internal |= source.internal;
         record.enable_ipv4 = source.enable_ipv4;
         record.enable_ipv6 = source.enable_ipv6;
     }
@@ -240,21 +248,43 @@ fn family(net: IpNet) -> &'static str {
     }
 }
 
-fn one_of_each(record: &Record) -> Result<()> {
-    for v6 in [false, true] {
-        let of_family = || record.subnets.iter().filter(|s| ipam::is_v6(s.net) == v6);
-        let pairs = of_family().flat_map(|one| of_family().map(move |other| (one, other)));
-        if pairs
-            .filter(|(one, other)| !std::ptr::eq(*one, *other))
-            .any(|(one, other)| ipam::overlaps(one.net, other.net))
+/// Checks what applies to the subnets of every driver.
+fn check_pools(record: &Record) -> Result<()> {
+    if record.ipam_driver == "null" {
+        if !record.subnets.is_empty() {
+            return Err(invalid(
+                "null ipam driver does not handle specific address pool requests",
+            ));
+        }
+        let family = if record.enable_ipv4 { 4 } else { 6 };
+        return Err(invalid(format!("ipv{family} pool is empty")));
+    }
+    for (at, subnet) in record.subnets.iter().enumerate() {
+        if record.subnets[..at]
+            .iter()
+            .any(|other| ipam::overlaps(subnet.net, other.net))
         {
             return Err(forbidden(OVERLAPS));
         }
-        if of_family().count() > 1 {
-            return Err(forbidden("bridge driver doesn't support multiple subnets"));
+        if let Some(gateway) = subnet
+            .gateway
+            .filter(|g| g.is_ipv4() && ipam::is_reserved(subnet.net, *g))
+        {
+            let why = ipam::Error::InUse;
+            return Err(invalid(format!("failed to allocate gateway ({gateway}): {why}")));
         }
     }
     Ok(())
+}
+
+fn check_bridge_subnets(record: &Record) -> Result<()> {
+    for v6 in [false, true] {
+        if record.subnets.iter().filter(|s| ipam::is_v6(s.net) == v6).count() > 1 {
+            return Err(forbidden("bridge driver doesn't support multiple subnets"));
+        }
+    }
+    let mut subnets = record.used_subnets();
+    subnets.try_for_each(|subnet| ipam::check_bridge_subnet(subnet.net).map_err(invalid))
 }
 
 /// Chooses what was left open and puts the network into the table, so that the next one sees it.
@@ -308,13 +338,10 @@ fn allocate_subnets(table: &NetworkTable, record: &mut Record) -> Result<()> {
         let mut used = inner.links.used_subnets(None).map_err(driver)?;
         used.extend(&theirs);
         let net = ipam::pick_subnet(&inner.pools, &used, v6).map_err(|e| system(e.to_string()))?;
-        let gateway = Pool::new(net, None, None)
-            .map_err(|e: ipam::Error| system(e.to_string()))?
-            .gateway();
         record.subnets.push(Subnet {
             net,
             range: None,
-            gateway,
+            gateway: None,
             aux: BTreeMap::new(),
             given: false,
         });

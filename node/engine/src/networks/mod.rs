@@ -1,6 +1,7 @@
 //! Networks of this node: the default bridge, `host` and `none`, and bridges that users make.
 
 mod addresses;
+mod announce;
 mod asked;
 mod attached;
 mod cleanup;
@@ -11,6 +12,7 @@ mod foreign;
 mod forward;
 mod held;
 mod host_firewall;
+mod ipv6;
 mod kernel;
 mod make;
 mod names;
@@ -29,11 +31,13 @@ mod watch;
 pub use asked::{check as check_endpoint, requested as requested_endpoint, shown_names as endpoint_names};
 pub use attached::{AttachRequest, Attached, Cluster, ClusterNetworks, Found, Grant, is_shown, shows};
 pub use endpoint::{Endpoint, port_map};
+pub use foreign::refusal as unknown_network_driver;
 pub use held::parse_mac;
+pub use ipv6::has_ipv6_loopback;
 pub(crate) use names::HOST_FILE;
-pub use names::{dns_overrides, split_link};
+pub use names::{dns_overrides, is_main_network, split_link};
 pub use open::{finish_recovery, open};
 pub use overlay::{GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL};
 pub use table::NetworkTable;
-pub use verbs::{Networks, PruneFilter};
+pub use verbs::{NameFilter, Networks, PruneFilter};
 pub use watch::tend;

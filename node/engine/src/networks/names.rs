@@ -4,7 +4,7 @@ use super::endpoint::Endpoint;
 use super::table::NetworkTable;
 use crate::containers::Record as Container;
 use parking_lot::{Mutex, RwLock};
-use shoal_node_core_host::dns::{self, Answer, View, Zone};
+use shoal_node_core_host::dns::{self, Answer, Link, View, Zone};
 use shoal_node_core_host::resolvconf::{self, Overrides, Server};
 use shoal_node_drivers_network::Names;
 use std::hash::{BuildHasher, RandomState};
@@ -61,7 +61,7 @@ impl Turns {
 #[derive(Default)]
 struct Zones {
     zones: Vec<SharedZone>,
-    links: Vec<(String, String)>,
+    links: Vec<Link>,
     forwards: bool,
 }
 
@@ -121,6 +121,22 @@ pub fn split_link(link: &str) -> (&str, &str) {
     )
 }
 
+/// Whether `HostConfig.NetworkMode` refers to this network.
+pub fn is_main_network(container: &Container, name: &str, id: &str) -> bool {
+    let mode = &container.host.network_mode;
+    mode == name || !container.networks.contains_key(mode) && id.starts_with(mode.as_str())
+}
+
+/// Name and alias of the links that were given for this network. Those of `HostConfig` belong to the main network.
+fn links_on<'c>(container: &'c Container, endpoint: &Endpoint) -> impl Iterator<Item = (&'c str, &'c str)> {
+    let (name, id) = (&endpoint.network, &endpoint.network_id);
+    let asked = container.networks.get(name).or(container.networks.get(id));
+    let main = is_main_network(container, name, id);
+    let own = asked.into_iter().flat_map(|asked| asked.links.iter());
+    own.chain(container.host.links.iter().filter(move |_| main))
+        .map(|link| split_link(link))
+}
+
 impl NetworkTable {
     /// The names on a network, for whoever has more to put in.
     pub fn zone(&self, network_id: &str) -> Option<SharedZone> {
@@ -130,24 +146,24 @@ impl NetworkTable {
 
     /// What this container sees from now on, and what others see of it. Called whenever its networks change.
     pub(super) fn name(&self, container: &Container, endpoints: &[Endpoint], seen: Option<&Seen>) {
-        let mut zones = Vec::new();
+        let (mut zones, mut links) = (Vec::new(), Vec::new());
         for endpoint in endpoints.iter().filter(|e| e.has_names()) {
             let Some(zone) = self.zone(&endpoint.network_id) else {
                 continue;
             };
             zone.write()
                 .put(&container.id, vec![endpoint.entry(&container.name)]);
+            links.extend(links_on(container, endpoint).map(|(name, alias)| Link {
+                zone: zones.len(),
+                alias: alias.to_owned(),
+                name: name.to_ascii_lowercase(),
+            }));
             zones.push(zone);
         }
         let Some(seen) = seen else { return };
-        let of_endpoints = container.networks.values().flat_map(|n| n.links.iter());
-        let links = of_endpoints.chain(container.host.links.iter());
         *seen.zones.write() = Zones {
             zones,
-            links: links
-                .map(|link| split_link(link))
-                .map(|(name, alias)| (alias.to_owned(), name.to_owned()))
-                .collect(),
+            links,
             // Servers of its own may be on an internal network; they are asked from inside of the container.
             forwards: endpoints.iter().any(|e| !e.internal) || !container.host.dns.is_empty(),
         };

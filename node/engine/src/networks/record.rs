@@ -33,11 +33,15 @@ pub struct Record {
     pub labels: BTreeMap<String, String>,
     pub ipam_driver: String,
     pub ipam_options: BTreeMap<String, String>,
+    /// The request had no `IPAM.Options`, so inspect shows `null` and not `{}`.
+    pub ipam_options_null: bool,
     pub subnets: Vec<Subnet>,
     /// The interface of the host that it hangs on: a bridge of its own, or the parent of its containers' interfaces.
     pub link: String,
     /// That bridge is the user's: it is never made here, and never removed.
     pub link_of_user: bool,
+    /// The parent is a VLAN interface that the daemon created. It is removed with the last network on it.
+    pub owns_vlan: bool,
 }
 
 impl Default for Record {
@@ -57,9 +61,11 @@ impl Default for Record {
             labels: BTreeMap::new(),
             ipam_driver: "default".into(),
             ipam_options: BTreeMap::new(),
+            ipam_options_null: false,
             subnets: Vec::new(),
             link: String::new(),
             link_of_user: false,
+            owns_vlan: false,
         }
     }
 }
@@ -126,8 +132,9 @@ impl Record {
                 }
                 let isolated =
                     self.driver == "bridge" && options.mode(ipam::is_v6(subnet.net)) == Mode::Isolated;
-                // On a part of the host's interface nobody is the gateway of a closed network either.
-                let closed = self.driver != "bridge" && self.internal && subnet.gateway.is_none();
+                // An internal network on which the host has no address needs no gateway either.
+                let unaddressed = self.driver != "bridge" || options.inhibit_v4 && !ipam::is_v6(subnet.net);
+                let closed = unaddressed && self.internal && subnet.gateway.is_none();
                 Ok(if isolated || closed {
                     pool.without_gateway()
                 } else {
@@ -172,9 +179,10 @@ impl Record {
     }
 
     pub fn show(&self, endpoints: &[(String, Endpoint)], registry: &Registry) -> Network {
-        // IPv4 first, in whatever order they were given.
-        let of_family = |v6: bool| self.subnets.iter().filter(move |s| ipam::is_v6(s.net) == v6);
-        let config = of_family(false).chain(of_family(true)).map(|subnet| IpamConfig {
+        // Docker's order: given subnets before chosen ones, and IPv4 first among each.
+        let mut subnets: Vec<&Subnet> = self.subnets.iter().collect();
+        subnets.sort_by_key(|s| (!s.given, ipam::is_v6(s.net)));
+        let config = subnets.into_iter().map(|subnet| IpamConfig {
             subnet: subnet.net.to_string(),
             ip_range: subnet.range.map(|r| r.to_string()).unwrap_or_default(),
             gateway: subnet.gateway.map(|g| g.to_string()).unwrap_or_default(),
@@ -218,7 +226,7 @@ impl Record {
             enable_ipv6: self.enable_ipv6,
             ipam: Ipam {
                 driver: self.ipam_driver.clone(),
-                options: if self.is_predefined() {
+                options: if self.is_predefined() || self.ipam_options_null && self.ipam_options.is_empty() {
                     Dict::nil()
                 } else {
                     self.ipam_options.clone().into()

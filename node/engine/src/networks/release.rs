@@ -25,7 +25,7 @@ impl NetworkTable {
             self.remove_from_firewall(std::slice::from_ref(&record.link));
             links.remove_soon(&record.link, Until::Begun).map_err(driver)
         } else {
-            sub::remove_parent(links, record)
+            sub::remove_parent(links, record).and_then(|()| sub::remove_vlan(self, record))
         };
         if let Err(error) = removed {
             tracing::warn!(link = %record.link, %error, "could not remove a network's interface");

@@ -3,12 +3,12 @@
 use super::endpoint::Sub;
 use super::record::Record;
 use super::table::{NetworkTable, driver};
-use crate::error::{Result, invalid, system};
+use crate::error::{Result, forbidden, invalid, system};
 use crate::ids;
-use shoal_node_core_host::netplan::LINK_NAME_BYTES_MAX;
 use shoal_node_drivers_network::{Links, SubKind, Until};
 
 const PARENT: &str = "parent";
+const PASSTHRU: u32 = 8;
 
 /// What its options say, or why they cannot be.
 pub(super) fn kind(record: &Record) -> Result<Sub> {
@@ -19,7 +19,7 @@ pub(super) fn kind(record: &Record) -> Result<Sub> {
                 "private" => 1,
                 "vepa" => 2,
                 "" | "bridge" => 4,
-                "passthru" => 8,
+                "passthru" => PASSTHRU,
                 other => {
                     return Err(invalid(format!(
                         "requested macvlan mode '{other}' is not valid, 'bridge' mode is the macvlan driver default"
@@ -53,23 +53,50 @@ pub(super) fn kind(record: &Record) -> Result<Sub> {
 }
 
 /// The interface that it hangs on: the one that was named, or one of its own that leads nowhere.
-pub(super) fn choose_parent(record: &mut Record) {
-    record.link = match record.options.get(PARENT) {
-        Some(parent) if !parent.is_empty() => parent.clone(),
+pub(super) fn choose_parent(table: &NetworkTable, record: &mut Record) -> Result<()> {
+    match record.options.get(PARENT) {
+        Some(parent) if !parent.is_empty() => {
+            record.link = parent.clone();
+            let missing = table.inner.links.get(parent).map_err(driver)?.is_none();
+            let inherited = siblings(table, record).iter().any(|other| other.owns_vlan);
+            record.owns_vlan = inherited || missing && parent.contains('.');
+        }
         _ => {
             record.internal = true;
-            format!("dm-{}", ids::short(&record.id))
+            record.link = format!("dm-{}", ids::short(&record.id));
         }
-    };
+    }
+    Ok(())
 }
 
-pub(super) fn check(record: &Record) -> Result<()> {
-    kind(record)?;
-    if record.link == "lo" {
+/// The other networks on the same parent.
+fn siblings(table: &NetworkTable, record: &Record) -> Vec<Record> {
+    let mut all = table.all();
+    all.retain(|other| is_sub(other) && other.link == record.link && other.id != record.id);
+    all
+}
+
+pub(super) fn check(table: &NetworkTable, record: &Record) -> Result<()> {
+    let (own, parent) = (kind(record)?, &record.link);
+    if parent == "lo" {
         return Err(invalid(format!(
             "loopback interface is not a valid {} parent link",
             record.driver
         )));
+    }
+    for other in siblings(table, record) {
+        let used = format!("network {} is already using parent interface {parent}", other.id);
+        return Err(forbidden(match (own, kind(&other)?) {
+            (Sub::Macvlan { mode: PASSTHRU }, Sub::Macvlan { .. }) => {
+                format!("cannot use mode passthru, macvlan {used}")
+            }
+            (Sub::Macvlan { .. }, Sub::Macvlan { mode: PASSTHRU }) => {
+                format!("macvlan {used} in mode passthru")
+            }
+            // The kernel keeps one ipvlan mode for each parent: a second one would change the other network's.
+            (Sub::Ipvlan { .. }, theirs @ Sub::Ipvlan { .. }) if own != theirs => used,
+            _ => continue,
+        }));
     }
     Ok(())
 }
@@ -104,15 +131,34 @@ pub(super) fn ensure_parent(links: &Links, record: &Record) -> Result<()> {
         ))
     };
     let (parent, vlan) = record.link.split_once('.').ok_or_else(bad)?;
-    let vlan: u16 = vlan
-        .parse()
-        .ok()
-        .filter(|v| (1..=4094).contains(v))
-        .ok_or_else(bad)?;
-    if record.link.len() > LINK_NAME_BYTES_MAX {
-        return Err(bad());
+    let vlan: u32 = vlan.parse().map_err(|_| {
+        invalid(format!(
+            "unable to parse a valid vlan id from: {vlan} (ex. eth0.10 for vlan 10)"
+        ))
+    })?;
+    let Ok(vlan @ 1..=4094) = u16::try_from(vlan) else {
+        return Err(invalid(format!(
+            "vlan id must be between 1-4094, received: {vlan}"
+        )));
+    };
+    if links.get(parent).map_err(driver)?.is_none() {
+        return Err(invalid(format!(
+            "-o parent interface was not found on the host: {parent}"
+        )));
     }
     links.ensure_vlan(&record.link, parent, vlan).map_err(driver)
+}
+
+/// Removes a VLAN interface that was created for networks, once the last of them is deleted.
+pub(super) fn remove_vlan(table: &NetworkTable, record: &Record) -> Result<()> {
+    if record.owns_vlan && siblings(table, record).is_empty() {
+        return table
+            .inner
+            .links
+            .remove_soon(&record.link, Until::Unlisted)
+            .map_err(driver);
+    }
+    Ok(())
 }
 
 /// Of what we made; the host's own interface stays.

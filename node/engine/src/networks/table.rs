@@ -44,6 +44,7 @@ pub(super) struct Inner {
     pub ports: Ports,
     pub prepared: PreparedNamespaces,
     pub resolvers: Resolvers,
+    pub runtime: tokio::runtime::Handle,
     pub overlay: overlay::State,
     pub dir: PathBuf,
     pub events: Events,
@@ -77,7 +78,7 @@ pub(super) struct Net {
     pub record: Record,
     /// [`Record::plan`], computed once.
     pub bridge: Option<netplan::Bridge>,
-    /// One for each family.
+    /// One for each subnet. A bridge has one of each family; macvlan and ipvlan networks can have more.
     pub pools: Vec<Pool>,
     pub zone: SharedZone,
 }
@@ -120,10 +121,10 @@ impl Deref for Nets {
 }
 
 impl Net {
-    pub fn pool(&mut self, v6: bool) -> Option<&mut Pool> {
+    pub fn pool_of(&mut self, address: IpAddr) -> Option<&mut Pool> {
         self.pools
             .iter_mut()
-            .find(|pool| shoal_node_core_host::ipam::is_v6(pool.subnet()) == v6)
+            .find(|pool| pool.subnet().contains(&address))
     }
 }
 
@@ -162,6 +163,7 @@ impl NetworkTable {
             choosing: Mutex::new(()),
             overlay: overlay::State::open(sid).map_err(driver)?,
             resolvers: Resolvers::start(tokio::runtime::Handle::current()).map_err(driver)?,
+            runtime: tokio::runtime::Handle::current(),
             state: Mutex::default(),
             converging: Mutex::new(()),
             cleaning,

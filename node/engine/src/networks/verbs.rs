@@ -54,6 +54,25 @@ impl PruneFilter {
     }
 }
 
+/// The `name` and `id` filters of `network ls`, which are regular expressions.
+pub struct NameFilter {
+    names: Patterns,
+    ids: Patterns,
+}
+
+impl NameFilter {
+    /// Takes its keys out of `filters`.
+    pub fn take(filters: &mut Filters) -> Self {
+        let (names, ids) = (Patterns::of(filters, "name"), Patterns::of(filters, "id"));
+        filters.0.retain(|key, _| key != "name" && key != "id");
+        NameFilter { names, ids }
+    }
+
+    pub fn selects(&self, name: &str, id: &str) -> bool {
+        self.names.find_in(name) && self.ids.find_in(id)
+    }
+}
+
 impl Networks {
     pub(crate) fn new(table: NetworkTable, registry: Registry) -> Self {
         Networks { table, registry }
@@ -128,7 +147,7 @@ impl Networks {
 
 #[async_trait]
 impl api::Networks for Networks {
-    async fn list(&self, filters: Filters) -> Result<Vec<Network>> {
+    async fn list(&self, mut filters: Filters) -> Result<Vec<Network>> {
         if let Some(key) = filters.unknown_key(&FILTERS) {
             return Err(invalid(format!("invalid filter '{key}'")));
         }
@@ -138,17 +157,18 @@ impl api::Networks for Networks {
         if let Some(kind) = filters.get("type").find(|t| !matches!(*t, "custom" | "builtin")) {
             return Err(invalid(format!("invalid filter: 'type'='{kind}'")));
         }
-        let (names, ids) = (Patterns::of(&filters, "name"), Patterns::of(&filters, "id"));
+        let named = NameFilter::take(&mut filters);
         let mut out: Vec<Network> = Vec::new();
         for record in self.table.all() {
-            let custom = filters
-                .get("type")
-                .all(|t| (t == "custom") != record.is_predefined());
+            let kind = if record.is_predefined() {
+                "builtin"
+            } else {
+                "custom"
+            };
             let label = |key: &str| record.labels.get(key).map(String::as_str);
             let used = || !self.table.on(&record.id).is_empty() || record.is_predefined();
-            if custom
-                && names.find_in(&record.name)
-                && ids.find_in(&record.id)
+            if filters.matches("type", kind)
+                && named.selects(&record.name, &record.id)
                 && filters.matches("driver", &record.driver)
                 && filters.matches("scope", "local")
                 && filters.matches_labels("label", label)
@@ -202,7 +222,7 @@ impl api::Networks for Networks {
                 return Err(super::foreign::refusal(other));
             }
         }
-        if request.ingress {
+        if request.ingress && !request.config_only {
             return Err(forbidden("Ingress network can only be global scope network"));
         }
         if self.table.all().iter().any(|r| r.name == name) {
@@ -246,6 +266,7 @@ impl api::Networks for Networks {
         let handle = match self.registry.get(&request.container) {
             // With force it may be that only an endpoint is left of it.
             Err(_) if request.force => {
+                self.table.find_any(id).await?;
                 return Err(crate::error::not_found(format!(
                     "endpoint {} not found",
                     request.container

@@ -10,10 +10,19 @@ use super::message::{KIND_A, KIND_AAAA, KIND_ANY, KIND_PTR, Query, RCODE_SERVER_
 pub struct View<'a> {
     /// Of its networks, in the order in which they are asked.
     pub zones: &'a [&'a Zone],
-    /// Names that only this container knows (`--link`): alias and what it stands for.
-    pub links: &'a [(String, String)],
+    pub links: &'a [Link],
     /// Whether it has a way to the outside at all.
     pub forwards: bool,
+}
+
+/// A name that only one container knows (`--link`), for another name on one of its networks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Link {
+    /// Index into [`View::zones`].
+    pub zone: usize,
+    pub alias: String,
+    /// In lower case.
+    pub name: String,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,15 +70,16 @@ pub fn answer(message: &[u8], view: &View<'_>, turn: usize, over_tcp: bool) -> A
 /// `None` when nobody is called so. A name that has no address of the kind that was asked for has none: asking outside
 /// would find another's.
 fn look_up(query: &Query<'_>, view: &View<'_>) -> Option<Vec<IpAddr>> {
-    let linked = view
-        .links
-        .iter()
-        .find(|(alias, _)| alias.eq_ignore_ascii_case(&query.name))
-        .map(|(_, name)| name.to_ascii_lowercase());
-    let name = linked.as_deref().unwrap_or(&query.name);
+    let links = view.links.iter();
+    let links = links.filter(|link| link.alias.eq_ignore_ascii_case(&query.name));
+    let linked = links.clone().map(|link| (link.zone, link.name.as_str()));
+    // On its own network an alias hides a container of the same name.
+    let unlinked = (0..view.zones.len()).filter(|zone| links.clone().all(|link| link.zone != *zone));
     let mut known = false;
-    for zone in view.zones {
-        let Some(all) = zone.find(name) else { continue };
+    for (zone, name) in linked.chain(unlinked.map(|zone| (zone, query.name.as_str()))) {
+        let Some(all) = view.zones.get(zone).and_then(|zone| zone.find(name)) else {
+            continue;
+        };
         known = true;
         let found: Vec<IpAddr> = all
             .into_iter()
@@ -136,9 +146,18 @@ mod tests {
 
     /// rcode and the last octets of the addresses.
     fn ask(zone: &Zone, name: &str, kind: u16, turn: usize) -> Option<(u8, Vec<u8>)> {
-        let links = [("db".to_owned(), "C1".to_owned())];
+        ask_all(&[zone], name, kind, turn)
+    }
+
+    /// The link belongs to the first zone.
+    fn ask_all(zones: &[&Zone], name: &str, kind: u16, turn: usize) -> Option<(u8, Vec<u8>)> {
+        let links = [Link {
+            zone: 0,
+            alias: "DB".into(),
+            name: "c1".into(),
+        }];
         let view = View {
-            zones: &[zone],
+            zones,
             links: &links,
             forwards: true,
         };
@@ -169,6 +188,19 @@ mod tests {
         assert_eq!(ask(&zone, "web", 15, 0), Some((0, vec![])));
         assert_eq!(ask(&zone, "web.wan", KIND_A, 0), None);
         assert_eq!(ask(&zone, "example.com", KIND_A, 0), None);
+    }
+
+    #[test]
+    fn a_link_resolves_on_its_own_network_only() {
+        let (mut own, mut other) = (Zone::new("own"), Zone::new("other"));
+        let ask = |own: &Zone, other: &Zone| ask_all(&[own, other], "db", KIND_A, 0).map(|found| found.1);
+        own.give("db", vec![ip("10.0.0.1")]);
+        other.give("c1", vec![ip("10.1.0.2")]);
+        assert_eq!(ask(&own, &other), None);
+        other.give("db", vec![ip("10.1.0.3")]);
+        assert_eq!(ask(&own, &other), Some(vec![3]));
+        own.give("c1", vec![ip("10.0.0.4")]);
+        assert_eq!(ask(&own, &other), Some(vec![4]));
     }
 
     #[test]

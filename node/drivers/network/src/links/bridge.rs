@@ -32,11 +32,7 @@ impl Links {
                 "interface {name} exists and is no bridge"
             )));
         }
-        shown.addresses = used::addresses(&mut socket)?
-            .into_iter()
-            .filter(|(index, _)| *index == shown.index)
-            .map(|(_, address)| address)
-            .collect();
+        shown.addresses = used::addresses_of(&mut socket, shown.index)?;
         let mut request = Request::new();
         if !shown.up || shown.mtu != bridge.mtu {
             request.begin(libc::RTM_NEWLINK, 0, &link_head(shown.index, UP, UP));
@@ -63,6 +59,7 @@ impl Links {
             })?;
         }
         drop(socket);
+        shown.addresses.retain(|a| !used::is_link_local(a.addr()));
         // No container is this host's router. A bridge of the user's own may have the router on it.
         if !leads_out(name) {
             sysctl(name, "ipv6", "accept_ra", "0")?;
@@ -87,14 +84,15 @@ impl Links {
 
 fn create(socket: &mut Socket, bridge: &Bridge) -> Result<()> {
     // Of the first address or subnet: the same one when it is made anew.
-    let mac = match bridge
-        .addresses
-        .first()
-        .or(bridge.rules.subnets.first().map(|s| &s.net))
-    {
+    let subnet = bridge.rules.subnets.first().map(|s| &s.net);
+    let mut mac = match bridge.addresses.first().or(subnet) {
         Some(net) => mac_of(net.addr()),
         None => mac_of(std::net::Ipv4Addr::LOCALHOST.into()),
     };
+    if bridge.addresses.is_empty() {
+        // In a /31 a container gets the subnet's first address, and the MAC address that goes with it.
+        mac[1] ^= 1;
+    }
     let mut request = Request::new();
     request.begin(libc::RTM_NEWLINK, CREATE, &link_head(0, UP, UP));
     // Without a MAC address of its own a bridge takes over one of its ports', and changes it as containers

@@ -43,34 +43,23 @@ impl Links {
             .map(drop)
     }
 
-    /// Makes the default routes of a running container these; a family without one has none.
-    pub fn set_default_routes(
-        netns: &Netns,
-        v4: Option<&DefaultRoute>,
-        v6: Option<&DefaultRoute>,
-    ) -> Result<()> {
+    /// Replaces a running container's default route of one family, or removes it.
+    pub fn set_default_route(netns: &Netns, v6: bool, route: Option<&DefaultRoute>) -> Result<()> {
         let mut socket = netns.socket().lock();
-        for (way, is_v6) in [(v4, false), (v6, true)] {
-            let mut request = Request::new();
-            // Removed first: a route that is replaced must be the same one in all else.
-            used::remove_default_route(&mut request, is_v6);
-            match socket.exchange(&mut request, |_| "remove the default route".into()) {
-                Err(e) if !e.is_not_found() && e.errno() != Some(libc::ESRCH) => return Err(e),
-                _ => {}
-            }
-            let Some(way) = way else { continue };
-            let index = link(&mut socket, &way.name)?
-                .as_ref()
-                .and_then(parse)
-                .map(|shown| shown.index)
-                .ok_or_else(|| super::missing(&way.name))?;
-            let mut request = Request::new();
-            used::add_default_route(&mut request, index, way.gateway);
-            socket.exchange(&mut request, |_| {
-                format!("add a default route over {} to {}", way.gateway, way.name)
-            })?;
+        let mut request = Request::new();
+        // Removed first: a route that is replaced must be the same one in all else.
+        used::remove_default_route(&mut request, v6);
+        match socket.exchange(&mut request, |_| "remove the default route".into()) {
+            Err(e) if !e.is_not_found() && e.errno() != Some(libc::ESRCH) => return Err(e),
+            _ => {}
         }
-        Ok(())
+        let Some(route) = route else { return Ok(()) };
+        let shown = link(&mut socket, &route.name)?.as_ref().and_then(parse);
+        let shown = shown.ok_or_else(|| super::missing(&route.name))?;
+        let mut request = Request::new();
+        used::add_default_route(&mut request, shown.index, route.gateway);
+        let what = |_| format!("add a default route over {} to {}", route.gateway, route.name);
+        socket.exchange(&mut request, what).map(drop)
     }
 
     /// Traffic of an interface that has no end on the host.

@@ -1,5 +1,6 @@
 //! Interfaces of the host: bridges, and the veths that lead from them into containers.
 
+mod announce;
 mod bridge;
 mod gone;
 mod inside;
@@ -149,18 +150,20 @@ impl Links {
 
     /// Takes addresses from an interface; those that it does not have are no error, nor is an interface that is not there.
     pub fn drop_addresses(&self, name: &str, addresses: &[IpNet]) -> Result<()> {
-        let Some(shown) = self.get(name)? else {
+        let mut socket = self.socket.lock();
+        let Some(shown) = link(&mut socket, name)?.as_ref().and_then(parse) else {
             return Ok(());
         };
+        let present = used::addresses_of(&mut socket, shown.index)?;
         let mut request = Request::new();
-        for address in addresses.iter().filter(|a| shown.addresses.contains(a)) {
+        for address in addresses.iter().filter(|a| present.contains(a)) {
             used::remove_address(&mut request, shown.index, *address);
         }
         if request.len() == 0 {
             return Ok(());
         }
         let what = |_| format!("take {addresses:?} from interface {name}");
-        self.socket.lock().exchange(&mut request, what).map(drop)
+        socket.exchange(&mut request, what).map(drop)
     }
 
     /// Traffic over a veth, seen from its container.

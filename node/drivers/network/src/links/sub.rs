@@ -90,14 +90,10 @@ impl Links {
             format!("make a {} interface on {}", sub.kind.name(), sub.parent)
         })?;
         drop(socket);
-        let done = name_inside(netns, &passing, &sub.inside.name)
-            .and_then(|index| set_up(netns, &sub.inside, index));
-        if done.is_err() {
-            for name in [&passing, &sub.inside.name] {
-                let _ = Self::detach_inside(netns, name);
-            }
-        }
-        done
+        // Only the new interface is removed after a failure: the container may have its own of the wanted name.
+        let undo = |name: &str| drop(Self::detach_inside(netns, name));
+        let index = name_inside(netns, &passing, &sub.inside.name).inspect_err(|_| undo(&passing))?;
+        set_up(netns, &sub.inside, index).inspect_err(|_| undo(&sub.inside.name))
     }
 
     /// Removes an interface inside of a namespace; one that is not there is no error.

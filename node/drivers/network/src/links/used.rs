@@ -14,6 +14,18 @@ const FLAG_NO_DAD: u8 = 0x02;
 
 /// Every address with the index of its interface, link-local ones of IPv6 left out: each interface has one.
 pub(super) fn addresses(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
+    let mut all = all_addresses(socket)?;
+    all.retain(|(_, net)| !is_link_local(net.addr()));
+    Ok(all)
+}
+
+/// The addresses of one interface, including link-local ones: a network's subnet can be `fe80::/64`.
+pub(super) fn addresses_of(socket: &mut Socket, index: u32) -> Result<Vec<IpNet>> {
+    let all = all_addresses(socket)?.into_iter();
+    Ok(all.filter(|(of, _)| *of == index).map(|(_, net)| net).collect())
+}
+
+fn all_addresses(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
     let build = |request: &mut Request| {
         request.begin(libc::RTM_GETADDR, 0, &[0; ADDRESS_HEAD_BYTES]);
     };
@@ -26,11 +38,7 @@ pub(super) fn addresses(socket: &mut Socket) -> Result<Vec<(u32, IpNet)>> {
         let length = *message.body.get(1)?;
         Some((message.u32(4)?, IpNet::new(address(octets)?, length).ok()?))
     };
-    Ok(messages
-        .iter()
-        .filter_map(parse)
-        .filter(|(_, net)| !is_link_local(net.addr()))
-        .collect())
+    Ok(messages.iter().filter_map(parse).collect())
 }
 
 /// Every route of the main table with the index of its interface.
@@ -161,6 +169,6 @@ fn address(octets: &[u8]) -> Option<IpAddr> {
     }
 }
 
-fn is_link_local(address: IpAddr) -> bool {
+pub(super) fn is_link_local(address: IpAddr) -> bool {
     matches!(address, IpAddr::V6(v6) if v6.segments()[0] & 0xffc0 == 0xfe80)
 }

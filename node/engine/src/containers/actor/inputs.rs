@@ -137,7 +137,7 @@ impl Actor {
             }
             Input::Rename { name, reply } => drop(reply.send(self.rename(name))),
             Input::Update { update, reply } => drop(reply.send(self.update(*update).await)),
-            Input::Unlink { alias, reply } => drop(reply.send(self.unlink(&alias))),
+            Input::Unlink { alias, reply } => drop(reply.send(self.unlink(&alias).await)),
             Input::Connect {
                 network,
                 asked,
@@ -230,7 +230,7 @@ impl Actor {
     }
 
     /// The process keeps its environment, and forgets the name.
-    fn unlink(&mut self, alias: &str) -> Result<()> {
+    async fn unlink(&mut self, alias: &str) -> Result<()> {
         let mut record = (*self.record).clone();
         let mut left = record.host.links.iter().cloned().collect::<Vec<_>>();
         left.retain(|link| crate::networks::split_link(link).1 != alias);
@@ -241,6 +241,9 @@ impl Actor {
         self.keep(record.into())?;
         self.publish();
         if self.run.state.phase.is_live() {
+            // Without inter-container communication, a rule kept the other container's ports open for this one.
+            let networks = self.services.networks().clone();
+            crate::launch::blocking(move || networks.converge(false)).await?;
             crate::launch::unlinked(&self.dir, alias)?;
         }
         Ok(())
@@ -252,6 +255,14 @@ impl Actor {
             let text = format!("Cannot update container {}: {}", self.record.id, e.message);
             Error::new(e.class, text)
         };
+        if matches!(
+            self.run.state.phase,
+            lifecycle::Phase::Removing | lifecycle::Phase::Dead
+        ) {
+            return Err(cannot(conflict(
+                "container is marked for removal and cannot be \"update\"",
+            )));
+        }
         super::super::update::merge(&mut record, update).map_err(cannot)?;
         if self.run.state.phase.is_live() {
             self.services.groups.limit(&record).map_err(cannot)?;

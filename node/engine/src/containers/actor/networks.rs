@@ -3,7 +3,9 @@
 use super::Actor;
 use crate::error::{Error, Result, conflict, forbidden, invalid, io};
 use crate::launch::{blocking, networks_changed};
-use crate::networks::check_endpoint;
+use crate::networks::{check_endpoint, is_main_network};
+use shoal_api_backend::Class;
+use shoal_api_types::Slice;
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::lifecycle::Phase;
 use std::sync::Arc;
@@ -12,6 +14,7 @@ impl Actor {
     pub(super) async fn connect(&mut self, network: &str, asked: EndpointSettings) -> Result<()> {
         self.may_change()?;
         let found = self.services.networks().find_any(network).await?;
+        check_endpoint(&asked, &found)?;
         let mode = self.record.host.network_mode.as_str();
         if mode == "host" || mode.starts_with("container:") {
             return Err(invalid(
@@ -26,14 +29,20 @@ impl Actor {
         if found.config_only {
             return Err(forbidden("cannot create endpoint on configuration-only network"));
         }
-        if mode == "none" || found.driver == "null" {
+        let mut others = self.record.networks.keys().filter(|name| **name != found.name);
+        if others.any(|name| name == "none" || found.driver == "null") {
             return Err(invalid(
                 "container cannot be connected to multiple networks with one of the networks in private (none) mode",
             ));
         }
-        check_endpoint(&asked, &found)?;
         let live = self.run.state.phase.is_live();
         let known = self.record.networks.contains_key(&found.name);
+        if known && live && found.driver == "overlay" {
+            return Err(conflict(format!(
+                "{} is already attached to network {}",
+                self.record.name, found.name
+            )));
+        }
         if known && live {
             return Err(forbidden(format!(
                 "endpoint with name {} already exists in network {}",
@@ -93,10 +102,10 @@ impl Actor {
 
     pub(super) async fn disconnect(&mut self, network: &str, force: bool) -> Result<()> {
         self.may_change()?;
-        // With force also from a network that is no more.
+        // A stopped container can leave a network that was deleted; a running one needs force.
         let found = match self.services.networks().find_any(network).await {
             Ok(found) => Some(found),
-            Err(_) if force => None,
+            Err(e) if force || e.class == Class::NotFound && !self.run.state.phase.is_live() => None,
             Err(e) => return Err(e),
         };
         let name = found.as_ref().map_or(network, |f| f.name.as_str());
@@ -119,11 +128,15 @@ impl Actor {
             )));
         };
         if found.as_ref().is_some_and(|f| f.driver == "host") {
-            return Err(forbidden(
-                "container cannot be disconnected from host network or connected to host network",
+            return Err(invalid(
+                "cannot disconnect container from host network - container was created in host network mode",
             ));
         }
         let mut record = (*self.record).clone();
+        // They were given for this network. Those of the default bridge are shown by inspect, and stay.
+        if key != "bridge" && is_main_network(&record, name, id) {
+            record.host.links = Slice::nil();
+        }
         record.networks.remove(&key);
         let record = Arc::new(record);
         let before = self.run.endpoints.clone();

@@ -173,6 +173,18 @@ fn what_cannot_be_joined_says_why() {
             "cannot connect container to host network - container must be created in host network mode",
         ),
         (
+            vec!["network", "disconnect", "host", &host],
+            "cannot disconnect container from host network",
+        ),
+        (
+            vec!["network", "connect", "--link-local-ip", "10.9.9.9", &fixed, &c],
+            "invalid link local IP address: 10.9.9.9",
+        ),
+        (
+            vec!["create", "--network", "container", IMAGE, "true"],
+            "invalid container format container:<name|id>",
+        ),
+        (
             vec!["network", "connect", "none", &c],
             "container cannot be connected to multiple networks with one of the networks in private (none) mode",
         ),

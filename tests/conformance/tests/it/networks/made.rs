@@ -38,6 +38,26 @@ fn networks_that_cannot_be_made_say_why() {
             vec!["--subnet", "10.213.10.0/24", "--subnet", "10.213.11.0/24"],
             "bridge driver doesn't support multiple subnets",
         ),
+        (
+            vec!["-o", "com.docker.network.advertise_addr_ms=99"],
+            "com.docker.network.advertise_addr_ms must be in the range 100 to 2000",
+        ),
+        (
+            vec!["--ipv6", "--subnet", "fe80::/80"],
+            "clashes with the Link-Local prefix",
+        ),
+        (
+            vec!["--subnet", "10.213.9.0/24", "--gateway", "10.213.9.255"],
+            "failed to allocate gateway",
+        ),
+        (
+            vec!["--config-only", "--attachable"],
+            "can only contain network specific fields",
+        ),
+        (
+            vec!["-d", "macvlan", "-o", "parent=docker0.4095"],
+            "vlan id must be between 1-4094",
+        ),
         (vec!["--ipv4=false"], "IPv4 or IPv6 must be enabled"),
         (
             vec!["--config-from", "no-such"],
@@ -81,7 +101,7 @@ fn configuration_only_networks_lend_their_settings() {
         "a=b",
         &source,
     ]);
-    let user = lab.network("confuser", &["--config-from", &source]);
+    let user = lab.network("confuser", &["--config-from", &source, "--internal"]);
     lab.networks.push(source.clone());
     let shown = e.ok(&[
         "network",

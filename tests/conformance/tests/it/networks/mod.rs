@@ -2,6 +2,7 @@
 //! own.
 
 mod beside_docker;
+mod changes;
 mod firewall;
 mod interrupted;
 mod joins;

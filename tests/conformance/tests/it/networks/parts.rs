@@ -63,3 +63,28 @@ fn containers_on_a_part_of_the_hosts_interface() {
     let address = lab.look_up(&d, &c);
     lab.exec(&d, &format!("ping -c 1 -W 5 {}", address[0]));
 }
+
+#[test]
+fn macvlan_networks_use_every_subnet_and_the_parents_mtu() {
+    let e = Engine::start();
+    let mut lab = Lab::new(&e);
+    let parent = format!("mv{}", std::process::id());
+    let name = format!("com.docker.network.bridge.name={parent}");
+    lab.network(
+        "mvparent",
+        &["-o", &name, "-o", "com.docker.network.driver.mtu=1400"],
+    );
+    let on_parent = ["-d", "macvlan", "-o", &format!("parent={parent}")];
+    let subnets = ["--subnet", "10.213.22.0/30", "--subnet", "10.213.23.0/30"];
+    let net = lab.network("mvtwo", &[&on_parent[..], &subnets].concat());
+    let mut addresses = ["mve", "mvf"].map(|name| {
+        let container = lab.run(name, &["--network", &net]);
+        assert_eq!(lab.exec(&container, "cat /sys/class/net/eth0/mtu"), "1400");
+        on(&lab.inspect(&container), &net)["IPAddress"].to_string()
+    });
+    addresses.sort();
+    assert_eq!(addresses, ["\"10.213.22.2\"", "\"10.213.23.2\""]);
+    let passthru = ["-o", "macvlan_mode=passthru", &e.name("mvpass")];
+    let (code, _, err) = e.code(&[&["network", "create"][..], &on_parent, &passthru].concat());
+    assert!(code != 0 && err.contains("cannot use mode passthru"), "{err}");
+}
