@@ -8,7 +8,9 @@ use shoal_api_backend::{Class, Error, Forwarding, Networks, Result, Route, Swarm
 use shoal_api_http::escaped;
 use shoal_api_types::network::*;
 use shoal_api_types::{Filters, Slice};
-use shoal_node_engine::{OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL};
+use shoal_node_engine::{
+    NameFilter, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL, unknown_network_driver,
+};
 use shoal_node_manager::Swarm;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,7 +113,8 @@ fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
 
 #[async_trait]
 impl Networks for AllNetworks {
-    async fn list(&self, filters: Filters) -> Result<Vec<Network>> {
+    async fn list(&self, mut filters: Filters) -> Result<Vec<Network>> {
+        let named = NameFilter::take(&mut filters);
         let mut all = self.engine.list(filters.clone()).await?;
         if self.is_member().await {
             // Whatever keeps the cluster from answering, the host's own networks are there.
@@ -129,6 +132,7 @@ impl Networks for AllNetworks {
                 all.sort_by(|a, b| a.name.cmp(&b.name));
             }
         }
+        all.retain(|network| named.selects(&network.name, &network.id));
         Ok(all)
     }
 
@@ -165,14 +169,27 @@ impl Networks for AllNetworks {
     }
 
     async fn create(&self, mut request: NetworkCreateRequest) -> Result<NetworkCreateResponse> {
-        let of_cluster = request.driver == OVERLAY || request.scope == SWARM || request.ingress;
+        let of_cluster =
+            !request.config_only && (request.driver == OVERLAY || request.scope == SWARM || request.ingress);
         let name = request.name.trim().to_owned();
         // Another driver than the overlay's cannot be the cluster's; the engine says of an ingress network why.
-        if !of_cluster || (request.ingress && !matches!(request.driver.as_str(), "" | OVERLAY)) {
+        let is_overlay = request.driver == OVERLAY
+            || request.driver.is_empty() && request.ingress && self.is_member().await;
+        if !of_cluster || (request.ingress && !is_overlay) {
             if self.has_cluster(&name).await {
                 return Err(taken(&name));
             }
             return self.engine.create(request).await;
+        }
+        if request.driver == OVERLAY && request.scope == "local" {
+            return Err(Error::forbidden(
+                "cannot downgrade network scope for overlay networks",
+            ));
+        }
+        if let Some(ipam) = &request.ipam
+            && !matches!(ipam.driver.as_str(), "" | "default")
+        {
+            return Err(unknown_network_driver(&ipam.driver));
         }
         if request.driver != OVERLAY && !self.is_member().await {
             return Err(Error::forbidden(

@@ -4,6 +4,8 @@ use shoal_api_backend::{Error, Result};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 
 pub const PORT: u16 = 2377;
+const BAD_ADVERTISE: &str =
+    "advertise address must be a non-zero IP address or network interface (with optional port number)";
 
 /// `interface:port`, `ip:port`, either alone, or nothing at all, as `--listen-addr` takes it.
 pub fn listen(given: &str) -> Result<SocketAddr> {
@@ -12,7 +14,10 @@ pub fn listen(given: &str) -> Result<SocketAddr> {
         return Ok(SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), port));
     }
     Ok(SocketAddr::new(
-        resolve(&host, "could not find any network interface to listen on")?,
+        resolve(
+            &host,
+            "listen address must be an IP address or network interface (with optional port number)",
+        )?,
         port,
     ))
 }
@@ -27,11 +32,9 @@ pub fn advertise(
 ) -> Result<SocketAddr> {
     if !given.is_empty() {
         let (host, port) = split_with(given, listen.port(), "advertise address")?;
-        let ip = resolve(&host, "could not find any network interface to advertise")?;
+        let ip = resolve(&host, BAD_ADVERTISE)?;
         if ip.is_unspecified() {
-            return Err(Error::invalid(
-                "advertise address must be a non-zero IP address or network interface (with optional port number)",
-            ));
+            return Err(Error::invalid(BAD_ADVERTISE));
         }
         return Ok(SocketAddr::new(ip, port));
     }
@@ -113,6 +116,7 @@ pub fn remote(given: &str) -> Result<String> {
 }
 
 fn split(given: &str, what: &str) -> Result<(String, u16)> {
+    let given = given.strip_prefix("tcp://").unwrap_or(given);
     split_with(given, PORT, what)
 }
 
@@ -157,8 +161,8 @@ fn system() -> Result<IpAddr> {
         [(first_name, first), rest @ ..] => match rest.iter().find(|(_, ip)| ip.is_ipv4() == first.is_ipv4())
         {
             None => Ok(*first),
-            Some((name, _)) if name == first_name => Err(Error::invalid(format!(
-                "could not choose an IP address to advertise since this system has multiple addresses on interface {name}"
+            Some((name, second)) if name == first_name => Err(Error::invalid(format!(
+                "could not choose an IP address to advertise since this system has multiple addresses on interface {name} ({first} and {second})"
             ))),
             Some((name, second)) => Err(Error::invalid(format!(
                 "could not choose an IP address to advertise since this system has multiple addresses on different interfaces ({first} on {first_name} and {second} on {name})"
@@ -302,6 +306,7 @@ mod tests {
         assert_eq!(listen("").unwrap().to_string(), "0.0.0.0:2377");
         assert_eq!(listen("127.0.0.1").unwrap().to_string(), "127.0.0.1:2377");
         assert_eq!(listen("127.0.0.1:99").unwrap().to_string(), "127.0.0.1:99");
+        assert_eq!(remote("tcp://127.0.0.1:99").unwrap(), "127.0.0.1:99");
         assert_eq!(listen("lo:99").unwrap().to_string(), "127.0.0.1:99");
         assert_eq!(listen("[::1]:99").unwrap().to_string(), "[::1]:99");
         for bad in ["lo:0", "lo:x", "nothere0:1", "1.2.3.4:99999"] {

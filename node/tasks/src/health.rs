@@ -11,6 +11,9 @@ use std::time::Duration;
 /// How long a stream of events may be silent before the state is looked at again.
 const SECOND_LOOK: Duration = Duration::from_secs(5);
 
+/// Docker's text in the `Status.Err` of a task.
+pub const UNHEALTHY: &str = "dockerexec: unhealthy container";
+
 type Stream = BoxStream<Result<EventMessage>>;
 
 /// It has a health check, its service's own or its image's.
@@ -47,7 +50,7 @@ pub async fn await_healthy(
             .state;
         match state.health.as_ref().map(|h| h.status.as_str()) {
             Some("healthy") | None | Some("none") => return Ok(()),
-            Some("unhealthy") => return Err(TaskError::Fatal("unhealthy container".into())),
+            Some("unhealthy") => return Err(TaskError::Fatal(UNHEALTHY.into())),
             _ => {}
         }
         if !state.running {

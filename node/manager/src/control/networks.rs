@@ -114,6 +114,10 @@ impl ClusterNetworks for Control {
                 Err(error) => return Err(impossible(error)),
             };
             attempts += 1;
+            let warning = match network.subnets.iter().filter(|s| !s.subnet.contains(':')).count() {
+                0 | 1 => "",
+                _ => "containers can use only the first IPv4 subnet of an overlay network",
+            };
             match self
                 .manager
                 .ledger
@@ -123,7 +127,7 @@ impl ClusterNetworks for Control {
                 Ok(_) => {
                     return Ok(NetworkCreateResponse {
                         id: id.to_string(),
-                        warning: String::new(),
+                        warning: warning.into(),
                     });
                 }
                 Err(WriteError::Refused(Refusal::Stale { .. })) => {}
@@ -145,11 +149,11 @@ impl ClusterNetworks for Control {
             let state = self.manager.ledger.current().await?;
             let network = find_network(&state, id)?;
             if let Some(holder) = allocator::holder(&state, &network) {
-                return Err(error::rpc(
-                    Class::InvalidParameter,
-                    "FailedPrecondition",
-                    format!("network {} is in use by {holder}", network.id),
-                ));
+                let why = match network.spec.ingress {
+                    true => format!("ingress network cannot be removed because {holder} depends on it"),
+                    false => format!("network {} is in use by {holder}", network.id),
+                };
+                return Err(error::rpc(Class::InvalidParameter, "FailedPrecondition", why));
             }
             let touched = network.meta.touched;
             // Tasks that are stopping may have something to say on it until they have ended.
@@ -225,7 +229,7 @@ fn wanted(network: &Network, filters: &Filters) -> bool {
         && (!filters.contains("name") || filters.get("name").any(|n| name.contains(n)))
         && filters.matches("driver", &spec.driver)
         && filters.matches("scope", "swarm")
-        && filters.get("type").all(|kind| kind == "custom")
+        && filters.matches("type", "custom")
         && filters.matches_labels("label", label(&spec.annotations.labels))
 }
 

@@ -288,20 +288,25 @@ fn ingress(new: &Proposal) -> std::result::Result<Network, networks::Error> {
 fn pool(request: &InitRequest) -> Result<(Vec<String>, u32)> {
     let within = shoal_api_types::limits::SUBNETS.check(request.default_addr_pool.len());
     within.map_err(|e| Error::invalid(e.to_string()))?;
-    let mut pool = Vec::new();
-    for text in request.default_addr_pool.iter() {
-        let net: ipnet::Ipv4Net = text
-            .parse()
-            .map_err(|_| Error::invalid(format!("invalid CIDR address: {text}")))?;
-        pool.push(net.to_string());
-    }
     let size = if request.subnet_size == 0 {
         SUBNET_SIZE
     } else {
         request.subnet_size
     };
     if size > 29 {
-        return Err(Error::invalid("subnet size is out of range"));
+        return Err(Error::invalid(format!("subnet size is out of range: {size}")));
+    }
+    let mut pool = Vec::new();
+    for text in request.default_addr_pool.iter() {
+        let net: ipnet::Ipv4Net = text
+            .parse()
+            .map_err(|_| Error::invalid(format!("invalid base pool {text}: invalid CIDR address: {text}")))?;
+        if size < u32::from(net.prefix_len()) {
+            return Err(Error::invalid(format!(
+                "invalid CIDR: {text:?}. Subnet size is too small for pool: {size}"
+            )));
+        }
+        pool.push(net.to_string());
     }
     if pool.is_empty() {
         pool.push(ADDRESS_POOL.to_owned());

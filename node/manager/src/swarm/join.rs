@@ -42,6 +42,9 @@ impl Swarm {
         if remotes.is_empty() {
             return Err(Error::invalid("at least 1 RemoteAddr is required to join"));
         }
+        if request.join_token.is_empty() {
+            return Err(error::argument(error::BAD_TOKEN));
+        }
         let token = Token::parse(&request.join_token).map_err(|e| Error::invalid(e.to_string()))?;
         let listen = address::listen(&request.listen_addr)?;
         let advertise = address::advertise(

@@ -77,6 +77,16 @@ fn refusals_speak_dockers_words() {
     assert!(err.contains("remote CA does not match fingerprint"), "{err}");
     let err = two.docker_err(&["swarm", "join", "--token", "SWMTKN-1-nonsense", &remote]);
     assert!(err.contains("invalid join token"), "{err}");
+    let err = two.docker_err(&["swarm", "join", &remote]);
+    assert!(err.contains("join token is necessary"), "{err}");
+    let pool = [
+        "--default-addr-pool",
+        "10.20.0.0/26",
+        "--advertise-addr",
+        &two.address,
+    ];
+    let err = two.docker_err(&[&["swarm", "init"][..], &pool].concat());
+    assert!(err.contains("Subnet size is too small for pool: 24"), "{err}");
     let token = one.docker_ok(&["swarm", "join-token", "-q", "worker"]);
     let err = two.docker_err(&["swarm", "join", "--token", &token, "10.84.0.99:2377"]);
     assert!(!err.is_empty());

@@ -246,3 +246,70 @@ fn a_daemon_that_starts_again_disturbs_no_connection() {
         "the veths are the same"
     );
 }
+
+#[test]
+fn overlay_options_are_applied_or_refused() {
+    let cluster = Cluster::form(1, 0);
+    let host = &cluster.hosts[0];
+    let ok = |line: &str| {
+        host.docker_ok(&line.split(' ').collect::<Vec<_>>())
+            .trim()
+            .to_owned()
+    };
+    let refused = |line: &str, why: &str| {
+        let err = host.docker_err(&line.split(' ').collect::<Vec<_>>());
+        assert!(err.contains(why), "{line}: {err}");
+    };
+    for (options, why) in [
+        (
+            "--ipv4=false --ipv6",
+            "IPv4 cannot be disabled in a Swarm scoped network",
+        ),
+        (
+            "-o com.docker.network.enable_ipv4=false",
+            "IPv4 cannot be disabled",
+        ),
+        (
+            "-o com.docker.network.advertise_addr_nmsgs=4",
+            "must be in the range 0 to 3",
+        ),
+        ("--ipam-driver no-such", "plugin \"no-such\" not found"),
+        ("--scope local", "cannot downgrade network scope"),
+    ] {
+        refused(&format!("network create -d overlay {options} bad"), why);
+    }
+    let ipam = "--ipam-opt a=b --subnet 10.9.3.0/24 --aux-address printer=10.9.3.7";
+    ok(&format!(
+        "network create -d overlay --attachable {ipam} -o com.docker.network.enable_ipv6=true mesh"
+    ));
+    let shown: serde_json::Value = serde_json::from_str(&ok("network inspect mesh")).expect("JSON");
+    let options = serde_json::json!({"a": "b", "com.docker.network.ipam.serial": "true"});
+    assert_eq!(shown[0]["IPAM"]["Options"], options);
+    assert_eq!(
+        shown[0]["IPAM"]["Config"][0]["AuxiliaryAddresses"]["printer"],
+        "10.9.3.7"
+    );
+    assert_eq!(shown[0]["EnableIPv6"], true);
+    ok("network create -d overlay --config-only mesh-config");
+    assert_eq!(ok("network inspect -f {{.ConfigOnly}} mesh-config"), "true");
+    assert_eq!(
+        ok("network ls --format {{.Name}} -f name=^mesh$ -f type=custom -f type=builtin"),
+        "mesh"
+    );
+
+    ok(&format!("run -d --name c --network mesh {IMAGE} sleep 1000"));
+    refused("network connect mesh c", "c is already attached to network mesh");
+    let check = "--health-cmd false --health-interval 100ms --health-retries 1 --stop-grace-period 1ms";
+    ok(&format!(
+        "service create -d --no-resolve-image --name sick -p 80 --restart-condition none {check} {IMAGE} sleep 1000"
+    ));
+    let rm = host.api("DELETE", "/networks/ingress", None).message();
+    assert!(
+        rm.contains("ingress network cannot be removed because service"),
+        "{rm}"
+    );
+    eventually("the task has failed as unhealthy", LIMIT, || {
+        let error = ok("service ps --no-trunc --format {{.Error}} sick");
+        error.contains("dockerexec: unhealthy container").then_some(())
+    });
+}

@@ -150,7 +150,8 @@ fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &N
         let six = std::iter::once(&subnet.gateway).chain(&subnet.reserved);
         let six = six.filter_map(|text| text.parse::<Ipv6Addr>().ok());
         used.extend(six.map(|address| Ipv4Addr::from((u128::from(address) & 0xffff_ffff) as u32)));
-        let Ok(net) = subnet.subnet.parse::<Ipv4Net>() else {
+        // Nodes set up only the first IPv4 subnet: a task with an address of another could not start.
+        let (Ok(net), true) = (subnet.subnet.parse::<Ipv4Net>(), ranges.is_empty()) else {
             continue;
         };
         let range = subnet.ip_range.parse().unwrap_or(net);

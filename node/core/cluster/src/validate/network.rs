@@ -2,6 +2,7 @@
 
 use super::{Invalid, invalid, object_name};
 use shoal_node_core_host::bridgeopts::BridgeOptions;
+use shoal_node_core_host::netplan::announce::Schedule;
 use shoal_raft_objects::NetworkSpec;
 use shoal_raft_objects::network::OVERLAY;
 
@@ -11,14 +12,20 @@ const OF_NODES: [&str; 3] = ["bridge", "macvlan", "ipvlan"];
 /// Everything that can be said of a spec alone.
 pub fn network(spec: &NetworkSpec) -> Result<(), Invalid> {
     object_name(&spec.annotations.name)?;
+    if let Err(error) = Schedule::parse(&spec.driver_options) {
+        return invalid(error);
+    }
     if spec.driver != OVERLAY {
         return of_nodes(spec);
     }
     if !spec.config_from.is_empty() {
         return invalid("an overlay network does not depend on a configuration network");
     }
-    if spec.ingress && (spec.internal || spec.attachable) {
-        return invalid("an ingress network can be neither internal nor attachable");
+    if spec.ingress && spec.attachable {
+        return invalid("ingress network cannot be attachable");
+    }
+    if spec.ingress && spec.internal {
+        return invalid("ingress network cannot be internal");
     }
     for (option, value) in &spec.driver_options {
         match option.as_str() {

@@ -1,16 +1,19 @@
 //! `/networks`, as far as they are the cluster's.
 
 use super::{annotations, annotations_from, meta, timestamp};
+use serde::Deserialize;
 use serde_json::json;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::network::{ConfigReference, Ipam, IpamConfig, Network as Shown, NetworkCreateRequest};
 use shoal_api_types::{Dict, Slice, swarm as api};
 use shoal_node_core_cluster::allocator::SubnetRequest;
+use shoal_node_core_host::bridgeopts;
 use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::{Network, NetworkSpec};
 use std::collections::BTreeMap;
 
 const VXLAN_IDS: &str = "com.docker.network.driver.overlay.vxlanid_list";
+const SERIAL: &str = "com.docker.network.ipam.serial";
 
 /// What a user asks for: the spec, and the requested for its subnets.
 pub fn spec_from(request: &NetworkCreateRequest) -> Result<(NetworkSpec, Vec<SubnetRequest>)> {
@@ -18,6 +21,14 @@ pub fn spec_from(request: &NetworkCreateRequest) -> Result<(NetworkSpec, Vec<Sub
         "" => OVERLAY,
         other => other,
     };
+    let mut driver_options = request.options.clone().into_map();
+    let (ipv4, ipv6) = bridgeopts::families(request.enable_ipv4, request.enable_ipv6, &mut driver_options)
+        .map_err(Error::invalid)?;
+    if !ipv4 {
+        return Err(Error::invalid(
+            "IPv4 cannot be disabled in a Swarm scoped network",
+        ));
+    }
     let requested = request
         .ipam
         .iter()
@@ -45,11 +56,11 @@ pub fn spec_from(request: &NetworkCreateRequest) -> Result<(NetworkSpec, Vec<Sub
             labels: request.labels.clone(),
         }),
         driver: driver.to_owned(),
-        driver_options: request.options.clone().into_map(),
+        driver_options,
         internal: request.internal,
         attachable: request.attachable,
         ingress: request.ingress,
-        ipv6: request.enable_ipv6.unwrap_or(false),
+        ipv6,
         ipam,
         config_from: request
             .config_from
@@ -72,7 +83,7 @@ pub fn network(network: &Network) -> Shown {
         enable_ipv6: spec.ipv6,
         ipam: Ipam {
             driver: "default".into(),
-            options: Dict::nil(),
+            options: ipam_options(spec),
             config: subnets(network),
         },
         internal: spec.internal,
@@ -91,16 +102,43 @@ pub fn network(network: &Network) -> Shown {
     }
 }
 
-fn subnets(network: &Network) -> Slice<IpamConfig> {
-    // Each node allocates from these for itself.
-    if let Some(ipam) = network.spec.node_settings().and_then(|settings| settings.ipam) {
-        return serde_json::from_value::<Ipam>(ipam).unwrap_or_default().config;
+fn requested_ipam(spec: &NetworkSpec) -> Ipam {
+    let ipam = spec.ipam.as_ref().and_then(|ipam| Ipam::deserialize(ipam).ok());
+    ipam.unwrap_or_default()
+}
+
+/// Docker adds its allocator's default to the options of an overlay network that has any.
+fn ipam_options(spec: &NetworkSpec) -> Dict<String> {
+    let mut options = requested_ipam(spec).options.into_map();
+    if options.is_empty() {
+        return Dict::nil();
     }
+    if spec.is_overlay() {
+        options.entry(SERIAL.into()).or_insert_with(|| "true".into());
+    }
+    options.into()
+}
+
+fn subnets(network: &Network) -> Slice<IpamConfig> {
+    let requested = requested_ipam(&network.spec).config;
+    // Each node allocates from these for itself.
+    if !network.spec.is_overlay() && !requested.is_empty() {
+        return requested;
+    }
+    let reserved = |subnet: &str| {
+        let parse = |text: &str| text.parse::<ipnet::IpNet>().ok();
+        let config = requested
+            .iter()
+            .find(|config| parse(&config.subnet) == parse(subnet));
+        config
+            .map(|config| config.auxiliary_addresses.clone())
+            .unwrap_or_default()
+    };
     let subnets = network.subnets.iter().map(|subnet| IpamConfig {
         subnet: subnet.subnet.clone(),
         ip_range: subnet.ip_range.clone(),
         gateway: subnet.gateway.clone(),
-        ..IpamConfig::default()
+        auxiliary_addresses: reserved(&subnet.subnet),
     });
     Slice(Some(subnets.collect()))
 }
