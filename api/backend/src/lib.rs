@@ -17,6 +17,7 @@ mod remote;
 mod stream;
 mod swarm;
 mod system;
+mod user_agent;
 mod volumes;
 
 pub use authorization::{Authorizer, Call, CallAnswer};
@@ -33,6 +34,7 @@ pub use remote::*;
 pub use stream::{Attached, BoxStream, Duplex};
 pub use swarm::*;
 pub use system::*;
+pub use user_agent::{user_agent, with_user_agent};
 pub use volumes::*;
 
 pub use bytes::Bytes;

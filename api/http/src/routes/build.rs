@@ -9,6 +9,7 @@ use crate::reply::{self, Answer, Failure};
 use crate::router::Version;
 use axum::body::Body;
 use axum::extract::State;
+use axum::middleware::from_fn;
 use axum::routing::post;
 use http::HeaderMap;
 use serde::de::DeserializeOwned;
@@ -16,7 +17,7 @@ use shoal_api_backend::{ApiVersion, BuildImage, BuildOutput, Error, PruneBuildCa
 
 pub(super) fn routes() -> Routes {
     Routes::new()
-        .route("/build", post(build))
+        .route("/build", post(build).layer(from_fn(super::on_behalf_of_client)))
         .route("/build/cancel", post(cancel))
         .route("/build/prune", post(prune))
 }
@@ -147,7 +148,7 @@ async fn cancel(State(api): Api, params: Params) -> Answer {
 
 async fn prune(State(api): Api, params: Params) -> Answer {
     let space = |keys: [&str; 2]| -> Result<i64, Failure> {
-        let Some(key) = keys.into_iter().find(|key| !params.get(key).is_empty()) else {
+        let Some(key) = keys.into_iter().find(|key| !matches!(params.get(key), "" | "0")) else {
             return Ok(0);
         };
         params.get(key).parse().map_err(|_| {

@@ -11,12 +11,15 @@ use crate::reply::{self, Answer};
 use crate::router::Version;
 use axum::body::Body;
 use axum::extract::{Path, State};
+use axum::middleware::from_fn;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
+use futures_util::StreamExt;
 use http::{HeaderMap, StatusCode};
 use shoal_api_backend::{
     ApiVersion, Error, ImportImage, ListAttestations, ListImages, PullImage, RemoveImage,
 };
+use shoal_api_types::message::JsonMessage;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -28,6 +31,7 @@ pub(super) fn routes() -> Routes {
         .route("/images/prune", post(prune))
         .route("/images/{*name}", get(get_one).post(post_one).delete(remove))
         .route("/distribution/{*name}", get(distribution))
+        .route_layer(from_fn(super::on_behalf_of_client))
 }
 
 #[derive(serde::Serialize)]
@@ -134,7 +138,10 @@ async fn load(State(api): Api, Version(version): Version, params: Params, body: 
         .images
         .load(body::upload(body), params.flag_or("quiet", true), platforms)
         .await?;
-    reply::progress(messages, !version.at_least(48)).await
+    // Every failure is a line of a 200 response. SDKs raise their load error only for that.
+    let messages =
+        messages.map(|message| Ok(message.unwrap_or_else(|error| JsonMessage::failure(error.message))));
+    reply::progress(messages.boxed(), !version.at_least(48)).await
 }
 
 async fn save(State(api): Api, Version(version): Version, params: Params) -> Answer {

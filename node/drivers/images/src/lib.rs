@@ -43,7 +43,7 @@ pub use images::repository::Repository;
 pub use images::sealed::{Held, Sealed};
 pub use images::{Images, Origin};
 pub use progress::{Progress, Sink};
-pub use registry::{Hit, Proxies, ProxyKind, RegistryConfig, Remote};
+pub use registry::{FileRequest, Hit, Proxies, ProxyKind, RegistryConfig, Remote};
 pub use shoal_api_types::auth::AuthConfig;
 pub use shoal_api_types::image::ImageConfig;
 pub use spec::config::{ConfigFile, History, RootFs};

@@ -5,6 +5,7 @@ pub(crate) mod changes;
 mod filters;
 mod image_gc;
 mod manifests;
+mod new_name;
 mod prune;
 mod registries;
 mod services;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 pub use driver::{Exchange, Images as Store};
 pub(crate) use image_gc::Collecting;
 pub use manifests::manifest;
+pub(crate) use new_name::new_name;
 pub use services::ServiceImages;
 
 /// The verbs. Cheap to clone.
@@ -56,7 +58,13 @@ impl ImagesService {
         find(&self.store, name)
     }
 
-    fn emit(&self, action: &str, id: &str, name: &str) {
+    /// The store, for calls to a registry on behalf of the client whose request is being handled.
+    pub(crate) fn store_for_client(&self) -> Store {
+        self.store.for_client(shoal_api_backend::user_agent())
+    }
+
+    /// Publishes an event of an image, with its labels.
+    pub fn emit(&self, action: &str, id: &str, name: &str) {
         self.emit_why(action, id, name, None);
     }
 

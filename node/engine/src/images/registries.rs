@@ -21,7 +21,11 @@ impl ImagesService {
             return Err(invalid("no manifest found for full image ID"));
         }
         let name = Reference::parse(name).map_err(error)?;
-        let found = self.store.distribution(&name, auth).await.map_err(error)?;
+        let found = self
+            .store_for_client()
+            .distribution(&name, auth)
+            .await
+            .map_err(error)?;
         let platforms: Vec<OciPlatform> = found.platforms.iter().map(oci_platform).collect();
         Ok(DistributionInspect {
             descriptor: descriptor(&found.descriptor),
@@ -55,7 +59,11 @@ impl ImagesService {
             }
             limit => limit,
         };
-        let hits = self.store.search(term, limit, auth).await.map_err(error)?;
+        let hits = self
+            .store_for_client()
+            .search(term, limit, auth)
+            .await
+            .map_err(error)?;
         // Nothing has been built automatically since the Hub gave that up.
         let wanted = hits.into_iter().filter(|hit| {
             automated != Some(true)

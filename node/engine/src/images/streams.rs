@@ -17,11 +17,7 @@ const LINES_MAX: usize = 64;
 
 impl ImagesService {
     pub(super) async fn import_stream(&self, request: ImportImage) -> Result<BoxStream<Result<JsonMessage>>> {
-        let name = match (request.repo.as_str(), request.tag.as_str()) {
-            ("", _) => None,
-            (repo, "") => Some(Reference::parse(repo).map_err(error)?.or_latest()),
-            (repo, tag) => Some(Reference::parse(&format!("{repo}:{tag}")).map_err(error)?),
-        };
+        let name = super::new_name(&request.repo, &request.tag)?;
         // What is wrong with the changes is said before anything is read.
         changes::apply(&mut Default::default(), &request.changes)?;
         let platform = request.platform.map(platform);
@@ -110,12 +106,12 @@ impl ImagesService {
         };
         let platform = request.platform.map(platform);
         let all = request.all_tags && name.tag().is_none() && name.digest().is_none();
-        let (this, auth) = (self.clone(), request.auth);
+        let (this, store, auth) = (self.clone(), self.store_for_client(), request.auth);
         Ok(progress(move |sink| async move {
             let pulled = if all {
-                this.store.pull_all(&name, platform, auth, &sink).await
+                store.pull_all(&name, platform, auth, &sink).await
             } else {
-                let done = this.store.pull(&name, platform, auth, &sink).await;
+                let done = store.pull(&name, platform, auth, &sink).await;
                 done.map(|()| vec![name.or_latest()])
             };
             let names = pulled.map_err(|error| match error {
@@ -124,8 +120,7 @@ impl ImagesService {
                 other => other,
             })?;
             for name in names {
-                let familiar = name.familiar();
-                this.emit("pull", &familiar, &familiar);
+                this.emit("pull", &name.familiar(), &name.familiar_name());
             }
             Ok(())
         }))
@@ -145,10 +140,10 @@ impl ImagesService {
             "" => name,
             tag => name.with_tag(tag).map_err(error)?,
         };
-        let (this, wanted) = (self.clone(), wanted.map(platform));
+        let (this, store, wanted) = (self.clone(), self.store_for_client(), wanted.map(platform));
         Ok(progress(move |sink| async move {
-            for pushed in this.store.push(&name, wanted, auth, &sink).await? {
-                this.emit("push", &pushed, &pushed);
+            for pushed in store.push(&name, wanted, auth, &sink).await? {
+                this.emit("push", &pushed, &name.familiar_name());
             }
             Ok(())
         }))

@@ -49,18 +49,21 @@ impl Images {
             })
             .collect();
         steps.reverse();
-        // A commit adds one step: below it stands the image that it was made on.
-        let mut next = Some((image.id, image.repo_tags));
-        for step in &mut steps {
-            let Some((id, tags)) = next else {
+        // Each ancestor is shown at the last step of its own history.
+        let (mut next, mut above) = (Digest::parse(&image.id).ok(), 0);
+        let mut tags = Some(image.repo_tags);
+        while let Some(id) = next {
+            let own = state
+                .images
+                .get(&id)
+                .map_or(0, |entry| entry.config.history.len());
+            let at = steps.len().checked_sub(own).filter(|at| *at >= above);
+            let Some((at, step)) = at.and_then(|at| Some((at, steps.get_mut(at)?))) else {
                 break;
             };
-            let parent = Digest::parse(&id).ok().and_then(|id| state.parent_of(&id));
-            next = parent.map(|parent| {
-                let (tags, _) = state.names(&parent);
-                (parent.to_string(), tags.iter().map(Reference::familiar).collect())
-            });
-            (step.id, step.tags) = (id, tags);
+            let names = || state.names(&id).0.iter().map(Reference::familiar).collect();
+            (step.id, step.tags) = (id.to_string(), tags.take().unwrap_or_else(names));
+            (next, above) = (state.parent_of(&id), at + 1);
         }
         Ok(steps)
     }

@@ -11,7 +11,7 @@ use crate::images::Images;
 use crate::images::compose::{Composition, compose};
 use crate::images::image_store::ImageStore;
 use crate::progress::Sink;
-use crate::registry::Remote;
+use crate::registry::{FileRequest, Remote};
 use crate::spec::config::{self, ConfigFile, History};
 use crate::spec::digest::Digest;
 use crate::spec::manifest::Descriptor;
@@ -24,12 +24,12 @@ use shoal_api_types::image::ImageConfig;
 impl Images {
     /// A file to import, from its URL: when this returns its server has answered.
     pub async fn remote(&self, source: &str) -> Result<Remote> {
-        self.remote_as(source, None).await
+        self.request_file(source, FileRequest::default()).await
     }
 
-    /// The same with the value of a header `Authorization`.
-    pub async fn remote_as(&self, source: &str, authorization: Option<&str>) -> Result<Remote> {
-        Remote::open(source, authorization, &self.registries()).await
+    /// The same with a login or a condition.
+    pub async fn request_file(&self, source: &str, request: FileRequest<'_>) -> Result<Remote> {
+        Remote::open(source, request, &self.registries()).await
     }
 
     /// Makes an image of one layer from a tar (plain or packed with gzip, zstd, bzip2 or xz). `configure` may change its configuration

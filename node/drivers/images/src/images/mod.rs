@@ -20,6 +20,7 @@ mod lookup;
 pub(crate) mod manifests;
 pub(crate) mod origin;
 pub(crate) mod peers;
+mod parent;
 mod pull;
 mod push;
 mod remove;
@@ -64,6 +65,7 @@ pub struct Images {
     pub(crate) packs: Arc<Semaphore>,
     /// Other nodes that pull the same, for the pulls of this handle.
     pub(crate) shared_pull: Option<Arc<SharedPull>>,
+    upstream_client: Option<Arc<str>>,
 }
 
 impl Images {
@@ -88,6 +90,7 @@ impl Images {
             layer_locks: Arc::default(),
             blob_locks: Arc::default(),
             shared_pull: None,
+            upstream_client: None,
         })
     }
 
@@ -104,12 +107,24 @@ impl Images {
 
     /// How registries are spoken to now.
     pub fn registries(&self) -> Arc<RegistryConfig> {
-        self.registries.read().0.clone()
+        self.endpoints().0
     }
 
     /// The same, with the registries that were asked last.
     pub(crate) fn endpoints(&self) -> (Arc<RegistryConfig>, Arc<Endpoints>) {
-        self.registries.read().clone()
+        let (mut config, endpoints) = self.registries.read().clone();
+        if let Some(client) = &self.upstream_client {
+            Arc::make_mut(&mut config).upstream_client = Some(client.to_string());
+        }
+        (config, endpoints)
+    }
+
+    /// The same store, which names this User-Agent to registries beside its own.
+    pub fn for_client(&self, user_agent: Option<Arc<str>>) -> Images {
+        Images {
+            upstream_client: user_agent,
+            ..self.clone()
+        }
     }
 
     /// Every image, newest first; those of other platforms that came under the same names not by themselves.
@@ -122,7 +137,7 @@ impl Images {
             .filter(|entry| !beside.contains(&entry.record.id))
             .map(|e| state.image(&self.store.paths, e))
             .collect();
-        images.sort_by(|a, b| b.created_unix.cmp(&a.created_unix).then_with(|| a.id.cmp(&b.id)));
+        images.sort_by(|a, b| b.created_nanos.cmp(&a.created_nanos).then_with(|| a.id.cmp(&b.id)));
         images
     }
 
@@ -168,6 +183,13 @@ impl Images {
             }
         }
         ids
+    }
+
+    /// IDs of the images that others were committed on.
+    pub fn parents(&self) -> HashSet<String> {
+        let state = self.store.view();
+        let parents = state.images.values().flat_map(|entry| &entry.record.parent);
+        parents.map(Digest::to_string).collect()
     }
 
     /// Ids of the images that were committed on these, and on those in turn.

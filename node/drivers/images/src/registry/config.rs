@@ -35,6 +35,8 @@ pub struct RegistryConfig {
     pub retry_delay: Duration,
     /// Without an answer or a byte for this long, a try has failed.
     pub idle_timeout: Duration,
+    /// The User-Agent of the API client that the requests are made for. Registries count and filter by it.
+    pub upstream_client: Option<String>,
 }
 
 impl Default for RegistryConfig {
@@ -49,6 +51,7 @@ impl Default for RegistryConfig {
             attempts_max: 5,
             retry_delay: Duration::from_secs(1),
             idle_timeout: Duration::from_secs(60),
+            upstream_client: None,
         }
     }
 }

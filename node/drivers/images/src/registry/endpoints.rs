@@ -49,7 +49,7 @@ impl Endpoints {
             && endpoint.stamp == stamp
         {
             endpoint.used = Instant::now();
-            return Ok(endpoint.http.clone());
+            return Ok(endpoint.http.for_client(config));
         }
         let http = Http::open(config, domain).await?;
         let endpoint = Endpoint {

@@ -57,6 +57,7 @@ pub(super) struct Http {
     pub tries: Tries,
     proxies: Arc<Proxies>,
     answer_timeout: Duration,
+    user_agent: HeaderValue,
 }
 
 /// How often something is asked for that fails in a way that may pass.
@@ -175,8 +176,17 @@ impl Http {
                 delay: config.retry_delay,
             },
             answer_timeout: config.idle_timeout,
+            user_agent: user_agent(config),
             proxies: proxies.clone(),
         })
+    }
+
+    /// The same connections, for the client that `config` names.
+    pub fn for_client(&self, config: &RegistryConfig) -> Http {
+        Http {
+            user_agent: user_agent(config),
+            ..self.clone()
+        }
     }
 
     /// One request, up to the answer's head.
@@ -221,9 +231,7 @@ impl Http {
         if let Some(value) = authorization {
             headers.insert(PROXY_AUTHORIZATION, value);
         }
-        headers
-            .entry(USER_AGENT)
-            .or_insert(HeaderValue::from_static(OWN_NAME));
+        headers.entry(USER_AGENT).or_insert(self.user_agent.clone());
         let home = uri.host().is_some_and(|host| {
             let own = self.home.host().unwrap_or_default();
             host.eq_ignore_ascii_case(own) && location::port(&uri) == location::port(&self.home)
@@ -235,6 +243,19 @@ impl Http {
         let answer = client.request(request).await;
         answer.map_err(|error| errors::unreachable(&method, &uri, &error))
     }
+}
+
+/// `shoal/0.2.0 UpstreamClient(Docker-Client/28.2 \(linux\))`.
+fn user_agent(config: &RegistryConfig) -> HeaderValue {
+    let with_client = config.upstream_client.as_ref().and_then(|client| {
+        let mut text = format!("{OWN_NAME} UpstreamClient(");
+        for c in client.chars() {
+            text.extend(matches!(c, '(' | ')' | ';' | '\\').then_some('\\'));
+            text.push(c);
+        }
+        HeaderValue::try_from(text + ")").ok()
+    });
+    with_client.unwrap_or(HeaderValue::from_static(OWN_NAME))
 }
 
 /// Where the registry of a domain is.

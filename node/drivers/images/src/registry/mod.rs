@@ -26,7 +26,7 @@ pub use config::RegistryConfig;
 pub(crate) use endpoints::Endpoints;
 pub(crate) use login::login;
 pub use proxy::{Kind as ProxyKind, Proxies};
-pub use remote_file::Remote;
+pub use remote_file::{FileRequest, Remote};
 pub use search::Hit;
 pub(crate) use search::search;
 pub(crate) use session::{Access, Part, Session};

@@ -21,6 +21,8 @@ pub struct Proxies {
     http: Option<Proxy>,
     https: Option<Proxy>,
     except: Vec<Except>,
+    /// The three settings as they were given.
+    given: [String; 3],
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,7 +68,23 @@ impl Proxies {
             http: proxy(http)?,
             https: proxy(https)?,
             except: items.map(except_of).collect(),
+            given: [http, https, except].map(|text| text.trim().to_owned()),
         })
+    }
+
+    /// The settings as environment variables, for a program that the daemon runs. They may have passwords.
+    pub fn environment(&self) -> Vec<(&'static str, String)> {
+        let names = [
+            ["http_proxy", "HTTP_PROXY"],
+            ["https_proxy", "HTTPS_PROXY"],
+            ["no_proxy", "NO_PROXY"],
+        ];
+        let set = names
+            .into_iter()
+            .zip(&self.given)
+            .filter(|(_, value)| !value.is_empty());
+        set.flat_map(|(names, value)| names.map(|name| (name, value.clone())))
+            .collect()
     }
 
     /// Whether there is a proxy that is spoken to with TLS.

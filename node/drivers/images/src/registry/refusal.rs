@@ -10,6 +10,7 @@ use super::challenge::{self, challenges};
 use crate::error::Error;
 use crate::spec::reference::Reference;
 
+const TEXT_BYTES_MAX: usize = 512;
 const UNKNOWN_MANIFEST: &str = "manifest unknown: manifest unknown";
 
 /// What is being done, which decides how a refusal is told.
@@ -28,6 +29,8 @@ pub(super) struct Refusal {
     /// `DENIED`; empty if none was given.
     code: String,
     message: String,
+    /// Ends the message: a body that is no JSON, quoted.
+    text: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -51,6 +54,7 @@ impl Refusal {
     pub fn read(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Refusal {
         let of = |code: &str, message: &str| Refusal {
             status,
+            text: String::new(),
             code: code.to_owned(),
             message: if message.is_empty() {
                 usual_message(code).to_owned()
@@ -80,7 +84,21 @@ impl Refusal {
             StatusCode::TOO_MANY_REQUESTS if !answer.details.is_empty() => "TOOMANYREQUESTS",
             _ => "",
         };
-        of(code, &answer.details)
+        let mut refusal = of(code, &answer.details);
+        // A proxy or token server may give its reason as plain text. For 401 and 404 the status says it all.
+        let text = String::from_utf8_lossy(&body[..body.len().min(TEXT_BYTES_MAX)]);
+        if status.is_client_error()
+            && !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::NOT_FOUND)
+            && !text.trim().is_empty()
+            && serde_json::from_slice::<serde::de::IgnoredAny>(body).is_err()
+        {
+            refusal.text = format!(
+                ": error parsing HTTP {} response body: {:?}",
+                status.as_u16(),
+                text.trim()
+            );
+        }
+        refusal
     }
 
     /// For credentials that a token server turned down without a reason.
@@ -147,11 +165,12 @@ impl Refusal {
 
     /// `denied: requested access to the resource is denied`.
     fn words(&self) -> String {
-        match (self.code.as_str(), self.message.as_str()) {
+        let words = match (self.code.as_str(), self.message.as_str()) {
             ("", "") => format!("received unexpected HTTP status: {}", self.status),
             ("", message) => format!("unknown: {message}"),
             (code, message) => format!("{}: {message}", code.to_ascii_lowercase().replace('_', " ")),
-        }
+        };
+        words + &self.text
     }
 }
 
@@ -201,7 +220,7 @@ mod tests {
         for (status, challenge, body) in [
             (401, r#"Bearer realm="x",error="insufficient_scope""#, LOGIN),
             (403, "", DENIED),
-            (403, "", "<html>Forbidden</html>"),
+            (403, "", ""),
         ] {
             let refusal = refusal(status, challenge, body);
             let error = refusal.error(&Purpose::Pull(name.clone()));
@@ -222,6 +241,12 @@ mod tests {
         let own = r#"{"errors":[{"code":"UNAUTHORIZED","message":"no account here"}]}"#;
         for (status, challenge, body, want) in [
             (401, "", own, "unauthorized: no account here"),
+            (
+                403,
+                "",
+                "not from this address\n",
+                r#"denied: requested access to the resource is denied: error parsing HTTP 403 response body: "not from this address""#,
+            ),
             (401, "", "", "unauthorized: authentication required"),
             (
                 401,

@@ -1,11 +1,11 @@
-//! A file from somewhere in the web, for `docker import URL`.
+//! A file from somewhere in the web, for `docker import URL` and `ADD URL`.
 
 use std::io;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use http::{Request, Response, StatusCode, Uri};
+use http::{Method, Request, Response, StatusCode, Uri, header};
 use hyper::body::Incoming;
 use hyper::ext::ReasonPhrase;
 
@@ -24,6 +24,18 @@ const ERROR_MAX: u64 = 64 << 10;
 /// Bytes between two reports of progress.
 const REPORT_EVERY: u64 = 512 << 10;
 
+#[derive(Clone, Copy, Default)]
+pub struct FileRequest<'a> {
+    /// The value of the Authorization header.
+    pub authorization: Option<&'a str>,
+    /// HEAD instead of GET.
+    pub head: bool,
+    /// The caller decodes a body that is [`Remote::gzipped`].
+    pub accepts_gzip: bool,
+    pub if_none_match: Option<&'a str>,
+    pub if_modified_since: Option<SystemTime>,
+}
+
 /// A file whose first byte is about to come.
 #[derive(Debug)]
 pub struct Remote {
@@ -31,7 +43,15 @@ pub struct Remote {
     pub url: String,
     /// The server's `Last-Modified`.
     pub modified: Option<SystemTime>,
-    size: Option<u64>,
+    /// The server's clock.
+    pub date: Option<SystemTime>,
+    pub etag: Option<String>,
+    /// 304 to a conditional request: there is no body.
+    pub not_modified: bool,
+    /// `Content-Encoding: gzip`.
+    pub gzipped: bool,
+    /// `Content-Length`.
+    pub size: Option<u64>,
     body: Incoming,
     idle: Duration,
 }
@@ -40,7 +60,7 @@ impl Remote {
     /// Asks for a URL (`http` if it names no scheme), with the proxies and certificates that registries are asked with.
     pub(crate) async fn open(
         source: &str,
-        authorization: Option<&str>,
+        wanted: FileRequest<'_>,
         config: &RegistryConfig,
     ) -> Result<Remote> {
         let url = match source.contains("://") {
@@ -50,6 +70,13 @@ impl Remote {
         let invalid = || Error::InvalidParameter(format!("{source:?} is no URL to import from"));
         let mut uri: Uri = url.parse().map_err(|_| invalid())?;
         let first = uri.clone();
+        let since = wanted.if_modified_since.map(httpdate::fmt_http_date);
+        let is_conditional = since.is_some() || wanted.if_none_match.is_some();
+        let headers = [
+            (header::ACCEPT_ENCODING, wanted.accepts_gzip.then_some("gzip")),
+            (header::IF_NONE_MATCH, wanted.if_none_match),
+            (header::IF_MODIFIED_SINCE, since.as_deref()),
+        ];
         for _ in 0..=REDIRECTS_MAX {
             let scheme = uri.scheme_str().unwrap_or_default();
             if !matches!(scheme, "http" | "https") {
@@ -61,29 +88,43 @@ impl Remote {
             let http = Http::open(config, host).await?;
             let mut request = Request::new(full(Bytes::new()));
             *request.uri_mut() = uri.clone();
+            if wanted.head {
+                *request.method_mut() = Method::HEAD;
+            }
+            for (name, value) in &headers {
+                if let Some(value) = value.and_then(|value| value.parse().ok()) {
+                    request.headers_mut().insert(name, value);
+                }
+            }
             // A redirect to another server does not take the login along.
             let same_origin = (uri.scheme(), uri.authority()) == (first.scheme(), first.authority());
-            if let Some(value) = authorization.filter(|_| same_origin) {
+            if let Some(value) = wanted.authorization.filter(|_| same_origin) {
                 let value = value.parse().map_err(|_| {
                     Error::InvalidParameter(format!("the login for {url} is no valid header"))
                 })?;
-                request.headers_mut().insert(http::header::AUTHORIZATION, value);
+                request.headers_mut().insert(header::AUTHORIZATION, value);
             }
             let response = http.send(request).await?;
             let status = response.status();
-            let header = response.headers().get(http::header::LOCATION);
-            if let Some(location) = header.filter(|_| status.is_redirection()) {
+            let not_modified = is_conditional && status == StatusCode::NOT_MODIFIED;
+            let location = response.headers().get(header::LOCATION);
+            if let Some(location) = location.filter(|_| status.is_redirection() && !not_modified) {
                 let location = location.to_str().map_err(|_| invalid())?;
                 uri = resolved(&uri, location)?;
                 continue;
             }
-            if !status.is_success() {
+            if !status.is_success() && !not_modified {
                 return Err(refused(&url, response, config.idle_timeout).await);
             }
-            let modified = response.headers().get(http::header::LAST_MODIFIED);
+            let text = |name: header::HeaderName| response.headers().get(name)?.to_str().ok();
+            let time = |name| httpdate::parse_http_date(text(name)?).ok();
             return Ok(Remote {
                 url,
-                modified: modified.and_then(|date| httpdate::parse_http_date(date.to_str().ok()?).ok()),
+                modified: time(header::LAST_MODIFIED),
+                date: time(header::DATE),
+                etag: text(header::ETAG).map(String::from),
+                not_modified,
+                gzipped: text(header::CONTENT_ENCODING).is_some_and(|name| name.eq_ignore_ascii_case("gzip")),
                 size: length(response.headers()),
                 body: response.into_body(),
                 idle: config.idle_timeout,

@@ -38,6 +38,8 @@ impl ImageStore {
         }
         let _writing = self.writing.lock();
         let id = record.id.clone();
+        // An image that is pulled, loaded or built again keeps its parent.
+        record.parent = record.parent.take().or_else(|| self.view().parent_of(&id));
         let same = |known: &Arc<Entry>| {
             let known = &known.record;
             known.manifest.digest == record.manifest.digest

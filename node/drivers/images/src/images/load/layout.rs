@@ -48,6 +48,7 @@ pub(super) fn entry(
             Document::Manifest(manifest) => {
                 store.keep_blob(lease, &text)?;
                 let found = Found {
+                    parent: None,
                     images: vec![image(store, archive, lease, &descriptor, manifest)?],
                     names: Names {
                         names,
@@ -71,6 +72,7 @@ pub(super) fn entry(
                 }
                 let images = images(store, archive, lease, &index, &names, platforms)?;
                 return Ok(Found {
+                    parent: None,
                     images,
                     names: Names {
                         names,

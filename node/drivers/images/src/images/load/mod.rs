@@ -42,6 +42,7 @@ struct Item {
     config: String,
     repo_tags: Option<Vec<String>>,
     layers: Option<Vec<String>>,
+    parent: Option<String>,
 }
 
 /// An image found in an archive, its blobs in the store.
@@ -49,6 +50,8 @@ struct Found {
     /// One for each platform; the one for this machine, or else the first, comes first.
     images: Vec<Incoming>,
     names: Names,
+    /// The id of another image of the archive.
+    parent: Option<String>,
 }
 
 /// Everything is there already, and some of it is unpacked.
@@ -114,7 +117,13 @@ impl Images {
         sink: &Sink,
     ) -> Result<Vec<String>> {
         let mut ids = Vec::with_capacity(found.len());
-        for Found { images, names } in found {
+        let mut links = Vec::new();
+        for Found {
+            images,
+            names,
+            parent,
+        } in found
+        {
             let mut first = None;
             for image in images {
                 let id = image.id.clone();
@@ -130,8 +139,12 @@ impl Images {
             }
             if let Some((id, moved)) = first {
                 ids.push(id.to_string());
+                links.extend(parent.map(|parent| (id.to_string(), parent)));
                 announce(&id, names.names, moved, sink).await;
             }
+        }
+        for (id, parent) in links.iter().filter(|(_, parent)| ids.contains(parent)) {
+            self.set_parent(id, parent).await?;
         }
         lease.done();
         Ok(ids)
@@ -279,6 +292,7 @@ fn docker(
             names,
             ..Names::default()
         },
+        parent: item.parent,
     })
 }
 

@@ -54,6 +54,7 @@ fn write(store: &Arc<ImageStore>, archive: &mut BridgeWriter, wanted: Vec<Archiv
     for directory in ["blobs/", "blobs/sha256/"] {
         header(archive, directory, tar::EntryType::Directory, 0)?;
     }
+    let ids: HashSet<Digest> = wanted.iter().map(|image| image.id.clone()).collect();
     for image in wanted {
         let (index, content) = (image.index, image.content);
         for found in index.iter().flat_map(|(_, blobs)| blobs) {
@@ -107,6 +108,10 @@ fn write(store: &Arc<ImageStore>, archive: &mut BridgeWriter, wanted: Vec<Archiv
             "RepoTags": if tags.is_empty() { serde_json::Value::Null } else { json!(tags) },
             "Layers": content.layers.iter().map(|layer| path(&layer.digest)).collect::<Vec<_>>(),
         });
+        let parent = store.view().parent_of(&image.id);
+        if let Some(parent) = parent.filter(|parent| ids.contains(parent)) {
+            item["Parent"] = json!(parent);
+        }
         let sources = content.sources();
         if !sources.is_empty() {
             item["LayerSources"] = json!(sources);
