@@ -19,6 +19,7 @@ use crate::job::Job;
 use crate::origin::Origin;
 use crate::runner::Runner;
 use crate::snapshot::PREFIX;
+use crate::sources::Sources;
 use crate::space::Space;
 use crate::steps::FailedSteps;
 
@@ -35,6 +36,7 @@ pub(crate) struct Inner {
     pub config: Config,
     pub cache: Arc<Cache>,
     pub mounts: Arc<CacheMounts>,
+    pub sources: Arc<Sources>,
     pub folders: Folders,
     pub failed: FailedSteps,
     pub flights: Flights,
@@ -73,6 +75,7 @@ impl Builder {
         let inner = Inner {
             cache: Cache::open(below("steps"), images.clone()).map_err(failed)?,
             mounts: CacheMounts::open(below("mounts")).map_err(failed)?,
+            sources: Sources::open(below("sources")).map_err(failed)?,
             folders: Folders::open(below("contexts")).map_err(failed)?,
             failed: FailedSteps::new(runner.clone()),
             flights: Flights::default(),

@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 use rustix::fs::FileType;
 use rustix::io::Errno;
 use shoal_node_core_build::{Graph, Patterns, Reads, Source};
+use shoal_node_os::copy::{self, Options};
 use shoal_node_os::descriptor::{directory, kind, subdirectory};
 use shoal_node_os::listing::Listing;
 use shoal_node_os::tree;
@@ -15,10 +16,11 @@ use tokio::sync::OnceCell;
 use crate::builder::Inner;
 use crate::client::{Client, Wanted};
 use crate::error::{Error, Result};
-use crate::files::{self, Fetched, Files, join};
-use crate::job::{Context, Job};
+use crate::files::{Files, Folders, join, split};
+use crate::job::{Context, Job, NoCache};
 use crate::origin::Material;
 use crate::prepare::read_file;
+use crate::sources::{Content, Fetched, Fetcher};
 use crate::vertices::Vertices;
 
 const IGNORE_FILE: &str = ".dockerignore";
@@ -32,6 +34,7 @@ pub(crate) struct Contexts {
     context: Context,
     named: BTreeMap<String, Context>,
     vertices: Vertices,
+    fetcher: Fetcher,
     keep_git_dir: bool,
     /// What steps read, by source.
     wanted: Mutex<HashMap<String, Wanted>>,
@@ -45,15 +48,21 @@ pub(crate) struct Contexts {
 impl Contexts {
     pub fn new(inner: Arc<Inner>, job: &Job, vertices: Vertices) -> Contexts {
         Contexts {
+            fetcher: Fetcher {
+                inner: inner.clone(),
+                client: job.client.clone(),
+                no_cache: job.no_cache == NoCache::All,
+            },
             inner,
             client: job.client.clone(),
             context: job.context.clone(),
             named: job.contexts.clone(),
             vertices,
-            keep_git_dir: job
-                .build_args
-                .get("BUILDKIT_CONTEXT_KEEP_GIT_DIR")
-                .is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true")),
+            keep_git_dir: job.classic
+                || job
+                    .build_args
+                    .get("BUILDKIT_CONTEXT_KEEP_GIT_DIR")
+                    .is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true")),
             wanted: Mutex::default(),
             ignore: Mutex::default(),
             files: Mutex::default(),
@@ -71,17 +80,7 @@ impl Contexts {
             }
             Context::Remote(url) => {
                 let once = self.fetched.lock().entry(url.clone()).or_default().clone();
-                let fetch = || async {
-                    let fetched = files::fetch(
-                        &self.inner.images,
-                        &self.inner.folders,
-                        &self.client,
-                        url,
-                        self.keep_git_dir,
-                    )
-                    .await?;
-                    Ok::<_, Error>(Arc::new(fetched))
-                };
+                let fetch = || async { self.fetcher.context(url, self.keep_git_dir).await.map(Arc::new) };
                 let fetched = once.get_or_try_init(fetch).await?;
                 Files::directory(&fetched.root, fetched.clone())
             }
@@ -95,6 +94,19 @@ impl Contexts {
         }
     }
 
+    /// Whether a context that was opened is the URL of a Dockerfile. That file is then named `Dockerfile`.
+    pub fn is_dockerfile(&self, context: &Context) -> bool {
+        let fetched = self.fetched(context);
+        fetched.is_some_and(|fetched| matches!(fetched.content, Content::Dockerfile { .. }))
+    }
+
+    fn fetched(&self, context: &Context) -> Option<Arc<Fetched>> {
+        let Context::Remote(url) = context else {
+            return None;
+        };
+        self.fetched.lock().get(url)?.get().cloned()
+    }
+
     /// The text of a context's `.dockerignore`.
     pub async fn ignore_file(&self, context: &Context) -> Result<Option<Vec<u8>>> {
         if !matches!(context, Context::Client(_) | Context::Remote(_)) {
@@ -102,7 +114,7 @@ impl Contexts {
         }
         let wanted = Wanted {
             follow: vec![IGNORE_FILE.to_owned()],
-            exclude: Vec::new(),
+            ..Wanted::default()
         };
         let files = self.open(context, &wanted).await?;
         read_file(&files, IGNORE_FILE, IGNORE_BYTES_MAX)
@@ -121,7 +133,18 @@ impl Contexts {
                 (Source::Context, Some(ignore)) => ignore.lines().to_vec(),
                 _ => Vec::new(),
             };
-            wanted.insert(name(&source), Wanted { follow, exclude });
+            let uncached = graph.steps.iter().filter(|step| step.no_cache);
+            let refetch = uncached
+                .flat_map(|step| &step.inputs)
+                .any(|input| input.from == source);
+            wanted.insert(
+                name(&source),
+                Wanted {
+                    follow,
+                    exclude,
+                    refetch,
+                },
+            );
         }
         *self.ignore.lock() = ignore;
     }
@@ -158,7 +181,6 @@ impl Contexts {
     }
 
     async fn load(&self, source: &Source) -> Result<Files> {
-        let (images, folders) = (&self.inner.images, &self.inner.folders);
         match source {
             Source::Context => {
                 let loading = self.context("[internal] load build context", &self.context, source);
@@ -172,16 +194,14 @@ impl Contexts {
                 self.context(&shown, context, source).await
             }
             Source::Url(url) => {
-                let (folder, digest) = files::download(images, folders, &self.client, url).await?;
-                let path = folder.path().to_owned();
-                Ok(Files::directory(&path, folder)?.with_identity(digest))
+                let kept = self.fetcher.download(url).await?;
+                Ok(Files::directory(&kept.data(), kept.clone())?.with_identity(kept.digest().to_owned()))
             }
             Source::Git(git) => {
-                let (folder, commit) = files::clone(folders, &self.client, git).await?;
-                let path = files::checkout(&folder, &git.directory)?;
-                Ok(Files::directory(&path, folder)?.with_identity(commit))
+                let (kept, path) = self.fetcher.checkout(git).await?;
+                Ok(Files::directory(&path, kept.clone())?.with_identity(kept.digest().to_owned()))
             }
-            Source::Empty => Files::layers(images, None).await,
+            Source::Empty => Files::layers(&self.inner.images, None).await,
             Source::Step(_) => Err(Error::system("a step is no context")),
         }
     }
@@ -199,7 +219,16 @@ impl Contexts {
         let ignore = self.ignore.lock().clone();
         // A client leaves out by itself what is to be ignored.
         if let (Context::Remote(_), Source::Context, Some(ignore)) = (context, source, ignore) {
+            let fetched = self.fetched(context);
+            let is_shared =
+                fetched.is_some_and(|fetched| matches!(fetched.content, Content::Checkout { .. }));
+            let inner = self.inner.clone();
             let files = crate::blocking(move || {
+                let files = if is_shared {
+                    private_copy(&files, &inner.folders)?
+                } else {
+                    files
+                };
                 let removed = remove_ignored(&files, &ignore);
                 removed.map_err(|e| Error::system(format!("apply {IGNORE_FILE}: {e}")))?;
                 Ok(files)
@@ -214,11 +243,33 @@ fn name(source: &Source) -> String {
     format!("{source:?}")
 }
 
+fn private_copy(files: &Files, folders: &Folders) -> Result<Files> {
+    let folder = folders.make()?;
+    let path = folder.path().to_owned();
+    let copy = Files::directory(&path, folder)?;
+    let options = Options {
+        attributes: true,
+        ..Options::default()
+    };
+    let copied = copy::contents(files.root(), copy.root(), &options);
+    copied.map_err(|e| Error::system(format!("copy a git checkout: {e}")))?;
+    Ok(copy)
+}
+
 fn remove_ignored(files: &Files, ignore: &Patterns) -> Result<(), Errno> {
     let mut levels = vec![(Listing::open(directory(files.root())?)?, Vec::new())];
     while let Some((level, above)) = levels.last_mut() {
         let Some(entry) = level.next()? else {
-            levels.pop();
+            // An ignored directory stays only for the exceptions in it.
+            if let Some((_, path)) = levels.pop()
+                && let Some((parent, _)) = levels.last()
+                && ignore.exclude(&String::from_utf8_lossy(&path))
+            {
+                match rustix::fs::unlinkat(&parent.fd, split(&path).1, rustix::fs::AtFlags::REMOVEDIR) {
+                    Ok(()) | Err(Errno::NOTEMPTY) => {}
+                    Err(errno) => return Err(errno),
+                }
+            }
             continue;
         };
         let path = join(above, entry.to_bytes());

@@ -13,6 +13,7 @@
 //! solve     steps side by side: key → cache, or run → layer
 //! steps/    one step: RUN, COPY, WORKDIR        files/    what steps read      flights   one step of several builds
 //! cache     keys and layers that were made      space     what may go of it    export    image, files, archives
+//! sources/  downloads and git checkouts, kept between builds
 //! cache/    the same on other nodes (`Peers`), in registries and in directories of the client
 //! ```
 //! A finished step is a layer of the store and its key is durable, so a build after a crash goes on from there. What is asked
@@ -29,6 +30,7 @@ mod classic;
 mod client;
 mod clock;
 mod contexts;
+mod definition;
 mod emulation;
 mod error;
 mod export;
@@ -45,9 +47,11 @@ mod progress;
 mod runner;
 mod snapshot;
 mod solve;
+mod sources;
 mod space;
 mod ssh_agent;
 mod steps;
+mod subrequests;
 mod transcript;
 mod vertices;
 
@@ -66,6 +70,7 @@ pub use job::{CacheExport, CacheImport, CacheTarget, Context, Job, NoCache};
 pub use origin::{Material, Origin};
 pub use progress::{Event, Log, Progress, Status, Stream, Vertex, Warning};
 pub use runner::{Limits, Mount, Network, Run, Runner, Source};
+pub use subrequests::Subrequest;
 pub use space::Space;
 
 /// Runs what may wait for the disk or the kernel away from the asynchronous threads.

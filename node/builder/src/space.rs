@@ -121,6 +121,22 @@ impl Builder {
                 ..BuildCache::default()
             },
         }));
+        let sources = self.inner.sources.list().into_iter();
+        items.extend(sources.map(|(id, about, usage, in_use)| Item {
+            last_used: usage.last_used,
+            seconds: 0,
+            cache: BuildCache {
+                id,
+                kind: about.kind,
+                description: about.description,
+                in_use,
+                size: signed(about.bytes),
+                created_at: time(usage.created),
+                last_used_at: Some(time(usage.last_used)),
+                usage_count: signed(usage.uses),
+                ..BuildCache::default()
+            },
+        }));
         Ok(items)
     }
 
@@ -129,7 +145,7 @@ impl Builder {
         let free = rustix::fs::statvfs(&self.inner.config.directory)
             .map_or(u64::MAX, |disk| disk.f_bavail.saturating_mul(disk.f_frsize));
         let chosen = chosen(self.items().await?, options, now_unix(), signed(free))?;
-        let (steps, mounts): (Vec<Item>, Vec<Item>) =
+        let (steps, others): (Vec<Item>, Vec<Item>) =
             chosen.into_iter().partition(|item| item.cache.kind == STEP);
         let keys: Vec<String> = steps
             .iter()
@@ -139,11 +155,14 @@ impl Builder {
         if !keys.is_empty() {
             report.space_reclaimed = self.inner.cache.remove(&keys).await?;
         }
-        let kept = self.inner.mounts.clone();
+        let inner = self.inner.clone();
         let gone = crate::blocking(move || {
-            Ok(mounts
+            Ok(others
                 .into_iter()
-                .filter(|item| kept.remove(&item.cache.id))
+                .filter(|item| match item.cache.kind.as_str() {
+                    CACHE_MOUNT => inner.mounts.remove(&item.cache.id),
+                    _ => inner.sources.remove(&item.cache.id),
+                })
                 .collect::<Vec<_>>())
         });
         let gone = gone.await?;

@@ -40,6 +40,11 @@ impl Folders {
 pub(crate) struct Folder(PathBuf);
 
 impl Folder {
+    /// Takes over an existing directory.
+    pub fn adopt(path: PathBuf) -> Folder {
+        Folder(path)
+    }
+
     pub fn path(&self) -> &Path {
         &self.0
     }

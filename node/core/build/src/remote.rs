@@ -1,7 +1,10 @@
 //! Sources that are fetched: `https://host/file.tgz`, `https://host/repository.git#branch:directory`. For ADD, and for a
 //! context that is no directory.
 
-use shoal_node_core_host::binds::clean;
+mod git;
+
+use git::repository;
+pub use git::{Git, GitRef};
 
 /// A file behind a URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -10,21 +13,6 @@ pub struct Url {
     /// What the file is called: the last part of the URL's path.
     pub name: String,
     /// `--checksum`: `sha256:…`.
-    pub checksum: Option<String>,
-}
-
-/// A git repository.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Git {
-    /// `https://…`, `git://…`, `ssh://…` or `user@host:path`; never begins with `-`.
-    pub remote: String,
-    /// A branch, tag or commit; empty is the remote's HEAD. Never begins with `-`.
-    pub reference: String,
-    /// Clean and relative; empty is the whole.
-    pub directory: String,
-    /// `--keep-git-dir`.
-    pub keep_git_dir: bool,
-    /// The commit that it has to be, or its beginning.
     pub checksum: Option<String>,
 }
 
@@ -99,42 +87,6 @@ fn by_ssh(text: &str) -> bool {
         .split_once('@')
         .and_then(|(user, rest)| Some((user, rest.split_once(':')?)));
     parts.is_some_and(|(user, (host, _))| word(user, "-_") && word(host, "-."))
-}
-
-fn repository(text: &str) -> Result<Git, String> {
-    let (address, fragment) = text.split_once('#').unwrap_or((text, ""));
-    let (remote, query) = address.split_once('?').unwrap_or((address, ""));
-    let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
-    let mut git = Git {
-        remote: remote.to_owned(),
-        reference: reference.to_owned(),
-        directory: directory.to_owned(),
-        ..Git::default()
-    };
-    for (key, value) in query
-        .split('&')
-        .filter(|pair| !pair.is_empty())
-        .map(|pair| pair.split_once('=').unwrap_or((pair, "")))
-    {
-        let value = percent_decoded(value);
-        match key {
-            "ref" => git.reference = value,
-            "branch" => git.reference = format!("refs/heads/{value}"),
-            "tag" => git.reference = format!("refs/tags/{value}"),
-            "subdir" => git.directory = value,
-            "commit" | "checksum" => git.checksum = Some(value),
-            "keep-git-dir" => git.keep_git_dir = matches!(&*value, "" | "1" | "true"),
-            _ => return Err(format!("unexpected query {key:?} in {text}")),
-        }
-    }
-    if git.reference.starts_with('-') {
-        return Err(format!("{:?} is no branch, tag or commit", git.reference));
-    }
-    // From the root, so that it cannot lead out of the repository.
-    git.directory = clean(&format!("/{}", git.directory))
-        .trim_start_matches('/')
-        .to_owned();
-    Ok(git)
 }
 
 fn name(url: &str) -> String {

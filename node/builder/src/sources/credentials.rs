@@ -39,6 +39,11 @@ impl Access {
         Ok(access)
     }
 
+    /// A URL without its user and password.
+    pub fn public_url(url: &str) -> String {
+        Access::written(url).0.url
+    }
+
     /// What the URL itself says, and its host with the port.
     fn written(url: &str) -> (Access, &str) {
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
