@@ -31,6 +31,8 @@ pub struct Ping {
     /// The engine's version, as in `Server: Docker/<version> (linux)`.
     pub version: String,
     pub experimental: bool,
+    /// Clients are advised to use the classic builder instead of BuildKit.
+    pub classic_builder: bool,
     /// `Swarm` header of `_ping`: `inactive`, `pending`, `error`, `locked`, `active/worker` or `active/manager`.
     pub swarm: String,
 }

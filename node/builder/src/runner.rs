@@ -1,5 +1,6 @@
 //! What the builder needs of an engine: one process over a root file system, for RUN, and what it knows of images.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use async_trait::async_trait;
@@ -24,6 +25,11 @@ pub trait Runner: Send + Sync + 'static {
         cancel: CancellationToken,
     ) -> Result<i32>;
 
+    /// Names of the host's CDI devices. Blocks.
+    fn devices(&self) -> BTreeSet<String> {
+        BTreeSet::new()
+    }
+
     /// Images that containers have.
     fn images_in_use(&self) -> Vec<InUse> {
         Vec::new()
@@ -32,6 +38,11 @@ pub trait Runner: Send + Sync + 'static {
     /// An image was made (`create`) or named (`tag`), for the engine's events.
     fn image_made(&self, action: &str, id: &str, name: &str) {
         let _ = (action, id, name);
+    }
+
+    /// A client has pruned the build cache, for the engine's events.
+    fn cache_pruned(&self, reclaimed_bytes: u64) {
+        let _ = reclaimed_bytes;
     }
 }
 
@@ -59,6 +70,10 @@ pub struct Run {
     pub cgroup_parent: String,
     /// All capabilities and no seccomp filter.
     pub insecure: bool,
+    /// Full names of CDI devices.
+    pub devices: Vec<String>,
+    /// No `HOSTNAME` variable is added, and `/etc/hostname` is the image's own file.
+    pub hide_hostname: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]

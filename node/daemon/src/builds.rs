@@ -12,7 +12,7 @@ use shoal_node_core_host::ocispec::resources::Limits as Resources;
 use shoal_node_drivers_images::{InUse, Rootfs};
 use shoal_node_engine::Engine;
 use shoal_node_engine::steps::{self, Mount, Output, Root, Step};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
@@ -69,13 +69,21 @@ impl Runner for Steps {
         Ok(ended.code)
     }
 
+    fn devices(&self) -> BTreeSet<String> {
+        self.engine.steps.devices()
+    }
+
     fn images_in_use(&self) -> Vec<InUse> {
         self.engine.images.in_use()
     }
 
     fn image_made(&self, action: &str, id: &str, name: &str) {
-        let attributes = BTreeMap::from([("name".to_owned(), name.to_owned())]);
-        self.engine.events.publish("image", action, id, attributes);
+        self.engine.images.emit(action, id, name);
+    }
+
+    fn cache_pruned(&self, reclaimed_bytes: u64) {
+        let attributes = BTreeMap::from([("reclaimed".to_owned(), reclaimed_bytes.to_string())]);
+        self.engine.events.publish("builder", "prune", "", attributes);
     }
 }
 
@@ -108,6 +116,8 @@ fn step(run: Run) -> Step {
         limits: limits(run.limits),
         cgroup_parent: run.cgroup_parent,
         insecure: run.insecure,
+        devices: run.devices,
+        hide_hostname: run.hide_hostname,
         ..Step::default()
     }
 }
@@ -137,6 +147,7 @@ fn mount(mount: shoal_node_builder::Mount) -> Mount {
         Source::Tmpfs { bytes } => Mount::Tmpfs {
             target,
             size_bytes: bytes,
+            read_only,
         },
         Source::Memory {
             content,

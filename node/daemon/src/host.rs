@@ -182,6 +182,8 @@ pub struct NodeSystem {
     builds: Arc<dyn Builds>,
     swarm: Swarm,
     warnings: Warnings,
+    /// Only reported: the docker CLI refuses `build --squash` without it.
+    experimental: bool,
 }
 
 /// What keeps the daemon from doing all that it was told to, for `docker info`.
@@ -193,12 +195,14 @@ impl NodeSystem {
         builds: Arc<dyn Builds>,
         swarm: Swarm,
         warnings: Warnings,
+        experimental: bool,
     ) -> Self {
         Self {
             engine,
             builds,
             swarm,
             warnings,
+            experimental,
         }
     }
 }
@@ -208,14 +212,23 @@ impl System for NodeSystem {
     fn ping(&self) -> Ping {
         Ping {
             swarm: self.swarm.ping_state(),
+            experimental: self.experimental,
             ..self.engine.ping()
         }
     }
     async fn version(&self) -> Result<Version> {
-        self.engine.version().await
+        let mut version = self.engine.version().await?;
+        version.experimental = self.experimental;
+        for component in version.components.iter_mut() {
+            component
+                .details
+                .insert("Experimental", self.experimental.to_string());
+        }
+        Ok(version)
     }
     async fn info(&self) -> Result<Info> {
         let mut info = self.engine.info().await?;
+        info.experimental_build = self.experimental;
         for reason in &*self.warnings.lock() {
             info.warnings.push(format!("WARNING: {reason}"));
         }

@@ -10,6 +10,7 @@ use crate::reply::{self, Answer};
 use crate::router::Version;
 use axum::body::Body;
 use axum::extract::State;
+use axum::middleware::from_fn;
 use axum::response::Response;
 use axum::routing::{get, post};
 use futures_util::StreamExt;
@@ -24,7 +25,7 @@ pub(super) fn routes() -> Routes {
         .route("/info", get(info))
         .route("/events", get(events))
         .route("/system/df", get(usage))
-        .route("/auth", post(auth))
+        .route("/auth", post(auth).layer(from_fn(super::on_behalf_of_client)))
 }
 
 async fn ping(State(api): Api, method: Method) -> Response {
@@ -36,9 +37,10 @@ async fn ping(State(api): Api, method: Method) -> Response {
         HeaderValue::from_static("no-cache, no-store, must-revalidate"),
     );
     headers.insert(header::PRAGMA, HeaderValue::from_static("no-cache"));
-    // The classic builder: clients then do not try BuildKit.
-    headers.insert("builder-version", HeaderValue::from_static("1"));
-    if let Ok(swarm) = HeaderValue::from_str(&api.system.ping().swarm)
+    let ping = api.system.ping();
+    let builder = if ping.classic_builder { "1" } else { "2" };
+    headers.insert("builder-version", HeaderValue::from_static(builder));
+    if let Ok(swarm) = HeaderValue::from_str(&ping.swarm)
         && !swarm.is_empty()
     {
         headers.insert("swarm", swarm);

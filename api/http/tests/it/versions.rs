@@ -64,7 +64,7 @@ async fn ping_has_headers_of_its_own() {
     for method in ["GET", "HEAD"] {
         let reply = daemon.call(method, "/_ping", "", "").await;
         assert_eq!(reply.status, 200);
-        assert_eq!(reply.header("Builder-Version"), Some("1"));
+        assert_eq!(reply.header("Builder-Version"), Some("2"));
         assert_eq!(reply.header("Swarm"), Some("active/worker"));
         assert_eq!(
             reply.header("Cache-Control"),

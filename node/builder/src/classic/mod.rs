@@ -1,8 +1,12 @@
 //! The classic door: `POST /build` with a context in its body, and the text that SDKs match on.
 
+mod errors;
 mod request;
+mod script;
+mod squash;
 mod text;
 mod trace;
+mod uploads;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,19 +15,25 @@ use async_trait::async_trait;
 use futures_util::stream;
 use parking_lot::Mutex;
 use shoal_api_backend as api;
-use shoal_api_backend::{BoxStream, BuildImage, BuildOutput, Class, PruneBuildCache};
+use shoal_api_backend::{BoxStream, BuildImage, BuildOutput, PruneBuildCache};
 use shoal_api_types::build::{BuildCache, BuildCachePruneReport};
-use shoal_api_types::message::{ErrorDetail, JsonMessage};
+use shoal_api_types::message::JsonMessage;
+use shoal_node_core_build::ClassicRole;
+use shoal_node_drivers_images::Reference;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::builder::{Builder, Solved};
 use crate::client::Client;
-use crate::error::{Error, Kind};
+use crate::error::{Error, Kind, of_images};
 use crate::export::{ExportResult, ImageOptions, Output};
 use crate::job::Job;
+use crate::prepare::PreparedBuild;
+use errors::refusal;
+use script::{Entry, Script, Seen};
 use text::Text;
 use trace::Trace;
+use uploads::Uploads;
 
 /// Messages between a build and its client.
 const MESSAGES_MAX: usize = 64;
@@ -51,6 +61,8 @@ pub struct Builds {
     sessions: Option<Arc<dyn Sessions>>,
     /// Builds that can be cancelled by an id of the client's.
     running: Arc<Mutex<HashMap<String, CancellationToken>>>,
+    uploads: Arc<Uploads>,
+    seen: Seen,
 }
 
 impl Builds {
@@ -59,6 +71,8 @@ impl Builds {
             builder,
             sessions: None,
             running: Arc::default(),
+            uploads: Arc::default(),
+            seen: Seen::default(),
         }
     }
 
@@ -70,24 +84,9 @@ impl Builds {
     }
 
     async fn run(self, request: BuildImage, messages: Messages, cancel: CancellationToken) {
-        let (quiet, buildkit) = (request.quiet, request.buildkit);
-        let told = match buildkit {
-            true => Told::Trace(Arc::new(Trace::new(messages.clone()))),
-            false => Told::Text(Arc::new(Text::new(messages.clone(), quiet, request.remove))),
-        };
-        let done = crate::catch_panic(self.build(request, &told, cancel)).await;
-        let last = match done {
-            Ok(Some(id)) if buildkit => vec![Ok(trace::image(&id))],
-            Ok(Some(id)) if quiet => vec![Ok(text::line(format!("{id}\n")))],
-            Ok(_) => Vec::new(),
-            Err(error) if buildkit && told.has_begun() => trace::failure(&error).map(Ok).into(),
-            // Nothing was said yet: the answer's status says it.
-            Err(error) if !told.has_begun() && error.kind == Kind::Invalid => vec![Err(refusal(error))],
-            Err(error) => {
-                let mut last: Vec<_> = told.collected().into_iter().map(Ok).collect();
-                last.push(Ok(failure(&error)));
-                last
-            }
+        let last = match request.buildkit {
+            true => self.run_buildkit(request, &messages, cancel).await,
+            false => self.run_classic(request, &messages, cancel).await,
         };
         for message in last {
             // A client that is gone has cancelled the build.
@@ -95,87 +94,184 @@ impl Builds {
         }
     }
 
-    /// Returns the image's id.
-    async fn build(
+    /// `version=2`. Returns the last messages.
+    async fn run_buildkit(
         &self,
-        request: BuildImage,
-        told: &Told,
+        mut request: BuildImage,
+        messages: &Messages,
         cancel: CancellationToken,
-    ) -> crate::Result<Option<String>> {
-        let (session, mut outputs) = (request.session.clone(), request.outputs.clone());
-        let sessions = self.sessions.as_ref();
-        let client = sessions
-            .filter(|_| !session.is_empty())
-            .map(|sessions| sessions.client(&session));
-        let (job, tags) = request::job(&self.builder, request, client, told.progress(), cancel).await?;
-        let prepared = tokio::select! {
-            prepared = self.builder.prepare(&job) => prepared?,
-            () = job.cancel.cancelled() => return Err(Error::canceled()),
-        };
-        if let Told::Text(text) = told {
-            let vertices = prepared
-                .graph
-                .steps
-                .iter()
-                .map(|step| prepared.vertex(step.id))
-                .collect();
-            text.begin(&prepared.graph.classic, vertices).await;
-        }
-        let unused = prepared.graph.unused_args.clone();
-        let solved = self.builder.run(&job, prepared).await?;
-        if let Some(sessions) = sessions.filter(|_| !outputs.is_empty()) {
+    ) -> Vec<api::Result<JsonMessage>> {
+        let (quiet, trace) = (request.quiet, Arc::new(Trace::new(messages.clone())));
+        let build = async {
+            if request.remote == uploads::REMOTE {
+                request.body = self.uploads.receive(&request.build_id).await?;
+                request.remote.clear();
+            }
+            let (session, mut outputs, squash) =
+                (request.session.clone(), request.outputs.clone(), request.squash);
+            let sessions = self.sessions.as_ref();
+            let client = sessions
+                .filter(|_| !session.is_empty())
+                .map(|sessions| sessions.client(&session));
+            let (job, tags) = request::job(&self.builder, request, client, trace.clone(), cancel).await?;
+            let mut solved = self.builder.solve(job.clone()).await?;
+            if squash {
+                self.squash(&mut solved).await?;
+            }
+            let Some(sessions) = sessions.filter(|_| !outputs.is_empty()) else {
+                return self.store(&job, &solved, tags).await.map(Some);
+            };
             outputs.retain(|output| output.kind != "cacheonly");
             for output in &mut outputs {
                 output.attributes.entry("name".into()).or_insert(tags.join(","));
             }
-            return sessions.export(&session, &job, &solved, outputs).await;
+            sessions.export(&session, &job, &solved, outputs).await
+        };
+        match crate::catch_panic(build).await {
+            Ok(Some(id)) if quiet => vec![Ok(trace::image(&id)), Ok(script::line(format!("{id}\n")))],
+            Ok(id) => id.iter().map(|id| Ok(trace::image(id))).collect(),
+            Err(error) if trace.has_begun() => trace::failure(&error).map(Ok).into(),
+            Err(error) => vec![Err(refusal(error))],
         }
+    }
+
+    /// Returns the last messages.
+    async fn run_classic(
+        &self,
+        request: BuildImage,
+        messages: &Messages,
+        cancel: CancellationToken,
+    ) -> Vec<api::Result<JsonMessage>> {
+        let quiet = request.quiet;
+        let script = Script::new(request.remove, request.no_cache, self.seen.clone());
+        let text = Arc::new(Text::new(messages.clone(), quiet, script));
+        match crate::catch_panic(self.build_classic(request, &text, cancel)).await {
+            Ok(id) => Vec::from_iter(quiet.then(|| Ok(script::line(format!("{id}\n"))))),
+            Err(error) if !text.has_output() && errors::is_refusal(&error) => vec![Err(refusal(error))],
+            Err(error) => {
+                let has_no_step = !text.has_output() && error.kind == Kind::Invalid;
+                let error = if has_no_step {
+                    errors::with_line(error)
+                } else {
+                    error
+                };
+                let last = text.collected().into_iter().chain([errors::failure(&error)]);
+                last.map(Ok).collect()
+            }
+        }
+    }
+
+    /// Returns the image's id.
+    async fn build_classic(
+        &self,
+        request: BuildImage,
+        text: &Arc<Text>,
+        cancel: CancellationToken,
+    ) -> crate::Result<String> {
+        let sessions = self.sessions.as_ref().filter(|_| !request.session.is_empty());
+        let client = sessions.map(|sessions| sessions.client(&request.session));
+        let squash = request.squash;
+        let (job, tags) = request::job(&self.builder, request, client, text.clone(), cancel).await?;
+        let prepared = job.cancel.run_until_cancelled(self.builder.prepare(&job)).await;
+        let prepared = prepared.ok_or_else(Error::canceled)?;
+        let prepared = prepared.map_err(|error| errors::of_preparation(error, &job.dockerfile))?;
+        let entries = entries(&prepared);
+        text.update(|script| script.begin(entries)).await;
+
+        let target = prepared.graph.classic.stages.last().cloned().unwrap_or_default();
+        let base = target.base.and_then(|name| prepared.bases.get(&name)?.id.clone());
+        if base.is_none() && !target.has_instructions {
+            return Err(Error::failed("No image was generated. Is your Dockerfile empty?"));
+        }
+        let unused_args = prepared.graph.unused_args.clone();
+        let steps = prepared.graph.steps.iter();
+        let steps: HashMap<_, _> = steps
+            .map(|step| (prepared.vertex(step.id), step.clone()))
+            .collect();
+        let mut solved = match self.builder.run(&job, prepared).await {
+            Ok(solved) => solved,
+            Err(error) => {
+                text.update(|script| script.fail(error.vertex.as_deref())).await;
+                let step = error.vertex.as_ref().and_then(|vertex| steps.get(vertex));
+                return Err(errors::of_step(error, step));
+            }
+        };
+        if squash {
+            self.squash(&mut solved).await?;
+        }
+
+        let inner = &self.builder.inner;
+        let names = tags.iter().filter_map(|tag| Reference::parse(tag).ok());
+        let names: Vec<Reference> = names.map(Reference::or_latest).collect();
+        let id = match base {
+            // FROM alone makes no new image.
+            Some(base) if !target.has_instructions => {
+                for name in &names {
+                    inner.images.tag(&base, name).await.map_err(of_images)?;
+                    inner.runner.image_made("tag", &base, &name.familiar());
+                }
+                base
+            }
+            base => {
+                let id = self.store(&job, &solved, tags).await?;
+                if let Some(base) = base {
+                    inner.images.set_parent(&id, &base).await.map_err(of_images)?;
+                }
+                id
+            }
+        };
+        let names: Vec<String> = names.iter().map(Reference::familiar).collect();
+        text.update(|script| script.end(&id, &names, &unused_args)).await;
+        Ok(id)
+    }
+
+    async fn squash(&self, solved: &mut Solved) -> crate::Result<()> {
+        for built in &mut solved.results {
+            squash::squash(&self.builder.inner.images, built).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the image's id.
+    async fn store(&self, job: &Job, solved: &Solved, names: Vec<String>) -> crate::Result<String> {
         let output = Output::Image(ImageOptions {
-            names: tags,
+            names,
             ..ImageOptions::default()
         });
-        let ExportResult::Image(image) = self.builder.export(&job, &solved, output).await? else {
-            return Err(Error::system("the build made no image"));
-        };
-        if let Told::Text(text) = told {
-            text.end(&image, &unused).await;
+        match self.builder.export(job, solved, output).await? {
+            ExportResult::Image(image) => Ok(image.id),
+            _ => Err(Error::system("the build made no image")),
         }
-        Ok(Some(image.id))
     }
 }
 
-enum Told {
-    Text(Arc<Text>),
-    Trace(Arc<Trace>),
-}
-
-impl Told {
-    fn progress(&self) -> Arc<dyn crate::Progress> {
-        match self {
-            Told::Text(text) => text.clone(),
-            Told::Trace(trace) => trace.clone(),
-        }
-    }
-
-    fn has_begun(&self) -> bool {
-        match self {
-            Told::Text(text) => text.has_begun(),
-            Told::Trace(trace) => trace.has_begun(),
-        }
-    }
-
-    /// What a quiet build would have said.
-    fn collected(&self) -> Option<JsonMessage> {
-        match self {
-            Told::Text(text) => text.collected(),
-            Told::Trace(_) => None,
-        }
-    }
+fn entries(prepared: &PreparedBuild) -> Vec<Entry> {
+    let classic = &prepared.graph.classic;
+    let base = |stage: usize| {
+        prepared
+            .bases
+            .get(classic.stages.get(stage)?.base.as_ref()?)?
+            .id
+            .clone()
+    };
+    let entries = classic.steps.iter().map(|step| Entry {
+        step: step.clone(),
+        vertex: step.step.map(|id| prepared.vertex(id)),
+        image: match step.role {
+            ClassicRole::From { stage, .. } => base(stage),
+            _ => None,
+        },
+    });
+    entries.collect()
 }
 
 #[async_trait]
 impl api::Builds for Builds {
     async fn build(&self, request: BuildImage) -> api::Result<BoxStream<api::Result<JsonMessage>>> {
+        if let Some(id) = request.build_id.strip_prefix(uploads::ID_PREFIX) {
+            self.uploads.send(id, request.body).await.map_err(refusal)?;
+            return Ok(Box::pin(stream::empty()));
+        }
         let cancel = CancellationToken::new();
         let id = request.build_id.clone();
         if !id.is_empty() {
@@ -183,9 +279,10 @@ impl api::Builds for Builds {
         }
         let (sender, messages) = mpsc::channel(MESSAGES_MAX);
         let (this, token) = (self.clone(), cancel.clone());
+        let user_agent = api::user_agent();
         tokio::spawn(async move {
             let running = this.running.clone();
-            this.run(request, sender, token).await;
+            api::with_user_agent(user_agent, this.run(request, sender, token)).await;
             running.lock().remove(&id);
         });
         // Dropped with the stream.
@@ -206,83 +303,13 @@ impl api::Builds for Builds {
     }
 
     async fn prune(&self, options: PruneBuildCache) -> api::Result<BuildCachePruneReport> {
-        self.builder.prune(&options).await.map_err(refusal)
+        let report = self.builder.prune(&options).await.map_err(refusal)?;
+        self.seen.lock().clear();
+        self.builder.inner.runner.cache_pruned(report.space_reclaimed);
+        Ok(report)
     }
 
     async fn usage(&self) -> api::Result<Vec<BuildCache>> {
         self.builder.usage().await.map_err(refusal)
-    }
-}
-
-fn refusal(error: Error) -> api::Error {
-    let class = match error.kind {
-        Kind::Invalid => Class::InvalidParameter,
-        Kind::NotFound => Class::NotFound,
-        Kind::Failed | Kind::Canceled | Kind::System => Class::System,
-    };
-    // No `Step` line has said where it is.
-    let line = error
-        .location
-        .and_then(|at| Some(format!(" ({}:{})", at.file, at.lines.first()?.0)));
-    let line = line
-        .filter(|_| !error.message.contains(" on line "))
-        .unwrap_or_default();
-    api::Error::new(class, error.message + &line)
-}
-
-/// The last line of a build that failed, in the words of the classic builder.
-fn failure(error: &Error) -> JsonMessage {
-    let command = || {
-        error
-            .message
-            .strip_prefix("process \"")?
-            .split_once("\" did not complete successfully: exit code: ")
-    };
-    let message = match (error.missing_path(), error.exit_code, command()) {
-        (Some(path), ..) => {
-            let path = path.trim_start_matches('/');
-            format!(
-                "COPY failed: file not found in build context or excluded by .dockerignore: stat {path}: file does not exist"
-            )
-        }
-        (_, Some(_), Some((command, code))) => {
-            let command = command.replace("\\\"", "\"").replace("\\\\", "\\");
-            format!("The command '{command}' returned a non-zero code: {code}")
-        }
-        _ => error.message.clone(),
-    };
-    JsonMessage {
-        error: message.clone(),
-        error_detail: Some(ErrorDetail {
-            code: error.exit_code.map_or(0, i64::from),
-            message,
-        }),
-        ..JsonMessage::default()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn failures_have_the_words_that_clients_look_for() {
-        let command = "/bin/sh -c echo \"a\" && false";
-        let mut error = Error::failed(format!(
-            "process {command:?} did not complete successfully: exit code: 3"
-        ));
-        error.exit_code = Some(3);
-        let told = failure(&error);
-        assert_eq!(
-            told.error,
-            format!("The command '{command}' returned a non-zero code: 3")
-        );
-        assert_eq!(told.error_detail.map(|detail| detail.code), Some(3));
-        let missing = failure(&Error::missing("/a"));
-        assert!(
-            missing.error.ends_with("stat a: file does not exist"),
-            "{}",
-            missing.error
-        );
     }
 }

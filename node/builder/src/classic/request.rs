@@ -16,7 +16,7 @@ use crate::builder::Builder;
 use crate::client::{Client, Connection, Secret, Tree, Wanted};
 use crate::error::{Error, Result};
 use crate::files::{Files, Folder, receive};
-use crate::job::{CacheImport, Context, Job, NoCache};
+use crate::job::{CacheExport, CacheImport, CacheTarget, Context, Job, NoCache};
 use crate::prepare::read_file;
 use crate::progress::Progress;
 use crate::runner::{Limits, Network};
@@ -60,6 +60,7 @@ pub(super) async fn job(
     };
     let mut job = Job::new(Arc::new(client), progress);
     job.cancel = cancel;
+    job.classic = !request.buildkit;
     if request.remote != IN_SESSION {
         job.dockerfile_context = context.clone();
     }
@@ -81,6 +82,16 @@ pub(super) async fn job(
         .into_iter()
         .filter_map(|(name, value)| Some((name, value?)))
         .collect();
+    let inline_cache = job.build_args.get("BUILDKIT_INLINE_CACHE");
+    if request.buildkit
+        && inline_cache.is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"))
+    {
+        job.cache_to.push(CacheExport {
+            target: CacheTarget::Inline,
+            all_stages: false,
+            ignore_error: false,
+        });
+    }
     job.labels = request.labels;
     if request.no_cache {
         job.no_cache = NoCache::All;
@@ -113,22 +124,22 @@ pub(super) async fn job(
 fn check(request: &BuildImage) -> Result<()> {
     for tag in &request.tags {
         let reference = Reference::parse(tag);
+        if reference
+            .as_ref()
+            .is_ok_and(|reference| reference.familiar_name() == "sha256")
+        {
+            return Err(Error::invalid(
+                "refusing to create an ambiguous tag using digest algorithm as name",
+            ));
+        }
         if !reference.is_ok_and(|reference| reference.digest().is_none()) {
             return Err(Error::invalid(format!(
                 "invalid tag {tag:?}: invalid reference format"
             )));
         }
     }
-    if request.squash {
-        return Err(Error::invalid("squash is only supported with experimental mode"));
-    }
     if request.remote == IN_SESSION && request.session.is_empty() {
         return Err(Error::invalid("remote=client-session needs the id of a session"));
-    }
-    if request.remote == "upload-request" {
-        return Err(Error::invalid(
-            "remote=upload-request is not supported: send the context as the body, or name a directory",
-        ));
     }
     if !request.outputs.is_empty() && !request.buildkit {
         return Err(Error::invalid("outputs need version=2"));

@@ -61,7 +61,7 @@ pub(super) fn failure(error: &Error) -> [JsonMessage; 2] {
         aux: Some(json!(lines)),
         ..JsonMessage::default()
     };
-    [lines, super::failure(error)]
+    [lines, super::errors::failure(error)]
 }
 
 fn response(event: Event) -> StatusResponse {

@@ -1,5 +1,8 @@
 //! `docker build` with the classic builder, docker-py's `images.build`, and what is kept between builds.
 
+mod classic;
+mod sources;
+
 use serde_json::Value;
 use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{eventually, family, run};

@@ -67,6 +67,7 @@ impl System for Fake {
         Ping {
             version: "0.1.0".into(),
             experimental: false,
+            classic_builder: false,
             swarm: "active/worker".into(),
         }
     }
