@@ -1,6 +1,6 @@
 //! Global options, and the way from a command line to a command.
 
-use crate::{commands, settings};
+use crate::{commands, help, settings};
 use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use shoal_api_client::{Client, Target, TlsFiles, resolve};
@@ -53,7 +53,7 @@ pub fn said(error: &anyhow::Error) -> String {
             text = format!("{text}: {cause}");
         }
     }
-    text
+    shoal_api_types::os_error::reword(&text).into_owned()
 }
 
 /// The reader of our output has gone (`shoal logs x | head`). A broken connection to the daemon is another matter.
@@ -86,7 +86,11 @@ pub fn wrong_words(error: &clap::Error) -> ! {
 pub fn command() -> Command {
     let mut root = Command::new("shoal")
         .about("Docker for any number of machines")
-        .version(env!("CARGO_PKG_VERSION"))
+        .version(concat!(
+            env!("CARGO_PKG_VERSION"),
+            ", commit ",
+            env!("SHOAL_COMMIT")
+        ))
         .disable_help_subcommand(true)
         .arg_required_else_help(true)
         .subcommand_required(true)
@@ -95,57 +99,57 @@ pub fn command() -> Command {
                 .short('H')
                 .long("host")
                 .value_name("list")
-                .help("Daemon socket to connect to"),
+                .help("Address of the daemon: unix://PATH, tcp://HOST:PORT or ssh://USER@HOST"),
         )
         .arg(
             Arg::new("config")
                 .long("config")
                 .value_name("string")
-                .help("Location of client config files"),
+                .help("Directory with config.json, contexts and logins (default ~/.docker)"),
         )
         .arg(
             Arg::new("context")
                 .short('c')
                 .long("context")
                 .value_name("string")
-                .help("Name of the context to use"),
+                .help("Connect through this Docker context"),
         )
         .arg(
             Arg::new("tls")
                 .long("tls")
                 .action(ArgAction::SetTrue)
-                .help("Use TLS; implied by --tlsverify"),
+                .help("Connect over TLS without verifying the daemon's certificate"),
         )
         .arg(
             Arg::new("tlsverify")
                 .long("tlsverify")
                 .action(ArgAction::SetTrue)
-                .help("Use TLS and verify the remote"),
+                .help("Connect over TLS and verify the daemon's certificate"),
         )
         .arg(
             Arg::new("tlscacert")
                 .long("tlscacert")
                 .value_name("string")
-                .help("Trust certs signed only by this CA"),
+                .help("CA certificate file that the daemon's certificate is verified with"),
         )
         .arg(
             Arg::new("tlscert")
                 .long("tlscert")
                 .value_name("string")
-                .help("Path to TLS certificate file"),
+                .help("Client certificate file"),
         )
         .arg(
             Arg::new("tlskey")
                 .long("tlskey")
                 .value_name("string")
-                .help("Path to TLS key file"),
+                .help("Private key file of the client certificate"),
         );
     for leaf in commands::all() {
         for path in std::iter::once(&leaf.path).chain(leaf.also) {
             root = insert(root, path, leaf);
         }
     }
-    root
+    help::with_overview(root)
 }
 
 /// Puts a leaf under its nouns, making those that are not there yet.
@@ -154,12 +158,13 @@ fn insert(parent: Command, path: &[&'static str], leaf: &Leaf) -> Command {
         [] => parent,
         [name] => {
             let command = (leaf.args)(Command::new(*name).about(leaf.about));
+            let command = help::with_examples(command, leaf.path);
             parent.subcommand(
                 command.disable_help_flag(true).arg(
                     Arg::new("help")
                         .long("help")
                         .action(ArgAction::Help)
-                        .help("Print usage"),
+                        .help("Show this help"),
                 ),
             )
         }

@@ -7,6 +7,7 @@ mod app;
 mod commands;
 mod credentials;
 mod format;
+mod help;
 mod settings;
 mod terminal;
 

@@ -16,13 +16,20 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["login"],
             also: &[],
-            about: "Authenticate to a registry",
+            about: "Check and save a registry login",
             args: |c| {
-                c.arg(one("username", "string", "Username").short('u'))
-                    .arg(one("password", "string", "Password or Personal Access Token (PAT)").short('p'))
+                c.arg(one("username", "string", "Account name").short('u'))
+                    .arg(
+                        one(
+                            "password",
+                            "string",
+                            "Password or access token; other users can see it in the process list",
+                        )
+                        .short('p'),
+                    )
                     .arg(switch(
                         "password-stdin",
-                        "Take the Password or Personal Access Token (PAT) from stdin",
+                        "Read the password or access token from standard input",
                     ))
                     .arg(Arg::new("server").value_name("SERVER"))
             },
@@ -31,7 +38,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["logout"],
             also: &[],
-            about: "Log out from a registry",
+            about: "Delete a saved registry login",
             args: |c| c.arg(Arg::new("server").value_name("SERVER")),
             run: |_, m| {
                 Box::pin(async move {

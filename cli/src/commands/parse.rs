@@ -29,6 +29,7 @@ pub fn switch(name: &'static str, help: &'static str) -> Arg {
         .long(name)
         .num_args(0..=1)
         .require_equals(true)
+        .value_name("bool")
         .default_missing_value("true")
         .default_value("false")
         .hide_default_value(true)

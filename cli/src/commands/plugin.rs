@@ -49,16 +49,16 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["plugin", "inspect"],
             also: &[],
-            about: "Display detailed information on one or more plugins",
+            about: "Print the settings of plugins as JSON",
             args: inspect::args,
             run: |s, m| Box::pin(inspect::print(s, m, &["plugin"])),
         },
         Leaf {
             path: &["plugin", "rm"],
             also: &[&["plugin", "remove"]],
-            about: "Remove one or more plugins",
+            about: "Delete plugins",
             args: |c| {
-                names(c, "PLUGIN").arg(switch("force", "Force the removal of an active plugin").short('f'))
+                names(c, "PLUGIN").arg(switch("force", "Delete a plugin even if it is enabled").short('f'))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -91,7 +91,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[],
             about: "Disable a plugin",
             args: |c| {
-                names(c, "PLUGIN").arg(switch("force", "Force the disable of an active plugin").short('f'))
+                names(c, "PLUGIN").arg(switch("force", "Disable a plugin even if it is in use").short('f'))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -111,7 +111,7 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 name(c, "PLUGIN").arg(switch(
                     "grant-all-permissions",
-                    "Grant all permissions necessary to run the plugin",
+                    "Accept the plugin's privileges without asking",
                 ))
             },
             run: |s, m| Box::pin(install(s, m)),

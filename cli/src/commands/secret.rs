@@ -21,10 +21,10 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["secret", "create"],
             also: &[],
-            about: "Create a secret from a file or STDIN as content",
+            about: "Store a file, or standard input, as a secret",
             args: |c| {
                 create_args(c, "SECRET")
-                    .arg(one("driver", "string", "Secret driver").short('d'))
+                    .arg(one("driver", "string", "Plugin that supplies the secret's value").short('d'))
                     .arg(Arg::new("file").value_name("file|-"))
             },
             run: |s, m| Box::pin(create(s, m, "/secrets/create")),
@@ -48,21 +48,21 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["secret", "inspect"],
             also: &[],
-            about: "Display detailed information on one or more secrets",
+            about: "Print the metadata of secrets as JSON, without their values",
             args: inspect::args,
             run: |s, m| Box::pin(inspect::print(s, m, &["secret"])),
         },
         Leaf {
             path: &["secret", "rm"],
             also: &[&["secret", "remove"]],
-            about: "Remove one or more secrets",
+            about: "Delete secrets",
             args: |c| names(c, "SECRET"),
             run: |s, m| Box::pin(remove(s, m, "/secrets")),
         },
         Leaf {
             path: &["config", "create"],
             also: &[],
-            about: "Create a config from a file or STDIN",
+            about: "Store a file, or standard input, as a config",
             args: |c| create_args(c, "CONFIG").arg(Arg::new("file").value_name("file|-").required(true)),
             run: |s, m| Box::pin(create(s, m, "/configs/create")),
         },
@@ -84,14 +84,14 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["config", "inspect"],
             also: &[],
-            about: "Display detailed information on one or more configs",
+            about: "Print configs as JSON",
             args: inspect::args,
             run: |s, m| Box::pin(inspect::print(s, m, &["config"])),
         },
         Leaf {
             path: &["config", "rm"],
             also: &[&["config", "remove"]],
-            about: "Remove one or more configs",
+            about: "Delete configs",
             args: |c| names(c, "CONFIG"),
             run: |s, m| Box::pin(remove(s, m, "/configs")),
         },
@@ -101,7 +101,11 @@ pub fn leaves() -> Vec<Leaf> {
 fn create_args(command: Command, what: &'static str) -> Command {
     name(command, what)
         .arg(many("label", "Labels, as key=value").short('l'))
-        .arg(one("template-driver", "string", "Template driver"))
+        .arg(one(
+            "template-driver",
+            "string",
+            "Expand the content as a template: golang",
+        ))
 }
 
 async fn create(s: &Session, m: &ArgMatches, path: &str) -> Result<u8> {

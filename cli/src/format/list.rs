@@ -22,7 +22,7 @@ impl Listing<'_> {
         Arg::new("format")
             .long("format")
             .value_name("string")
-            .help("Format output using a custom template: 'table', 'table TEMPLATE', 'json' or a Go template")
+            .help("Output format: 'table', 'table TEMPLATE', 'json' or a Go template")
     }
 
     /// `--format`, `-q`, `--no-trunc`, `-f`: what every list takes.
@@ -34,13 +34,13 @@ impl Listing<'_> {
                     .short('q')
                     .long("quiet")
                     .action(ArgAction::SetTrue)
-                    .help("Only display IDs"),
+                    .help("Print IDs only"),
             )
             .arg(
                 Arg::new("no-trunc")
                     .long("no-trunc")
                     .action(ArgAction::SetTrue)
-                    .help("Don't truncate output"),
+                    .help("Print IDs and long values in full"),
             )
             .arg(
                 Arg::new("filter")
@@ -48,7 +48,7 @@ impl Listing<'_> {
                     .long("filter")
                     .action(ArgAction::Append)
                     .value_name("filter")
-                    .help("Filter output based on conditions provided"),
+                    .help("Show only what matches KEY=VALUE, such as label=team=web"),
             )
     }
 

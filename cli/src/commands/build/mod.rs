@@ -33,7 +33,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["image", "build"],
         also: &[&["build"]],
-        about: "Build an image from a Dockerfile",
+        about: "Run a Dockerfile to make an image",
         args: request::args,
         run: |s, m| Box::pin(build(s, m)),
     }

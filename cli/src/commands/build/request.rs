@@ -12,7 +12,7 @@ use serde_json::json;
 const EXAMPLES: &str = "\
 Examples:
   shoal build -t web .                        build the Dockerfile of this folder
-  shoal build -t web --explain .              and say why each step ran
+  shoal build -t web --explain .              and explain why each step ran
   shoal build -t reg.example/web --push .     and push the image
   shoal build https://git.example/web.git     build a repository
 
@@ -58,8 +58,8 @@ pub fn args(command: Command) -> Command {
             one("platform", "string", "Build for this platform (linux/arm64)"),
             many("label", "Give the image a label (KEY=VALUE)"),
             switch("no-cache", "Run every step again"),
-            many("cache-from", "Take steps from this image too"),
-            switch("pull", "Ask the registry for newer base images"),
+            many("cache-from", "Also use this image as a build cache"),
+            switch("pull", "Check the registry for newer base images"),
             switch("push", "Push each tag after the build"),
             one("iidfile", "string", "Write the image's id to this file"),
             one(
@@ -75,16 +75,16 @@ pub fn args(command: Command) -> Command {
                 one(
                     "network",
                     "string",
-                    "The network: none, host, or any of this node",
+                    "Network of RUN steps: none, host or a network's name",
                 ),
                 many("add-host", "Add a line to /etc/hosts (NAME:ADDRESS)"),
                 one("memory", "bytes", "Limit memory").short('m'),
-                one("shm-size", "bytes", "Size of /dev/shm"),
-                one("cpu-shares", "int", "Weight against other processes"),
+                one("shm-size", "bytes", "Size of /dev/shm (256m)"),
+                one("cpu-shares", "int", "CPU weight of RUN steps"),
                 one("cpu-period", "int", "Period of the CPU quota, in microseconds"),
                 one("cpu-quota", "int", "CPU time in each period, in microseconds"),
                 one("cpuset-cpus", "string", "CPUs to run on (0-3)"),
-                one("cgroup-parent", "string", "Parent control group"),
+                one("cgroup-parent", "string", "Parent cgroup of RUN steps"),
             ]
             .map(|arg| arg.help_heading("For each RUN")),
         )

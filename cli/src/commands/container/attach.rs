@@ -13,14 +13,14 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "attach"],
         also: &[&["attach"]],
-        about: "Attach local standard input, output, and error streams to a running container",
+        about: "Connect this terminal to a container's main process",
         args: |c| {
             name(c, "CONTAINER")
-                .arg(switch("no-stdin", "Do not attach STDIN"))
+                .arg(switch("no-stdin", "Show output only, and send no input"))
                 .arg(one(
                     "detach-keys",
                     "string",
-                    "Override the key sequence for detaching a container",
+                    "Keys that detach from the container (default ctrl-p,ctrl-q)",
                 ))
         },
         run: |s, m| Box::pin(attach(s, m)),

@@ -13,7 +13,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["checkpoint", "ls"],
             also: &[&["checkpoint", "list"]],
-            about: "List checkpoints for a container",
+            about: "List a container's checkpoints",
             args: |c| name(Listing::args(c), "CONTAINER"),
             run: |s, m| {
                 Box::pin(async move {
@@ -32,14 +32,11 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["checkpoint", "create"],
             also: &[],
-            about: "Create a checkpoint from a running container",
+            about: "Save the state of a container's processes",
             args: |c| {
                 name(c, "CONTAINER")
                     .arg(Arg::new("checkpoint").value_name("CHECKPOINT").required(true))
-                    .arg(switch(
-                        "leave-running",
-                        "Leave the container running after checkpoint",
-                    ))
+                    .arg(switch("leave-running", "Do not stop the container afterwards"))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -55,7 +52,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["checkpoint", "rm"],
             also: &[&["checkpoint", "remove"]],
-            about: "Remove a checkpoint",
+            about: "Delete a checkpoint",
             args: |c| {
                 name(c, "CONTAINER").arg(Arg::new("checkpoint").value_name("CHECKPOINT").required(true))
             },

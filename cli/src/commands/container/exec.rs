@@ -13,21 +13,27 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "exec"],
         also: &[&["exec"]],
-        about: "Execute a command in a running container",
+        about: "Start another process in a running container",
         args: |c| {
-            c.arg(switch("detach", "Run command in the background").short('d'))
+            c.arg(switch("detach", "Return at once, without the command's output").short('d'))
                 .arg(one(
                     "detach-keys",
                     "string",
-                    "Override the key sequence for detaching a container",
+                    "Keys that detach from the container (default ctrl-p,ctrl-q)",
                 ))
-                .arg(many("env", "Set environment variables").short('e'))
-                .arg(many("env-file", "Read in a file of environment variables"))
-                .arg(switch("interactive", "Keep STDIN open even if not attached").short('i'))
-                .arg(switch("privileged", "Give extended privileges to the command"))
-                .arg(switch("tty", "Allocate a pseudo-TTY").short('t'))
-                .arg(one("user", "string", "Username or UID").short('u'))
-                .arg(one("workdir", "string", "Working directory inside the container").short('w'))
+                .arg(
+                    many(
+                        "env",
+                        "Environment variable (NAME=VALUE, or NAME to copy it from this shell)",
+                    )
+                    .short('e'),
+                )
+                .arg(many("env-file", "File with one NAME=VALUE per line"))
+                .arg(switch("interactive", "Give the process an open standard input").short('i'))
+                .arg(switch("privileged", "Grant the command all capabilities"))
+                .arg(switch("tty", "Give the process a terminal").short('t'))
+                .arg(one("user", "string", "Run as USER[:GROUP], by name or number").short('u'))
+                .arg(one("workdir", "string", "Directory in which the process starts").short('w'))
                 .arg(Arg::new("name").value_name("CONTAINER").required(true))
                 .arg(
                     Arg::new("command")

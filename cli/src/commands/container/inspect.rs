@@ -12,8 +12,14 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["inspect"],
         also: &[],
-        about: "Return low-level information on Shoal objects",
-        args: |c| args(c).arg(one("type", "string", "Only inspect objects of the given type")),
+        about: "Print any object as JSON, by name or ID",
+        args: |c| {
+            args(c).arg(one(
+                "type",
+                "string",
+                "Look only for this type, such as container or image",
+            ))
+        },
         run: |s, m| {
             Box::pin(async move {
                 let kinds: Vec<&str> = match text(m, "type") {
@@ -38,13 +44,13 @@ pub fn leaf() -> Leaf {
 
 pub fn args(command: Command) -> Command {
     names(command, "NAME|ID")
-        .arg(switch("size", "Display total file sizes if the type is container").short('s'))
+        .arg(switch("size", "Include the disk usage of containers").short('s'))
         .arg(
             switch("verbose", "Verbose output for diagnostics")
                 .short('v')
                 .hide(true),
         )
-        .arg(one("format", "string", "Format output using a custom template").short('f'))
+        .arg(one("format", "string", "Output format: 'json' or a Go template").short('f'))
 }
 
 fn path(kind: &str, name: &str) -> String {

@@ -17,7 +17,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "logs"],
         also: &[&["logs"]],
-        about: "Fetch the logs of a container",
+        about: "Print a container's output",
         args: |c| args(name(c, "CONTAINER")),
         run: |s, m| {
             Box::pin(async move {
@@ -37,28 +37,27 @@ pub fn leaf() -> Leaf {
 
 pub fn args(command: Command) -> Command {
     command
-        .arg(switch("details", "Show extra details provided to logs"))
-        .arg(switch("follow", "Follow log output").short('f'))
+        .arg(switch(
+            "details",
+            "Include the labels and variables that --log-opt selects",
+        ))
+        .arg(switch("follow", "Keep printing new lines").short('f'))
         .arg(one(
             "since",
             "string",
-            "Show logs since timestamp or relative (e.g. 42m)",
+            "Start at this time (2026-01-31T12:00:00) or this long ago (15m)",
         ))
         .arg(one(
             "until",
             "string",
-            "Show logs before a timestamp or relative (e.g. 42m)",
+            "End at this time (2026-01-31T12:00:00) or this long ago (15m)",
         ))
         .arg(
-            one(
-                "tail",
-                "string",
-                "Number of lines to show from the end of the logs",
-            )
-            .short('n')
-            .default_value("all"),
+            one("tail", "string", "Print only the last N lines")
+                .short('n')
+                .default_value("all"),
         )
-        .arg(switch("timestamps", "Show timestamps").short('t'))
+        .arg(switch("timestamps", "Prefix each line with its time").short('t'))
 }
 
 pub async fn show(s: &Session, m: &ArgMatches, path: &str, tty: bool) -> Result<u8> {

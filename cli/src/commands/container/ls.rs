@@ -13,26 +13,13 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "ls"],
         also: &[&["ps"], &["container", "ps"], &["container", "list"]],
-        about: "List containers",
+        about: "List running containers, or all with --all",
         args: |c| {
             Listing::args(c)
-                .arg(switch("all", "Show all containers (default shows just running)").short('a'))
-                .arg(
-                    one(
-                        "last",
-                        "int",
-                        "Show n last created containers (includes all states)",
-                    )
-                    .short('n'),
-                )
-                .arg(
-                    switch(
-                        "latest",
-                        "Show the latest created container (includes all states)",
-                    )
-                    .short('l'),
-                )
-                .arg(switch("size", "Display total file sizes").short('s'))
+                .arg(switch("all", "Include containers that are not running").short('a'))
+                .arg(one("last", "int", "Show the N newest containers, running or not").short('n'))
+                .arg(switch("latest", "Show the newest container, running or not").short('l'))
+                .arg(switch("size", "Add a column with disk usage").short('s'))
         },
         run: |s, m| Box::pin(ls(s, m)),
     }

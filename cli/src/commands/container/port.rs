@@ -10,7 +10,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "port"],
         also: &[&["port"]],
-        about: "List port mappings or a specific mapping for the container",
+        about: "Show a container's published ports",
         args: |c| name(c, "CONTAINER").arg(Arg::new("port").value_name("PRIVATE_PORT[/PROTO]")),
         run: |s, m| {
             Box::pin(async move {

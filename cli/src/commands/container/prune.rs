@@ -14,7 +14,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "prune"],
         also: &[],
-        about: "Remove all stopped containers",
+        about: "Delete every stopped container",
         args,
         run: |s, m| {
             Box::pin(async move {
@@ -32,8 +32,11 @@ pub fn leaf() -> Leaf {
 
 pub fn args(command: Command) -> Command {
     command
-        .arg(switch("force", "Do not prompt for confirmation").short('f'))
-        .arg(many("filter", "Provide filter values"))
+        .arg(switch("force", "Do not ask before deleting").short('f'))
+        .arg(many(
+            "filter",
+            "Delete only what matches KEY=VALUE, such as label=team=web",
+        ))
 }
 
 pub fn sure(m: &ArgMatches, warning: &str) -> Result<bool> {

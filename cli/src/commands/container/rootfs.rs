@@ -19,9 +19,9 @@ fn export() -> Leaf {
     Leaf {
         path: &["container", "export"],
         also: &[&["export"]],
-        about: "Export a container's filesystem as a tar archive",
+        about: "Write a container's files to a tar archive",
         args: |c| {
-            c.arg(one("output", "string", "Write to a file, instead of STDOUT").short('o'))
+            c.arg(one("output", "string", "Output file (default: standard output)").short('o'))
                 .arg(Arg::new("container").value_name("CONTAINER").required(true))
         },
         run: |s, m| {
@@ -46,7 +46,7 @@ fn diff() -> Leaf {
     Leaf {
         path: &["container", "diff"],
         also: &[&["diff"]],
-        about: "Inspect changes to files or directories on a container's filesystem",
+        about: "List the files that a container has added, changed or deleted",
         args: |c| c.arg(Arg::new("container").value_name("CONTAINER").required(true)),
         run: |s, m| {
             Box::pin(async move {
@@ -70,30 +70,29 @@ fn commit() -> Leaf {
     Leaf {
         path: &["container", "commit"],
         also: &[&["commit"]],
-        about: "Create a new image from a container's changes",
+        about: "Save a container's current files as an image",
         args: |c| {
-            c.arg(
-                one(
-                    "author",
-                    "string",
-                    "Author (e.g., \"John Hannibal Smith <hannibal@a-team.com>\")",
+            c.arg(one("author", "string", "Author to record in the image (NAME <EMAIL>)").short('a'))
+                .arg(
+                    many(
+                        "change",
+                        "Change the image's configuration with a Dockerfile line, such as 'ENV A=1'",
+                    )
+                    .short('c'),
                 )
-                .short('a'),
-            )
-            .arg(many("change", "Apply Dockerfile instruction to the created image").short('c'))
-            .arg(one("message", "string", "Commit message").short('m'))
-            .arg(
-                Arg::new("pause")
-                    .long("pause")
-                    .short('p')
-                    .num_args(0..=1)
-                    .require_equals(true)
-                    .default_value("true")
-                    .default_missing_value("true")
-                    .help("Pause container during commit"),
-            )
-            .arg(Arg::new("container").value_name("CONTAINER").required(true))
-            .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
+                .arg(one("message", "string", "Comment to record in the image's history").short('m'))
+                .arg(
+                    Arg::new("pause")
+                        .long("pause")
+                        .short('p')
+                        .num_args(0..=1)
+                        .require_equals(true)
+                        .default_value("true")
+                        .default_missing_value("true")
+                        .help("Freeze the container while its files are read"),
+                )
+                .arg(Arg::new("container").value_name("CONTAINER").required(true))
+                .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
         },
         run: |s, m| {
             Box::pin(async move {

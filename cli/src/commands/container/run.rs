@@ -17,7 +17,7 @@ pub fn create() -> Leaf {
     Leaf {
         path: &["container", "create"],
         also: &[&["create"]],
-        about: "Create a new container",
+        about: "Create a container without starting it",
         args: |c| image_and_command(options::args(c)),
         run: |s, m| {
             Box::pin(async move {
@@ -32,16 +32,19 @@ pub fn run() -> Leaf {
     Leaf {
         path: &["container", "run"],
         also: &[&["run"]],
-        about: "Create and run a new container from an image",
+        about: "Start a command in a new container",
         args: |c| {
             image_and_command(
                 options::args(c)
-                    .arg(switch("detach", "Run container in background and print container ID").short('d'))
-                    .arg(switch("sig-proxy", "Proxy received signals to the process").default_value("true"))
+                    .arg(switch("detach", "Print the container's ID and return at once").short('d'))
+                    .arg(
+                        switch("sig-proxy", "Relay signals such as Ctrl-C to the container")
+                            .default_value("true"),
+                    )
                     .arg(one(
                         "detach-keys",
                         "string",
-                        "Override the key sequence for detaching a container",
+                        "Keys that detach from the container (default ctrl-p,ctrl-q)",
                     )),
             )
         },
@@ -53,15 +56,15 @@ pub fn start() -> Leaf {
     Leaf {
         path: &["container", "start"],
         also: &[&["start"]],
-        about: "Start one or more stopped containers",
+        about: "Start created or stopped containers",
         args: |c: Command| {
             names(c, "CONTAINER")
-                .arg(switch("attach", "Attach STDOUT/STDERR and forward signals").short('a'))
-                .arg(switch("interactive", "Attach container's STDIN").short('i'))
+                .arg(switch("attach", "Show the container's output and relay signals to it").short('a'))
+                .arg(switch("interactive", "Connect standard input to the container").short('i'))
                 .arg(one(
                     "detach-keys",
                     "string",
-                    "Override the key sequence for detaching a container",
+                    "Keys that detach from the container (default ctrl-p,ctrl-q)",
                 ))
         },
         run: |s, m| {

@@ -25,7 +25,7 @@ fn inspect() -> Leaf {
     Leaf {
         path: &["container", "inspect"],
         also: &[],
-        about: "Display detailed information on one or more containers",
+        about: "Print the configuration and state of containers as JSON",
         args: super::inspect::args,
         run: |s, m| Box::pin(super::inspect::print(s, m, &["container"])),
     }
@@ -35,14 +35,25 @@ fn stop() -> Leaf {
     Leaf {
         path: &["container", "stop"],
         also: &[&["stop"]],
-        about: "Stop one or more running containers",
+        about: "Stop containers: send the stop signal, then SIGKILL after a timeout",
         args: |c| {
             names(c, "CONTAINER")
-                .arg(one("signal", "string", "Signal to send to the container").short('s'))
                 .arg(
-                    one("timeout", "int", "Seconds to wait before killing the container")
-                        .short('t')
-                        .visible_alias("time"),
+                    one(
+                        "signal",
+                        "string",
+                        "Signal by name or number, such as SIGHUP or 1",
+                    )
+                    .short('s'),
+                )
+                .arg(
+                    one(
+                        "timeout",
+                        "int",
+                        "Seconds until SIGKILL follows the stop signal (-1 waits forever)",
+                    )
+                    .short('t')
+                    .visible_alias("time"),
                 )
         },
         run: |s, m| Box::pin(timed(s, m, "stop")),
@@ -53,14 +64,25 @@ fn restart() -> Leaf {
     Leaf {
         path: &["container", "restart"],
         also: &[&["restart"]],
-        about: "Restart one or more containers",
+        about: "Stop containers and start them again",
         args: |c| {
             names(c, "CONTAINER")
-                .arg(one("signal", "string", "Signal to send to the container").short('s'))
                 .arg(
-                    one("timeout", "int", "Seconds to wait before killing the container")
-                        .short('t')
-                        .visible_alias("time"),
+                    one(
+                        "signal",
+                        "string",
+                        "Signal by name or number, such as SIGHUP or 1",
+                    )
+                    .short('s'),
+                )
+                .arg(
+                    one(
+                        "timeout",
+                        "int",
+                        "Seconds until SIGKILL follows the stop signal (-1 waits forever)",
+                    )
+                    .short('t')
+                    .visible_alias("time"),
                 )
         },
         run: |s, m| Box::pin(timed(s, m, "restart")),
@@ -95,9 +117,16 @@ fn kill() -> Leaf {
     Leaf {
         path: &["container", "kill"],
         also: &[&["kill"]],
-        about: "Kill one or more running containers",
+        about: "Send a signal to containers (SIGKILL by default)",
         args: |c| {
-            names(c, "CONTAINER").arg(one("signal", "string", "Signal to send to the container").short('s'))
+            names(c, "CONTAINER").arg(
+                one(
+                    "signal",
+                    "string",
+                    "Signal by name or number, such as SIGHUP or 1",
+                )
+                .short('s'),
+            )
         },
         run: |s, m| {
             Box::pin(async move {
@@ -116,7 +145,7 @@ fn wait() -> Leaf {
     Leaf {
         path: &["container", "wait"],
         also: &[&["wait"]],
-        about: "Block until one or more containers stop, then print their exit codes",
+        about: "Wait for containers to exit and print each exit code",
         args: |c| names(c, "CONTAINER"),
         run: |s, m| {
             Box::pin(async move {
@@ -137,18 +166,12 @@ fn rm() -> Leaf {
     Leaf {
         path: &["container", "rm"],
         also: &[&["rm"]],
-        about: "Remove one or more containers",
+        about: "Delete containers",
         args: |c| {
             names(c, "CONTAINER")
-                .arg(switch("force", "Force the removal of a running container (uses SIGKILL)").short('f'))
-                .arg(
-                    switch(
-                        "volumes",
-                        "Remove anonymous volumes associated with the container",
-                    )
-                    .short('v'),
-                )
-                .arg(switch("link", "Remove the specified link").short('l'))
+                .arg(switch("force", "Kill a running container before deleting it").short('f'))
+                .arg(switch("volumes", "Also delete the container's anonymous volumes").short('v'))
+                .arg(switch("link", "Delete the link CONTAINER/ALIAS instead of a container").short('l'))
         },
         run: |s, m| {
             Box::pin(async move {
@@ -177,7 +200,7 @@ fn rename() -> Leaf {
     Leaf {
         path: &["container", "rename"],
         also: &[&["rename"]],
-        about: "Rename a container",
+        about: "Change a container's name",
         args: |c| name(c, "CONTAINER").arg(Arg::new("new").value_name("NEW_NAME").required(true)),
         run: |s, m| {
             Box::pin(async move {
@@ -199,7 +222,7 @@ fn pause() -> Leaf {
     Leaf {
         path: &["container", "pause"],
         also: &[&["pause"]],
-        about: "Pause all processes within one or more containers",
+        about: "Freeze the processes of containers",
         args: |c| names(c, "CONTAINER"),
         run: |s, m| {
             Box::pin(async move {
@@ -218,7 +241,7 @@ fn unpause() -> Leaf {
     Leaf {
         path: &["container", "unpause"],
         also: &[&["unpause"]],
-        about: "Unpause all processes within one or more containers",
+        about: "Resume paused containers",
         args: |c| names(c, "CONTAINER"),
         run: |s, m| {
             Box::pin(async move {

@@ -16,20 +16,17 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "stats"],
         also: &[&["stats"]],
-        about: "Display a live stream of container(s) resource usage statistics",
+        about: "Watch the CPU, memory, network and disk use of containers",
         args: |c| {
-            c.arg(switch("all", "Show all containers (default shows just running)").short('a'))
+            c.arg(switch("all", "Include containers that are not running").short('a'))
                 .arg(
                     many("filter", "Select containers as `ps` does, such as node=all")
                         .short('f')
                         .conflicts_with("names"),
                 )
                 .arg(Listing::format_arg())
-                .arg(switch(
-                    "no-stream",
-                    "Disable streaming stats and only pull the first result",
-                ))
-                .arg(switch("no-trunc", "Do not truncate output"))
+                .arg(switch("no-stream", "Print one sample and exit"))
+                .arg(switch("no-trunc", "Print IDs and long values in full"))
                 .arg(Arg::new("names").value_name("CONTAINER").num_args(0..))
         },
         run: |s, m| Box::pin(stats(s, m)),

@@ -11,7 +11,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "top"],
         also: &[&["top"]],
-        about: "Display the running processes of a container",
+        about: "List a container's processes",
         args: |c| {
             name(c, "CONTAINER").arg(
                 Arg::new("options")

@@ -10,27 +10,27 @@ use shoal_api_client::Body;
 
 #[rustfmt::skip]
 const OPTIONS: &[Opt] = &[
-    opt("blkio-weight", Int, "BlkioWeight", "Block IO (relative weight), between 10 and 1000, or 0 to disable (default 0)"),
-    opt("cpu-period", Int, "CpuPeriod", "Limit CPU CFS (Completely Fair Scheduler) period"),
-    opt("cpu-quota", Int, "CpuQuota", "Limit CPU CFS (Completely Fair Scheduler) quota"),
-    opt("cpu-rt-period", Int, "CpuRealtimePeriod", "Limit the CPU real-time period in microseconds"),
-    opt("cpu-rt-runtime", Int, "CpuRealtimeRuntime", "Limit the CPU real-time runtime in microseconds"),
-    opt("cpu-shares c", Int, "CpuShares", "CPU shares (relative weight)"),
-    opt("cpus", Cpus, "NanoCpus", "Number of CPUs"),
-    opt("cpuset-cpus", Text, "CpusetCpus", "CPUs in which to allow execution (0-3, 0,1)"),
-    opt("cpuset-mems", Text, "CpusetMems", "MEMs in which to allow execution (0-3, 0,1)"),
-    opt("memory m", Bytes, "Memory", "Memory limit"),
-    opt("memory-reservation", Bytes, "MemoryReservation", "Memory soft limit"),
-    opt("memory-swap", Bytes, "MemorySwap", "Swap limit equal to memory plus swap: -1 to enable unlimited swap"),
-    opt("pids-limit", Int, "PidsLimit", "Tune container pids limit (set -1 for unlimited)"),
-    opt("restart", Text, "", "Restart policy to apply when a container exits"),
+    opt("blkio-weight", Int, "BlkioWeight", "Block I/O weight (10 to 1000; 0 sets none)"),
+    opt("cpu-period", Int, "CpuPeriod", "Period of the CPU quota, in microseconds"),
+    opt("cpu-quota", Int, "CpuQuota", "CPU time in each period, in microseconds"),
+    opt("cpu-rt-period", Int, "CpuRealtimePeriod", "Period of the real-time CPU quota, in microseconds"),
+    opt("cpu-rt-runtime", Int, "CpuRealtimeRuntime", "Real-time CPU time in each period, in microseconds"),
+    opt("cpu-shares c", Int, "CpuShares", "CPU weight (2 to 262144; 1024 is normal)"),
+    opt("cpus", Cpus, "NanoCpus", "CPU limit, such as 0.5 or 2"),
+    opt("cpuset-cpus", Text, "CpusetCpus", "CPUs to run on (0-3,8)"),
+    opt("cpuset-mems", Text, "CpusetMems", "NUMA nodes to allocate memory from (0,1)"),
+    opt("memory m", Bytes, "Memory", "Hard limit of memory (512m, 2g)"),
+    opt("memory-reservation", Bytes, "MemoryReservation", "Memory that the container keeps when the host runs short (256m)"),
+    opt("memory-swap", Bytes, "MemorySwap", "Limit of memory and swap together (-1 leaves swap unlimited)"),
+    opt("pids-limit", Int, "PidsLimit", "Limit of processes and threads (-1 for none)"),
+    opt("restart", Text, "", "When to restart after an exit: no, on-failure[:N], unless-stopped or always"),
 ];
 
 pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "update"],
         also: &[&["update"]],
-        about: "Update configuration of one or more containers",
+        about: "Change the limits or the restart policy of containers",
         args: |c| names(args(c, OPTIONS), "CONTAINER"),
         run: |s, m| {
             Box::pin(async move {

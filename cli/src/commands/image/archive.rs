@@ -17,11 +17,11 @@ pub fn load() -> Leaf {
     Leaf {
         path: &["image", "load"],
         also: &[&["load"]],
-        about: "Load an image from a tar archive or STDIN",
+        about: "Add the images of an archive that `save` wrote",
         args: |c| {
-            c.arg(one("input", "string", "Read from tar archive file, instead of STDIN").short('i'))
-                .arg(switch("quiet", "Suppress the load output").short('q'))
-                .arg(platform_arg("Load only the given platform(s)"))
+            c.arg(one("input", "string", "Archive file (default: standard input)").short('i'))
+                .arg(switch("quiet", "Do not show progress").short('q'))
+                .arg(platform_arg("Load these platforms and skip the others"))
         },
         run: |s, m| {
             Box::pin(async move {
@@ -46,11 +46,11 @@ pub fn save() -> Leaf {
     Leaf {
         path: &["image", "save"],
         also: &[&["save"]],
-        about: "Save one or more images to a tar archive (streamed to STDOUT by default)",
+        about: "Write images, with their names and layers, to a tar archive",
         args: |c| {
             names(c, "IMAGE")
-                .arg(one("output", "string", "Write to a file, instead of STDOUT").short('o'))
-                .arg(platform_arg("Save only the given platform(s)"))
+                .arg(one("output", "string", "Output file (default: standard output)").short('o'))
+                .arg(platform_arg("Save these platforms and skip the others"))
         },
         run: |s, m| {
             Box::pin(async move {
@@ -78,17 +78,23 @@ pub fn import() -> Leaf {
     Leaf {
         path: &["image", "import"],
         also: &[&["import"]],
-        about: "Import the contents from a tarball to create a filesystem image",
+        about: "Make a one-layer image from a tar archive of files",
         args: |c| {
-            c.arg(many("change", "Apply Dockerfile instruction to the created image").short('c'))
-                .arg(one("message", "string", "Set commit message for imported image").short('m'))
-                .arg(one(
-                    "platform",
-                    "string",
-                    "Set platform if server is multi-platform capable",
-                ))
-                .arg(Arg::new("source").value_name("file|URL|-").required(true))
-                .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
+            c.arg(
+                many(
+                    "change",
+                    "Change the image's configuration with a Dockerfile line, such as 'ENV A=1'",
+                )
+                .short('c'),
+            )
+            .arg(one("message", "string", "Comment to record in the image's history").short('m'))
+            .arg(one(
+                "platform",
+                "string",
+                "Platform of the image, such as linux/arm64",
+            ))
+            .arg(Arg::new("source").value_name("file|URL|-").required(true))
+            .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
         },
         run: |s, m| {
             Box::pin(async move {

@@ -16,12 +16,9 @@ pub fn leaf() -> Leaf {
         about: "List images",
         args: |c| {
             Listing::args(c)
-                .arg(switch("all", "Show all images (default hides intermediate images)").short('a'))
-                .arg(switch("digests", "Show digests"))
-                .arg(switch(
-                    "tree",
-                    "List multi-platform images as a tree (EXPERIMENTAL)",
-                ))
+                .arg(switch("all", "Include the intermediate images of builds").short('a'))
+                .arg(switch("digests", "Add a column with registry digests"))
+                .arg(switch("tree", "Show the platforms of each image below it"))
                 .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
         },
         run: |s, m| Box::pin(ls(s, m)),

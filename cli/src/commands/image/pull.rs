@@ -12,15 +12,15 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["image", "pull"],
         also: &[&["pull"]],
-        about: "Download an image from a registry",
+        about: "Fetch an image from its registry",
         args: |c| {
             name(c, "NAME[:TAG|@DIGEST]")
                 .arg(one(
                     "platform",
                     "string",
-                    "Set platform if server is multi-platform capable",
+                    "Platform of the image, such as linux/arm64",
                 ))
-                .arg(switch("quiet", "Suppress verbose output").short('q'))
+                .arg(switch("quiet", "Print only the image's name").short('q'))
         },
         run: |s, m| {
             Box::pin(async move {

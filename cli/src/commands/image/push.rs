@@ -13,16 +13,16 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["image", "push"],
         also: &[&["push"]],
-        about: "Upload an image to a registry",
+        about: "Send an image to its registry",
         args: |c| {
             name(c, "NAME[:TAG]")
-                .arg(switch("all-tags", "Push all tags of an image to the repository").short('a'))
+                .arg(switch("all-tags", "Push every local tag of the repository").short('a'))
                 .arg(one(
                     "platform",
                     "string",
-                    "Push a platform-specific manifest as a single-platform image to the registry",
+                    "Push only this platform, without the index",
                 ))
-                .arg(switch("quiet", "Suppress verbose output").short('q'))
+                .arg(switch("quiet", "Print only the image's name").short('q'))
         },
         run: |s, m| {
             Box::pin(async move {

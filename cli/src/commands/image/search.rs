@@ -13,10 +13,10 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["search"],
         also: &[],
-        about: "Search Docker Hub for images",
+        about: "Find images in a registry that supports search",
         args: |c| {
             Listing::args(c)
-                .arg(one("limit", "int", "Max number of search results"))
+                .arg(one("limit", "int", "Show at most this many results"))
                 .arg(Arg::new("term").value_name("TERM").required(true))
         },
         run: |s, m| {

@@ -15,7 +15,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["image", "tag"],
             also: &[&["tag"]],
-            about: "Create a tag TARGET_IMAGE that refers to SOURCE_IMAGE",
+            about: "Give an image another name",
             args: |c| {
                 c.arg(Arg::new("source").value_name("SOURCE_IMAGE[:TAG]").required(true))
                     .arg(Arg::new("target").value_name("TARGET_IMAGE[:TAG]").required(true))
@@ -39,37 +39,37 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["image", "rm"],
             also: &[&["rmi"], &["image", "remove"]],
-            about: "Remove one or more images",
+            about: "Remove image names, and delete images that have none left",
             args: |c| {
                 names(c, "IMAGE")
-                    .arg(switch("force", "Force removal of the image").short('f'))
-                    .arg(switch("no-prune", "Do not delete untagged parents"))
-                    .arg(super::platform_arg("Remove only the given platform variant"))
+                    .arg(
+                        switch(
+                            "force",
+                            "Remove an image that has several names or a stopped container",
+                        )
+                        .short('f'),
+                    )
+                    .arg(switch("no-prune", "Keep parent images that have no name"))
+                    .arg(super::platform_arg("Remove only this platform of the image"))
             },
             run: |s, m| Box::pin(rm(s, m)),
         },
         Leaf {
             path: &["image", "inspect"],
             also: &[],
-            about: "Display detailed information on one or more images",
-            args: |c| {
-                inspect::args(c).arg(one(
-                    "platform",
-                    "string",
-                    "Inspect a specific platform of the image",
-                ))
-            },
+            about: "Print the configuration and layers of images as JSON",
+            args: |c| inspect::args(c).arg(one("platform", "string", "Show this platform of the image")),
             run: |s, m| Box::pin(inspect::print(s, m, &["image"])),
         },
         Leaf {
             path: &["image", "history"],
             also: &[&["history"]],
-            about: "Show the history of an image",
+            about: "List the steps that built an image",
             args: |c| {
                 name(Listing::args(c), "IMAGE").arg(one(
                     "platform",
                     "string",
-                    "Show history for the given platform",
+                    "Show this platform of the image",
                 ))
             },
             run: |s, m| Box::pin(history(s, m)),
@@ -77,10 +77,10 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["image", "prune"],
             also: &[],
-            about: "Remove unused images",
+            about: "Delete images that have no name and no container",
             args: |c| {
                 prune::args(c)
-                    .arg(switch("all", "Remove all unused images, not just dangling ones").short('a'))
+                    .arg(switch("all", "Also delete named images that no container uses").short('a'))
             },
             run: |s, m| {
                 Box::pin(async move {

@@ -58,7 +58,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["network", "inspect"],
             also: &[],
-            about: "Display detailed information on one or more networks",
+            about: "Print the settings and containers of networks as JSON",
             args: inspect::args,
             run: |s, m| Box::pin(inspect::print(s, m, &["network"])),
         },
@@ -69,38 +69,55 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 name(c, "NETWORK")
                     .arg(
-                        one("driver", "string", "Driver to manage the Network")
-                            .short('d')
-                            .default_value("bridge"),
+                        one(
+                            "driver",
+                            "string",
+                            "Type of network: bridge, overlay, macvlan or ipvlan",
+                        )
+                        .short('d')
+                        .default_value("bridge"),
                     )
+                    .arg(many("subnet", "Subnet, such as 10.8.0.0/24"))
+                    .arg(many("gateway", "Gateway address in the subnet"))
                     .arg(many(
-                        "subnet",
-                        "Subnet in CIDR format that represents a network segment",
+                        "ip-range",
+                        "Part of the subnet from which addresses are assigned",
                     ))
-                    .arg(many("gateway", "IPv4 or IPv6 Gateway for the master subnet"))
-                    .arg(many("ip-range", "Allocate container ip from a sub-range"))
-                    .arg(many("label", "Set metadata on a network"))
-                    .arg(many("opt", "Set driver specific options").short('o'))
-                    .arg(switch("internal", "Restrict external access to the network"))
-                    .arg(switch("attachable", "Enable manual container attachment"))
+                    .arg(many("label", "Label (KEY=VALUE)"))
+                    .arg(many("opt", "Setting of the driver (KEY=VALUE)").short('o'))
+                    .arg(switch("internal", "Allow no traffic into or out of the network"))
+                    .arg(switch(
+                        "attachable",
+                        "Let plain containers join this overlay network",
+                    ))
                     .arg(many(
                         "aux-address",
-                        "Auxiliary IPv4 or IPv6 addresses used by Network driver",
+                        "Reserve an address so that no container gets it (NAME=ADDRESS)",
                     ))
                     .arg(one(
                         "config-from",
                         "string",
-                        "The network from which to copy the configuration",
+                        "Take subnets and options from this --config-only network",
                     ))
-                    .arg(switch("config-only", "Create a configuration only network"))
-                    .arg(switch("ingress", "Create swarm routing-mesh network"))
+                    .arg(switch(
+                        "config-only",
+                        "Only store settings, for use with --config-from",
+                    ))
+                    .arg(switch(
+                        "ingress",
+                        "Make this the network of services' published ports",
+                    ))
                     .arg(
-                        one("ipam-driver", "string", "IP Address Management Driver").default_value("default"),
+                        one("ipam-driver", "string", "Driver that assigns addresses")
+                            .default_value("default"),
                     )
-                    .arg(many("ipam-opt", "Set IPAM driver specific options"))
-                    .arg(switch("ipv4", "Enable or disable IPv4 address assignment").default_value("true"))
-                    .arg(switch("ipv6", "Enable or disable IPv6 address assignment"))
-                    .arg(one("scope", "string", "Control the network's scope"))
+                    .arg(many("ipam-opt", "Setting of the IPAM driver (KEY=VALUE)"))
+                    .arg(
+                        switch("ipv4", "Give containers IPv4 addresses (=false turns it off)")
+                            .default_value("true"),
+                    )
+                    .arg(switch("ipv6", "Give containers IPv6 addresses"))
+                    .arg(one("scope", "string", "Where the network exists: local or swarm"))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -157,10 +174,9 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["network", "rm"],
             also: &[&["network", "remove"]],
-            about: "Remove one or more networks",
+            about: "Delete networks",
             args: |c| {
-                names(c, "NETWORK")
-                    .arg(switch("force", "Do not error if the network does not exist").short('f'))
+                names(c, "NETWORK").arg(switch("force", "Succeed also when a network is missing").short('f'))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -180,7 +196,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["network", "prune"],
             also: &[],
-            about: "Remove all unused networks",
+            about: "Delete networks that no container uses",
             args: prune::args,
             run: |s, m| {
                 Box::pin(async move {
@@ -207,20 +223,20 @@ pub fn leaves() -> Vec<Leaf> {
 
 #[rustfmt::skip]
 const ENDPOINT: &[Opt] = &[
-    opt("alias", List, "Aliases", "Add network-scoped alias for the container"),
-    opt("driver-opt", List, "", "driver options for the network"),
-    opt("gw-priority", Int, "GwPriority", "Highest gw-priority provides the default gateway. Accepts positive and negative values"),
-    opt("ip", Text, "IPAMConfig/IPv4Address", "IPv4 address (e.g., \"172.30.100.104\")"),
-    opt("ip6", Text, "IPAMConfig/IPv6Address", "IPv6 address (e.g., \"2001:db8::33\")"),
-    opt("link", List, "Links", "Add link to another container"),
-    opt("link-local-ip", List, "IPAMConfig/LinkLocalIPs", "Add a link-local address for the container"),
+    opt("alias", List, "Aliases", "Additional DNS name on that network"),
+    opt("driver-opt", List, "", "Setting of this endpoint (KEY=VALUE)"),
+    opt("gw-priority", Int, "GwPriority", "The network with the highest priority carries the default route"),
+    opt("ip", Text, "IPAMConfig/IPv4Address", "Static IPv4 address in the network's subnet"),
+    opt("ip6", Text, "IPAMConfig/IPv6Address", "Static IPv6 address in the network's subnet"),
+    opt("link", List, "Links", "Reach another container under an alias (NAME[:ALIAS])"),
+    opt("link-local-ip", List, "IPAMConfig/LinkLocalIPs", "Additional link-local address"),
 ];
 
 fn connect() -> Leaf {
     Leaf {
         path: &["network", "connect"],
         also: &[],
-        about: "Connect a container to a network",
+        about: "Add a container to another network",
         args: |c| {
             args(
                 name(c, "NETWORK").arg(Arg::new("container").value_name("CONTAINER").required(true)),
@@ -248,11 +264,11 @@ fn disconnect() -> Leaf {
     Leaf {
         path: &["network", "disconnect"],
         also: &[],
-        about: "Disconnect a container from a network",
+        about: "Take a container off a network",
         args: |c| {
             name(c, "NETWORK")
                 .arg(Arg::new("container").value_name("CONTAINER").required(true))
-                .arg(switch("force", "Force the container to disconnect from a network").short('f'))
+                .arg(switch("force", "Disconnect also a container that no longer exists").short('f'))
         },
         run: |s, m| {
             Box::pin(async move {

@@ -11,7 +11,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["network", "ports"],
         also: &[&["ports"]],
-        about: "List what can be reached of this host's containers and of services, by whom, and why",
+        about: "List the open ports of containers and services, and who can reach each",
         args: Listing::args,
         run: |s, m| {
             Box::pin(async move {

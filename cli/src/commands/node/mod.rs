@@ -16,25 +16,25 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["node", "ls"],
             also: &[&["node", "list"]],
-            about: "List nodes in the swarm",
+            about: "List the cluster's nodes",
             args: Listing::args,
             run: |s, m| Box::pin(ls(s, m)),
         },
         Leaf {
             path: &["node", "inspect"],
             also: &[],
-            about: "Display detailed information on one or more nodes",
+            about: "Print the settings and state of nodes as JSON",
             args: inspect::args,
             run: |s, m| Box::pin(inspect::print(s, m, &["node"])),
         },
         Leaf {
             path: &["node", "ps"],
             also: &[],
-            about: "List tasks running on one or more nodes, defaults to current node",
+            about: "List the tasks of nodes (default: this node)",
             args: |c| {
                 Listing::args(c)
                     .arg(Arg::new("names").value_name("NODE").num_args(0..))
-                    .arg(switch("no-resolve", "Do not map IDs to Names"))
+                    .arg(switch("no-resolve", "Print IDs instead of names"))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -64,17 +64,17 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["node", "update"],
             also: &[],
-            about: "Update a node",
+            about: "Change a node's role, availability or labels",
             args: |c| {
                 name(c, "NODE")
                     .arg(one(
                         "availability",
                         "string",
-                        "Availability of the node (active, pause, drain)",
+                        "Whether the node takes tasks: active, pause (no new ones) or drain (none)",
                     ))
-                    .arg(one("role", "string", "Role of the node (worker, manager)"))
-                    .arg(many("label-add", "Add or update a node label (key=value)"))
-                    .arg(many("label-rm", "Remove a node label if exists"))
+                    .arg(one("role", "string", "New role: worker or manager"))
+                    .arg(many("label-add", "Set a label (KEY=VALUE)"))
+                    .arg(many("label-rm", "Remove the label with this key"))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -101,21 +101,19 @@ pub fn leaves() -> Vec<Leaf> {
                 })
             },
         },
-        role(
-            &["node", "promote"],
-            "Promote one or more nodes to manager in the swarm",
-            |s, m| Box::pin(set_role(s, m, "manager", "promoted to a manager")),
-        ),
-        role(
-            &["node", "demote"],
-            "Demote one or more nodes from manager in the swarm",
-            |s, m| Box::pin(set_role(s, m, "worker", "demoted in the swarm")),
-        ),
+        role(&["node", "promote"], "Turn workers into managers", |s, m| {
+            Box::pin(set_role(s, m, "manager", "promoted to a manager"))
+        }),
+        role(&["node", "demote"], "Turn managers into workers", |s, m| {
+            Box::pin(set_role(s, m, "worker", "demoted in the swarm"))
+        }),
         Leaf {
             path: &["node", "rm"],
             also: &[&["node", "remove"]],
-            about: "Remove one or more nodes from the swarm",
-            args: |c| names(c, "NODE").arg(switch("force", "Force remove a node from the swarm").short('f')),
+            about: "Delete nodes from the cluster",
+            args: |c| {
+                names(c, "NODE").arg(switch("force", "Delete a node even if it is not down").short('f'))
+            },
             run: |s, m| {
                 Box::pin(async move {
                     let force = if on(m, "force") { "1" } else { "" };

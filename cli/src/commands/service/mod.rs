@@ -27,20 +27,17 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["service", "inspect"],
             also: &[],
-            about: "Display detailed information on one or more services",
-            args: |c| {
-                inspect::args(c).arg(switch(
-                    "pretty",
-                    "Print the information in a human friendly format",
-                ))
-            },
+            about: "Print the specification of services as JSON",
+            args: |c| inspect::args(c).arg(switch("pretty", "Print a summary instead of JSON")),
             run: |s, m| Box::pin(inspect::print(s, m, &["service"])),
         },
         Leaf {
             path: &["service", "ps"],
             also: &[],
-            about: "List the tasks of one or more services",
-            args: |c| names(Listing::args(c), "SERVICE").arg(switch("no-resolve", "Do not map IDs to Names")),
+            about: "Show where the tasks of services run, and their state",
+            args: |c| {
+                names(Listing::args(c), "SERVICE").arg(switch("no-resolve", "Print IDs instead of names"))
+            },
             run: |s, m| {
                 Box::pin(async move {
                     let mut wanted = list(m, "filter");
@@ -55,7 +52,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["service", "rm"],
             also: &[&["service", "remove"]],
-            about: "Remove one or more services",
+            about: "Delete services and stop their tasks",
             args: |c| names(c, "SERVICE"),
             run: |s, m| {
                 Box::pin(async move {
@@ -71,7 +68,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["service", "logs"],
             also: &[],
-            about: "Fetch the logs of a service or task",
+            about: "Print the output of a service's tasks, from all nodes",
             args: |c| logs::args(name(c, "SERVICE|TASK")),
             run: |s, m| {
                 Box::pin(async move {

@@ -16,42 +16,52 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["service", "create"],
             also: &[],
-            about: "Create a new service",
+            about: "Run replicas of a container across the cluster",
             args: |c| {
                 image_and_command(
                     common(c)
-                        .arg(one("name", "string", "Service name"))
+                        .arg(one("name", "string", "Name of the service, also its DNS name"))
                         .arg(
                             one(
                                 "mode",
                                 "string",
-                                "Service mode (replicated, global, replicated-job, global-job)",
+                                "replicated, global (one task per node), replicated-job or global-job",
                             )
                             .default_value("replicated"),
                         )
-                        .arg(many("env", "Set environment variables").short('e'))
-                        .arg(many("label", "Service labels").short('l'))
-                        .arg(many("container-label", "Container labels"))
-                        .arg(many("constraint", "Placement constraints"))
+                        .arg(
+                            many(
+                                "env",
+                                "Environment variable (NAME=VALUE, or NAME to copy it from this shell)",
+                            )
+                            .short('e'),
+                        )
+                        .arg(many("label", "Label of the service (KEY=VALUE)").short('l'))
+                        .arg(many("container-label", "Label of each container (KEY=VALUE)"))
+                        .arg(many(
+                            "constraint",
+                            "Run only on matching nodes (node.labels.disk==ssd)",
+                        ))
                         .arg(many(
                             "placement-pref",
-                            "Add a placement preference (spread=node.labels.x)",
+                            "Spread tasks evenly over a label's values (spread=node.labels.zone)",
                         ))
-                        .arg(many("publish", "Publish a port as a node port").short('p'))
-                        .arg(many("mount", "Attach a filesystem mount to the service"))
-                        .arg(many("secret", "Add a secret (NAME[,target=,uid=,gid=,mode=])"))
-                        .arg(many("config", "Add a config, written as a secret is").id("configs"))
-                        .arg(many("network", "Network attachments"))
-                        .arg(many("cap-add", "Add Linux capabilities"))
-                        .arg(many("cap-drop", "Drop Linux capabilities"))
+                        .arg(many("publish", "Publish a port on every node (PUBLISHED:TARGET)").short('p'))
                         .arg(many(
-                            "group",
-                            "Set one or more supplementary user groups for the container",
+                            "mount",
+                            "Mount (type=volume|bind|tmpfs,src=SOURCE,dst=PATH[,ro])",
                         ))
-                        .arg(many("dns", "Set custom DNS servers"))
-                        .arg(
-                            many("host", "Set one or more custom host-to-IP mappings (host:ip)").id("hosts"),
-                        ),
+                        .arg(many("secret", "Add a secret (NAME[,target=,uid=,gid=,mode=])"))
+                        .arg(many("config", "Add a config (NAME[,target=,uid=,gid=,mode=])").id("configs"))
+                        .arg(many("network", "Network that the tasks join"))
+                        .arg(many("cap-add", "Grant a capability, such as NET_ADMIN, or ALL"))
+                        .arg(many("cap-drop", "Withhold a capability, such as NET_RAW, or ALL"))
+                        .arg(many("group", "Supplementary group, by name or GID"))
+                        .arg(many(
+                            "dns",
+                            "Address of a DNS server to use instead of the host's",
+                        ))
+                        .arg(many("host", "Add a line to /etc/hosts (NAME:ADDRESS)").id("hosts")),
                 )
             },
             run: |s, m| Box::pin(create(s, m)),
@@ -59,60 +69,55 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["service", "update"],
             also: &[],
-            about: "Update a service",
+            about: "Change a service and roll the change out",
             args: |c| {
                 common(name(c, "SERVICE"))
-                    .arg(one("image", "string", "Service image tag"))
-                    .arg(one("args", "command", "Service command args"))
-                    .arg(switch("force", "Force update even if no changes require it"))
-                    .arg(switch("rollback", "Rollback to previous specification"))
-                    .arg(many("env-add", "Add or update an environment variable"))
+                    .arg(one("image", "string", "New image"))
+                    .arg(one("args", "command", "New arguments of the command"))
+                    .arg(switch(
+                        "force",
+                        "Replace all tasks, and look up the image's name again",
+                    ))
+                    .arg(switch("rollback", "Return to the service's previous version"))
+                    .arg(many("env-add", "Set an environment variable (NAME=VALUE)"))
                     .arg(many(
                         "secret-add",
                         "Add a secret (NAME[,target=,uid=,gid=,mode=])",
                     ))
                     .arg(many("secret-rm", "Remove a secret"))
-                    .arg(many("config-add", "Add a config, written as a secret is"))
+                    .arg(many(
+                        "config-add",
+                        "Add a config (NAME[,target=,uid=,gid=,mode=])",
+                    ))
                     .arg(many("config-rm", "Remove a config"))
-                    .arg(many("env-rm", "Remove an environment variable"))
-                    .arg(many("label-add", "Add or update a service label"))
-                    .arg(many("label-rm", "Remove a label by its key"))
-                    .arg(many("constraint-add", "Add or update a placement constraint"))
+                    .arg(many("env-rm", "Unset the environment variable with this name"))
+                    .arg(many("label-add", "Set a label (KEY=VALUE)"))
+                    .arg(many("label-rm", "Remove the label with this key"))
+                    .arg(many("constraint-add", "Add a constraint (node.labels.disk==ssd)"))
                     .arg(many("constraint-rm", "Remove a constraint"))
-                    .arg(many("publish-add", "Add or update a published port"))
-                    .arg(many("mount-add", "Add or update a mount on a service"))
+                    .arg(many("publish-add", "Publish a port (PUBLISHED:TARGET)"))
+                    .arg(many("mount-add", "Add a mount, or replace the one at its path"))
             },
             run: |s, m| Box::pin(update(s, m)),
         },
         Leaf {
             path: &["service", "scale"],
             also: &[],
-            about: "Scale one or multiple replicated services",
+            about: "Set the number of replicas of services",
             args: |c| {
-                names(c, "SERVICE=REPLICAS").arg(
-                    switch(
-                        "detach",
-                        "Exit immediately instead of waiting for the service to converge",
-                    )
-                    .short('d'),
-                )
+                names(c, "SERVICE=REPLICAS")
+                    .arg(switch("detach", "Return without waiting for the tasks").short('d'))
             },
             run: |s, m| Box::pin(scale(s, m)),
         },
         Leaf {
             path: &["service", "rollback"],
             also: &[],
-            about: "Revert changes to a service's configuration",
+            about: "Return a service to its previous version",
             args: |c| {
                 name(c, "SERVICE")
-                    .arg(
-                        switch(
-                            "detach",
-                            "Exit immediately instead of waiting for the service to converge",
-                        )
-                        .short('d'),
-                    )
-                    .arg(switch("quiet", "Suppress progress output").short('q'))
+                    .arg(switch("detach", "Return without waiting for the tasks").short('d'))
+                    .arg(switch("quiet", "Do not show progress").short('q'))
             },
             run: |s, m| {
                 Box::pin(async move {

@@ -32,10 +32,10 @@ pub fn backup() -> Leaf {
                 )
                 .required(true),
             )
-            .arg(one("output", "string", "Write to a file, instead of STDOUT").short('o'))
+            .arg(one("output", "string", "Output file (default: standard output)").short('o'))
             .arg(switch(
                 "stale",
-                "Save what this manager has, also without a quorum",
+                "Back up this manager's own state, even without a quorum",
             ))
             .after_help(
                 "Run it on a manager; the swarm goes on working. Images and volumes are not included.\n\n  \
@@ -50,12 +50,12 @@ pub fn restore() -> Leaf {
     Leaf {
         path: &["swarm", "restore"],
         also: &[],
-        about: "Initialize a swarm from a backup",
+        about: "Start a new cluster from a backup",
         args: |c| {
             addresses(c)
                 .arg(one("key-file", "string", "File with the backup's key").required(true))
-                .arg(one("input", "string", "Read from a file, instead of STDIN").short('i'))
-                .arg(one("availability", "string", "Availability of the node (active, pause, drain)"))
+                .arg(one("input", "string", "Backup file (default: standard input)").short('i'))
+                .arg(one("availability", "string", "Whether the node takes tasks: active, pause (no new ones) or drain (none)"))
                 .after_help(
                     "Run it on a host that is in no swarm, then let other hosts join. Services start at once,\n\
                      unless the availability is pause or drain.\n\n  \

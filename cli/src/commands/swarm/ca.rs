@@ -18,7 +18,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["swarm", "ca"],
         also: &[],
-        about: "Display and rotate the root CA",
+        about: "Print or replace the cluster's root certificate",
         args: |c| {
             settings(c)
                 .arg(switch(
@@ -32,7 +32,7 @@ pub fn leaf() -> Leaf {
                     "Key of the new root, unless an external CA has it",
                 ))
                 .arg(switch("detach", "Do not wait until every node has the new root").short('d'))
-                .arg(switch("quiet", "Suppress progress output").short('q'))
+                .arg(switch("quiet", "Do not show progress").short('q'))
         },
         run: |s, m| Box::pin(ca(s, m)),
     }
@@ -44,7 +44,7 @@ pub fn settings(command: Command) -> Command {
         .arg(one(
             "cert-expiry",
             "duration",
-            "Validity period for node certificates (ns|us|ms|s|m|h)",
+            "Lifetime of node certificates (2160h)",
         ))
         .arg(many(
             "external-ca",

@@ -14,10 +14,10 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["swarm", "join-token"],
         also: &[],
-        about: "Manage join tokens",
+        about: "Print, replace or create a join token",
         args: |c| {
-            c.arg(switch("quiet", "Only display token").short('q'))
-                .arg(switch("rotate", "Rotate join token"))
+            c.arg(switch("quiet", "Print the token only").short('q'))
+                .arg(switch("rotate", "Replace the token; the old one stops working"))
                 .arg(many(
                     "label",
                     "Make a token that gives each joining node this label (key=value)",

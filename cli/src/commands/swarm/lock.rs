@@ -13,7 +13,7 @@ use shoal_api_types::swarm::UnlockKeyResponse;
 use std::io::{IsTerminal, stdin};
 
 pub const AUTOLOCK_HELP: &str =
-    "Seal the managers' keys: a restarted manager needs the unlock key (=false turns it off)";
+    "Encrypt the managers' keys: a restarted manager needs the unlock key (=false turns it off)";
 
 pub fn unlock_leaf() -> Leaf {
     Leaf {
@@ -29,9 +29,9 @@ pub fn key_leaf() -> Leaf {
     Leaf {
         path: &["swarm", "unlock-key"],
         also: &[],
-        about: "Manage the unlock key",
+        about: "Print or replace the unlock key",
         args: |c| {
-            c.arg(switch("quiet", "Only display the key").short('q'))
+            c.arg(switch("quiet", "Print the key only").short('q'))
                 .arg(switch(
                     "rotate",
                     "Replace the key; managers that are down still need the old one",

@@ -20,21 +20,24 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["swarm", "init"],
             also: &[],
-            about: "Initialize a swarm",
+            about: "Start a new cluster with this node as its first manager",
             args: |c| {
                 addresses(c)
                     .arg(switch("autolock", lock::AUTOLOCK_HELP))
                     .arg(role::forwarding_arg())
                     .arg(switch(
                         "force-new-cluster",
-                        "Force create a new cluster from current state",
+                        "Recover from a lost quorum: keep the state, with this node as the only manager",
                     ))
-                    .arg(many("default-addr-pool", "Default address pool in CIDR format"))
+                    .arg(many(
+                        "default-addr-pool",
+                        "Range from which overlay networks get their subnets (10.0.0.0/8)",
+                    ))
                     .arg(
                         one(
                             "availability",
                             "string",
-                            "Availability of the node (active, pause, drain)",
+                            "Whether the node takes tasks: active, pause (no new ones) or drain (none)",
                         )
                         .default_value("active"),
                     )
@@ -44,15 +47,22 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["swarm", "join"],
             also: &[],
-            about: "Join a swarm as a node and/or manager",
+            about: "Add this node to a cluster",
             args: |c| {
                 addresses(c)
-                    .arg(one("token", "string", "Token for entry into the swarm").required(true))
+                    .arg(
+                        one(
+                            "token",
+                            "string",
+                            "Join token; it decides between worker and manager",
+                        )
+                        .required(true),
+                    )
                     .arg(
                         one(
                             "availability",
                             "string",
-                            "Availability of the node (active, pause, drain)",
+                            "Whether the node takes tasks: active, pause (no new ones) or drain (none)",
                         )
                         .default_value("active"),
                     )
@@ -63,9 +73,15 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["swarm", "leave"],
             also: &[],
-            about: "Leave the swarm",
+            about: "Take this node out of its cluster",
             args: |c| {
-                c.arg(switch("force", "Force this node to leave the swarm, ignoring warnings").short('f'))
+                c.arg(
+                    switch(
+                        "force",
+                        "Leave as a manager too, even if the cluster loses its quorum",
+                    )
+                    .short('f'),
+                )
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -97,20 +113,20 @@ fn addresses(command: Command) -> Command {
         .arg(one(
             "advertise-addr",
             "string",
-            "Advertised address (format: <ip|interface>[:port])",
+            "Address at which other nodes reach this one (IP or INTERFACE, then [:PORT])",
         ))
         .arg(
             one(
                 "listen-addr",
                 "node-addr",
-                "Listen address (format: <ip|interface>[:port])",
+                "Address to listen on for other nodes (IP or INTERFACE, then [:PORT])",
             )
             .default_value("0.0.0.0:2377"),
         )
         .arg(one(
             "data-path-addr",
             "string",
-            "Address or interface to use for data path traffic",
+            "IP or interface that carries overlay network traffic",
         ))
 }
 

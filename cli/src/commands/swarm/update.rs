@@ -18,16 +18,20 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["swarm", "update"],
         also: &[],
-        about: "Update the swarm",
+        about: "Change the cluster's settings",
         args: |c| {
             ca::settings(c)
                 .arg(switch("autolock", lock::AUTOLOCK_HELP))
                 .arg(role::forwarding_arg())
-                .arg(one("task-history-limit", "int", "Task history retention limit"))
+                .arg(one(
+                    "task-history-limit",
+                    "int",
+                    "Finished tasks to keep for each replica",
+                ))
                 .arg(one(
                     "dispatcher-heartbeat",
                     "duration",
-                    "Dispatcher heartbeat period (ns|us|ms|s|m|h)",
+                    "Interval of the nodes' heartbeats (5s)",
                 ))
                 .arg(one(
                     "managers",
@@ -37,7 +41,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "full-mesh-nodes",
                     "int",
-                    "Up to this many nodes, each takes images from all others (default 256)",
+                    "Largest cluster in which every node can fetch images from every other (default 256)",
                 ))
         },
         run: |s, m| Box::pin(update(s, m)),

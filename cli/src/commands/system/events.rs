@@ -17,12 +17,26 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["system", "events"],
         also: &[&["events"]],
-        about: "Get real time events from the server",
+        about: "Print events as they happen",
         args: |c| {
-            c.arg(many("filter", "Filter output based on conditions provided").short('f'))
-                .arg(one("format", "string", "Format output using a custom template"))
-                .arg(one("since", "string", "Show all events created since timestamp"))
-                .arg(one("until", "string", "Stream events until this timestamp"))
+            c.arg(
+                many(
+                    "filter",
+                    "Show only what matches KEY=VALUE, such as label=team=web",
+                )
+                .short('f'),
+            )
+            .arg(one("format", "string", "Output format: 'json' or a Go template"))
+            .arg(one(
+                "since",
+                "string",
+                "Start at this time (2026-01-31T12:00:00) or this long ago (15m)",
+            ))
+            .arg(one(
+                "until",
+                "string",
+                "Exit at this time (2026-01-31T12:00:00) or this long ago (15m)",
+            ))
         },
         run: |s, m| Box::pin(events(s, m)),
     }

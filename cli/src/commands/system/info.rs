@@ -11,8 +11,8 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["system", "info"],
         also: &[&["info"]],
-        about: "Display system-wide information",
-        args: |c| c.arg(one("format", "string", "Format output using a custom template").short('f')),
+        about: "Summarize the daemon, its host and its cluster",
+        args: |c| c.arg(one("format", "string", "Output format: 'json' or a Go template").short('f')),
         run: |s, m| Box::pin(info(s, m)),
     }
 }

@@ -18,8 +18,8 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["version"],
             also: &[],
-            about: "Show the version information",
-            args: |c| c.arg(one("format", "string", "Format output using a custom template").short('f')),
+            about: "Print the versions of this client and of the daemon",
+            args: |c| c.arg(one("format", "string", "Output format: 'json' or a Go template").short('f')),
             run: |s, m| Box::pin(version(s, m)),
         },
         info::leaf(),
@@ -29,7 +29,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["system", "dial-stdio"],
             also: &[],
-            about: "Proxy the stdio stream to the daemon connection (used by ssh:// clients)",
+            about: "Connect standard input and output to the daemon, for ssh:// clients",
             args: |c| c,
             run: |s, _| Box::pin(dial_stdio(s)),
         },

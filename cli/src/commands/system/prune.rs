@@ -14,15 +14,15 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["system", "prune"],
         also: &[],
-        about: "Remove unused data",
+        about: "Delete stopped containers, unused networks, unnamed images and build cache",
         args: |c| {
-            c.arg(switch("all", "Remove all unused images not just dangling ones").short('a'))
+            c.arg(switch("all", "Also delete named images that no container uses").short('a'))
                 .arg(many(
                     "filter",
-                    "Provide filter values (e.g. \"label=<key>=<value>\")",
+                    "Delete only what matches KEY=VALUE, such as label=team=web",
                 ))
-                .arg(switch("force", "Do not prompt for confirmation").short('f'))
-                .arg(switch("volumes", "Prune anonymous volumes"))
+                .arg(switch("force", "Do not ask before deleting").short('f'))
+                .arg(switch("volumes", "Also delete unused anonymous volumes"))
         },
         run: |s, m| Box::pin(prune(s, m)),
     }

@@ -19,12 +19,12 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 c.arg(Arg::new("name").value_name("VOLUME"))
                     .arg(
-                        one("driver", "string", "Specify volume driver name")
+                        one("driver", "string", "Volume driver: local or a plugin")
                             .short('d')
                             .default_value("local"),
                     )
-                    .arg(many("label", "Set metadata for a volume"))
-                    .arg(many("opt", "Set driver specific options").short('o'))
+                    .arg(many("label", "Label (KEY=VALUE)"))
+                    .arg(many("opt", "Setting of the driver (KEY=VALUE)").short('o'))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -75,16 +75,16 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["volume", "inspect"],
             also: &[],
-            about: "Display detailed information on one or more volumes",
+            about: "Print the settings of volumes as JSON",
             args: inspect::args,
             run: |s, m| Box::pin(inspect::print(s, m, &["volume"])),
         },
         Leaf {
             path: &["volume", "rm"],
             also: &[&["volume", "remove"]],
-            about: "Remove one or more volumes",
+            about: "Delete volumes and their data",
             args: |c| {
-                names(c, "VOLUME").arg(switch("force", "Force the removal of one or more volumes").short('f'))
+                names(c, "VOLUME").arg(switch("force", "Succeed also when a volume is missing").short('f'))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -105,10 +105,10 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["volume", "prune"],
             also: &[],
-            about: "Remove unused local volumes",
+            about: "Delete anonymous volumes that no container uses",
             args: |c| {
                 prune::args(c)
-                    .arg(switch("all", "Remove all unused volumes, not just anonymous ones").short('a'))
+                    .arg(switch("all", "Also delete named volumes that no container uses").short('a'))
             },
             run: |s, m| {
                 Box::pin(async move {

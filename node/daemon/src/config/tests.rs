@@ -29,7 +29,7 @@ fn file_and_flags_add_up() {
     assert_eq!(loaded.config.log_opts["max-size"], "1m");
     assert_eq!(
         loaded.warnings,
-        ["option \"firewall-backend\" has no effect here: rules are always those of nftables"]
+        ["option \"firewall-backend\" has no effect here: the daemon always uses nftables"]
     );
     assert!(!loaded.config.userland_proxy && loaded.config.ip_forward);
 }

@@ -10,13 +10,13 @@ const WITHOUT_EFFECT: &[(&str, &[&str], &str)] = &[
     (
         "allow-nondistributable-artifacts",
         &[],
-        "layers are pushed wherever their image is",
+        "all layers of an image are always pushed",
     ),
-    ("api-cors-header", &[], "pages of other sites get no answer"),
+    ("api-cors-header", &[], "the API sends no CORS headers"),
     (
         "bridge-accept-fwmark",
         &[],
-        "marked packets reach containers over published ports only, as all others do",
+        "marked packets reach containers only through published ports, like all others",
     ),
     ("containerd", &[], "there is no containerd"),
     ("containerd-namespace", &[], "there is no containerd"),
@@ -26,11 +26,10 @@ const WITHOUT_EFFECT: &[(&str, &[&str], &str)] = &[
     ("cpu-rt-runtime", &["0"], "containers get no real-time scheduling"),
     ("cri-containerd", &["false"], "there is no containerd"),
     ("deprecated-key-path", &[], "the daemon has no such key"),
-    ("experimental", &["false"], "nothing has to be switched on so"),
     (
         "firewall-backend",
         &["nftables"],
-        "rules are always those of nftables",
+        "the daemon always uses nftables",
     ),
     (
         "network-control-plane-mtu",
@@ -40,7 +39,7 @@ const WITHOUT_EFFECT: &[(&str, &[&str], &str)] = &[
     (
         "network-diagnostic-port",
         &["0"],
-        "`shoal network doctor` looks at networks",
+        "use `shoal network doctor` to diagnose networks",
     ),
     (
         "nri-opts",
@@ -52,37 +51,29 @@ const WITHOUT_EFFECT: &[(&str, &[&str], &str)] = &[
         &[],
         "the name servers are those of the host's /etc/resolv.conf",
     ),
-    (
-        "rootless",
-        &["false"],
-        "the daemon needs root, and has the rights that it was started with",
-    ),
+    ("rootless", &["false"], "there is no rootless mode"),
     ("selinux-enabled", &["false"], "containers get no SELinux labels"),
     (
         "storage-driver",
         &["overlay2", "overlayfs"],
-        "layers are kept with overlayfs",
+        "the daemon always uses overlayfs",
     ),
     (
         "storage-opts",
         &[],
-        "containers are held to a size only by their own `--storage-opt size=`",
+        "only a container's own `--storage-opt size=` limits its size",
     ),
     (
         "swarm-raft-election-tick",
         &["0"],
-        "the cluster has times of its own",
+        "Raft timing adapts to the disk and the network",
     ),
     (
         "swarm-raft-heartbeat-tick",
         &["0"],
-        "the cluster has times of its own",
+        "Raft timing adapts to the disk and the network",
     ),
-    (
-        "userland-proxy-path",
-        &[],
-        "the daemon itself passes on what the kernel cannot",
-    ),
+    ("userland-proxy-path", &[], "the proxy is built into the daemon"),
 ];
 
 /// The values that change nothing, and what is done.

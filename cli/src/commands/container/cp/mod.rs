@@ -31,19 +31,21 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["container", "cp"],
         also: &[&["cp"]],
-        about: "Copy files/folders between a container and the local filesystem",
+        about: "Copy files into or out of a container",
         args: |c| {
-            c.arg(switch("archive", "Archive mode (copy all uid/gid information)").short('a'))
-                .arg(switch("follow-link", "Always follow symbol link in SRC_PATH").short('L'))
+            c.arg(switch("archive", "Keep the owner and group of each file").short('a'))
+                .arg(switch("follow-link", "If the source is a symbolic link, copy its target").short('L'))
+                .arg(switch("quiet", "Do not show progress (it is shown only on a terminal)").short('q'))
                 .arg(
-                    switch(
-                        "quiet",
-                        "Suppress progress output during copy. Progress output is automatically suppressed if no terminal is attached",
-                    )
-                    .short('q'),
+                    Arg::new("source")
+                        .value_name("CONTAINER:SRC_PATH|SRC_PATH|-")
+                        .required(true),
                 )
-                .arg(Arg::new("source").value_name("CONTAINER:SRC_PATH|SRC_PATH|-").required(true))
-                .arg(Arg::new("target").value_name("DEST_PATH|-|CONTAINER:DEST_PATH").required(true))
+                .arg(
+                    Arg::new("target")
+                        .value_name("DEST_PATH|-|CONTAINER:DEST_PATH")
+                        .required(true),
+                )
         },
         run: |s, m| Box::pin(run(s, m)),
     }
