@@ -2,7 +2,11 @@
 //!
 //! `-z pack-relative-relocs` is left out on purpose: it needs glibc 2.36, and Ubuntu 22.04 has 2.35.
 
+#[path = "../../deploy/stamp.rs"]
+mod stamp;
+
 fn main() {
+    stamp::commit();
     println!("cargo:rerun-if-changed=build.rs");
     // What runs once at start (RocksDB's static constructors above all) and what hardly ever runs lie apart from the
     // rest, instead of one function here and there: 2.5 MiB fewer pages of an idle daemon's program. Only lld knows this.

@@ -18,16 +18,23 @@ pub fn command() -> Command {
         .about(
             "A Docker engine for one host or many: serves the Docker API, runs containers, forms a cluster",
         )
-        .version(concat!(env!("CARGO_PKG_VERSION"), ", API 1.55"))
+        .version(concat!(
+            env!("CARGO_PKG_VERSION"),
+            ", commit ",
+            env!("SHOAL_COMMIT"),
+            ", API 1.55"
+        ))
         .disable_version_flag(true)
         .arg(
             Arg::new("version")
                 .short('v')
                 .long("version")
                 .action(ArgAction::Version)
-                .help("Print version and quit"),
+                .help("Print the version and exit"),
         )
-        .after_help("Options may also stand in the configuration file under dockerd's names.");
+        .after_help(
+            "Every option can also be set in the configuration file, under the key that dockerd uses.",
+        );
     for known in KNOWN.iter().filter(|known| !known.in_file_only) {
         let mut arg = Arg::new(known.flag).long(known.flag).help(known.help);
         if let Some(short) = known.short {

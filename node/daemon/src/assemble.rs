@@ -248,6 +248,7 @@ async fn attend(
 fn engine_config(config: &Config) -> Result<EngineConfig> {
     let said = anyhow::Error::msg;
     let mut engine = EngineConfig::new(&config.data_root, &config.exec_root, shim()?);
+    engine.commit = env!("SHOAL_COMMIT");
     fn network<T: std::str::FromStr>(flag: &str, value: &Option<String>) -> Result<Option<T>>
     where
         T::Err: std::error::Error + Send + Sync + 'static,

@@ -16,6 +16,8 @@ pub struct Config {
     pub exec_root: PathBuf,
     /// The `shoal-shim` program.
     pub shim_bin: PathBuf,
+    /// The commit that the daemon was built from.
+    pub commit: &'static str,
     /// For `--init`; the shim itself can serve as one.
     pub init_bin: Option<PathBuf>,
     pub bridge: Bridge,
@@ -59,6 +61,8 @@ pub struct Live {
     /// `private` or `host`; empty is as the version of control groups has it.
     pub cgroupns_mode: String,
     pub images: ImageGc,
+    /// `features.buildkit` is false.
+    pub classic_builder: bool,
 }
 
 /// Which images leave the disk without being asked to, and how often that is looked at.
@@ -111,6 +115,7 @@ impl Settings {
 impl Default for Live {
     fn default() -> Self {
         Live {
+            classic_builder: false,
             debug: false,
             labels: Vec::new(),
             insecure_registries: Vec::new(),
@@ -263,6 +268,7 @@ impl Config {
             data_root: data_root.into(),
             exec_root: exec_root.into(),
             shim_bin: shim_bin.into(),
+            commit: "unknown",
             init_bin: None,
             bridge: Bridge::default(),
             cgroup_parent: String::new(),

@@ -292,7 +292,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         networks: networks.clone(),
         groups,
         backing_fs,
-        answers: Answers::new(&confinement.host),
+        answers: Answers::new(&confinement.host, config.commit),
         confinement,
     };
     Ok(Engine {

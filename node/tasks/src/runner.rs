@@ -76,10 +76,10 @@ impl TaskRunner {
         let request = task::request(task, &networks, &hostname()).map_err(fatal)?;
         let create = CreateContainer {
             name: task.name(),
-            platform: None,
             request,
             of_task: true,
             image_id,
+            ..CreateContainer::default()
         };
         match self.containers.create(create).await {
             Ok(_) => Ok(()),
@@ -132,6 +132,13 @@ fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
 impl Executor for TaskRunner {
     async fn describe(&self) -> NodeDescription {
         let info = self.system.info().await.unwrap_or_default();
+        let commit = self.system.version().await.unwrap_or_default().git_commit;
+        // As build metadata, which tools that compare Docker versions ignore.
+        let engine_version = format!(
+            "{}+shoal.{}.{commit}",
+            info.server_version,
+            env!("CARGO_PKG_VERSION")
+        );
         let labels = info.labels.0.clone().unwrap_or_default();
         let pair = |l: &String| l.split_once('=').map(|(k, v)| (k.to_owned(), v.to_owned()));
         let plugins = ["bridge", "host", "null", "overlay"]
@@ -157,7 +164,7 @@ impl Executor for TaskRunner {
             architecture: info.architecture,
             nano_cpus: info.n_cpu.saturating_mul(1_000_000_000),
             memory_bytes: info.mem_total,
-            engine_version: info.server_version,
+            engine_version,
             engine_labels: labels.iter().filter_map(pair).collect(),
             plugins: logs
                 .chain(plugins)
@@ -299,7 +306,7 @@ impl Executor for TaskRunner {
         let container = self.inspect(task).await?;
         let status = status_of(task, &container);
         let error = match sick {
-            true => Some("unhealthy container".to_owned()),
+            true => Some(health::UNHEALTHY.to_owned()),
             // With code 0 the error only says that a full disk did not take the record of the exit.
             false => Some(container.state.error.clone()).filter(|e| !e.is_empty() && status.exit_code != 0),
         };

@@ -29,18 +29,12 @@ pub const STORAGE_DRIVER: &str = "overlay2";
 /// The engine release whose behaviour this one has; clients compare it.
 pub const SERVER_VERSION: &str = "28.5.2";
 
-/// Commit, language and time of the build, as a packager says them; clients expect them to be there.
-const BUILD: (&str, &str, &str) = (
-    match option_env!("SHOAL_BUILD_COMMIT") {
-        Some(commit) => commit,
-        None => "unknown",
-    },
-    "rust",
-    match option_env!("SHOAL_BUILD_TIME") {
-        Some(time) => time,
-        None => "unknown",
-    },
-);
+/// Clients expect a Go version and a build time. A packager may set the time.
+const LANGUAGE: &str = "rust";
+const BUILD_TIME: &str = match option_env!("SHOAL_BUILD_TIME") {
+    Some(time) => time,
+    None => "unknown",
+};
 
 #[derive(Clone)]
 pub struct System {
@@ -67,9 +61,9 @@ pub(crate) struct Answers {
 }
 
 impl Answers {
-    pub fn new(host: &Host) -> Self {
+    pub fn new(host: &Host, commit: &str) -> Self {
         Answers {
-            version: Arc::new(version(host)),
+            version: Arc::new(version(host, commit)),
             describing: Arc::default(),
             measuring: Arc::default(),
         }
@@ -106,6 +100,7 @@ impl api::System for System {
         Ping {
             version: SERVER_VERSION.into(),
             experimental: false,
+            classic_builder: self.live().classic_builder,
             swarm: "inactive".into(),
         }
     }
@@ -133,7 +128,7 @@ impl api::System for System {
     async fn auth(&self, auth: AuthConfig) -> Result<AuthResponse> {
         let identity_token = self
             .images
-            .store()
+            .store_for_client()
             .login(auth)
             .await
             .map_err(crate::images::error)?;
@@ -145,7 +140,7 @@ impl api::System for System {
 }
 
 /// Nothing of it changes while the daemon runs.
-fn version(host: &Host) -> Version {
+fn version(host: &Host, commit: &str) -> Version {
     let details = [
         ("ApiVersion", API_VERSION.to_string()),
         ("MinAPIVersion", MIN_API_VERSION.to_string()),
@@ -153,9 +148,9 @@ fn version(host: &Host) -> Version {
         ("Arch", go_arch(&host.architecture)),
         ("KernelVersion", host.kernel_release.clone()),
         ("Shoal", env!("CARGO_PKG_VERSION").into()),
-        ("GitCommit", BUILD.0.into()),
-        ("GoVersion", BUILD.1.into()),
-        ("BuildTime", BUILD.2.into()),
+        ("GitCommit", commit.into()),
+        ("GoVersion", LANGUAGE.into()),
+        ("BuildTime", BUILD_TIME.into()),
         ("Experimental", "false".into()),
     ];
     let engine = ComponentVersion {
@@ -174,9 +169,9 @@ fn version(host: &Host) -> Version {
         os: "linux".into(),
         arch: go_arch(&host.architecture),
         kernel_version: host.kernel_release.clone(),
-        git_commit: BUILD.0.into(),
-        go_version: BUILD.1.into(),
-        build_time: BUILD.2.into(),
+        git_commit: commit.into(),
+        go_version: LANGUAGE.into(),
+        build_time: BUILD_TIME.into(),
         ..Version::default()
     }
 }
