@@ -57,6 +57,7 @@ mod strangers;
 mod streams;
 mod tasks;
 mod trust;
+mod tutorial;
 mod udp_flows;
 mod unsaved_state;
 mod updates;
