@@ -6,6 +6,7 @@
 //! ```
 
 mod peers;
+mod reset;
 
 use std::collections::HashMap;
 use std::fs::{self, File, Permissions};
@@ -29,6 +30,8 @@ pub(crate) use peers::copy_from_peers;
 
 const ABOUT_BYTES_MAX: u64 = 64 << 10;
 const SENDS_MAX: usize = 8;
+/// Separates the id of a mount with `from=` from the source of its initial contents.
+pub(crate) const SEED_MARK: &str = " from ";
 
 pub(crate) struct CacheMounts {
     directory: PathBuf,
@@ -42,6 +45,8 @@ struct Entry {
     about: About,
     users: usize,
     turn: Arc<Turn<()>>,
+    /// It was in use when a build with `--no-cache` began. Later steps get another directory.
+    outdated: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
@@ -56,7 +61,7 @@ pub(crate) struct About {
 }
 
 /// Whose directory it is to be. Other values make another one.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Owner {
     pub uid: u32,
     pub gid: u32,
@@ -118,10 +123,11 @@ impl CacheMounts {
         let name = name(id, owner);
         let (name, turn) = {
             let mut table = self.table.lock();
-            let in_use = |name: &String| table.get(name).is_some_and(|entry| entry.users > 0);
+            let unavailable =
+                |entry: &Entry| entry.outdated || (sharing == Sharing::Private && entry.users > 0);
             let mut free = name.clone();
             let mut number = 0;
-            while sharing == Sharing::Private && in_use(&free) {
+            while table.get(&free).is_some_and(unavailable) {
                 number += 1;
                 free = format!("{name}-{number}");
             }
@@ -302,6 +308,24 @@ mod tests {
         assert!(!mounts.remove(&name), "it is in use");
         drop((first, locked));
         acquire(&mounts, Sharing::Locked).await;
+    }
+
+    #[tokio::test]
+    async fn a_reset_empties_a_mount_without_disturbing_its_users() {
+        let dir = tempfile::tempdir().unwrap();
+        let mounts = CacheMounts::open(dir.path().to_owned()).unwrap();
+        let user = acquire(&mounts, Sharing::Shared).await;
+        fs::write(user.path().join("f"), "").unwrap();
+        mounts.reset(&["../../etc".to_owned()].into());
+        let later = acquire(&mounts, Sharing::Shared).await;
+        assert!(user.path().join("f").exists() && !later.path().join("f").exists());
+        drop(user);
+        assert_eq!(acquire(&mounts, Sharing::Shared).await.path(), later.path());
+        drop(later);
+        mounts.reset(&["another".to_owned()].into());
+        assert_eq!(mounts.kept().len(), 2);
+        mounts.reset(&["../../etc".to_owned()].into());
+        assert!(mounts.kept().is_empty());
     }
 
     #[tokio::test]

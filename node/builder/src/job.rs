@@ -32,6 +32,8 @@ pub struct Job {
     pub build_args: BTreeMap<String, String>,
     pub labels: BTreeMap<String, String>,
     pub no_cache: NoCache,
+    /// `POST /build` without `version=2`: the classic builder's rules apply where they differ from BuildKit's.
+    pub classic: bool,
     /// Asks the registry for base images, also for those that are here.
     pub pull: bool,
     pub cache_from: Vec<CacheImport>,
@@ -43,6 +45,8 @@ pub struct Job {
     pub host_network_allowed: bool,
     /// `RUN --security=insecure` may run.
     pub insecure_allowed: bool,
+    /// Patterns of the devices that `RUN --device` may get. An empty pattern allows all.
+    pub devices_allowed: Vec<String>,
     /// Name, address or `host-gateway`.
     pub hosts: Vec<(String, String)>,
     pub hostname: String,
@@ -68,6 +72,7 @@ impl Job {
             build_args: BTreeMap::new(),
             labels: BTreeMap::new(),
             no_cache: NoCache::default(),
+            classic: false,
             pull: false,
             cache_from: Vec::new(),
             cache_to: Vec::new(),
@@ -75,6 +80,7 @@ impl Job {
             network: Network::Default,
             host_network_allowed: false,
             insecure_allowed: false,
+            devices_allowed: Vec::new(),
             hosts: Vec::new(),
             hostname: String::new(),
             limits: Limits::default(),

@@ -5,7 +5,7 @@ use std::ffi::OsStr;
 
 use futures_util::future::try_join_all;
 use shoal_node_core_build::{
-    self as language, ConfigFile, Dockerfile, Graph, GraphOutcome, ImageName, Op, Options, Patterns, Sandbox,
+    self as language, ConfigFile, Device, Graph, GraphOutcome, ImageName, Op, Options, Patterns, Sandbox,
     Step, StepId,
 };
 use shoal_node_drivers_images::{Digest, Platform, Sealed};
@@ -15,12 +15,12 @@ use crate::bases::{self, Search};
 use crate::builder::{Builder, Built};
 use crate::client::Wanted;
 use crate::contexts::Contexts;
+use crate::definition::Definition;
 use crate::error::{Error, Location, Result};
 use crate::files::Files;
 use crate::job::{Context, Job, NoCache};
 use crate::oci_layout;
 use crate::origin::Material;
-use crate::progress::{Event, Warning};
 use crate::runner::Network;
 use crate::vertices::Vertices;
 
@@ -50,6 +50,8 @@ impl PreparedBuild {
 pub(crate) struct Base {
     pub top: Option<Digest>,
     pub file: ConfigFile,
+    /// The id of an image in the store.
+    pub id: Option<String>,
     /// The image itself, or what another build made it from.
     pub materials: Vec<Material>,
     _layers: Option<Sealed>,
@@ -59,44 +61,13 @@ impl Builder {
     pub(crate) async fn prepare(&self, job: &Job) -> Result<PreparedBuild> {
         let vertices = Vertices::new(job.progress.clone());
         let contexts = Contexts::new(self.inner.clone(), job, vertices.clone());
-        let shown = job.dockerfile.rsplit('/').next().unwrap_or_default();
-        let loading = format!("[internal] load build definition from {shown}");
-        // Side by side: each costs round trips to the client.
-        let (dockerfile, ignore) = tokio::join!(
-            biased;
-            vertices.within(&loading, read(&contexts, job)),
-            vertices.within("[internal] load .dockerignore", contexts.ignore_file(&job.context)),
-        );
-        let (name, text, own) = dockerfile?;
-        let dockerfile = Location {
-            file: name.rsplit('/').next().unwrap_or_default().to_owned(),
-            text: text.clone().into(),
-            lines: Vec::new(),
-        };
-        let fault = |error: language::Error| {
-            let lines = error
-                .lines
-                .iter()
-                .map(|lines| (lines.first, lines.last))
-                .collect();
-            Error::invalid(error.to_string()).at(Location {
-                lines,
-                ..dockerfile.clone()
-            })
-        };
-        let parsed = Dockerfile::parse(&dockerfile.file, &text).map_err(&fault)?;
-        let ignore = match own {
-            Some(own) => Some(own),
-            None => ignore?,
-        };
-        let ignore = ignore.map(|text| Patterns::parse(&text)).transpose();
-        let ignore = ignore.map_err(|e| Error::invalid(format!("error from .dockerignore: {e}")))?;
-        let options = options(job, ignore.clone());
-        let stages = language::stages(&parsed, &options).map_err(&fault)?;
+        let mut definition = Definition::load(job, &contexts, &vertices).await?;
+        let stages = definition.stages(&self.inner, job).await?;
+        let dockerfile = definition.dockerfile.clone();
         let mut bases = BTreeMap::new();
         let mut known = BTreeMap::new();
         let mut needed = stages.images.clone();
-        let graph = loop {
+        let mut graph = loop {
             let search = needed.iter().filter(|(name, _)| !known.contains_key(*name));
             let found = search.map(|(name, lines)| {
                 let location = Location {
@@ -111,9 +82,13 @@ impl Builder {
                 known.insert(name.clone(), image);
                 bases.insert(name, base);
             }
-            match language::graph(&stages, &known).map_err(&fault)? {
-                GraphOutcome::Graph(graph) => break graph,
-                GraphOutcome::Needs(more) => needed = more,
+            match language::graph(&stages, &known) {
+                Ok(GraphOutcome::Graph(graph)) => break graph,
+                Ok(GraphOutcome::Needs(more)) => needed = more,
+                Err(error) => {
+                    definition.report(&error.warnings, &vertices).await;
+                    return Err(definition.fault(error));
+                }
             }
         };
         for step in &graph.steps {
@@ -124,18 +99,10 @@ impl Builder {
                 })
             })?;
         }
-        for warning in &graph.warnings {
-            let lines = warning.lines;
-            let warning = Warning {
-                vertex: vertices.id(&loading),
-                short: format!("{}: {} (line {})", warning.rule, warning.message, lines.first),
-                detail: vec![warning.description.to_owned()],
-                url: warning.url(),
-                lines: vec![(lines.first, lines.last)],
-            };
-            vertices.progress.tell(Event::Warning(warning)).await;
-        }
-        contexts.narrow(&graph, ignore);
+        let devices = self.select_devices(job, &mut graph.steps).await?;
+        devices.map_err(|error| definition.fault(error))?;
+        definition.report(&graph.warnings, &vertices).await;
+        contexts.narrow(&graph, definition.options.ignore);
         Ok(PreparedBuild {
             graph,
             bases,
@@ -145,7 +112,25 @@ impl Builder {
         })
     }
 
-    async fn base(
+    /// Replaces the patterns of `RUN --device` by the devices of this host, so that these are part of the keys.
+    async fn select_devices(&self, job: &Job, steps: &mut [Step]) -> Result<Result<(), language::Error>> {
+        let wants = |step: &Step| matches!(&step.op, Op::Run(run) if !run.devices.is_empty());
+        if !steps.iter().any(wants) {
+            return Ok(Ok(()));
+        }
+        let runner = self.inner.runner.clone();
+        let available = crate::blocking(move || Ok(runner.devices())).await?;
+        Ok(steps.iter_mut().try_for_each(|step| {
+            if let Op::Run(run) = &mut step.op {
+                let names = language::select_devices(&run.devices, &available, &job.devices_allowed);
+                let names = names.map_err(|error| error.at(step.lines))?.into_iter();
+                run.devices = names.map(|name| Device { name, required: true }).collect();
+            }
+            Ok(())
+        }))
+    }
+
+    pub(crate) async fn base(
         &self,
         job: &Job,
         vertices: &Vertices,
@@ -166,7 +151,7 @@ impl Builder {
             client: &*job.client,
             progress: &*job.progress,
             pull: job.pull,
-            exact: !job.platforms.is_empty() || name.platform != Platform::host(),
+            platforms: &job.platforms,
         };
         let shown = shoal_node_drivers_images::Reference::parse(&name.name);
         let shown = shown.map_or(name.name.clone(), |reference| reference.or_latest().to_string());
@@ -182,6 +167,7 @@ impl Builder {
             top: image.layers.last().cloned(),
             _layers: image.layers.last().and_then(|top| self.inner.images.sealed(top)),
             file: described.file.clone(),
+            id: Some(image.id.clone()),
             materials: vec![Material::image(&name.name, &name.platform, bases::digest(&image))],
         };
         Ok((name.clone(), described, base))
@@ -224,6 +210,7 @@ impl Builder {
         Ok(Base {
             top: layers.as_ref().map(|top| top.chain.clone()),
             file,
+            id: None,
             materials,
             _layers: layers,
         })
@@ -246,7 +233,7 @@ fn allowed(job: &Job, step: &Step) -> Result<()> {
 }
 
 /// The Dockerfile's path and text, and the `.dockerignore` that is its own.
-async fn read(contexts: &Contexts, job: &Job) -> Result<(String, Vec<u8>, Option<Vec<u8>>)> {
+pub(crate) async fn read(contexts: &Contexts, job: &Job) -> Result<(String, Vec<u8>, Option<Vec<u8>>)> {
     let name = match job.dockerfile.as_str() {
         "" => "Dockerfile",
         name => name,
@@ -259,9 +246,12 @@ async fn read(contexts: &Contexts, job: &Job) -> Result<(String, Vec<u8>, Option
     follow.push(format!("{name}.dockerignore"));
     let wanted = Wanted {
         follow,
-        exclude: Vec::new(),
+        ..Wanted::default()
     };
     let files = contexts.open(&job.dockerfile_context, &wanted).await?;
+    if contexts.is_dockerfile(&job.dockerfile_context) {
+        names = vec!["Dockerfile".to_owned()];
+    }
     for name in names {
         if let Some(text) = read_file(&files, &name, DOCKERFILE_BYTES_MAX)? {
             let ignore = read_file(&files, &format!("{name}.dockerignore"), IGNORE_BYTES_MAX)?;
@@ -285,7 +275,7 @@ pub(crate) fn read_file(files: &Files, path: &str, bytes_max: u64) -> Result<Opt
     }
 }
 
-fn options(job: &Job, ignore: Option<Patterns>) -> Options {
+pub(crate) fn options(job: &Job, ignore: Option<Patterns>) -> Options {
     let contexts = job.contexts.iter().map(|(name, context)| {
         let context = match context {
             Context::Image(reference) => language::Context::Image(reference.clone()),
@@ -305,6 +295,8 @@ fn options(job: &Job, ignore: Option<Patterns>) -> Options {
         target: job.target.clone(),
         args: job.build_args.clone(),
         labels: job.labels.clone(),
+        classic: job.classic,
+        source_time: None,
         build_platform: Platform::host(),
         platforms: job.platforms.iter().map(Platform::normalized).collect(),
         contexts: contexts.collect(),

@@ -54,11 +54,13 @@ impl Builder {
     pub(crate) async fn run(&self, job: &Job, prepared: PreparedBuild) -> Result<Solved> {
         let vertices = prepared.vertices.clone();
         let work = async {
+            self.inner.mounts.reset_for(&prepared.graph.steps).await?;
             let mut solving = Solving {
                 inner: self.inner.clone(),
                 setting: Arc::new(Setting {
                     client: job.client.clone(),
                     limits: job.limits.clone(),
+                    classic: job.classic,
                 }),
                 reuse: Reuse::new(&self.inner.images, job, &prepared).await,
                 prepared,
@@ -95,7 +97,11 @@ impl Solving {
             running.push(tasks.add(work.boxed()));
         }
         let results = graph.results.iter().map(|result| self.result(result, &running));
-        let results = try_join_all(results).boxed();
+        // The classic builder also runs the stages that the target does not need.
+        let stages = graph.classic.stages.iter();
+        let stages = try_join_all(stages.filter_map(|stage| running.get(stage.top?).cloned()));
+        let results = try_join(try_join_all(results), stages).map(|done| done.map(|(results, _)| results));
+        let results = results.boxed();
         let mut results = tasks
             .run(self.while_pushing(job, &running, results).boxed())
             .await?;
@@ -285,11 +291,17 @@ impl Solving {
         if step.inputs.is_empty() {
             return Ok(Vec::new());
         }
+        let (inner, mut inputs, files) = (self.inner.clone(), step.inputs.clone(), files.to_vec());
         let exclude = match &step.op {
             Op::Copy(copy) => copy.exclude.clone(),
-            _ => Vec::new(),
+            _ => {
+                // The source of a mount has no wildcards.
+                for input in &mut inputs {
+                    input.path = glob::escaped(&input.path);
+                }
+                Vec::new()
+            }
         };
-        let (inner, inputs, files) = (self.inner.clone(), step.inputs.clone(), files.to_vec());
         crate::blocking(move || {
             let patterns = Patterns::new(&exclude).map_err(|e| Error::invalid(e.to_string()))?;
             let sums = inputs.iter().zip(&files).map(|(input, files)| {

@@ -45,7 +45,7 @@ impl CacheMounts {
         let table = self.table.lock();
         table
             .get(name)
-            .filter(|entry| entry.users == 0)
+            .filter(|entry| entry.users == 0 && !entry.outdated)
             .map(|entry| entry.about.clone())
     }
 

@@ -1,6 +1,7 @@
 //! What `RUN --mount` attaches to the root of a step, and what has to live as long as the step does.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::fs::{self, File, Permissions};
 use std::os::fd::AsRawFd;
@@ -9,7 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustix::fs::OFlags;
-use shoal_node_core_build::{Input, MountKind, Run};
+use shoal_node_core_build::{Input, MountKind, Run, Sharing};
 use shoal_node_drivers_images::Rootfs;
 use shoal_node_os::copy::{self, Options};
 use shoal_node_os::root;
@@ -17,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use crate::builder::Inner;
-use crate::cache_mounts::{Owner, copy_from_peers};
+use crate::cache_mounts::{Owner, SEED_MARK, copy_from_peers};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::files::Files;
@@ -62,54 +63,24 @@ impl Prepared {
 
 pub(super) async fn prepare(run: &Run, supplies: &Supplies<'_>) -> Result<Prepared> {
     let mut prepared = Prepared::default();
-    let mut has_agent = false;
-    for mount in &run.mounts {
+    let mut has_agent = run.env.iter().any(|entry| entry.starts_with("SSH_AUTH_SOCK="));
+    let mut caches = acquire_caches(run, supplies, &mut prepared).await?;
+    for (at, mount) in run.mounts.iter().enumerate() {
         let target = mount.target.as_str();
         match &mount.kind {
             MountKind::Bind { input, writable } => {
                 let source = bind(supplies, *input, *writable, &mut prepared).await?;
                 prepared.add(target, source, !writable);
             }
-            MountKind::Cache {
-                id,
-                input,
-                sharing,
-                read_only,
-                uid,
-                gid,
-                mode,
-            } => {
-                let owner = Owner {
-                    uid: *uid,
-                    gid: *gid,
-                    mode: *mode,
-                };
-                let first = input.and_then(|input| {
-                    Some((
-                        supplies.files.get(input)?.clone(),
-                        supplies.inputs.get(input)?.path.clone(),
-                    ))
-                });
-                let seed =
-                    move |empty: &File| first.map_or(Ok(()), |(files, path)| seeded(&files, &path, empty));
-                let copy = async {
-                    if supplies.no_cache {
-                        return None;
-                    }
-                    let copy = copy_from_peers(supplies.inner, id, owner, supplies.transcript);
-                    supplies.cancel.run_until_cancelled(copy).await.flatten()
-                };
-                let lease = supplies
-                    .inner
-                    .mounts
-                    .acquire(id, *sharing, owner, copy, seed)
-                    .await?;
-                prepared.add(target, Source::Host(lease.path()), *read_only);
-                prepared.keepers.push(Box::new(lease));
+            MountKind::Cache { read_only, .. } => {
+                let path = caches
+                    .remove(&at)
+                    .ok_or_else(|| Error::system("a cache mount has no directory"))?;
+                prepared.add(target, Source::Host(path), *read_only);
             }
-            MountKind::Tmpfs { size } => {
+            MountKind::Tmpfs { size, read_only } => {
                 let bytes = u64::try_from(*size).unwrap_or(0);
-                prepared.add(target, Source::Tmpfs { bytes }, false);
+                prepared.add(target, Source::Tmpfs { bytes }, *read_only);
             }
             MountKind::Secret {
                 id,
@@ -123,6 +94,7 @@ pub(super) async fn prepare(run: &Run, supplies: &Supplies<'_>) -> Result<Prepar
                     if *required {
                         return Err(Error::not_found(format!("secret {id}: not found")));
                     }
+                    prepared.env.extend(env.iter().map(|name| format!("{name}=")));
                     continue;
                 };
                 if let Some(name) = env {
@@ -147,6 +119,9 @@ pub(super) async fn prepare(run: &Run, supplies: &Supplies<'_>) -> Result<Prepar
                 gid,
                 mode,
             } => {
+                if !std::mem::replace(&mut has_agent, true) {
+                    prepared.env.push(format!("SSH_AUTH_SOCK={target}"));
+                }
                 if !supplies.client.has_ssh(id).await? {
                     if *required {
                         return Err(Error::not_found(format!("unset ssh forward key {id}")));
@@ -160,9 +135,6 @@ pub(super) async fn prepare(run: &Run, supplies: &Supplies<'_>) -> Result<Prepar
                 };
                 let socket = agent(supplies, id, owner, &mut prepared)?;
                 prepared.add(target, Source::Host(socket), false);
-                if !std::mem::replace(&mut has_agent, true) {
-                    prepared.env.push(format!("SSH_AUTH_SOCK={target}"));
-                }
             }
             MountKind::Script(text) => {
                 let source = Source::Memory {
@@ -176,6 +148,74 @@ pub(super) async fn prepare(run: &Run, supplies: &Supplies<'_>) -> Result<Prepar
         }
     }
     Ok(prepared)
+}
+
+/// The directories of a step's cache mounts, by their index among its mounts.
+///
+/// Each directory is acquired once, and all steps acquire them in the same order, so `sharing=locked` cannot deadlock.
+async fn acquire_caches(
+    run: &Run,
+    supplies: &Supplies<'_>,
+    prepared: &mut Prepared,
+) -> Result<BTreeMap<usize, PathBuf>> {
+    let mut wanted = BTreeMap::new();
+    for (at, mount) in run.mounts.iter().enumerate() {
+        let MountKind::Cache {
+            id,
+            input,
+            sharing,
+            uid,
+            gid,
+            mode,
+            ..
+        } = &mount.kind
+        else {
+            continue;
+        };
+        let owner = Owner {
+            uid: *uid,
+            gid: *gid,
+            mode: *mode,
+        };
+        let seed = input.and_then(|input| {
+            Some((
+                supplies.files.get(input)?.clone(),
+                supplies.inputs.get(input)?.path.clone(),
+            ))
+        });
+        // Other initial contents make another cache.
+        let id = match seed
+            .as_ref()
+            .and_then(|(files, path)| Some((files.identity.as_ref()?, path)))
+        {
+            Some((identity, path)) => format!("{id}{SEED_MARK}{identity}{path}"),
+            None => id.clone(),
+        };
+        let (strictest, _, users) = wanted.entry((id, owner)).or_insert((*sharing, seed, Vec::new()));
+        if *strictest == Sharing::Shared {
+            *strictest = *sharing;
+        }
+        users.push(at);
+    }
+    let mut paths = BTreeMap::new();
+    for ((id, owner), (sharing, seed, users)) in wanted {
+        let seed = move |empty: &File| seed.map_or(Ok(()), |(files, path)| seeded(&files, &path, empty));
+        let copy = async {
+            if supplies.no_cache {
+                return None;
+            }
+            let copy = copy_from_peers(supplies.inner, &id, owner, supplies.transcript);
+            supplies.cancel.run_until_cancelled(copy).await.flatten()
+        };
+        let lease = supplies
+            .inner
+            .mounts
+            .acquire(&id, sharing, owner, copy, seed)
+            .await?;
+        paths.extend(users.into_iter().map(|at| (at, lease.path())));
+        prepared.keepers.push(Box::new(lease));
+    }
+    Ok(paths)
 }
 
 /// Files of a context are mounted as they lie there. Layers, and whatever may be written to, are mounted as layers with a

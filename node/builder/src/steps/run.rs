@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::mounts::{self, Supplies};
-use super::seal;
+use super::{seal, volumes};
 use crate::builder::Inner;
 use crate::client::Client;
 use crate::emulation;
@@ -34,6 +34,7 @@ pub(crate) const FAILED: &str = "io.shoal.failed-step";
 pub(crate) struct Setting {
     pub client: Arc<dyn Client>,
     pub limits: Limits,
+    pub classic: bool,
 }
 
 /// Runs the process. Returns the places on which something was mounted.
@@ -58,8 +59,20 @@ pub(super) async fn run(
     };
     let prepared = mounts::prepare(instruction, &supplies).await?;
     let targets = prepared.mounts.iter().map(|mount| mount.target.clone()).collect();
+    let (mut mounts, _copies) =
+        volumes::mount(&inner.folders, &snapshot.rootfs, &instruction.volumes).await?;
+    mounts.extend(prepared.mounts);
     let sandbox = &instruction.sandbox;
     let (proxies, secrets) = (instruction.proxies.iter().cloned(), prepared.env);
+    let hostname = match sandbox.hostname.as_str() {
+        "" => HOSTNAME,
+        hostname => hostname,
+    };
+    let mut hosts = sandbox.hosts.clone();
+    // BuildKit maps the name to loopback on every network. The classic builder's steps are containers.
+    if !setting.classic || matches!(instruction.network, Asked::None | Asked::Host) {
+        hosts.insert(0, (hostname.to_owned(), "127.0.0.1".to_owned()));
+    }
     let run = Run {
         id: snapshot.key().to_owned(),
         rootfs: snapshot.rootfs.clone(),
@@ -73,18 +86,21 @@ pub(super) async fn run(
             .collect(),
         cwd: instruction.cwd.clone(),
         user: instruction.user.clone(),
-        hostname: match sandbox.hostname.as_str() {
-            "" => HOSTNAME.to_owned(),
-            hostname => hostname.to_owned(),
-        },
-        hosts: sandbox.hosts.clone(),
+        hostname: hostname.to_owned(),
+        hide_hostname: !setting.classic,
+        hosts,
+        devices: instruction
+            .devices
+            .iter()
+            .map(|device| device.name.clone())
+            .collect(),
         network: match &instruction.network {
             Asked::Default => Network::Default,
             Asked::None => Network::None,
             Asked::Host => Network::Host,
             Asked::Named(name) => Network::Named(name.clone()),
         },
-        mounts: prepared.mounts,
+        mounts,
         limits: setting.limits.clone(),
         ulimits: sandbox
             .ulimits

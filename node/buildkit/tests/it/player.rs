@@ -53,7 +53,7 @@ impl Solver for Player {
         step(&job, name, false, None).await;
         let wanted = Wanted {
             follow: vec![job.dockerfile.clone()],
-            exclude: Vec::new(),
+            ..Wanted::default()
         };
         let tree = job.client.directory(dockerfiles, &wanted).await?;
         step(&job, name, true, None).await;
@@ -74,6 +74,14 @@ impl Solver for Player {
             step(&job, line, true, None).await;
         }
         Ok(Solved { results: Vec::new() })
+    }
+
+    async fn subrequest(
+        &self,
+        _: &Job,
+        _: shoal_node_builder::Subrequest,
+    ) -> Result<shoal_node_core_build::Answer> {
+        Err(Error::invalid("the player answers no subrequests"))
     }
 
     async fn export(&self, _: &Job, _: &Solved, output: Output) -> Result<ExportResult> {
@@ -118,8 +126,8 @@ impl Player {
                 let waiting = "[internal] load build context";
                 step(job, waiting, false, None).await;
                 let wanted = Wanted {
-                    follow: Vec::new(),
                     exclude: vec!["secret*".into()],
+                    ..Wanted::default()
                 };
                 let tree = job.client.directory(name, &wanted).await?;
                 step(job, waiting, true, None).await;
@@ -151,7 +159,10 @@ impl Player {
             }
             ["LOGIN", host] => {
                 let login = job.client.login(host).await?.unwrap_or_default();
-                self.hear(format!("{host} {}:{}", login.username, login.password));
+                self.hear(format!(
+                    "{host} {}:{}{}",
+                    login.username, login.password, login.registrytoken
+                ));
             }
             ["FROM", name] => {
                 let from = job.contexts.get(name);

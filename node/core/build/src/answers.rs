@@ -2,9 +2,9 @@
 
 use crate::dockerfile::{Dockerfile, Kind};
 use crate::error::{Error, Lines};
-use crate::graph::{Graph, GraphOutcome, Stages, graph, stages};
-use crate::image::{BaseImage, ImageName};
-use crate::lint::Warning;
+use crate::graph::{Graph, GraphOutcome, Stages, find_stages, graph, stages};
+use crate::image::BaseImage;
+use crate::lint::{Lint, Warning};
 use crate::options::Options;
 use crate::outline::description;
 use base64::Engine as _;
@@ -23,21 +23,19 @@ pub struct Answer {
     pub status: u8,
 }
 
-/// `frontend.lint`. A fault of the Dockerfile is part of the answer. Images that are not known are not asked for.
-pub fn check(name: &str, bytes: &[u8], options: &Options, images: &BTreeMap<ImageName, BaseImage>) -> Answer {
-    let mut options = options.clone();
-    // Findings are the answer here, and no reason to fail.
-    let found = Dockerfile::parse(name, bytes).and_then(|mut dockerfile| {
-        let check = options
-            .args
-            .remove("BUILDKIT_DOCKERFILE_CHECK")
-            .or(dockerfile.directives.check.take());
-        dockerfile.directives.check = check.map(|check| format!("{check};error=false"));
-        Ok(whole(stages(&dockerfile, &options)?.with_all(), images)?.warnings)
-    });
-    let (warnings, error) = match found {
-        Ok(warnings) => (warnings, None),
-        Err(error) => (Vec::new(), Some(error)),
+/// The stages that `frontend.lint` looks at: those that the target needs, or all if there is no target.
+pub fn stages_to_check(name: &str, bytes: &[u8], options: &Options) -> Result<Stages, Error> {
+    match Dockerfile::parse_partly(name, bytes, options) {
+        (dockerfile, Ok(())) => find_stages(&dockerfile, options, options.target.is_empty()),
+        (before, Err(error)) => Err(Lint::of_syntax(&before, options)?.attach(error)),
+    }
+}
+
+/// `frontend.lint`, from the graph of [`stages_to_check`]. An error is part of the answer.
+pub fn check(name: &str, bytes: &[u8], graph: Result<Graph, Error>) -> Answer {
+    let (warnings, error) = match graph {
+        Ok(graph) => (graph.warnings, None),
+        Err(mut error) => (std::mem::take(&mut error.warnings), Some(error)),
     };
     let source = json!({"filename": name, "language": "Dockerfile", "data": STANDARD.encode(bytes)});
     let mut answer =
@@ -78,9 +76,9 @@ fn location(lines: &[Lines]) -> Value {
     json!({"ranges": lines.iter().map(range).collect::<Vec<_>>()})
 }
 
-/// The graph, with an empty image in the place of each that is not known.
-fn whole(stages: Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result<Graph, Error> {
-    let mut images = images.clone();
+/// The graph, with an empty image in the place of each base image.
+pub(crate) fn without_images(stages: Stages) -> Result<Graph, Error> {
+    let mut images = BTreeMap::new();
     loop {
         match graph(&stages, &images)? {
             GraphOutcome::Graph(graph) => return Ok(graph),
@@ -144,7 +142,12 @@ pub fn targets(dockerfile: &Dockerfile) -> Answer {
 
 /// `frontend.outline`: what the target takes: arguments, secrets, ssh keys, caches.
 pub fn outline(dockerfile: &Dockerfile, options: &Options) -> Result<Answer, Error> {
-    let outline = whole(stages(dockerfile, options)?, &BTreeMap::new())?.outline;
+    // Lint rules do not fail this request.
+    let mut options = options.clone();
+    options
+        .args
+        .insert("BUILDKIT_DOCKERFILE_CHECK".into(), "skip=all".into());
+    let outline = without_images(stages(dockerfile, &options)?)?.outline;
     let mut args: Vec<_> = outline.args.values().collect();
     args.sort_by_key(|arg| arg.lines);
     let mut text = "BUILD ARG\tVALUE\tDESCRIPTION\n".to_owned();
@@ -166,21 +169,11 @@ pub fn outline(dockerfile: &Dockerfile, options: &Options) -> Result<Answer, Err
         .caches
         .iter()
         .map(|(id, lines)| json!({"ID": id, "location": location(&[*lines])}));
-    let last = dockerfile.stages.len() - 1;
-    let target = if options.target.is_empty() {
-        last
-    } else {
-        usize::MAX
-    };
-    let stage = dockerfile
-        .stages
-        .iter()
-        .enumerate()
-        .find(|(number, stage)| match &stage.from.kind {
-            Kind::From { name, .. } => *number == target || name.eq_ignore_ascii_case(&options.target),
-            _ => false,
-        });
-    let (name, described) = match stage.map(|(_, stage)| (&stage.from.kind, &stage.from.comments)) {
+    let stage = dockerfile.stages.iter().rfind(|stage| match &stage.from.kind {
+        Kind::From { name, .. } => options.target.is_empty() || name.eq_ignore_ascii_case(&options.target),
+        _ => false,
+    });
+    let (name, described) = match stage.map(|stage| (&stage.from.kind, &stage.from.comments)) {
         Some((Kind::From { name, .. }, comments)) => (name.clone(), description(name, comments)),
         _ => Default::default(),
     };
@@ -226,5 +219,65 @@ pub fn describe() -> Answer {
         json: Value::from(list).to_string(),
         text: text.concat(),
         status: 0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_node_core_image::Platform;
+
+    fn options() -> Options {
+        Options {
+            build_platform: Platform::new("linux", "amd64", ""),
+            ..Options::default()
+        }
+    }
+
+    /// `Rule:line` for each warning, and the error.
+    fn checked(text: &str) -> (Vec<String>, String) {
+        let stages = stages_to_check("Dockerfile", text.as_bytes(), &options());
+        let answer = check("Dockerfile", text.as_bytes(), stages.and_then(without_images));
+        let json: Value = serde_json::from_str(&answer.json).expect("JSON");
+        let warnings = json["warnings"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .map(|warning| {
+                let line = &warning["location"]["ranges"][0]["start"]["line"];
+                format!("{}:{line}", warning["ruleName"].as_str().expect("a name"))
+            });
+        let error = json["buildError"]["message"].as_str().unwrap_or_default();
+        (warnings.collect(), error.to_owned())
+    }
+
+    #[test]
+    fn a_check_reports_warnings_beside_an_error() {
+        for (rest, error) in [
+            ("RUNN x", "unknown instruction"),
+            ("COPY --from=7 / /", "invalid stage index"),
+            ("STOPSIGNAL no", "invalid signal"),
+        ] {
+            let (warnings, found) = checked(&format!("FROM base as a\nRUN a \\\n\n b\n{rest}\n"));
+            assert_eq!(warnings, ["FromAsCasing:1", "NoEmptyContinuation:4"], "{rest}");
+            assert!(found.contains(error), "{found}");
+        }
+    }
+
+    #[test]
+    fn an_outline_has_resolved_ids_and_indirect_args() {
+        let text = "ARG B=base\nARG I=$B\nARG UNUSED\nFROM scratch\nFROM $I AS last\n\
+                    RUN --mount=type=secret,target=/x/token --mount=type=ssh,target=/agent x\n";
+        let dockerfile = Dockerfile::parse("Dockerfile", text.as_bytes(), &options()).expect("valid");
+        let answer = outline(&dockerfile, &options()).expect("an outline");
+        let json: Value = serde_json::from_str(&answer.json).expect("JSON");
+        let names = |key: &str| -> Vec<Value> {
+            let list = json[key].as_array().expect("a list");
+            list.iter().map(|item| item["name"].clone()).collect()
+        };
+        assert_eq!(json["name"], "last");
+        assert_eq!(names("args"), ["B", "I"]);
+        assert_eq!(names("secrets"), ["token"]);
+        assert_eq!(names("ssh"), ["default"]);
     }
 }

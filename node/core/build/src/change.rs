@@ -35,8 +35,17 @@ pub fn change(image: &mut ImageConfig, changes: &[String]) -> Result<(), Error> 
             text: line.to_owned(),
             ..Statement::default()
         };
-        let kind = parse_statement(statement, '\\')?.kind;
+        let mut kind = parse_statement(statement, '\\')?.kind;
+        // Without an argument, CMD is the shell alone and ENTRYPOINT is none.
+        match &mut kind {
+            Kind::Cmd(command) if command.shell => command.words.retain(|word| !word.is_empty()),
+            Kind::Entrypoint(command) if command.shell && command.words == [""] => {
+                *command = Default::default()
+            }
+            _ => {}
+        }
         if let Kind::Cmd(command) = &kind
+            && !command.shell
             && command.words.is_empty()
         {
             // An empty list changes nothing here.

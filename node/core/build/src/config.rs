@@ -1,10 +1,13 @@
 //! What instructions without a layer do to an image's configuration. For Dockerfiles and for `docker commit --change`.
 
-use crate::dockerfile::{Command, Kind, Pair};
+use crate::dockerfile::{Kind, Pair};
 use crate::error::Error;
 use shoal_api_types::image::ImageConfig;
 use shoal_api_types::{Empty, Slice};
 use shoal_node_core_host::{binds, ports, signals};
+
+/// Every port of TCP, UDP and SCTP.
+const PORTS_MAX: usize = 3 << 16;
 
 /// What is left to the caller: only he knows where variables and history are kept.
 #[derive(Debug, Default)]
@@ -26,17 +29,12 @@ pub fn apply(
     let mut change = Change::default();
     change.history = match kind {
         Kind::Cmd(command) => {
-            config.cmd = command.args(&config.shell).into();
+            config.cmd = nil_if_empty(command.args(&config.shell));
             *own_command = true;
             format!("CMD {}", quoted(&config.cmd))
         }
         Kind::Entrypoint(command) => {
-            let args = entrypoint(command, &config.shell);
-            config.entrypoint = if args.is_empty() {
-                Slice::nil()
-            } else {
-                args.into()
-            };
+            config.entrypoint = nil_if_empty(command.args(&config.shell));
             if !*own_command {
                 config.cmd = Slice::nil();
             }
@@ -54,13 +52,18 @@ pub fn apply(
             text
         }
         Kind::Expose(words) => {
+            // The history has the order of the words as written, sorted.
+            let mut words: Vec<&String> = words.iter().collect();
+            words.sort();
             let mut all = Vec::new();
             for word in words {
                 for port in expand(word)?.split_whitespace() {
                     exposed(port, &mut all)?;
+                    if all.len() > PORTS_MAX {
+                        return Err(Error::new(format!("EXPOSE names more than {PORTS_MAX} ports")));
+                    }
                 }
             }
-            all.sort();
             for port in &all {
                 config.exposed_ports.insert(port.clone(), Empty);
             }
@@ -132,11 +135,10 @@ pub fn below(directory: &str, path: &str) -> String {
     }
 }
 
-/// `ENTRYPOINT` without a word is none.
-fn entrypoint(command: &Command, shell: &[String]) -> Vec<String> {
-    match command.words.iter().all(String::is_empty) {
-        true => Vec::new(),
-        false => command.args(shell),
+fn nil_if_empty(args: Vec<String>) -> Slice<String> {
+    match args.is_empty() {
+        true => Slice::nil(),
+        false => args.into(),
     }
 }
 
@@ -160,7 +162,15 @@ fn history(instruction: &str, pairs: &[(String, String)]) -> String {
 
 /// As Go prints a list of quoted strings.
 fn quoted(words: &[String]) -> String {
-    let words: Vec<String> = words.iter().map(|word| format!("{word:?}")).collect();
+    let escaped = |c: char| match c {
+        '"' => "\\\"".to_owned(),
+        '\'' => "'".to_owned(),
+        c if c.is_ascii() => rune(i64::from(u32::from(c))).trim_matches('\'').to_owned(),
+        c if c.is_control() || c.is_whitespace() => format!("\\u{:04x}", u32::from(c)),
+        c => c.to_string(),
+    };
+    let word = |word: &String| format!("\"{}\"", word.chars().map(escaped).collect::<String>());
+    let words: Vec<String> = words.iter().map(word).collect();
     format!("[{}]", words.join(" "))
 }
 
@@ -171,10 +181,10 @@ fn exposed(text: &str, all: &mut Vec<String>) -> Result<(), Error> {
     let protocol = protocol.to_ascii_lowercase();
     let (first, last) = ports::parse_host(range)
         .ok()
-        .filter(|(first, _)| *first > 0)
-        .ok_or_else(|| Error::new(format!("Invalid containerPort: {range}")))?;
+        .filter(|_| !range.is_empty())
+        .ok_or_else(|| Error::new(format!("invalid containerPort: {range}")))?;
     ports::parse(&format!("{first}/{protocol}"))
-        .map_err(|_| Error::new(format!("Invalid proto: {protocol}")))?;
+        .map_err(|_| Error::new(format!("invalid proto: {protocol}")))?;
     let protocol = if protocol.is_empty() { "tcp" } else { &protocol };
     all.extend((first..=last).map(|port| format!("{port}/{protocol}")));
     Ok(())

@@ -1,17 +1,25 @@
-//! Variables in the order in which they came, found by name.
+//! Variables in the order of their definition, found by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// Copies share their contents until one changes, so many stages can start from one with a large environment.
+#[derive(Clone, Debug, Default)]
+pub struct Environment(Arc<Table>);
 
 #[derive(Clone, Debug, Default)]
-pub struct Environment {
-    entries: Vec<(String, String)>,
-    places: BTreeMap<String, usize>,
+struct Table {
+    entries: Vec<(Arc<str>, Arc<str>)>,
+    places: BTreeMap<Arc<str>, usize>,
+    /// Names of ARGs in their order, with or without a value.
+    args: Vec<Arc<str>>,
+    declared: BTreeSet<Arc<str>>,
     /// Bytes of all names and values.
     size: usize,
 }
 
 impl Environment {
-    /// Of an image: `NAME=value`.
+    /// From an image's `NAME=value` list.
     pub fn new(list: &[String]) -> Environment {
         let mut environment = Environment::default();
         for entry in list {
@@ -22,36 +30,64 @@ impl Environment {
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.places.get(name).map(|at| &*self.entries[*at].1)
+        self.0.places.get(name).map(|at| &*self.0.entries[*at].1)
     }
 
     /// A new value takes the place of the old one.
     pub fn set(&mut self, name: &str, value: &str) {
-        match self.places.get(name) {
+        let table = Arc::make_mut(&mut self.0);
+        match table.places.get(name) {
             Some(at) => {
-                let old = std::mem::replace(&mut self.entries[*at].1, value.to_owned());
-                self.size = self.size - old.len() + value.len();
+                let old = std::mem::replace(&mut table.entries[*at].1, value.into());
+                table.size = table.size - old.len() + value.len();
             }
             None => {
-                self.places.insert(name.to_owned(), self.entries.len());
-                self.entries.push((name.to_owned(), value.to_owned()));
-                self.size += name.len() + value.len() + 2;
+                table.size += name.len() + value.len() + 2;
+                let name: Arc<str> = name.into();
+                table.places.insert(name.clone(), table.entries.len());
+                table.entries.push((name, value.into()));
             }
         }
     }
 
+    pub fn unset(&mut self, name: &str) {
+        let table = Arc::make_mut(&mut self.0);
+        if let Some(at) = table.places.remove(name) {
+            table.size -= name.len() + table.entries.remove(at).1.len() + 2;
+            let later = table.places.values_mut().filter(|place| **place > at);
+            later.for_each(|place| *place -= 1);
+        }
+    }
+
+    /// Records that an ARG has this name.
+    pub fn declare(&mut self, name: &str) {
+        if !self.is_declared(name) {
+            let (table, name): (_, Arc<str>) = (Arc::make_mut(&mut self.0), name.into());
+            table.declared.insert(name.clone());
+            table.args.push(name);
+        }
+    }
+
+    pub fn is_declared(&self, name: &str) -> bool {
+        self.0.declared.contains(name)
+    }
+
+    /// Names of the ARGs.
+    pub fn declared(&self) -> impl Iterator<Item = &str> {
+        self.0.args.iter().map(|name| &**name)
+    }
+
+    /// Names of the variables that have a value.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.entries.iter().map(|(name, _)| &**name)
+        self.0.entries.iter().map(|(name, _)| &**name)
     }
 
     pub fn size(&self) -> usize {
-        self.size
+        self.0.size
     }
 
     pub fn list(&self) -> Vec<String> {
-        self.entries
-            .iter()
-            .map(|(name, value)| format!("{name}={value}"))
-            .collect()
+        let entries = self.0.entries.iter();
+        entries.map(|(name, value)| format!("{name}={value}")).collect()
     }
 }

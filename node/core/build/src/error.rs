@@ -1,5 +1,6 @@
 //! Why a Dockerfile cannot be built, and where in it.
 
+use crate::lint::Warning;
 use std::fmt;
 
 /// Lines of the Dockerfile, counted from 1, both included.
@@ -18,6 +19,8 @@ pub struct Error {
     pub message: String,
     /// `did you mean RUN?`
     pub hint: Option<String>,
+    /// What the lint rules had found before the error.
+    pub warnings: Vec<Warning>,
 }
 
 impl Error {
@@ -72,6 +75,7 @@ pub fn nearest<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Opti
     let lower = word.to_lowercase();
     let (_, near) = known
         .into_iter()
+        .filter(|other| other.len().abs_diff(word.len()) <= EDITS_MAX)
         .map(|other| (edits(&lower, &other.to_lowercase()), other))
         .min_by_key(|(edits, _)| *edits)?;
     let count = edits(&lower, &near.to_lowercase());

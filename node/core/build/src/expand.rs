@@ -221,8 +221,7 @@ impl Reader<'_> {
         let text = self.until(Some('}'), true)?;
         match value {
             None if self.style == Style::Shown => Ok(format!("${{{name}/{pattern}/{text}}}")),
-            None => Ok(String::new()),
-            Some(value) => glob::replaced(&value, &pattern, &text, all, LENGTH_MAX),
+            value => glob::replaced(&value.unwrap_or_default(), &pattern, &text, all, LENGTH_MAX),
         }
     }
 

@@ -2,9 +2,10 @@
 
 use crate::options::Network;
 use crate::remote::without_passwords;
-use crate::step::{Copy, Input, MountKind, Op, Run, Source, Step};
+use crate::step::{Copy, Input, Mount, MountKind, Op, Run, Source, Step};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Changes when steps of the same key would do something else than before.
 const VERSION: &str = "1";
@@ -28,6 +29,8 @@ pub struct Ingredient {
 }
 
 const PARENT: &str = "the step before";
+/// The builders copy differently. Keys of 0.2.0 lack this, so its layers, with wrong owners of directories, are not reused.
+const COPY_RULES: &str = "rules for copying";
 
 /// `parent` is the digest of the parent's key, and `inputs` has one digest for each input of the step: of the names, types,
 /// modes, owners and bytes of what it selects, or the commit of a git repository.
@@ -75,7 +78,29 @@ fn named(input: &Input) -> String {
         Source::Step(_) => format!("COPY --from … {path}{kept}"),
         Source::Empty => "nothing".into(),
         Source::Url(url) => format!("ADD {}{unpacked}", url.url),
-        Source::Git(git) => format!("ADD {} {} {}", git.remote, git.directory, git.keep_git_dir),
+        Source::Git(git) => {
+            let times = if git.commit_time { " mtime=commit" } else { "" };
+            format!("ADD {} {} {}{times}", git.remote, git.directory, git.keep_git_dir)
+        }
+    }
+}
+
+/// Options that change what a step sees. Empty for the defaults.
+fn mount_options(mount: &Mount) -> String {
+    match &mount.kind {
+        MountKind::Secret { id, required, .. }
+            if *required || mount.target.rsplit('/').next() != Some(id.as_str()) =>
+        {
+            format!("id={id},required={required}")
+        }
+        MountKind::Ssh { id, required, .. } if *required || id != "default" => {
+            format!("id={id},required={required}")
+        }
+        MountKind::Cache { uid, gid, mode, .. } if (*uid, *gid, *mode) != (0, 0, 0o755) => {
+            format!("uid={uid},gid={gid},mode={mode:o}")
+        }
+        MountKind::Tmpfs { read_only: true, .. } => "ro".into(),
+        _ => String::new(),
     }
 }
 
@@ -112,13 +137,10 @@ impl Mix {
         // Where each argument ends.
         let ends: Vec<String> = run.args.iter().map(|arg| arg.len().to_string()).collect();
         self.add("arguments", &ends.join(" "));
+        let declared: BTreeSet<&str> = run.declared.iter().map(String::as_str).collect();
         for entry in run.env.iter() {
             let (name, value) = entry.split_once('=').unwrap_or((entry, ""));
-            let kind = if run.declared.iter().any(|arg| arg == name) {
-                "ARG"
-            } else {
-                "ENV"
-            };
+            let kind = if declared.contains(name) { "ARG" } else { "ENV" };
             self.add(&format!("{kind} {name}"), value);
         }
         self.add("WORKDIR", &run.cwd);
@@ -127,7 +149,7 @@ impl Mix {
             let kind = match &mount.kind {
                 MountKind::Bind { input, writable } => format!("bind {input} {writable}"),
                 MountKind::Cache { input, read_only, .. } => format!("cache {input:?} {read_only}"),
-                MountKind::Tmpfs { size } => format!("tmpfs {size}"),
+                MountKind::Tmpfs { size, .. } => format!("tmpfs {size}"),
                 MountKind::Secret {
                     env, uid, gid, mode, ..
                 } => format!("secret {env:?} {uid}:{gid} {mode:o}"),
@@ -135,7 +157,22 @@ impl Mix {
                 MountKind::Script(text) => text.to_string(),
             };
             self.add(&format!("mount {}", mount.target), &kind);
+            self.unusual(
+                &format!("options of mount {}", mount.target),
+                mount_options(mount),
+            );
         }
+        // Releases up to 0.2.0 showed a step its host name in other places, so their results are not reused.
+        if run
+            .args
+            .iter()
+            .any(|arg| arg.contains("hostname") || arg.contains("HOSTNAME"))
+        {
+            self.add("version", "host name 2");
+        }
+        let devices: Vec<&str> = run.devices.iter().map(|device| &*device.name).collect();
+        self.unusual("devices", devices.join(" "));
+        self.unusual("VOLUME", run.volumes.join("\n"));
         let sandbox = &run.sandbox;
         self.unusual(
             "network",
@@ -172,6 +209,7 @@ impl Mix {
     }
 
     fn copy(&mut self, copy: &Copy) {
+        self.add(COPY_RULES, if copy.classic { "classic" } else { "BuildKit" });
         let into = if copy.into { "/" } else { "" };
         self.add("destination", &format!("{}{into}", copy.destination));
         for text in &copy.texts {
@@ -193,13 +231,15 @@ impl Mix {
 /// Why the step has to run again, one reason a line: `ARG VERSION: 1.2 → 1.3`. Empty for equal keys.
 pub fn explain(now: &Key, earlier: &Key) -> Vec<String> {
     let mut reasons = Vec::new();
-    let find = |key: &Key, name: &str| {
-        let found = key.made_of.iter().find(|ingredient| ingredient.name == name);
-        found.map(|ingredient| ingredient.value.clone())
-    };
+    /// The first value of each name.
+    fn by_name(key: &Key) -> BTreeMap<&str, &str> {
+        let ingredients = key.made_of.iter().rev();
+        ingredients.map(|one| (&*one.name, &*one.value)).collect()
+    }
+    let (new, old) = (by_name(now), by_name(earlier));
     for Ingredient { name, value } in &now.made_of {
-        match find(earlier, name) {
-            Some(old) if old == *value => {}
+        match old.get(&**name).copied() {
+            Some(old) if old == value => {}
             _ if name == "arguments" || name == "version" => {}
             Some(_) if name == PARENT => reasons.push(format!("{name} changed")),
             Some(old) if old.starts_with("sha256:") || value.starts_with("sha256:") => {
@@ -210,7 +250,7 @@ pub fn explain(now: &Key, earlier: &Key) -> Vec<String> {
         }
     }
     for Ingredient { name, .. } in &earlier.made_of {
-        if find(now, name).is_none() {
+        if !new.contains_key(&**name) {
             reasons.push(format!("{name}: gone"));
         }
     }

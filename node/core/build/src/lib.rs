@@ -6,7 +6,7 @@
 //! [`graph`] asks for base images that it does not know yet, since an image's ONBUILD triggers may name others:
 //!
 //! ```ignore
-//! let stages = stages(&Dockerfile::parse("Dockerfile", bytes)?, &options)?;
+//! let stages = stages(&Dockerfile::parse("Dockerfile", bytes, &options)?, &options)?;
 //! let graph = loop {
 //!     match graph(&stages, &images)? {
 //!         GraphOutcome::Graph(graph) => break graph,
@@ -21,8 +21,10 @@ mod answers;
 mod change;
 mod chmod;
 mod config;
+mod device;
 mod dockerfile;
 mod environment;
+mod epoch;
 mod error;
 mod expand;
 mod glob;
@@ -36,6 +38,7 @@ mod mount;
 mod mutated;
 mod options;
 mod outline;
+mod owner;
 mod remote;
 mod stage_table;
 mod step;
@@ -43,16 +46,22 @@ mod step;
 mod stories;
 mod text;
 
-pub use answers::{Answer, check, describe, outline, targets};
+pub use answers::{Answer, check, describe, outline, stages_to_check, targets};
 pub use change::change;
-pub use dockerfile::Dockerfile;
+pub use device::{Device, select_devices};
+pub use dockerfile::{Dockerfile, is_builtin_frontend};
+pub use epoch::epoch_source;
 pub use error::{Error, Lines};
-pub use graph::{ClassicStep, Graph, GraphOutcome, Reads, Stages, graph, is_proxy, stages};
+pub use graph::{
+    Classic, ClassicRole, ClassicStage, ClassicStep, Graph, GraphOutcome, Reads, Stages, graph, is_proxy,
+    stages,
+};
 pub use ignore::Patterns;
 pub use image::{BaseImage, ImageName, Layer, ResultImage};
 pub use key::{Ingredient, Key, explain, key};
 pub use lint::Warning;
 pub use options::{Context, Network, NoCache, Options, Sandbox, Ulimit};
-pub use remote::{Git, Remote, Url, percent_decoded, without_passwords};
+pub use owner::{Accounts, Owner};
+pub use remote::{Git, GitRef, Remote, Url, percent_decoded, without_passwords};
 pub use shoal_node_core_image::{ConfigFile, Digest, History, Platform};
 pub use step::{Copy, Input, Mode, Mount, MountKind, Op, Run, Sharing, Source, Step, StepId, Text, Workdir};

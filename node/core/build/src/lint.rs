@@ -1,102 +1,19 @@
 //! What is allowed and unwise: the rules of `docker build --check`.
 
+mod rules;
+
+pub use rules::Warning;
+
 use crate::dockerfile::{Dockerfile, Instruction, Kind};
 use crate::environment::Environment;
 use crate::error::{Error, Lines, nearest};
+use crate::mount::boolean;
+use crate::options::Options;
+use rules::{EXPERIMENTAL, RULES};
 use std::collections::BTreeSet;
 
-/// Shown by clients as `Rule: message (line N)`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Warning {
-    pub lines: Lines,
-    /// `StageNameCasing`.
-    pub rule: &'static str,
-    pub description: &'static str,
-    pub message: String,
-}
-
-impl Warning {
-    /// The rule's page in Docker's documentation.
-    pub fn url(&self) -> String {
-        let mut name = String::new();
-        for (at, c) in self.rule.char_indices() {
-            // JSONArgs: the last capital of a run begins the next word.
-            let next = self.rule[at + 1..].starts_with(|c: char| c.is_ascii_lowercase());
-            let after = self.rule[..at].ends_with(|c: char| c.is_ascii_lowercase());
-            if at > 0 && c.is_ascii_uppercase() && (next || after) {
-                name.push('-');
-            }
-            name.push(c.to_ascii_lowercase());
-        }
-        format!("https://docs.docker.com/go/dockerfile/rule/{name}/")
-    }
-}
-
-/// Rules and what they are about.
-const RULES: [(&str, &str); 22] = [
-    ("StageNameCasing", "Names of stages are written in small letters"),
-    ("FromAsCasing", "FROM and AS are written in the same case"),
-    (
-        "NoEmptyContinuation",
-        "A continued instruction has no empty lines",
-    ),
-    (
-        "ConsistentInstructionCasing",
-        "All instructions are written in the same case",
-    ),
-    ("DuplicateStageName", "Each stage has a name of its own"),
-    ("ReservedStageName", "No stage is called scratch or context"),
-    (
-        "JSONArgsRecommended",
-        "CMD and ENTRYPOINT in JSON form let the program receive signals",
-    ),
-    ("MaintainerDeprecated", "A label takes the place of MAINTAINER"),
-    ("UndefinedArgInFrom", "FROM uses declared ARGs only"),
-    ("UndefinedVar", "Variables are declared before they are used"),
-    (
-        "InvalidDefaultArgInFrom",
-        "The defaults of ARGs give a valid base image",
-    ),
-    (
-        "WorkdirRelativePath",
-        "The first WORKDIR is absolute, whatever the base image has",
-    ),
-    (
-        "MultipleInstructionsDisallowed",
-        "Only the last of several CMD, ENTRYPOINT or HEALTHCHECK counts",
-    ),
-    ("LegacyKeyValueFormat", "Keys and values are joined by ="),
-    (
-        "InvalidBaseImagePlatform",
-        "The base image is for the platform of the build",
-    ),
-    (
-        "RedundantTargetPlatform",
-        "$TARGETPLATFORM is the default of FROM --platform",
-    ),
-    (
-        "FromPlatformFlagConstDisallowed",
-        "FROM --platform is no constant",
-    ),
-    (
-        "SecretsUsedInArgOrEnv",
-        "ARG and ENV hold no secrets, since images show them",
-    ),
-    (
-        "ExposeProtoCasing",
-        "Protocols in EXPOSE are written in small letters",
-    ),
-    ("ExposeInvalidFormat", "EXPOSE names ports of the container only"),
-    (
-        "CopyIgnoredFile",
-        "What is copied is not excluded by .dockerignore",
-    ),
-    (
-        "InvalidDefinitionDescription",
-        "A comment above a stage or an ARG begins with its name",
-    ),
-];
-const EXPERIMENTAL: [&str; 2] = ["CopyIgnoredFile", "InvalidDefinitionDescription"];
+/// Each "did you mean" compares a name with all variables.
+const SUGGESTIONS_MAX: usize = 20;
 
 /// What was found, and which rules are on.
 #[derive(Debug, Default)]
@@ -105,11 +22,49 @@ pub struct Lint {
     skipped: BTreeSet<String>,
     experimental: BTreeSet<String>,
     fails: bool,
+    /// The file has a `# syntax=` line, for which Docker would fetch a newer frontend than its own.
+    newer_frontend: bool,
+    suggestions: usize,
 }
 
 impl Lint {
+    /// Starts with the findings that need only the text of the file.
+    pub fn of_file(dockerfile: &Dockerfile, options: &Options) -> Result<Lint, Error> {
+        let mut lint = Lint::of_syntax(dockerfile, options)?;
+        lint.instruction_casing(dockerfile);
+        lint.stage_names(dockerfile);
+        Ok(lint)
+    }
+
+    /// Starts with the findings about single instructions. These are reported also for a file with a syntax error.
+    pub fn of_syntax(dockerfile: &Dockerfile, options: &Options) -> Result<Lint, Error> {
+        let given = options.args.get("BUILDKIT_DOCKERFILE_CHECK");
+        let check = given
+            .or(dockerfile.directives.check.as_ref())
+            .filter(|_| !options.classic);
+        let mut lint = Lint::new(check.map_or("", |check| check))?;
+        lint.newer_frontend = dockerfile.directives.syntax.is_some();
+        for &line in &dockerfile.gaps {
+            let lines = Lines {
+                first: line,
+                last: line,
+            };
+            lint.warn(
+                "NoEmptyContinuation",
+                "Empty continuation line".into(),
+                lines,
+                &[],
+            );
+        }
+        let global = dockerfile.args.iter().map(|instruction| &**instruction);
+        global
+            .chain(in_stages(dockerfile))
+            .for_each(|one| lint.syntax(one));
+        Ok(lint)
+    }
+
     /// From `skip=A,B;error=true;experimental=all`.
-    pub fn new(options: &str) -> Result<Lint, Error> {
+    fn new(options: &str) -> Result<Lint, Error> {
         let mut lint = Lint::default();
         for option in options
             .split(';')
@@ -117,6 +72,7 @@ impl Lint {
             .filter(|option| !option.is_empty())
         {
             let (key, value) = option.split_once('=').unwrap_or((option, ""));
+            let invalid = || Error::new(format!("failed to parse check option {option:?}"));
             let rules = || {
                 value
                     .split(',')
@@ -126,12 +82,8 @@ impl Lint {
             match key.trim() {
                 "skip" => lint.skipped = rules(),
                 "experimental" => lint.experimental = rules(),
-                "error" => match value.trim() {
-                    "true" | "1" => lint.fails = true,
-                    "false" | "0" => lint.fails = false,
-                    _ => return Err(Error::new(format!("failed to parse check option {option:?}"))),
-                },
-                _ => return Err(Error::new(format!("failed to parse check option {option:?}"))),
+                "error" => lint.fails = boolean(value.trim()).ok_or_else(invalid)?,
+                _ => return Err(invalid()),
             }
         }
         Ok(lint)
@@ -150,7 +102,12 @@ impl Lint {
         let here = here
             .flat_map(|rules| rules.split([',', ';']))
             .any(|word| word.trim().eq_ignore_ascii_case(rule) || word.trim() == "all");
-        if here || listed(&self.skipped) || (EXPERIMENTAL.contains(rule) && !listed(&self.experimental)) {
+        // `skip=all` does not apply to experimental rules.
+        let enabled = match EXPERIMENTAL.contains(rule) {
+            true => listed(&self.experimental) && !self.skipped.contains(&lower),
+            false => !listed(&self.skipped),
+        };
+        if here || !enabled {
             return;
         }
         self.found.insert(Warning {
@@ -165,101 +122,106 @@ impl Lint {
         self.warn(rule, message, instruction.lines, &instruction.comments);
     }
 
-    /// The findings in the order of the file, or an error if they are to fail the build.
-    pub fn done(self) -> Result<Vec<Warning>, Error> {
-        let found: Vec<Warning> = self.found.into_iter().collect();
-        if !self.fails || found.is_empty() {
-            return Ok(found);
-        }
-        let rules: BTreeSet<&str> = found.iter().map(|warning| warning.rule).collect();
-        let rules: Vec<&str> = rules.into_iter().collect();
-        Err(Error {
-            lines: found.iter().map(|warning| warning.lines).collect(),
-            ..Error::new(format!("lint violation found for rules: {}", rules.join(", ")))
-        })
+    /// The findings in the order of the file.
+    pub fn warnings(&self) -> Vec<Warning> {
+        self.found.iter().cloned().collect()
     }
 
-    /// Rules about the file as a whole, its unused stages too.
-    pub fn file(&mut self, dockerfile: &Dockerfile) {
-        let stages = &dockerfile.stages;
-        let all = || {
-            let stages = stages
-                .iter()
-                .flat_map(|stage| std::iter::once(&stage.from).chain(&stage.instructions));
-            dockerfile.args.iter().chain(stages)
-        };
-        let lower = |name: &str| !name.contains(|c: char| c.is_ascii_uppercase());
-        let upper = |name: &str| !name.contains(|c: char| c.is_ascii_lowercase());
-        let small = all().filter(|i| lower(&i.name)).count() > all().filter(|i| upper(&i.name)).count();
-        for instruction in all() {
-            let name = &instruction.name;
-            if !(if small { lower(name) } else { upper(name) }) {
-                let case = if small { "lowercase" } else { "uppercase" };
-                let message = format!("{name} is not in {case}, as most instructions are");
-                self.about("ConsistentInstructionCasing", message, instruction);
-            }
-            if instruction.gap {
-                self.about(
-                    "NoEmptyContinuation",
-                    "Empty continuation line".into(),
-                    instruction,
-                );
-            }
-            if let Kind::Maintainer(_) = instruction.kind {
-                self.about(
-                    "MaintainerDeprecated",
-                    "MAINTAINER is deprecated: use a label".into(),
-                    instruction,
-                );
-            }
-            self.described(instruction);
+    /// Adds the findings so far to an error.
+    pub fn attach(&self, error: Error) -> Error {
+        let warnings = self.warnings();
+        Error { warnings, ..error }
+    }
+
+    /// The findings, or an error if they are to fail the build.
+    pub fn done(self) -> Result<Vec<Warning>, Error> {
+        if !self.fails || self.found.is_empty() {
+            return Ok(self.warnings());
         }
+        let rules: BTreeSet<&str> = self.found.iter().map(|warning| warning.rule).collect();
+        let rules: Vec<&str> = rules.into_iter().collect();
+        Err(self.attach(Error {
+            lines: self.found.iter().map(|warning| warning.lines).collect(),
+            ..Error::new(format!("lint violation found for rules: {}", rules.join(", ")))
+        }))
+    }
+
+    /// ARGs before the first FROM neither count nor are reported.
+    fn instruction_casing(&mut self, dockerfile: &Dockerfile) {
+        let count =
+            |has_case: fn(&str) -> bool| in_stages(dockerfile).filter(|one| has_case(&one.name)).count();
+        let (case, has_case): (_, fn(&str) -> bool) = match count(is_lower) > count(is_upper) {
+            true => ("lowercase", is_lower),
+            false => ("uppercase", is_upper),
+        };
+        for instruction in in_stages(dockerfile).filter(|one| !has_case(&one.name)) {
+            let message = format!("{} is not in {case}, as most instructions are", instruction.name);
+            self.about("ConsistentInstructionCasing", message, instruction);
+        }
+    }
+
+    fn stage_names(&mut self, dockerfile: &Dockerfile) {
         let mut names = BTreeSet::new();
-        for stage in stages {
-            let Kind::From {
-                name,
-                written: Some((as_written, word)),
-                ..
-            } = &stage.from.kind
-            else {
+        for from in dockerfile.stages.iter().map(|stage| &stage.from) {
+            let Kind::From { name, .. } = &from.kind else {
                 continue;
             };
-            if as_written != name {
-                self.about(
-                    "StageNameCasing",
-                    format!("Stage name '{as_written}' should be lowercase"),
-                    &stage.from,
-                );
-            }
-            if lower(word) != lower(&stage.from.name) {
-                let message = format!("'{word}' and '{}' are not in the same case", stage.from.name);
-                self.about("FromAsCasing", message, &stage.from);
-            }
             if matches!(&**name, "scratch" | "context") {
                 self.about(
                     "ReservedStageName",
                     format!("{name:?} is no name for a stage"),
-                    &stage.from,
+                    from,
                 );
             }
-            if !names.insert(name) {
+            if !name.is_empty() && !names.insert(name) {
                 self.about(
                     "DuplicateStageName",
                     format!("A stage before is called {name:?} too"),
-                    &stage.from,
+                    from,
                 );
             }
         }
     }
 
-    fn described(&mut self, instruction: &Instruction) {
-        let names: Vec<&str> = match &instruction.kind {
-            Kind::From { name, .. } if !name.is_empty() => vec![name],
-            Kind::Arg(args) => args.iter().map(|(name, _)| &**name).collect(),
-            _ => return,
-        };
-        let named = |comment: &String| names.iter().any(|name| comment.starts_with(&format!("{name} ")));
-        if !instruction.comments.is_empty() && !instruction.comments.iter().any(named) {
+    fn syntax(&mut self, instruction: &Instruction) {
+        match &instruction.kind {
+            Kind::Maintainer(_) => {
+                let message = "MAINTAINER is deprecated: use a label".into();
+                self.about("MaintainerDeprecated", message, instruction);
+            }
+            Kind::From {
+                name,
+                written: Some((as_written, word)),
+                ..
+            } => {
+                if as_written != name {
+                    let message = format!("Stage name '{as_written}' should be lowercase");
+                    self.about("StageNameCasing", message, instruction);
+                }
+                // A FROM in mixed case is reported by ConsistentInstructionCasing alone.
+                let from = &instruction.name;
+                if (is_lower(from) && !is_lower(word)) || (is_upper(from) && !is_upper(word)) {
+                    let message = format!("'{word}' and '{from}' are not in the same case");
+                    self.about("FromAsCasing", message, instruction);
+                }
+                self.description(&[name], instruction);
+            }
+            Kind::Arg(args) => {
+                let names: Vec<&String> = args.iter().map(|(name, _)| name).collect();
+                self.description(&names, instruction);
+            }
+            _ => {}
+        }
+    }
+
+    /// The comment line directly above has to begin with one of the names.
+    fn description(&mut self, names: &[&String], instruction: &Instruction) {
+        let first_word = instruction
+            .comments
+            .last()
+            .and_then(|comment| comment.split(' ').next());
+        if first_word.is_some_and(|word| !names.iter().any(|name| *name == word)) {
+            let names: Vec<&str> = names.iter().map(|name| name.as_str()).collect();
             let message = format!("The comment does not begin with {}", names.join(" or "));
             self.about("InvalidDefinitionDescription", message, instruction);
         }
@@ -267,40 +229,42 @@ impl Lint {
 
     /// Rules about one instruction that is part of the build.
     pub fn instruction(&mut self, instruction: &Instruction) {
-        match &instruction.kind {
-            Kind::Env(pairs) | Kind::Label(pairs) if pairs.iter().any(|pair| pair.legacy) => {
-                let name = instruction.name.to_ascii_uppercase();
-                let message = format!("{name} key=value is the form to use, not {name} key value");
-                self.about("LegacyKeyValueFormat", message, instruction);
-            }
-            Kind::Expose(ports) => {
-                for port in ports {
-                    let protocol = port.split_once('/').map_or("", |(_, protocol)| protocol);
-                    if protocol.contains(|c: char| c.is_ascii_uppercase()) {
-                        let message = format!("Protocol '{protocol}' should be lowercase");
-                        self.about("ExposeProtoCasing", message, instruction);
-                    }
-                    if !port.contains('$') && port.contains(':') {
-                        let message = format!("'{port}' names more than a port of the container");
-                        self.about("ExposeInvalidFormat", message, instruction);
-                    }
-                }
-            }
-            _ => {}
+        if let Kind::Env(pairs) | Kind::Label(pairs) = &instruction.kind
+            && pairs.iter().any(|pair| pair.legacy)
+        {
+            let name = instruction.name.to_ascii_uppercase();
+            let message = format!("{name} key=value is the form to use, not {name} key value");
+            self.about("LegacyKeyValueFormat", message, instruction);
         }
         let keys: Vec<&str> = match &instruction.kind {
             Kind::Env(pairs) => pairs.iter().map(|pair| &*pair.key).collect(),
             Kind::Arg(args) => args.iter().map(|(name, _)| &**name).collect(),
             _ => Vec::new(),
         };
-        for key in keys.into_iter().filter(|key| names_a_secret(key)) {
+        let newer = self.newer_frontend;
+        for key in keys.into_iter().filter(|key| names_a_secret(key, newer)) {
             let name = instruction.name.to_ascii_uppercase();
             let message = format!("{name} {key:?} looks like a secret, and images show it");
             self.about("SecretsUsedInArgOrEnv", message, instruction);
         }
     }
 
-    /// Variables that were used and are not there.
+    /// The words of EXPOSE, with variables replaced.
+    pub fn ports(&mut self, words: &[String], instruction: &Instruction) {
+        for port in words.iter().flat_map(|word| word.split_whitespace()) {
+            let protocol = port.split_once('/').map_or("", |(_, protocol)| protocol);
+            if !is_lower(protocol) {
+                let message = format!("Protocol '{protocol}' should be lowercase");
+                self.about("ExposeProtoCasing", message, instruction);
+            }
+            if port.contains(':') {
+                let message = format!("'{port}' names more than a port of the container");
+                self.about("ExposeInvalidFormat", message, instruction);
+            }
+        }
+    }
+
+    /// Reports the names, which have no value, unless an ARG declares them.
     pub fn undefined(
         &mut self,
         rule: &str,
@@ -308,8 +272,10 @@ impl Lint {
         known: &Environment,
         instruction: &Instruction,
     ) {
-        for name in names {
-            let hint = match nearest(name, known.names()) {
+        for name in names.iter().filter(|name| !known.is_declared(name)) {
+            self.suggestions += 1;
+            let near = (self.suggestions <= SUGGESTIONS_MAX).then(|| nearest(name, known.names()));
+            let hint = match near.flatten() {
                 Some(near) => format!(" (did you mean ${near}?)"),
                 None => String::new(),
             };
@@ -322,8 +288,22 @@ impl Lint {
     }
 }
 
-/// `API_KEY`, `db_password`, `TOKEN`; not `PUBLIC_KEY`.
-fn names_a_secret(key: &str) -> bool {
+fn in_stages(dockerfile: &Dockerfile) -> impl Iterator<Item = &Instruction> {
+    let stages = dockerfile.stages.iter();
+    let all = stages.flat_map(|stage| std::iter::once(&stage.from).chain(&stage.instructions));
+    all.map(|instruction| &**instruction)
+}
+
+fn is_lower(word: &str) -> bool {
+    !word.contains(|c: char| c.is_ascii_uppercase())
+}
+
+fn is_upper(word: &str) -> bool {
+    !word.contains(|c: char| c.is_ascii_lowercase())
+}
+
+/// `API_KEY`, `db_password_1`, `TOKEN`; not `PUBLIC_KEY`. Newer frontends also pass `PASSWORD_FILE` and `AUTH_VERSION`.
+fn names_a_secret(key: &str, newer_frontend: bool) -> bool {
     const WORDS: [&str; 10] = [
         "apikey",
         "auth",
@@ -337,8 +317,6 @@ fn names_a_secret(key: &str) -> bool {
         "token",
     ];
     let key = key.to_ascii_lowercase();
-    let mut words = key.split('_');
-    let first = words.clone().next().unwrap_or_default();
-    let last = words.clone().next_back().unwrap_or_default();
-    (WORDS.contains(&first) || WORDS.contains(&last)) && !words.any(|word| word == "public")
+    let harmless = |word: &str| word == "public" || (newer_frontend && matches!(word, "file" | "version"));
+    key.split('_').any(|word| WORDS.contains(&word)) && !key.split('_').any(harmless)
 }

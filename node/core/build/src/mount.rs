@@ -52,9 +52,13 @@ pub fn from(text: &str) -> Result<Option<String>, Error> {
     for field in fields(text)? {
         let (key, value) = field.split_once('=').unwrap_or((&field, ""));
         match &*key.to_ascii_lowercase() {
-            "from" if value.contains('$') => return Err(crate::dockerfile::no_variable()),
+            "from" if value.contains('$') => {
+                let message = "'from' doesn't support variable expansion, define alias stage instead";
+                return Err(Error::new(message));
+            }
             "from" => from = Some(value.to_owned()),
-            "type" => files = matches!(&*value.to_ascii_lowercase(), "bind" | "cache"),
+            // The type may be a variable.
+            "type" => files = !matches!(&*value.to_ascii_lowercase(), "tmpfs" | "secret" | "ssh"),
             _ => {}
         }
     }
@@ -81,11 +85,7 @@ pub fn parse(text: &str, expand: &mut dyn FnMut(&str) -> Result<String, Error>) 
             },
         };
         let bad = || Error::new(format!("invalid value for {key}: {value}"));
-        let switch = || match &*value.to_ascii_lowercase() {
-            "1" | "t" | "true" => Ok(true),
-            "0" | "f" | "false" => Ok(false),
-            _ => Err(bad()),
-        };
+        let switch = || boolean(&value).ok_or_else(bad);
         match &*key {
             "type" => {
                 let kind = value.to_ascii_lowercase();
@@ -136,28 +136,34 @@ pub fn parse(text: &str, expand: &mut dyn FnMut(&str) -> Result<String, Error>) 
 impl Written {
     fn check(&self) -> Result<(), Error> {
         let kind = &*self.kind;
-        let secret = matches!(kind, "secret" | "ssh");
         let owned = self.mode.is_some() || self.uid.is_some() || self.gid.is_some();
         let fault = match kind {
             "bind" | "tmpfs" if owned => "has no mode, uid or gid",
-            "bind" | "cache" | "tmpfs" if self.target.is_empty() => "needs a target",
             "bind" | "cache" | "tmpfs" if self.required => "cannot be required",
-            "secret" | "ssh" | "tmpfs" if !self.from.is_empty() => "should not have a from",
+            "secret" if !self.from.is_empty() => "should not have a from",
             "secret" if self.source.is_empty() && self.target.is_empty() && self.id.is_empty() => {
                 "needs an id or a target"
             }
-            _ if secret && !self.source.is_empty() && !self.id.is_empty() => "cannot have both source and id",
+            "secret" if !self.source.is_empty() && !self.id.is_empty() => "cannot have both source and id",
             _ if self.sharing.is_some() && kind != "cache" => "has no sharing",
             _ if self.size != 0 && kind != "tmpfs" => "has no size",
-            _ if !self.env.is_empty() && kind != "secret" => "has no env",
             _ => return Ok(()),
         };
         Err(Error::new(format!("a {kind} mount {fault}")))
     }
 }
 
+/// The spellings of Go's `ParseBool`.
+pub fn boolean(text: &str) -> Option<bool> {
+    match &*text.to_ascii_lowercase() {
+        "1" | "t" | "true" => Some(true),
+        "0" | "f" | "false" => Some(false),
+        _ => None,
+    }
+}
+
 /// Fields between commas. One in double quotes may have commas itself.
-fn fields(text: &str) -> Result<Vec<String>, Error> {
+pub fn fields(text: &str) -> Result<Vec<String>, Error> {
     let mut fields = vec![String::new()];
     let mut quoted = false;
     let mut chars = text.chars().peekable();

@@ -39,7 +39,12 @@ fn dockerfiles() {
                 assert!(explain(&one, &one).is_empty());
             }
         }
-        check("Dockerfile", input, &options, &Default::default());
+        let stages = stages_to_check("Dockerfile", input, &options);
+        check(
+            "Dockerfile",
+            input,
+            stages.and_then(crate::answers::without_images),
+        );
     });
 }
 
@@ -83,16 +88,58 @@ fn large_dockerfiles_are_refused_or_quick() {
     let grown = format!(
         "FROM base\nENV A={}\n{}",
         "x".repeat(400_000),
-        "ENV B=$A\nENV B=\nRUN x\n".repeat(900)
+        "ENV B=$A\nENV B=\nRUN x\n".repeat(490)
     );
     assert!(refused(grown).contains("MiB of text"));
     let many = format!("FROM base\n{}", "ONBUILD RUN x\n".repeat(2000)) + " AS a\n";
     assert!(build(many.replace(" AS a", "").as_bytes(), &options(), &images).is_ok());
-    let steps = format!(
-        "FROM base\n{}",
-        "ARG V\nENV A=1\nRUN echo $A \\\n  b\n".repeat(3000)
-    );
+    assert!(refused(format!("FROM base\n{}", "RUN x\n".repeat(500))).contains("more than 500 layers"));
+    let stage = "ARG V\nENV A=1\nRUN echo $A \\\n  b\n".repeat(300);
+    let steps = format!("FROM base AS s0\n{stage}")
+        + &(1..10)
+            .map(|n| format!("FROM base AS s{n}\nCOPY --from=s{} /a /a\n{stage}", n - 1))
+            .collect::<Vec<_>>()
+            .concat();
     let graph = build(steps.as_bytes(), &options(), &images).expect("long and ordinary");
-    assert_eq!(graph.steps.len(), 3001);
+    assert_eq!(graph.steps.len(), 3010);
     assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
+}
+
+#[test]
+fn dockerfiles_at_the_limits_are_laid_out() {
+    let lines =
+        |count: usize, line: &dyn Fn(usize) -> String| (0..count).map(|n| line(n) + "\n").collect::<String>();
+    let mounts: String = (0..998)
+        .map(|n| format!("--mount=from=s{n},target=/{n} "))
+        .collect();
+    let large_base = "FROM base AS s\n".to_owned() + &lines(8000, &|n| format!("ENV V{n}=$UNDEFINED{n}"));
+    let fan_out = large_base + &lines(998, &|n| format!("FROM s AS s{n}")) + "FROM s\nRUN " + &mounts + "x\n";
+    let global_args = lines(4000, &|n| format!("ARG V{n}=1"))
+        + "FROM base AS s0\n"
+        + &lines(999, &|n| format!("FROM s{n} AS s{}", n + 1))
+        + &lines(4000, &|n| format!("ARG V{n}"))
+        + "RUN x\n";
+    for text in [fan_out, global_args] {
+        let graph = build(text.as_bytes(), &options(), &known_images()).expect("within the limits");
+        assert_eq!(graph.steps.len(), 2);
+    }
+}
+
+#[test]
+fn one_instruction_cannot_grow_without_bound() {
+    let large = format!("FROM base\nENV A={}\n", "x".repeat(400_000));
+    for (instruction, limit) in [
+        (format!("LABEL {}", "a=$A ".repeat(100_000)), "more than 16 MiB"),
+        (
+            format!("EXPOSE {}", "1-65535 ".repeat(100_000)),
+            "more than 196608 ports",
+        ),
+    ] {
+        let refused = build(
+            (large.clone() + &instruction).as_bytes(),
+            &options(),
+            &known_images(),
+        );
+        assert!(refused.expect_err(limit).message.contains(limit));
+    }
 }

@@ -21,6 +21,10 @@ pub struct Options {
     /// `--build-context`, by name. It replaces the stage or image of that name; `NAME::linux/arm64` does so for one platform.
     pub contexts: BTreeMap<String, Context>,
     pub no_cache: NoCache,
+    /// Unix seconds of the source that [`crate::epoch_source`] returns, if it has a time.
+    pub source_time: Option<i64>,
+    /// The classic builder's rules apply where they differ from BuildKit's.
+    pub classic: bool,
     /// For every RUN.
     pub sandbox: Sandbox,
     /// The context's `.dockerignore`, for the lint rule that looks at it.

@@ -1,9 +1,11 @@
 //! What a target takes from outside: arguments, secrets, ssh keys, caches.
 
 use crate::dockerfile::{Instruction, Kind};
+use crate::environment::Environment;
 use crate::error::Lines;
-use crate::mount::Written;
-use std::collections::BTreeMap;
+use crate::expand::{Style, expand};
+use crate::step::MountKind;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default)]
@@ -13,6 +15,8 @@ pub struct Outline {
     pub secrets: BTreeMap<String, (bool, Lines)>,
     pub ssh: BTreeMap<String, (bool, Lines)>,
     pub caches: BTreeMap<String, Lines>,
+    /// The ARGs before the first FROM that are not listed yet, each with the variables in its default.
+    unused: BTreeMap<String, (Arg, BTreeSet<String>)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -41,32 +45,51 @@ pub fn description(name: &str, comments: &[String]) -> String {
 }
 
 impl Outline {
+    /// `values` are those of the ARGs before the first FROM.
+    pub fn new(global: &[Arc<Instruction>], values: &Environment) -> Outline {
+        let mut outline = Outline::default();
+        for instruction in global {
+            let Kind::Arg(args) = &instruction.kind else {
+                continue;
+            };
+            for (name, default) in args {
+                let (arg, uses) = outline.unused.entry(name.clone()).or_default();
+                *arg = Arg::new(name, values.get(name), instruction);
+                // Without variables, every name in the text is reported as unknown.
+                let default = default.as_deref().unwrap_or_default();
+                let word = expand(default, &Environment::default(), '\\', Style::Shown);
+                uses.extend(word.unwrap_or_default().unknown);
+            }
+        }
+        outline
+    }
+
     pub fn arg(&mut self, arg: Arg) {
         self.args.insert(arg.name.clone(), arg);
     }
 
-    /// `ARG X` in a stage is the one before the first FROM, if there is one; platforms are no arguments to give.
-    pub fn inherited_arg(&mut self, arg: Arg, global: &[Arc<Instruction>]) {
-        let declared = global.iter().find(|instruction| match &instruction.kind {
-            Kind::Arg(args) => args.iter().any(|(name, _)| *name == arg.name),
-            _ => false,
-        });
-        if let Some(instruction) = declared {
-            let value = arg.value.clone();
-            self.arg(Arg::new(&arg.name, Some(&value), instruction));
+    /// Lists an ARG from before the first FROM, and those that its default uses. Predefined ARGs are not listed.
+    pub fn global_arg(&mut self, name: &str) {
+        let mut open = vec![name.to_owned()];
+        while let Some(name) = open.pop() {
+            if let Some((arg, uses)) = self.unused.remove(&name) {
+                self.arg(arg);
+                open.extend(uses);
+            }
         }
     }
 
-    pub fn mount(&mut self, mount: &Written, instruction: &Instruction) {
-        let lines = instruction.lines;
-        let name = [&mount.id, &mount.source, &mount.target]
-            .into_iter()
-            .find(|name| !name.is_empty());
-        let name = name.cloned().unwrap_or_else(|| "default".into());
-        match &*mount.kind {
-            "secret" => drop(self.secrets.entry(name).or_insert((mount.required, lines))),
-            "ssh" => drop(self.ssh.entry(name).or_insert((mount.required, lines))),
-            "cache" => drop(self.caches.entry(name).or_insert(lines)),
+    pub fn mount(&mut self, mount: &MountKind, lines: Lines) {
+        match mount {
+            MountKind::Secret { id, required, .. } => {
+                self.secrets.entry(id.clone()).or_insert((*required, lines));
+            }
+            MountKind::Ssh { id, required, .. } => {
+                self.ssh.entry(id.clone()).or_insert((*required, lines));
+            }
+            MountKind::Cache { id, .. } => {
+                self.caches.entry(id.clone()).or_insert(lines);
+            }
             _ => {}
         }
     }

@@ -5,13 +5,14 @@ mod image_names;
 
 use crate::dockerfile::{Dockerfile, Instruction, Kind, StageText, parse_statement, read_statements};
 use crate::environment::Environment;
+use crate::epoch;
 use crate::error::{Error, Lines};
 use crate::expand::{Expanded, Style, expand};
 use crate::image::{BaseImage, ImageName};
 use crate::lint::Lint;
 use crate::mount;
 use crate::options::Options;
-use global_args::global_args;
+pub(crate) use global_args::global_args;
 use image_names::{is_image_name, named, outside};
 use shoal_node_core_image::Platform;
 use std::collections::{BTreeMap, BTreeSet};
@@ -87,21 +88,13 @@ impl StageTable {
             needed: BTreeMap::new(),
             triggers: 0,
         };
+        epoch::resolve_global(&mut table.args, options);
         let defaults = global_args(dockerfile, options, platform, false);
-        // With a value or without.
-        let declared = dockerfile
-            .args
-            .iter()
-            .flat_map(|instruction| match &instruction.kind {
-                Kind::Arg(args) => args.iter().map(|(name, _)| name.clone()).collect(),
-                _ => Vec::new(),
-            });
-        let declared: BTreeSet<String> = declared.collect();
         let mut names = BTreeMap::new();
         for text in &dockerfile.stages {
             let lines = text.from.lines;
             let stage = table
-                .stage(text, options, escape, &names, &declared, lint)
+                .stage(text, options, escape, &names, lint)
                 .map_err(|e| e.at(lines))?;
             if let (Kind::From { image, .. }, Ok(defaults)) = (&text.from.kind, &defaults)
                 && let Ok(name) = expand(image, defaults, escape, Style::Word)
@@ -126,7 +119,6 @@ impl StageTable {
         options: &Options,
         escape: char,
         names: &BTreeMap<String, usize>,
-        declared: &BTreeSet<String>,
         lint: &mut Lint,
     ) -> Result<Stage, Error> {
         let Kind::From {
@@ -141,8 +133,7 @@ impl StageTable {
         let mut args = BTreeSet::new();
         let mut word = |text_of: &str, lint: &mut Lint| -> Result<Expanded, Error> {
             let word = expand(text_of, &self.args, escape, Style::Word).map_err(Error::new)?;
-            let unknown = word.unknown.difference(declared).cloned().collect();
-            lint.undefined("UndefinedArgInFrom", &unknown, &self.args, &text.from);
+            lint.undefined("UndefinedArgInFrom", &word.unknown, &self.args, &text.from);
             args.extend(word.used.iter().cloned());
             Ok(word)
         };
@@ -162,7 +153,8 @@ impl StageTable {
                 let platform = Platform::parse_on(&found.text, &options.build_platform)
                     .map_err(|why| Error::new(format!("failed to parse platform {written}: {why}")))?;
                 let comments = &text.from.comments;
-                if matches!(&**written, "$TARGETPLATFORM" | "${TARGETPLATFORM}") {
+                let only_target = found.unknown.is_empty() && found.used.iter().eq(["TARGETPLATFORM"]);
+                if only_target && self.args.get("TARGETPLATFORM") == Some(&found.text) {
                     let message = format!("{written} is the platform without the flag too");
                     lint.warn("RedundantTargetPlatform", message, text.from.lines, comments);
                 }
@@ -238,6 +230,8 @@ impl StageTable {
     ) -> Result<(), Error> {
         let mut open = if all {
             (0..self.stages.len()).collect()
+        } else if options.classic {
+            (0..=self.target).collect()
         } else {
             vec![self.target]
         };
@@ -249,20 +243,13 @@ impl StageTable {
             let triggers = self.triggers(at, images).map_err(|e| e.at(lines))?;
             let mut instructions = triggers;
             instructions.append(&mut self.stages[at].instructions);
-            let platform = self.stages[at]
-                .platform
-                .clone()
-                .unwrap_or_else(|| self.platform.clone());
             let mut bases = vec![(self.stages[at].base.clone(), lines)];
             for resolved in &mut instructions {
                 let lines = resolved.instruction.lines;
                 for from in sources(&resolved.instruction).map_err(|e| e.at(lines))? {
                     let base = match from {
                         None => None,
-                        Some(from) => Some(
-                            self.source(&from, at, names, options, &platform)
-                                .map_err(|e| e.at(lines))?,
-                        ),
+                        Some(from) => Some(self.source(&from, at, names, options).map_err(|e| e.at(lines))?),
                     };
                     bases.extend(base.clone().map(|base| (base, lines)));
                     resolved.from.push(base);
@@ -340,7 +327,6 @@ impl StageTable {
         at: usize,
         names: &BTreeMap<String, usize>,
         options: &Options,
-        platform: &Platform,
     ) -> Result<Base, Error> {
         let number = from.parse::<usize>().ok();
         if number.is_some_and(|number| number >= self.stages.len()) {
@@ -348,10 +334,11 @@ impl StageTable {
         }
         let lower = from.to_lowercase();
         // Of several with one name the last one before this stage is meant.
-        let before = self.stages[..at]
-            .iter()
-            .rposition(|stage| !lower.is_empty() && stage.name == lower);
-        match before.or(names.get(&lower).copied()).or(number) {
+        let named = names.get(&lower).map(|&last| match last < at {
+            true => last,
+            false => (self.stages[..at].iter().rposition(|stage| stage.name == lower)).unwrap_or(last),
+        });
+        match named.or(number) {
             Some(stage) if stage < at => Ok(Base::Stage(stage)),
             Some(stage) if stage == at => Err(Error::new(format!(
                 "circular dependency detected on stage: {from}"
@@ -360,7 +347,8 @@ impl StageTable {
                 "cannot copy from stage {from:?}, it needs to be defined before current stage {:?}",
                 shown(&self.stages[at].name, at)
             ))),
-            None => Ok(outside(from, options, platform)),
+            // An image is for the build's platform, also in a stage with `--platform`.
+            None => Ok(outside(from, options, &self.platform)),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The steps of a build: what is run and copied, on top of what.
 
+use crate::device::Device;
 use crate::error::Lines;
 use crate::options::{Network, Sandbox};
 use crate::remote::{Git, Url};
@@ -48,7 +49,7 @@ pub struct Input {
     /// Absolute and clean. For COPY and ADD it may be a pattern (see [`Input::is_pattern`]); one that matches nothing copies
     /// nothing. Of a directory the contents are copied.
     pub path: String,
-    /// `--parents`: a path or pattern below `path`, whose directories are made at the destination too.
+    /// `--parents`: a path or pattern below `path`, whose directories are made at the destination too. `**` spans directories.
     pub kept: Option<String>,
     /// Archives in it are unpacked (ADD).
     pub unpack: bool,
@@ -80,6 +81,14 @@ pub enum Source {
     Git(Git),
 }
 
+impl Source {
+    /// Whether the files are those of a stage or an image. Only they keep extended attributes: a client's may be private,
+    /// like the URL of a download.
+    pub fn is_layers(&self) -> bool {
+        matches!(self, Source::Step(_) | Source::Empty)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Run {
     /// With the shell, where the instruction is in shell form.
@@ -94,9 +103,13 @@ pub struct Run {
     /// As USER has it: names are looked up in the step's own file system.
     pub user: String,
     pub mounts: Vec<Mount>,
+    /// The classic builder mounts a copy on each of these directories, so what is written there is discarded. Absolute,
+    /// clean and sorted.
+    pub volumes: Vec<String>,
     pub network: Network,
     /// `--security=insecure`.
     pub insecure: bool,
+    pub devices: Vec<Device>,
     pub sandbox: Sandbox,
 }
 
@@ -122,7 +135,7 @@ pub enum MountKind {
         mode: u32,
     },
     /// Bytes; 0 is no limit.
-    Tmpfs { size: i64 },
+    Tmpfs { size: i64, read_only: bool },
     Secret {
         id: String,
         /// A variable of this name gets the value; there is a file only where `target` is not empty.
@@ -160,8 +173,7 @@ pub struct Copy {
     pub texts: Vec<Text>,
     /// Absolute and clean. A link there is followed, inside the root.
     pub destination: String,
-    /// Written with a `/` at the end: files go into it. Otherwise a file gets this name, unless a directory is there; several
-    /// files cannot all have it.
+    /// Written with a `/` at the end: files go into it. Otherwise a file gets this name, unless a directory is there.
     pub into: bool,
     /// `--chown` as written; empty is 0:0. Names are looked up in the parent's file system.
     pub owner: String,
@@ -170,6 +182,10 @@ pub struct Copy {
     pub exclude: Vec<String>,
     /// The layer depends on nothing below it.
     pub link: bool,
+    /// The instruction is ADD.
+    pub add: bool,
+    /// The rules of the classic builder apply.
+    pub classic: bool,
 }
 
 /// A heredoc that becomes a file of mode 0644.
@@ -179,9 +195,12 @@ pub struct Text {
     pub content: Arc<str>,
 }
 
-/// `--chmod`, for files and directories that are copied. Parents that have to be made get 0755.
+/// `--chmod`, for files and directories that are copied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mode(pub(crate) Vec<crate::chmod::Clause>);
+pub enum Mode {
+    Octal(u32),
+    Symbolic(Vec<crate::chmod::Clause>),
+}
 
 /// WORKDIR: the directory and all missing parts of its path, mode 0755, belong to the user.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

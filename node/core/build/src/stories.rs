@@ -74,7 +74,7 @@ fn play(block: &str) -> String {
 }
 
 pub fn build(dockerfile: &[u8], options: &Options, known: &BTreeMap<String, Value>) -> Result<Graph, Error> {
-    let stages = stages(&Dockerfile::parse("Dockerfile", dockerfile)?, options)?;
+    let stages = stages(&Dockerfile::parse("Dockerfile", dockerfile, options)?, options)?;
     let mut images = BTreeMap::new();
     loop {
         match graph(&stages, &images)? {

@@ -88,6 +88,7 @@ impl History {
 pub struct Entitlements {
     network_host: Option<bool>,
     security_insecure: Option<bool>,
+    device: Option<bool>,
 }
 
 impl Entitlements {
@@ -97,7 +98,8 @@ impl Entitlements {
             .security_insecure
             .unwrap_or(false)
             .then_some("security.insecure");
-        network.into_iter().chain(insecure).collect()
+        let device = self.device.unwrap_or(true).then_some("device");
+        network.into_iter().chain(insecure).chain(device).collect()
     }
 }
 

@@ -22,6 +22,7 @@ use crate::{files, ids};
 use prepare::PARENT;
 use shoal_api_backend::Class;
 use shoal_node_drivers_shim::{Attach, Launcher, Shim};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -61,6 +62,11 @@ impl Steps {
             Ok(ended) => ended,
             Err(e) => Err(system(format!("a worker ended: {e}"))),
         }
+    }
+
+    /// Names of the CDI devices that a step can get. Blocks.
+    pub fn devices(&self) -> BTreeSet<String> {
+        launch::requests::discovered(&self.0.preparer.cdi_dirs)
     }
 
     /// Ends and removes what a daemon that was killed has left of its steps. Their addresses are free already: nobody holds them

@@ -6,11 +6,12 @@ use crate::config::{Defaults, Settings};
 use crate::containers::{EXIT, Record, Registry, file_mount};
 use crate::control_groups::ControlGroups;
 use crate::error::{Result, invalid, io, system};
+use crate::launch::requests::{self, Granted};
 use crate::launch::{self, Confinement, Described, Source, Start, Stdin};
 use crate::networks::{Endpoint, NetworkTable};
 use crate::roots::Roots;
 use crate::{files, ids};
-use shoal_api_types::container::{Config, HostConfig, Resources, Ulimit};
+use shoal_api_types::container::{Config, DeviceRequest, HostConfig, Resources, Ulimit};
 use shoal_node_core_host::ocispec::{self, Input, Process, ReadOnly, Rights, Shm, resources};
 use shoal_node_core_host::subids::IdMap;
 use shoal_node_core_host::task::TaskFile;
@@ -23,13 +24,15 @@ use std::sync::Arc;
 /// In a step's directory: the parent of its control group, for a daemon that finds it.
 pub const PARENT: &str = "cgroup-parent";
 
+const HOSTNAME_FILE: &str = "/etc/hostname";
+
 /// What the engine itself mounts.
 const OWN_POINTS: [(&str, bool); 6] = [
     ("/proc", true),
     ("/dev", true),
     ("/sys", true),
     ("/etc/hosts", false),
-    ("/etc/hostname", false),
+    (HOSTNAME_FILE, false),
     ("/etc/resolv.conf", false),
 ];
 
@@ -41,6 +44,7 @@ pub(crate) struct Preparer {
     pub confinement: Arc<Confinement>,
     pub settings: Settings,
     pub defaults: Defaults,
+    pub cdi_dirs: Vec<PathBuf>,
     /// On the file system of the layers; emptied when a daemon starts.
     pub tmp: PathBuf,
 }
@@ -125,10 +129,17 @@ impl Preparer {
         files::make_dir(dir, 0o700).map_err(io("create", dir.display()))?;
         files::overwrite(&dir.join(PARENT), cgroup_parent.as_bytes(), 0o600)
             .map_err(io("write into", dir.display()))?;
+        let request = (!step.devices.is_empty()).then(|| DeviceRequest {
+            driver: "cdi".into(),
+            device_ids: step.devices.clone().into(),
+            ..DeviceRequest::default()
+        });
+        let mut granted = requests::grant(request.as_slice(), &self.cdi_dirs)?;
+        let hooks = requests::oci_hooks(&granted.hooks)?;
         let image = step.root.lower.clone();
         let rootfs = self.roots.with_mount_points(overlay(&step.root))?;
         let layers = open(&rootfs)?;
-        let rootfs = self.with_points(rootfs, &layers, &step.mounts, &record.id)?;
+        let rootfs = self.with_points(rootfs, &layers, &step, &granted, &record.id)?;
         let confinement = &self.confinement;
         let rights = confinement.rights(record, &Source::Layers(layers), &step.user, false)?;
         let filter = confinement.filter(record, &rights.caps, true)?;
@@ -139,8 +150,10 @@ impl Preparer {
             .map(|mount| specified(mount, ids.as_ref()))
             .collect::<Result<Vec<_>>>()?;
         launch::take_tmpfs_modes(&mut mounts, &image)?;
+        mounts.append(&mut granted.mounts);
         let mut files =
             launch::write_files(&self.registry, &self.networks, record, dir, &network, endpoints)?;
+        files.retain(|(_, target)| !step.hide_hostname || *target != HOSTNAME_FILE);
         if matches!(network, launch::Network::Of { .. }) {
             // Another container's, which a step must not write to.
             let shared = files.drain(..).map(|(source, target)| bind(source, target, true));
@@ -150,13 +163,13 @@ impl Preparer {
             mounts,
             files,
             ids,
-            ..self.input(step, record, &network, rights)?
+            ..self.input(step, record, &network, rights, granted)?
         };
         let start = Start {
             id: record.id.clone(),
             rootfs,
             input,
-            hooks: None,
+            hooks,
             network,
             filter,
             cgroup_parent,
@@ -172,12 +185,29 @@ impl Preparer {
     }
 
     /// With the places that its mounts need and it lacks.
-    fn with_points(&self, mut rootfs: Rootfs, layers: &Layers, mounts: &[Mount], id: &str) -> Result<Rootfs> {
+    fn with_points(
+        &self,
+        mut rootfs: Rootfs,
+        layers: &Layers,
+        step: &Step,
+        granted: &Granted,
+        id: &str,
+    ) -> Result<Rootfs> {
         let mut points: Vec<Point> = OWN_POINTS
             .map(|(point, is_dir)| (point.to_owned(), is_dir))
             .into();
-        for mount in mounts {
+        points.retain(|(point, _)| !step.hide_hostname || point != HOSTNAME_FILE);
+        for mount in &step.mounts {
             points.push((mount.target().to_owned(), is_dir(mount)?));
+        }
+        for mount in &granted.mounts {
+            if let ocispec::Mount::Given {
+                source, destination, ..
+            } = mount
+            {
+                let is_file = std::fs::metadata(source).is_ok_and(|found| !found.is_dir());
+                points.push((destination.clone(), !is_file));
+            }
         }
         let dir = self.mount_points(id);
         if mount_points::make(layers, &points, &dir)?
@@ -189,13 +219,26 @@ impl Preparer {
     }
 
     /// All but mounts, files and ids.
-    fn input(&self, step: Step, record: &Record, network: &launch::Network, rights: Rights) -> Result<Input> {
+    fn input(
+        &self,
+        step: Step,
+        record: &Record,
+        network: &launch::Network,
+        mut rights: Rights,
+        granted: Granted,
+    ) -> Result<Input> {
         let host = &self.confinement.host;
         let hostname = &record.config.hostname;
+        let mut variables = env::process(&step.env, Vec::new(), hostname, false, &rights.user.home);
+        let names_host = |entry: &String| entry.starts_with("HOSTNAME=");
+        if step.hide_hostname && !step.env.iter().any(names_host) {
+            variables.retain(|entry| !names_host(entry));
+        }
+        rights.user.groups.extend(granted.groups);
         Ok(Input {
             process: Process {
                 args: step.args,
-                env: env::process(&step.env, Vec::new(), hostname, false, &rights.user.home),
+                env: env::merge(&variables, &granted.env),
                 cwd: step.cwd,
                 rights,
                 ..Process::default()
@@ -212,7 +255,7 @@ impl Preparer {
             resources: resources::resources(&step.limits),
             devices: match step.insecure {
                 true => launch::all_devices()?,
-                false => Vec::new(),
+                false => granted.devices,
             },
             thermal_cpus: host.thermal_cpus.clone(),
             cgroup_v2: host.cgroup_v2,
@@ -309,8 +352,13 @@ fn specified(mount: &Mount, ids: Option<&IdMap>) -> Result<ocispec::Mount> {
             destination: target,
             read_only,
         },
-        Mount::Tmpfs { target, size_bytes } => {
+        Mount::Tmpfs {
+            target,
+            size_bytes,
+            read_only,
+        } => {
             let mut options = vec!["nosuid".to_owned(), "nodev".to_owned()];
+            options.extend(read_only.then(|| "ro".to_owned()));
             if size_bytes > 0 {
                 options.push(format!("size={size_bytes}"));
             }

@@ -34,6 +34,10 @@ pub struct Step {
     pub cgroup_parent: String,
     /// With the rights of `--privileged`: all capabilities and devices, no seccomp filter.
     pub insecure: bool,
+    /// Full names of CDI devices.
+    pub devices: Vec<String>,
+    /// No `HOSTNAME` variable is added, and `/etc/hostname` is the root's own file.
+    pub hide_hostname: bool,
 }
 
 /// The layers that the process sees as `/`. What it changes goes to `upper`, and nothing else does: neither mount points nor
@@ -89,6 +93,7 @@ pub enum Mount {
         target: String,
         /// 0 has the kernel's limit, half of the memory.
         size_bytes: u64,
+        read_only: bool,
     },
     /// A read-only file that is never on a disk.
     Secret {

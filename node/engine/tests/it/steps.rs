@@ -169,6 +169,7 @@ fn only_what_the_process_wrote_is_in_the_layer() {
                 read_only: false,
             },
             Mount::Tmpfs {
+                read_only: false,
                 target: "/scratch".into(),
                 size_bytes: 1 << 20,
             },

@@ -1,11 +1,13 @@
 //! What stands behind each instruction's name.
 
 use super::flags::Flags;
-use super::heredoc::Heredoc;
+use super::heredoc::{self, Heredoc};
 use super::instruction::{Command, Files, Instruction, Kind, Pair};
 use super::statements::Statement;
 use super::words;
+use crate::device::Device;
 use crate::error::Error;
+use crate::options::Network;
 use shoal_api_types::container::HealthConfig;
 use shoal_node_core_host::durations;
 
@@ -34,8 +36,8 @@ pub(crate) fn parse(statement: Statement, escape: char) -> Result<Instruction, E
     let (name, rest) = words::first(&statement.text);
     let upper = name.to_ascii_uppercase();
     let name = name.to_owned();
-    let (flags, rest) = words::flags(rest);
-    let rest = rest.trim_end();
+    let (flags, untrimmed) = words::flags(rest);
+    let rest = untrimmed.trim_end();
     let mut flags = Flags::new(flags);
     let heredocs = statement.heredocs;
     let one = || match rest.is_empty() {
@@ -57,13 +59,15 @@ pub(crate) fn parse(statement: Statement, escape: char) -> Result<Instruction, E
         "FROM" => from(&list(rest), &mut flags)?,
         "HEALTHCHECK" => Kind::Healthcheck(health(some()?, &mut flags)?),
         "MAINTAINER" => Kind::Maintainer(one()?),
-        "ONBUILD" => Kind::Onbuild(trigger(some()?, &heredocs)?),
+        "ONBUILD" => Kind::Onbuild(trigger(some().map(|_| untrimmed)?, &heredocs)?),
         "RUN" => Kind::Run {
-            command: command(some()?)?,
+            command: command(rest)?,
             heredocs,
             mounts: flags.all("mount")?,
-            network: flags.text("network")?,
-            security: flags.text("security")?,
+            network: network(&flags.text("network")?)?,
+            insecure: is_insecure(&flags.text("security")?)?,
+            devices: (flags.all("device")?.iter().map(|text| Device::parse(text)))
+                .collect::<Result<_, _>>()?,
         },
         "SHELL" => match words::json(some()?)? {
             Some(shell) if !shell.is_empty() => Kind::Shell(shell),
@@ -76,7 +80,7 @@ pub(crate) fn parse(statement: Statement, escape: char) -> Result<Instruction, E
             paths if paths.is_empty() => {
                 return Err(Error::new("VOLUME requires at least one argument"));
             }
-            paths => Kind::Volume(paths),
+            paths => Kind::Volume(paths.iter().map(|path| path.trim().to_owned()).collect()),
         },
         "WORKDIR" => Kind::Workdir(one()?),
         _ => return Err(Error::new(format!("unknown instruction: {name}")).suggest(&name, INSTRUCTIONS)),
@@ -87,7 +91,6 @@ pub(crate) fn parse(statement: Statement, escape: char) -> Result<Instruction, E
         text: statement.text.trim().to_owned(),
         lines: statement.lines,
         comments: statement.comments,
-        gap: statement.gap,
         kind,
     })
 }
@@ -104,6 +107,27 @@ fn command(text: &str) -> Result<Command, Error> {
             shell: true,
         },
     })
+}
+
+fn network(mode: &str) -> Result<Option<Network>, Error> {
+    match mode {
+        "" | "default" => Ok(None),
+        "none" | "host" => Ok(Some(Network::parse(mode))),
+        _ => {
+            Err(Error::new(format!("invalid network mode {mode:?}"))
+                .suggest(mode, ["default", "none", "host"]))
+        }
+    }
+}
+
+fn is_insecure(mode: &str) -> Result<bool, Error> {
+    match mode {
+        "" | "sandbox" => Ok(false),
+        "insecure" => Ok(true),
+        _ => {
+            Err(Error::new(format!("security {mode:?} is not valid")).suggest(mode, ["sandbox", "insecure"]))
+        }
+    }
 }
 
 fn args(text: &str, escape: char) -> Result<Vec<(String, Option<String>)>, Error> {
@@ -159,9 +183,11 @@ fn from(words: &[String], flags: &mut Flags) -> Result<Kind, Error> {
         .map(|(name, _)| name.to_lowercase())
         .unwrap_or_default();
     let valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
-    if written.is_some() && !(name.starts_with(|c: char| c.is_ascii_lowercase()) && name.chars().all(valid)) {
+    if let Some((written, _)) = &written
+        && !(name.starts_with(|c: char| c.is_ascii_lowercase()) && name.chars().all(valid))
+    {
         return Err(Error::new(format!(
-            "invalid name for build stage: {name:?}, name can't start with a number or contain symbols"
+            "invalid name for build stage: {written:?}, name can't start with a number or contain symbols"
         )));
     }
     Ok(Kind::From {
@@ -174,7 +200,7 @@ fn from(words: &[String], flags: &mut Flags) -> Result<Kind, Error> {
 
 fn files(instruction: &str, text: &str, heredocs: Vec<Heredoc>, flags: &mut Flags) -> Result<Files, Error> {
     let add = instruction == "ADD";
-    let mut words = words::json(text)?.unwrap_or_else(|| list(text));
+    let mut words = words::json(text)?.unwrap_or_else(|| heredoc::join_operators(text.split_whitespace()));
     let destination = words.pop().filter(|_| !words.is_empty()).ok_or_else(|| {
         Error::new(format!(
             "{instruction} requires at least two arguments, but only one was provided. Destination could not be determined"
@@ -220,7 +246,7 @@ fn files(instruction: &str, text: &str, heredocs: Vec<Heredoc>, flags: &mut Flag
 }
 
 /// Which image or stage is meant has to be known before variables are.
-pub(crate) fn no_variable() -> Error {
+fn no_variable() -> Error {
     Error::new(
         "variable expansion is not supported for --from, define a new stage with FROM using ARG from global scope as a \
          workaround",
@@ -273,12 +299,15 @@ fn health(text: &str, flags: &mut Flags) -> Result<HealthConfig, Error> {
     }
     let (kind, rest) = words::first(text);
     let test = match &*kind.to_ascii_uppercase() {
-        "NONE" if rest.is_empty() => vec!["NONE".to_owned()],
+        "NONE" if rest.is_empty() => {
+            health = HealthConfig::default();
+            vec!["NONE".to_owned()]
+        }
         "NONE" => return Err(Error::new("HEALTHCHECK NONE takes no arguments")),
-        "CMD" if rest.is_empty() => return Err(Error::new("Missing command after HEALTHCHECK CMD")),
         "CMD" => match words::json(rest)? {
-            Some(words) => std::iter::once("CMD".to_owned()).chain(words).collect(),
-            None => vec!["CMD-SHELL".to_owned(), rest.to_owned()],
+            Some(words) if !words.is_empty() => std::iter::once("CMD".to_owned()).chain(words).collect(),
+            None if !rest.is_empty() => vec!["CMD-SHELL".to_owned(), rest.to_owned()],
+            _ => return Err(Error::new("Missing command after HEALTHCHECK CMD")),
         },
         kind => {
             return Err(Error::new(format!(

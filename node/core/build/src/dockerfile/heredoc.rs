@@ -14,20 +14,33 @@ pub(crate) struct Heredoc {
 }
 
 impl Heredoc {
-    /// One that a word begins: `<<EOF`, `3<<-'EOF'`.
+    /// Parses the word that begins one: `<<EOF`, `3<<-'EOF'`, `<< EOF`.
     pub fn parse(word: &str) -> Option<Heredoc> {
-        let rest = word
-            .trim_start_matches(|c: char| c.is_ascii_digit())
-            .strip_prefix("<<")?;
+        let rest = after_operator(word)?;
         let (unindented, rest) = match rest.strip_prefix('-') {
             Some(rest) => (true, rest),
             None => (false, rest),
         };
-        let name: String = rest.chars().filter(|c| !matches!(c, '"' | '\'' | '\\')).collect();
-        (!name.is_empty() && !rest.contains('<')).then(|| Heredoc {
-            expand: name == rest,
+        if rest.contains('<') {
+            return None;
+        }
+        let (mut name, mut quote, mut expand) = (String::new(), None, true);
+        let mut chars = rest.trim().chars().peekable();
+        while let Some(c) = chars.next() {
+            match (c, quote) {
+                (c, None) if c.is_whitespace() => return None,
+                (c, Some(open)) if c == open => quote = None,
+                ('"' | '\'', None) => (quote, expand) = (Some(c), false),
+                // Unlike in a shell, a backslash does not turn expansion off.
+                ('\\', None) => name.extend(chars.next()),
+                ('\\', Some('"')) => name.push(chars.next_if(|next| "\"$\\".contains(*next)).unwrap_or(c)),
+                (c, _) => name.push(c),
+            }
+        }
+        (!name.is_empty() && quote.is_none()).then(|| Heredoc {
             name,
             content: String::new(),
+            expand,
             unindented,
         })
     }
@@ -52,7 +65,7 @@ impl Heredoc {
 }
 
 /// Those that a statement begins, in their order.
-pub(crate) fn begun(statement: &str, escape: char) -> Vec<Heredoc> {
+pub(crate) fn begun(statement: &str) -> Vec<Heredoc> {
     if !statement.contains("<<") {
         return Vec::new();
     }
@@ -67,8 +80,65 @@ pub(crate) fn begun(statement: &str, escape: char) -> Vec<Heredoc> {
     if !takes || matches!(words::json(rest), Ok(Some(_))) {
         return Vec::new();
     }
-    words::split(rest, escape)
-        .into_iter()
-        .filter_map(Heredoc::parse)
-        .collect()
+    // `$((1 << 2))` is a shift.
+    let words = words::split(rest, '\\');
+    let last_closing = words.iter().rposition(|word| word.contains("))"));
+    let mut in_arithmetic = false;
+    let mut outside = Vec::new();
+    for (at, word) in words.into_iter().enumerate() {
+        if !in_arithmetic {
+            outside.push(word);
+        }
+        if word.contains("((") || word.contains("))") {
+            in_arithmetic = word.rfind("((") > word.rfind("))") && last_closing > Some(at);
+        }
+    }
+    let joined = join_operators(outside);
+    joined.iter().filter_map(|word| Heredoc::parse(word)).collect()
+}
+
+/// Joins a lone `<<` with the word after it.
+pub(crate) fn join_operators<'a>(words: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let mut words = words.into_iter();
+    let mut joined = Vec::new();
+    while let Some(word) = words.next() {
+        joined.push(match after_operator(word) {
+            Some("") => format!("{word} {}", words.next().unwrap_or_default()),
+            _ => word.to_owned(),
+        });
+    }
+    joined
+}
+
+fn after_operator(word: &str) -> Option<&str> {
+    word.trim_start_matches(|c: char| c.is_ascii_digit())
+        .strip_prefix("<<")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delimiters_are_found_as_buildkit_finds_them() {
+        for (statement, want) in [
+            ("RUN cat << EOF >/a", vec![("EOF", true)]),
+            (
+                "RUN cat <<  'EOF' 3<< \"two\"",
+                vec![("EOF", false), ("two", false)],
+            ),
+            ("RUN <<'a b'", vec![("a b", false)]),
+            ("COPY <<\\EOF /a", vec![("EOF", true)]),
+            ("RUN cat <<e\\'f", vec![("e'f", true)]),
+            ("RUN echo $((1 << 2)) && cat << A", vec![("A", true)]),
+            ("RUN ((true) && cat <<A )", vec![("A", true)]),
+            ("RUN cat <<< word '<<A' <<", vec![]),
+            ("RUN [\"cat\"] <<A", vec![("A", true)]),
+            ("CMD cat <<A", vec![]),
+        ] {
+            let found = begun(statement);
+            let found: Vec<_> = found.iter().map(|one| (&*one.name, one.expand)).collect();
+            assert_eq!(found, want, "{statement}");
+        }
+    }
 }

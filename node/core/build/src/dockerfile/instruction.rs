@@ -1,7 +1,9 @@
 //! The 18 instructions, variables not yet replaced.
 
 use super::heredoc::Heredoc;
+use crate::device::Device;
 use crate::error::Lines;
+use crate::options::Network;
 use shoal_api_types::container::HealthConfig;
 
 #[derive(Clone, Debug)]
@@ -12,7 +14,6 @@ pub(crate) struct Instruction {
     pub text: String,
     pub lines: Lines,
     pub comments: Vec<String>,
-    pub gap: bool,
     pub kind: Kind,
 }
 
@@ -42,8 +43,10 @@ pub(crate) enum Kind {
         command: Command,
         heredocs: Vec<Heredoc>,
         mounts: Vec<String>,
-        network: String,
-        security: String,
+        /// None: the network of the build.
+        network: Option<Network>,
+        insecure: bool,
+        devices: Vec<Device>,
     },
     Shell(Vec<String>),
     Stopsignal(String),
@@ -67,9 +70,7 @@ impl Command {
         }
         let default = ["/bin/sh", "-c"].map(String::from);
         let shell = if shell.is_empty() { &default } else { shell };
-        // `CMD` without a word is the shell alone.
-        let words = self.words.iter().filter(|word| !word.is_empty());
-        shell.iter().chain(words).cloned().collect()
+        shell.iter().chain(&self.words).cloned().collect()
     }
 }
 

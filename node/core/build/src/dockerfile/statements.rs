@@ -11,15 +11,15 @@ pub(crate) struct Statement {
     /// The comment lines directly above.
     pub comments: Vec<String>,
     pub heredocs: Vec<Heredoc>,
-    /// Some continued line was empty.
-    pub gap: bool,
+    /// If a continued line was empty: the last line of the instruction, before its heredocs.
+    pub gap: Option<u32>,
 }
 
 /// `# escape=…` and its like, which stand above all else.
 #[derive(Clone, Debug)]
 pub(crate) struct Directives {
     pub escape: char,
-    pub syntax: Option<String>,
+    pub syntax: Option<(String, Lines)>,
     pub check: Option<String>,
 }
 
@@ -43,7 +43,7 @@ pub(crate) fn read(text: &str) -> Result<(Directives, Vec<Statement>), Error> {
             first: *number,
             last: *number,
         };
-        if !directives.take(line, &mut seen).map_err(|e| e.at(place))? {
+        if !directives.take(line, place, &mut seen).map_err(|e| e.at(place))? {
             break;
         }
         lines.next();
@@ -70,14 +70,16 @@ pub(crate) fn read(text: &str) -> Result<(Directives, Vec<Statement>), Error> {
             ..Statement::default()
         };
         let mut continued = add(&mut statement.text, line, directives.escape);
+        let mut has_gap = false;
         while continued && let Some((line, number)) = lines.next() {
             statement.lines.last = number;
             match line.trim_start() {
-                "" => statement.gap = true,
+                "" => has_gap = true,
                 line if line.starts_with('#') => {}
                 _ => continued = add(&mut statement.text, line, directives.escape),
             }
         }
+        statement.gap = has_gap.then_some(statement.lines.last);
         if let Some(at) = statement.text.find('\0') {
             let error = Error::new(format!(
                 "a NUL byte after {} characters",
@@ -88,7 +90,7 @@ pub(crate) fn read(text: &str) -> Result<(Directives, Vec<Statement>), Error> {
         if statement.text.trim().is_empty() {
             continue;
         }
-        for mut heredoc in heredoc::begun(&statement.text, directives.escape) {
+        for mut heredoc in heredoc::begun(&statement.text) {
             loop {
                 let Some((line, number)) = lines.next() else {
                     let error = Error::new("unterminated heredoc");
@@ -126,7 +128,7 @@ fn add(text: &mut String, line: &str, escape: char) -> bool {
 
 impl Directives {
     /// Whether the line is a directive.
-    fn take(&mut self, line: &str, seen: &mut Vec<String>) -> Result<bool, Error> {
+    fn take(&mut self, line: &str, place: Lines, seen: &mut Vec<String>) -> Result<bool, Error> {
         let directive = line
             .trim_start()
             .strip_prefix('#')
@@ -142,7 +144,7 @@ impl Directives {
             return Err(Error::new(format!("only one {key} parser directive can be used")));
         }
         match &*key {
-            "syntax" => self.syntax = Some(known_syntax(value)?),
+            "syntax" => self.syntax = Some((value.to_owned(), place)),
             "check" => self.check = Some(value.to_owned()),
             _ => match value {
                 "\\" => self.escape = '\\',
@@ -159,23 +161,25 @@ impl Directives {
     }
 }
 
-/// Docker's own frontend, from any registry and of any version, is built in. Another would be a program to run.
-fn known_syntax(image: &str) -> Result<String, Error> {
+pub(crate) fn check_frontend(image: &str) -> Result<(), Error> {
+    match is_builtin_frontend(image) {
+        true => Ok(()),
+        false => Err(Error::new(format!(
+            "the syntax {image} is another frontend, and only docker/dockerfile is built in"
+        ))),
+    }
+}
+
+/// Whether `# syntax=` or `BUILDKIT_SYNTAX` names Docker's own frontend, in any registry and version. Another frontend would
+/// be a program to run.
+pub fn is_builtin_frontend(image: &str) -> bool {
     let name = image.split(['@', ' ']).next().unwrap_or_default();
     let name = match name.rsplit_once(':') {
         Some((name, tag)) if !tag.contains('/') => name,
         _ => name,
     };
-    let known = ["docker/dockerfile", "docker/dockerfile-upstream"]
+    ["docker/dockerfile", "docker/dockerfile-upstream"]
         .iter()
-        .any(|known| {
-            let before = name.strip_suffix(known);
-            before.is_some_and(|before| before.is_empty() || before.ends_with('/'))
-        });
-    match known {
-        true => Ok(image.to_owned()),
-        false => Err(Error::new(format!(
-            "the syntax {image} is another frontend, and only docker/dockerfile is built in"
-        ))),
-    }
+        .filter_map(|known| name.strip_suffix(known))
+        .any(|before| before.is_empty() || before.ends_with('/'))
 }

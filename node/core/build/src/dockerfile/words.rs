@@ -65,11 +65,7 @@ pub(crate) fn json(text: &str) -> Result<Option<Vec<String>>, Error> {
     if !text.trim_start().starts_with('[') {
         return Ok(None);
     }
-    // Docker takes no notice of what stands behind the list.
-    let list = serde_json::Deserializer::from_str(text)
-        .into_iter::<Vec<Value>>()
-        .next();
-    let Some(Ok(list)) = list else {
+    let Ok(list) = serde_json::from_str::<Vec<Value>>(text) else {
         return Ok(None);
     };
     let words: Option<Vec<String>> = list
@@ -102,7 +98,8 @@ mod tests {
         assert_eq!(found, ["--mount=type=cache,target=/a b", "--x"]);
         assert_eq!(rest, "cmd --y");
         assert_eq!(json("['a']").expect("shell form"), None);
-        assert_eq!(json("[\"a\"] # b").expect("JSON"), Some(vec!["a".into()]));
+        assert_eq!(json("[\"a\"] # b").expect("shell form"), None);
+        assert_eq!(json("[\"a\"] ").expect("JSON"), Some(vec!["a".into()]));
         assert!(json("[\"a\", 1]").is_err());
     }
 }

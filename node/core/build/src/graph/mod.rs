@@ -1,19 +1,25 @@
 //! From instructions to steps.
 
 mod copy;
+mod reads;
 mod run;
 mod stage;
+mod words;
 
+pub(crate) use copy::fetched;
+pub use reads::Reads;
 pub use run::is_proxy;
+pub use stage::classic::{Classic, ClassicRole, ClassicStage, ClassicStep};
 
 use crate::dockerfile::{Dockerfile, Kind};
+use crate::epoch;
 use crate::error::{Error, Lines};
 use crate::image::{BaseImage, ImageName, ResultImage};
 use crate::lint::{Lint, Warning};
 use crate::options::Options;
 use crate::outline::Outline;
 use crate::stage_table::StageTable;
-use crate::step::{Source, Step, StepId};
+use crate::step::Step;
 use shoal_api_types::limits;
 use shoal_node_core_image::Platform;
 use stage::Builder;
@@ -24,6 +30,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Stages {
     /// Base images that are needed for certain, with the lines that name them: to look up all at once.
     pub images: BTreeMap<ImageName, Lines>,
+    /// What the lint rules find without the base images.
+    pub warnings: Vec<Warning>,
     dockerfile: Dockerfile,
     options: Options,
     /// All stages, whatever the target: for a check.
@@ -46,88 +54,43 @@ pub struct Graph {
     /// One for each platform.
     pub results: Vec<ResultImage>,
     pub warnings: Vec<Warning>,
-    /// What the classic builder's clients are told, in the order of the Dockerfile.
-    pub classic: Vec<ClassicStep>,
+    pub classic: Classic,
     /// `--build-arg`s that nothing declares.
     pub unused_args: Vec<String>,
     pub(crate) outline: Outline,
 }
 
-/// `Step 2/4 : RUN make`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClassicStep {
-    /// The instruction as written, on one line.
-    pub text: String,
-    /// None: it changes the configuration only.
-    pub step: Option<StepId>,
-    /// The number of its stage: at the end of each, clients are told an image's id.
-    pub stage: usize,
-}
-
-/// What a build reads of a context.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Reads {
-    Nothing,
-    All,
-    /// Relative paths: what a client has to send, with what links there need.
-    Paths(Vec<String>),
-}
-
-impl Graph {
-    /// Of the context, or of a named one.
-    pub fn reads(&self, source: &Source) -> Reads {
-        let inputs = self.steps.iter().flat_map(|step| &step.inputs);
-        let mut paths = BTreeSet::new();
-        for input in inputs.filter(|input| input.from == *source) {
-            let path = match &input.kept {
-                Some(kept) => format!("{}/{kept}", input.path.trim_end_matches('/')),
-                None => input.path.clone(),
-            };
-            // Of a pattern the directory above it.
-            let fixed = match path.find(['*', '?', '[', '\\']) {
-                Some(end) => &path[..path[..end].rfind('/').unwrap_or(0)],
-                None => &*path,
-            };
-            match fixed.trim_matches('/') {
-                "" => return Reads::All,
-                path => paths.insert(path.to_owned()),
-            };
-        }
-        match paths.is_empty() {
-            true => Reads::Nothing,
-            false => Reads::Paths(paths.into_iter().collect()),
-        }
-    }
-}
-
 /// Finds the target and what it needs.
 pub fn stages(dockerfile: &Dockerfile, options: &Options) -> Result<Stages, Error> {
+    find_stages(dockerfile, options, false)
+}
+
+/// `all`: every stage is needed.
+pub(crate) fn find_stages(dockerfile: &Dockerfile, options: &Options, all: bool) -> Result<Stages, Error> {
     let platforms = limits::PLATFORMS.check(options.platforms.len());
     platforms.map_err(|error| Error::new(error.to_string()))?;
+    let mut lint = Lint::of_file(dockerfile, options)?;
+    epoch::epoch_source(dockerfile, options).map_err(|error| lint.attach(error))?;
     let mut stages = Stages {
         images: BTreeMap::new(),
+        warnings: Vec::new(),
         dockerfile: dockerfile.clone(),
         options: options.clone(),
-        all: false,
+        all,
     };
+    epoch::resolve_given(&mut stages.options);
     for platform in stages.platforms() {
-        let table = stages.table(&platform, &BTreeMap::new(), &mut Lint::default())?;
+        let table = stages.table(&platform, &BTreeMap::new(), &mut lint)?;
         stages.images.extend(table.needed);
     }
+    stages.warnings = lint.warnings();
     Ok(stages)
 }
 
 /// Lays out the steps.
 pub fn graph(stages: &Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result<GraphOutcome, Error> {
     let (dockerfile, options) = (&stages.dockerfile, &stages.options);
-    let directive = dockerfile.directives.check.as_deref().unwrap_or_default();
-    let check = options
-        .args
-        .get("BUILDKIT_DOCKERFILE_CHECK")
-        .map_or(directive, |check| check);
-    let mut lint = Lint::new(check)?;
-    lint.file(dockerfile);
-
+    let mut lint = Lint::of_file(dockerfile, options)?;
     let mut tables = Vec::new();
     let mut needed = BTreeMap::new();
     for platform in stages.platforms() {
@@ -140,7 +103,9 @@ pub fn graph(stages: &Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result
     }
     let mut builder = Builder::new(dockerfile, options, images, lint);
     for table in &tables {
-        builder.platform(table)?;
+        builder
+            .platform(table)
+            .map_err(|error| builder.lint.attach(error))?;
     }
     let mut graph = builder.done()?;
     graph.unused_args = unused(dockerfile, options);
@@ -148,12 +113,6 @@ pub fn graph(stages: &Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result
 }
 
 impl Stages {
-    /// For a check, which needs no target.
-    pub(crate) fn with_all(mut self) -> Stages {
-        self.all = self.options.target.is_empty();
-        self
-    }
-
     fn platforms(&self) -> Vec<Platform> {
         match self.options.platforms.is_empty() {
             true => vec![self.options.build_platform.clone()],
@@ -167,7 +126,8 @@ impl Stages {
         images: &BTreeMap<ImageName, BaseImage>,
         lint: &mut Lint,
     ) -> Result<StageTable, Error> {
-        StageTable::new(&self.dockerfile, &self.options, platform, images, self.all, lint)
+        let table = StageTable::new(&self.dockerfile, &self.options, platform, images, self.all, lint);
+        table.map_err(|error| lint.attach(error))
     }
 }
 

@@ -1,18 +1,21 @@
 //! RUN: its command, its environment, its mounts.
 
 use super::stage::{Builder, StageCursor, State};
+use super::words::Words;
 use crate::config::below;
 use crate::dockerfile::{Command, Heredoc, Kind};
 use crate::error::{Error, Lines};
-use crate::expand::{Style, expand};
 use crate::mount::{self, Written};
 use crate::options::{Network, Sandbox};
 use crate::stage_table::{Base, ResolvedInstruction};
 use crate::step::{Input, Mount, MountKind, Op, Run, Source, Step};
 use shoal_node_core_host::binds::clean;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 const PROXIES: [&str; 5] = ["http_proxy", "https_proxy", "ftp_proxy", "no_proxy", "all_proxy"];
+/// Settings of BuildKit's SBOM scanner, which RUN does not see.
+const SBOM_ARGS: [&str; 2] = ["BUILDKIT_SBOM_SCAN_CONTEXT=", "BUILDKIT_SBOM_SCAN_STAGE="];
 
 /// In small or in capital letters.
 pub fn is_proxy(name: &str) -> bool {
@@ -31,7 +34,8 @@ pub fn run(
         heredocs,
         mounts,
         network,
-        security,
+        insecure,
+        devices,
     } = &instruction.kind
     else {
         return Ok(());
@@ -44,51 +48,28 @@ pub fn run(
 
     let mut inputs = Vec::new();
     let mut made: Vec<Mount> = script.into_iter().collect();
+    let mut sockets = 0;
     for (text, from) in mounts.iter().zip(&resolved.from) {
-        let escape = builder.dockerfile.directives.escape;
-        let (lint, scope) = (&mut builder.lint, &state.scope);
-        let mut word = |text: &str| match expand(text, scope, escape, Style::Word) {
-            Ok(word) => {
-                lint.undefined("UndefinedVar", &word.unknown, scope, instruction);
-                Ok(word.text)
-            }
-            Err(why) => Err(Error::new(why)),
-        };
-        let written = mount::parse(text, &mut word)?;
-        builder.graph.outline.mount(&written, instruction);
+        let mut words = Words::new(builder, &state.scope, instruction);
+        let written = mount::parse(text, &mut |text| words.expand(text))?;
+        builder.spend(written.source.len() + written.target.len() + written.id.len() + written.env.len())?;
         let source = match from {
             Some(base) => Some(builder.source(base, cursor, instruction.lines)?),
             None => None,
         };
         let cwd = &state.file.config.working_dir;
-        let sockets = made
-            .iter()
-            .filter(|mount| matches!(mount.kind, MountKind::Ssh { .. }))
-            .count();
         let namespace = builder
             .options
             .args
             .get("BUILDKIT_CACHE_MOUNT_NS")
             .map_or("", |name| name);
-        made.push(mounted(written, source, cwd, namespace, sockets, &mut inputs)?);
+        let mount = mounted(written, source, cwd, namespace, sockets, &mut inputs)?;
+        sockets += usize::from(matches!(mount.kind, MountKind::Ssh { .. }));
+        builder.graph.outline.mount(&mount.kind, instruction.lines);
+        made.push(mount);
     }
 
-    let insecure = match &**security {
-        "" | "sandbox" => false,
-        "insecure" => true,
-        other => {
-            let error = Error::new(format!("security {other:?} is not valid"));
-            return Err(error.suggest(other, ["sandbox", "insecure"]));
-        }
-    };
-    let network = match &**network {
-        "" => default_network(builder),
-        known @ ("default" | "none" | "host") => Network::parse(known),
-        other => {
-            let error = Error::new(format!("invalid network mode {other:?}"));
-            return Err(error.suggest(other, ["default", "none", "host"]));
-        }
-    };
+    let network = network.clone().unwrap_or_else(|| default_network(builder));
     let mut sandbox = Sandbox {
         network: Network::Default,
         ..builder.options.sandbox.clone()
@@ -97,16 +78,17 @@ pub fn run(
     if let Some(name) = hostname.filter(|_| sandbox.hostname.is_empty()) {
         sandbox.hostname.clone_from(name);
     }
-    let env = match &state.list {
-        Some(list) => list.clone(),
+    let (env, declared) = match &state.list {
+        Some(lists) => lists.clone(),
         None => {
-            builder.spend(state.scope.size())?;
-            let list: Arc<[String]> = state.scope.list().into();
-            state.list = Some(list.clone());
-            list
+            let declared: Arc<[String]> = state.scope.declared().map(String::from).collect();
+            builder.spend(state.scope.size() + declared.iter().map(String::len).sum::<usize>())?;
+            let mut env = state.scope.list();
+            env.retain(|entry| !SBOM_ARGS.iter().any(|prefix| entry.starts_with(prefix)));
+            state.list.insert((env.into(), declared)).clone()
         }
     };
-    builder.spend(args.iter().map(String::len).sum::<usize>() + state.declared.len() * 20)?;
+    builder.spend(args.iter().map(String::len).sum())?;
     let history = history(&args, state);
     let step = Step {
         name: builder.expanded_name(state, cursor, &instruction.text) + &summary,
@@ -114,13 +96,15 @@ pub fn run(
         op: Op::Run(Run {
             args,
             env,
-            declared: state.declared.clone().into(),
-            proxies: proxies(builder, state),
+            declared,
+            proxies: proxies(builder),
             cwd: below("/", &state.file.config.working_dir),
             user: state.file.config.user.clone(),
             mounts: made,
+            volumes: Vec::new(),
             network,
-            insecure,
+            insecure: *insecure,
+            devices: devices.clone(),
             sandbox,
         }),
         ..builder.step(state, cursor, instruction.lines)
@@ -130,8 +114,8 @@ pub fn run(
 
 /// `RUN |1 A=1 /bin/sh -c make # buildkit`.
 fn history(args: &[String], state: &State) -> String {
-    let value = |name: &String| format!("{name}={}", state.scope.get(name).unwrap_or_default());
-    let mut words: Vec<String> = state.declared.iter().map(value).collect();
+    let value = |name: &str| format!("{name}={}", state.scope.get(name).unwrap_or_default());
+    let mut words: Vec<String> = state.scope.declared().map(value).collect();
     if !words.is_empty() {
         words.insert(0, format!("|{}", words.len()));
     }
@@ -149,7 +133,7 @@ fn with_heredocs(command: &Command, heredocs: &[Heredoc]) -> (Command, Option<Mo
     let Some(first) = heredocs.first().filter(|_| command.shell) else {
         return (command.clone(), None, String::new());
     };
-    if text.contains(char::is_whitespace) || Heredoc::parse(text).is_none() {
+    if Heredoc::parse(text).is_none() {
         let mut whole = text.to_owned();
         for heredoc in heredocs {
             whole = whole + "\n" + &heredoc.content + &heredoc.name;
@@ -182,19 +166,18 @@ fn default_network(builder: &Builder) -> Network {
     }
 }
 
-/// In both cases, since programs differ. One that is declared as ARG is a variable as every other.
-fn proxies(builder: &Builder, state: &State) -> Vec<String> {
-    let given = builder
-        .options
-        .args
-        .iter()
-        .filter(|(name, value)| is_proxy(name) && !value.is_empty());
-    let both = given.flat_map(|(name, value)| [(name.to_uppercase(), value), (name.to_lowercase(), value)]);
-    let own = both.filter(|(name, _)| state.scope.get(name).is_none());
-    let mut proxies: Vec<String> = own.map(|(name, value)| format!("{name}={value}")).collect();
-    proxies.sort();
-    proxies.dedup();
-    proxies
+/// In both cases, since programs differ. They override ENV and ARG, as in BuildKit. A name in lower case wins.
+fn proxies(builder: &Builder) -> Vec<String> {
+    let given = builder.options.args.iter().filter(|(name, _)| is_proxy(name));
+    let values: BTreeMap<String, &String> = given.map(|(name, value)| (name.to_uppercase(), value)).collect();
+    let set = values.into_iter().filter(|(_, value)| !value.is_empty());
+    set.flat_map(|(name, value)| {
+        [
+            format!("{name}={value}"),
+            format!("{}={value}", name.to_lowercase()),
+        ]
+    })
+    .collect()
 }
 
 fn mounted(
@@ -205,12 +188,13 @@ fn mounted(
     sockets: usize,
     inputs: &mut Vec<Input>,
 ) -> Result<Mount, Error> {
-    let target = match written.target.is_empty() {
-        true => String::new(),
-        false => below(cwd, &written.target),
+    // Files are mounted on the working directory by default. Secrets and sockets have their own defaults.
+    let target = match &*written.kind {
+        "secret" | "ssh" if written.target.is_empty() => String::new(),
+        _ => below(cwd, &written.target),
     };
     if target == "/" {
-        return Err(Error::new(format!("invalid mount target {:?}", written.target)));
+        return Err(Error::new("invalid mount target \"/\""));
     }
     let mut input = |source: Source| {
         inputs.push(Input {
@@ -254,7 +238,10 @@ fn mounted(
         }
         "tmpfs" => Mount {
             target,
-            kind: MountKind::Tmpfs { size: written.size },
+            kind: MountKind::Tmpfs {
+                size: written.size,
+                read_only: written.read_only.unwrap_or(false),
+            },
         },
         "secret" => {
             let id = if id.is_empty() { last(&target) } else { id };

@@ -2,20 +2,25 @@
 
 mod args;
 mod base;
+pub(super) mod classic;
+mod inherit;
 mod steps;
 
+use super::words::Words;
 use super::{Graph, run};
 use crate::config;
 use crate::dockerfile::{Dockerfile, Instruction, Kind};
 use crate::environment::Environment;
+use crate::epoch;
 use crate::error::Error;
-use crate::expand::{LENGTH_MAX, Style, expand};
+use crate::expand::{LENGTH_MAX, Style};
 use crate::image::{BaseImage, ImageName, ResultImage};
 use crate::lint::Lint;
 use crate::options::{NoCache, Options};
 use crate::outline::Outline;
 use crate::stage_table::{Base, ResolvedInstruction, Stage, StageTable};
 use crate::step::{Op, Step, StepId, Workdir};
+use inherit::Inheritance;
 use shoal_api_types::Timestamp;
 use shoal_node_core_image::{ConfigFile, Platform};
 use std::collections::BTreeMap;
@@ -46,12 +51,12 @@ pub struct State {
     pub platform: Platform,
     /// Variables for expansion and RUN: the image's and ARGs.
     pub scope: Environment,
-    /// The same as a list, while it holds.
-    pub list: Option<Arc<[String]>>,
+    /// The same as lists, until it changes: the variables, and the names of the ARGs.
+    pub list: Option<(Arc<[String]>, Arc<[String]>)>,
     /// The image's.
     env: Environment,
-    /// Names of ARGs, in their order.
-    pub declared: Vec<String>,
+    /// Variables of the image that an ARG of this stage hides.
+    hidden: Vec<String>,
     /// Some WORKDIR of this file came before.
     rooted: bool,
 }
@@ -66,6 +71,8 @@ pub struct StageCursor<'a> {
     done: usize,
     total: usize,
     no_cache: bool,
+    /// The current instruction is an ONBUILD trigger.
+    in_trigger: bool,
 }
 
 impl<'a> Builder<'a> {
@@ -94,70 +101,44 @@ impl<'a> Builder<'a> {
 
     /// Adds the steps for one platform.
     pub fn platform(&mut self, table: &StageTable) -> Result<(), Error> {
-        let epoch = self.options.args.get("SOURCE_DATE_EPOCH").map(|epoch| &**epoch);
-        self.epoch = match epoch.or(table.args.get("SOURCE_DATE_EPOCH")) {
-            None | Some("") => None,
-            Some(seconds) => match seconds.parse::<i64>() {
-                Ok(seconds) => Some(Timestamp::from_unix(seconds, 0).to_string()),
-                Err(_) => return Err(Error::new(format!("invalid SOURCE_DATE_EPOCH: {seconds}"))),
-            },
-        };
-        self.graph.outline = Outline::default();
-        let mut states: Vec<Option<State>> = vec![None; table.stages.len()];
+        let epoch = self.options.args.get(epoch::ARG).map(|epoch| &**epoch);
+        let seconds = epoch
+            .or(table.args.get(epoch::ARG))
+            .and_then(|text| text.parse().ok());
+        self.epoch = seconds.map(|seconds| Timestamp::from_unix(seconds, 0).to_string());
+        self.graph.outline = Outline::new(&self.dockerfile.args, &table.args);
+        let mut inheritance = Inheritance::new(table);
         let mut tops = vec![None; table.stages.len()];
         for (number, stage) in table.stages.iter().enumerate().filter(|(_, stage)| stage.needed) {
-            let below = self
-                .inherit(table, number, &mut states)
-                .map_err(|e| e.at(stage.from.lines))?;
+            let below = inheritance.inherit(number);
+            if inheritance.has_heirs(number) && inheritance.has_copied_base(number) {
+                let size = below.as_ref().map_or(0, |state| 2 * state.scope.size());
+                self.spend(size).map_err(|e| e.at(stage.from.lines))?;
+            }
             let state = self.stage(table, number, below, &tops)?;
             tops[number] = state.top;
-            states[number] = Some(state);
+            inheritance.keep(number, state);
         }
-        if let Some(state) = states[table.target].take() {
+        if let Some(state) = inheritance.into_target() {
             let result = self.result(table, state);
             self.graph.results.push(result);
         }
         Ok(())
     }
 
-    /// The state of the stage that stage `number` starts from, if it starts from one. The last stage that needs it takes it
-    /// without a copy, so the cost of a chain of stages is linear.
-    fn inherit(
-        &mut self,
-        table: &StageTable,
-        number: usize,
-        states: &mut [Option<State>],
-    ) -> Result<Option<State>, Error> {
-        let Base::Stage(below) = table.stages[number].base else {
-            return Ok(None);
-        };
-        let mut later = table.stages[number + 1..].iter();
-        let state =
-            if below == table.target || later.any(|stage| stage.needed && stage.base == Base::Stage(below)) {
-                self.spend(states[below].as_ref().map_or(0, State::size))?;
-                states[below].clone()
-            } else {
-                states[below].take()
-            };
-        let mut state = state.ok_or_else(|| Error::new("a stage has no base"))?;
-        state.file.config.on_build = Default::default();
-        Ok(Some(state))
-    }
-
-    fn result(&mut self, table: &StageTable, state: State) -> ResultImage {
+    fn result(&mut self, table: &StageTable, mut state: State) -> ResultImage {
+        if self.options.classic {
+            self.add_classic_labels(&mut state);
+        }
         let mut file = state.file;
+        file.config.env = state.env.list().into();
         if !self.options.platforms.is_empty() || file.os.is_empty() {
             file.os.clone_from(&table.platform.os);
             file.architecture.clone_from(&table.platform.architecture);
             file.variant.clone_from(&table.platform.variant);
         }
-        if !self.options.labels.is_empty() {
-            let mut text = "LABEL".to_owned();
-            for (key, value) in &self.options.labels {
-                file.config.labels.insert(key.clone(), value.clone());
-                text = text + " " + key + "=" + value;
-            }
-            self.classic(text, None, table.target);
+        for (key, value) in &self.options.labels {
+            file.config.labels.insert(key.clone(), value.clone());
         }
         ResultImage {
             platform: file.platform().normalized(),
@@ -191,6 +172,7 @@ impl<'a> Builder<'a> {
             table,
             tops,
             done: 0,
+            in_trigger: false,
             total: stage.instructions.iter().filter(layer).count() + usize::from(own),
             no_cache: match &self.options.no_cache {
                 NoCache::Cache => false,
@@ -206,8 +188,13 @@ impl<'a> Builder<'a> {
             state.env.set("PATH", PATH);
             state.scope.set("PATH", PATH);
         }
-        self.outline_of(table, stage);
-        self.classic(stage.from.text.clone(), state.top.filter(|_| own), number);
+        stage
+            .args
+            .iter()
+            .for_each(|name| self.graph.outline.global_arg(name));
+        if self.options.classic {
+            self.begin_classic_stage(&mut state, stage, number);
+        }
 
         let mut own_command = false;
         let mut seen: BTreeMap<&str, &Instruction> = BTreeMap::new();
@@ -232,13 +219,15 @@ impl<'a> Builder<'a> {
                 );
             }
             let top = state.top;
+            cursor.in_trigger = resolved.trigger;
             self.instruction(&mut state, resolved, &mut cursor, &mut own_command)
                 .map_err(|error| error.at(instruction.lines))?;
-            let trigger = if resolved.trigger { "ONBUILD " } else { "" };
-            let step = state.top.filter(|_| state.top != top);
-            self.classic(format!("{trigger}{}", instruction.text), step, number);
+            if self.options.classic {
+                let step = state.top.filter(|_| state.top != top);
+                self.finish_classic_instruction(&mut state, resolved, step)
+                    .map_err(|error| error.at(instruction.lines))?;
+            }
         }
-        state.file.config.env = state.env.list().into();
         Ok(state)
     }
 
@@ -254,18 +243,15 @@ impl<'a> Builder<'a> {
         match &instruction.kind {
             Kind::Run { .. } => return run::run(self, state, resolved, cursor),
             Kind::Copy(files) => return super::copy::copy(self, state, resolved, files, cursor),
+            Kind::Arg(args) if self.options.classic => {
+                return self.classic_args(state, args, &cursor.table.args);
+            }
             Kind::Arg(args) => return self.args(state, args, instruction, cursor),
             Kind::Maintainer(author) => {
                 state.file.author.clone_from(author);
                 return self.remember(state, format!("MAINTAINER {author}"), true);
             }
-            Kind::Workdir(path) => {
-                if !state.rooted && !path.starts_with(['/', '$']) {
-                    let message = format!("{path} is below a directory that the base image names");
-                    unwise = Some(("WorkdirRelativePath", message));
-                }
-                state.rooted = true;
-            }
+            Kind::Workdir(path) => return self.workdir(state, path, instruction, cursor),
             Kind::Cmd(command) | Kind::Entrypoint(command) => {
                 if command.shell && state.file.config.shell.is_empty() {
                     let name = instruction.name.to_ascii_uppercase();
@@ -280,16 +266,22 @@ impl<'a> Builder<'a> {
             self.lint
                 .warn(rule, message, instruction.lines, &instruction.comments);
         }
-        let escape = self.dockerfile.directives.escape;
-        let (lint, scope) = (&mut self.lint, &state.scope);
-        let mut word = |text: &str| match expand(text, scope, escape, Style::Word) {
-            Ok(word) => {
-                lint.undefined("UndefinedVar", &word.unknown, scope, instruction);
-                Ok(word.text)
+        let mut words = Words::new(self, &state.scope, instruction);
+        let config = &mut state.file.config;
+        let change = match &instruction.kind {
+            Kind::Expose(_) => {
+                let mut ports = Vec::new();
+                let mut word = |text: &str| {
+                    let text = words.expand_quietly(text, Style::Word)?.text;
+                    ports.push(text.clone());
+                    Ok(text)
+                };
+                let change = config::apply(&instruction.kind, config, own_command, &mut word)?;
+                self.lint.ports(&ports, instruction);
+                change
             }
-            Err(why) => Err(Error::new(why)),
+            kind => config::apply(kind, config, own_command, &mut |text| words.expand(text))?,
         };
-        let change = config::apply(&instruction.kind, &mut state.file.config, own_command, &mut word)?;
         for (name, value) in change.env {
             state.env.set(&name, &value);
             state.scope.set(&name, &value);
@@ -298,7 +290,6 @@ impl<'a> Builder<'a> {
         bounded(&state.scope)?;
         match instruction.kind {
             Kind::Onbuild(_) => Ok(()),
-            Kind::Workdir(_) => self.workdir(state, instruction, change.history, cursor),
             _ => self.remember(state, change.history, true),
         }
     }
@@ -306,11 +297,30 @@ impl<'a> Builder<'a> {
     fn workdir(
         &mut self,
         state: &mut State,
+        written: &str,
         instruction: &Instruction,
-        history: String,
         cursor: &mut StageCursor,
     ) -> Result<(), Error> {
-        let path = state.file.config.working_dir.clone();
+        let written = Words::new(self, &state.scope, instruction).expand(written)?;
+        let is_absolute = written.starts_with('/');
+        if !std::mem::replace(&mut state.rooted, true) && !is_absolute {
+            let message = format!("{written} is below a directory that the base image names");
+            self.lint.warn(
+                "WorkdirRelativePath",
+                message,
+                instruction.lines,
+                &instruction.comments,
+            );
+        }
+        let path = config::below(&state.file.config.working_dir, &written);
+        // BuildKit stores an absolute path as written, with a trailing slash too.
+        let stored = if is_absolute && !self.options.classic {
+            written
+        } else {
+            path.clone()
+        };
+        let history = format!("WORKDIR {stored}");
+        state.file.config.working_dir = stored;
         let name = self.expanded_name(state, cursor, &instruction.text);
         if path == "/" {
             return self.remember(state, history, true);
@@ -324,14 +334,6 @@ impl<'a> Builder<'a> {
             ..self.step(state, cursor, instruction.lines)
         };
         self.add(state, step, history)
-    }
-}
-
-impl State {
-    /// Roughly what a copy costs.
-    fn size(&self) -> usize {
-        let history = self.file.history.iter().map(|entry| entry.created_by.len() + 100);
-        2 * self.scope.size() + history.sum::<usize>()
     }
 }
 

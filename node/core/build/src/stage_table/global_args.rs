@@ -8,30 +8,39 @@ use crate::options::Options;
 use shoal_node_core_image::Platform;
 
 /// `given`: `--build-arg` counts, and not only the defaults.
-pub(super) fn global_args(
+pub(crate) fn global_args(
     dockerfile: &Dockerfile,
     options: &Options,
     platform: &Platform,
     given: bool,
 ) -> Result<Environment, Error> {
     let mut args = Environment::default();
+    let mut predefine =
+        |name: &str, value: &str| args.set(name, options.args.get(name).map_or(value, |given| given));
     for (prefix, platform) in [("BUILD", &options.build_platform), ("TARGET", platform)] {
-        args.set(&format!("{prefix}PLATFORM"), &platform.to_string());
-        args.set(&format!("{prefix}OS"), &platform.os);
-        args.set(&format!("{prefix}ARCH"), &platform.architecture);
-        args.set(&format!("{prefix}VARIANT"), &platform.variant);
+        predefine(&format!("{prefix}PLATFORM"), &platform.to_string());
+        predefine(&format!("{prefix}OS"), &platform.os);
+        // Only Windows has one.
+        predefine(&format!("{prefix}OSVERSION"), "");
+        predefine(&format!("{prefix}ARCH"), &platform.architecture);
+        predefine(&format!("{prefix}VARIANT"), &platform.variant);
     }
+    let last = match dockerfile.stages.last().map(|stage| &stage.from.kind) {
+        Some(Kind::From { name, .. }) if !name.is_empty() => name.as_str(),
+        _ => "default",
+    };
     let target = if options.target.is_empty() {
-        "default"
+        last
     } else {
         &options.target
     };
-    args.set("TARGETSTAGE", target);
+    predefine("TARGETSTAGE", target);
     for instruction in &dockerfile.args {
         let Kind::Arg(list) = &instruction.kind else {
             continue;
         };
         for (name, default) in list {
+            args.declare(name);
             let own = options.args.get(name).filter(|_| given);
             let value = match (own, default) {
                 (Some(value), _) => value.clone(),

@@ -51,4 +51,6 @@ pub(super) fn is_image_name(name: &str) -> bool {
         && repository.chars().all(valid)
         && !repository.ends_with([':', '/', '-', '.'])
         && !repository.contains("//")
+        // `name:$TAG-slim` and `$REGISTRY/name` without their values.
+        && ![":-", ":.", "-:", "/:", "/-"].iter().any(|pair| repository.contains(pair))
 }

@@ -1,11 +1,10 @@
 //! ARG: values of the build, of the Dockerfile and of the stage.
 
 use super::{Builder, StageCursor, State, bounded};
-use crate::dockerfile::{Instruction, Kind};
+use crate::dockerfile::Instruction;
 use crate::error::Error;
-use crate::expand::{Style, expand};
+use crate::graph::words::Words;
 use crate::outline::Arg;
-use crate::stage_table::{Stage, StageTable};
 
 impl Builder<'_> {
     pub(super) fn args(
@@ -20,49 +19,24 @@ impl Builder<'_> {
             let global = cursor.table.args.get(name);
             let value = match (self.options.args.get(name), default) {
                 (Some(value), _) => Some(value.clone()),
-                (None, Some(default)) => {
-                    let word = expand(
-                        default,
-                        &state.scope,
-                        self.dockerfile.directives.escape,
-                        Style::Word,
-                    );
-                    let word = word.map_err(Error::new)?;
-                    self.lint
-                        .undefined("UndefinedVar", &word.unknown, &state.scope, instruction);
-                    Some(word.text)
-                }
+                (None, Some(default)) => Some(Words::new(self, &state.scope, instruction).expand(default)?),
                 (None, None) => global.map(String::from),
             };
-            let arg = Arg::new(name, value.as_deref(), instruction);
             match default.is_none() && global.is_some() {
-                true => self.graph.outline.inherited_arg(arg, &self.dockerfile.args),
-                false => self.graph.outline.arg(arg),
+                true => self.graph.outline.global_arg(name),
+                false => (self.graph.outline).arg(Arg::new(name, value.as_deref(), instruction)),
             }
             history = history + " " + name;
             if let Some(value) = value {
+                self.spend(value.len())?;
                 history = history + "=" + &value;
                 state.scope.set(name, &value);
-                state.list = None;
+                state.hidden.extend(state.env.get(name).map(|_| name.clone()));
             }
-            if !state.declared.contains(name) {
-                state.declared.push(name.clone());
-            }
+            state.scope.declare(name);
         }
+        state.list = None;
         bounded(&state.scope)?;
         self.remember(state, history, true)
-    }
-
-    /// ARGs before the first FROM are taken where a FROM names them.
-    pub(super) fn outline_of(&mut self, table: &StageTable, stage: &Stage) {
-        for instruction in &self.dockerfile.args {
-            if let Kind::Arg(args) = &instruction.kind {
-                for (name, _) in args.iter().filter(|(name, _)| stage.args.contains(name)) {
-                    self.graph
-                        .outline
-                        .arg(Arg::new(name, table.args.get(name), instruction));
-                }
-            }
-        }
     }
 }

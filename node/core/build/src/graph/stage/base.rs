@@ -31,7 +31,7 @@ impl<'a> Builder<'a> {
             scope: Environment::default(),
             list: None,
             env: Environment::default(),
-            declared: Vec::new(),
+            hidden: Vec::new(),
             rooted: false,
         };
         state.file.config.working_dir = "/".into();
@@ -61,6 +61,7 @@ impl<'a> Builder<'a> {
                 state.inherited = state.file.history.len();
                 state.env = Environment::new(&image.file.config.env);
                 state.scope = state.env.clone();
+                state.file.config.env = Default::default();
                 let shown = self.name(cursor, &format!("FROM {}", image.shown));
                 state.top = self.image_step(name, shown, lines)?;
             }

@@ -3,14 +3,15 @@
 use super::{Builder, StageCursor, State};
 use crate::error::{Error, Lines};
 use crate::expand::{Style, expand};
-use crate::graph::ClassicStep;
 use crate::stage_table::shown;
-use crate::step::{Op, Step, StepId, Workdir};
+use crate::step::{Op, Step, Workdir};
 use shoal_node_core_image::History;
 
 const COMMENT: &str = "buildkit.dockerfile.v0";
 /// Bytes of text in all steps, histories and environments together. Real builds have some hundred KiB.
 const TEXT_MAX: usize = 128 << 20;
+/// The most that overlayfs stacks.
+const LAYERS_MAX: usize = 500;
 
 impl Builder<'_> {
     /// A step on top of what there is, its work still missing.
@@ -39,6 +40,12 @@ impl Builder<'_> {
     /// Adds a step that makes a layer.
     pub fn add(&mut self, state: &mut State, step: Step, history: String) -> Result<(), Error> {
         self.spend(step.name.len() + 500)?;
+        if state.file.rootfs.diff_ids.len() + state.layers.len() >= LAYERS_MAX {
+            let error = Error::new(format!(
+                "max depth exceeded: a stage has more than {LAYERS_MAX} layers"
+            ));
+            return Err(error.hint("those of its base count too"));
+        }
         state.top = Some(step.id);
         state.layers.push(step.id);
         self.graph.steps.push(step);
@@ -104,19 +111,13 @@ impl Builder<'_> {
             _ => shown(&cursor.stage.name, cursor.number) + " ",
         };
         let width = cursor.total.to_string().len();
+        let trigger = if cursor.in_trigger { "ONBUILD " } else { "" };
         format!(
-            "[{platform}{stage}{:>width$}/{}] {} {}",
+            "[{platform}{stage}{:>width$}/{}] {trigger}{} {}",
             cursor.done,
             cursor.total,
             word.to_ascii_uppercase(),
             rest.trim_start()
         )
-    }
-
-    pub(super) fn classic(&mut self, text: String, step: Option<StepId>, stage: usize) {
-        // Clients of the classic builder build for one platform.
-        if self.graph.results.is_empty() {
-            self.graph.classic.push(ClassicStep { text, step, stage });
-        }
     }
 }
