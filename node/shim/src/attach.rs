@@ -2,7 +2,8 @@
 //!
 //! A client that reads slowly holds the output back: once something waits for it, the streams that it wants are not
 //! read until it has caught up. So at most one read's worth waits per client, and nothing is dropped. A client that
-//! closes its socket, or that takes nothing for five minutes, is let go and holds nobody.
+//! closes its socket is dropped, and so is one that stalls the container's main process for five minutes. An exec's client
+//! stalls only its own process, and dropping it would lose output behind exit status 0, so it has no such limit.
 
 use std::os::fd::OwnedFd;
 use std::time::{Duration, Instant};
@@ -11,7 +12,7 @@ use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use shoal_node_drivers_shim::{Attach, frame};
 
-use crate::event_loop::EventLoop;
+use crate::event_loop::{CONTAINER, EventLoop};
 use crate::poll::Token;
 use crate::queue::{Flow, Queue};
 
@@ -35,6 +36,11 @@ pub struct Client {
 }
 
 impl Client {
+    /// Since when it has held back the container's main process.
+    fn stalls_container_since(&self) -> Option<Instant> {
+        self.stalled.filter(|_| self.process == CONTAINER)
+    }
+
     fn wants_stream(&self, stream: u8) -> bool {
         if stream == 0 {
             self.wants.stdout
@@ -134,7 +140,10 @@ impl EventLoop {
         let due: Vec<u32> = self
             .clients
             .iter()
-            .filter(|(_, c)| c.stalled.is_some_and(|since| since.elapsed() >= self.stall_max()))
+            .filter(|(_, c)| {
+                c.stalls_container_since()
+                    .is_some_and(|since| since.elapsed() >= self.stall_max())
+            })
             .map(|(&id, _)| id)
             .collect();
         for id in due {
@@ -143,7 +152,7 @@ impl EventLoop {
         let limit = self.stall_max();
         self.clients
             .values()
-            .filter_map(|c| c.stalled)
+            .filter_map(Client::stalls_container_since)
             .map(|since| limit.saturating_sub(since.elapsed()))
             .min()
     }
