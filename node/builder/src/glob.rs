@@ -3,11 +3,13 @@
 
 /// Whether a name, which has no slash, matches all of a pattern. One that is malformed matches nothing.
 pub(crate) fn matches(pattern: &[u8], name: &[u8]) -> bool {
-    // Where to go on if the rest does not match: behind the last star, one byte further.
+    let chars = |text| String::from_utf8_lossy(text).chars().collect::<Vec<_>>();
+    let (pattern, name) = (chars(pattern), chars(name));
+    // Where to go on if the rest does not match: behind the last star, one character further.
     let (mut p, mut n) = (0, 0);
     let mut again: Option<(usize, usize)> = None;
     while n < name.len() || p < pattern.len() {
-        if pattern.get(p) == Some(&b'*') {
+        if pattern.get(p) == Some(&'*') {
             again = Some((p, n + 1));
             p += 1;
             continue;
@@ -23,7 +25,7 @@ pub(crate) fn matches(pattern: &[u8], name: &[u8]) -> bool {
             Some((star, next)) if next <= name.len() => {
                 p = star;
                 n = next;
-                // The star is met again, and takes one byte more.
+                // The star is met again, and takes one character more.
             }
             _ => return false,
         }
@@ -31,45 +33,45 @@ pub(crate) fn matches(pattern: &[u8], name: &[u8]) -> bool {
     true
 }
 
-/// How many bytes of the pattern stand for this one.
-fn one(pattern: &[u8], byte: u8) -> Option<usize> {
+/// How many characters of the pattern stand for this one.
+fn one(pattern: &[char], c: char) -> Option<usize> {
     match pattern.first()? {
-        b'?' => Some(1),
-        b'\\' => (pattern.get(1)? == &byte).then_some(2),
-        b'[' => class(pattern, byte),
-        own => (*own == byte).then_some(1),
+        '?' => Some(1),
+        '\\' => (pattern.get(1)? == &c).then_some(2),
+        '[' => class(pattern, c),
+        own => (*own == c).then_some(1),
     }
 }
 
-fn class(pattern: &[u8], byte: u8) -> Option<usize> {
+fn class(pattern: &[char], c: char) -> Option<usize> {
     let mut at = 1;
-    let negated = pattern.get(at) == Some(&b'^');
+    let negated = pattern.get(at) == Some(&'^');
     at += usize::from(negated);
     let (mut found, first) = (false, at);
     loop {
-        if pattern.get(at) == Some(&b']') && at > first {
+        if pattern.get(at) == Some(&']') && at > first {
             return (found != negated).then_some(at + 1);
         }
         let low = literal(pattern, &mut at)?;
         let mut high = low;
-        if pattern.get(at) == Some(&b'-') {
+        if pattern.get(at) == Some(&'-') {
             at += 1;
             high = literal(pattern, &mut at)?;
         }
-        found |= (low..=high).contains(&byte);
+        found |= (low..=high).contains(&c);
     }
 }
 
-fn literal(pattern: &[u8], at: &mut usize) -> Option<u8> {
+fn literal(pattern: &[char], at: &mut usize) -> Option<char> {
     match pattern.get(*at)? {
-        b'\\' => *at += 1,
+        '\\' => *at += 1,
         // As in Go: they have to be escaped here.
-        b'-' | b']' => return None,
+        '-' | ']' => return None,
         _ => {}
     }
-    let byte = *pattern.get(*at)?;
+    let c = *pattern.get(*at)?;
     *at += 1;
-    Some(byte)
+    Some(c)
 }
 
 /// Whether a name of a path is a pattern.
@@ -121,6 +123,7 @@ mod tests {
             ("a*b*c", "aXbYbZ", false),
             ("?", "a", true),
             ("?", "", false),
+            ("?[äö]", "üö", true),
             ("[a-c]x", "bx", true),
             ("[^a-c]x", "bx", false),
             ("[^a-c]x", "dx", true),

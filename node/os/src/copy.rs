@@ -17,7 +17,7 @@ use crate::beneath::DEPTH_MAX;
 use crate::descriptor::{directory, kind, subdirectory};
 use crate::listing::Listing;
 use crate::root::{ResolveFlags, open_with};
-use crate::{overlay, userns, xattrs};
+use crate::{overlay, tree, userns, xattrs};
 
 /// Bytes of names remembered to find files that have several; beyond, such a file is copied once per name.
 const NAMES_MAX: usize = 32 << 20;
@@ -34,11 +34,28 @@ pub struct Options<'a> {
     pub change_mode: Option<&'a dyn Fn(u32, bool) -> u32>,
     /// Times and extended attributes go along.
     pub attributes: bool,
+    /// With `attributes`: selects extended attributes by name. The default is all of them.
+    pub wanted_xattr: Option<&'a dyn Fn(&[u8]) -> bool>,
     /// Something may be there: a directory stays as it is and is filled, everything else is replaced. Nothing but a directory
     /// takes the place of a directory, and a directory only that of one.
     pub merge: bool,
-    /// Says of each path below the source whether it is copied; a directory that is not is left out with all in it.
-    pub wanted: Option<&'a dyn Fn(&[u8], FileType) -> bool>,
+    /// With `merge`: an existing directory gets the owner, mode and attributes that a new one would get.
+    pub update_directories: bool,
+    /// With `merge`: a directory replaces a file, and a file replaces a directory with its contents.
+    pub replace_types: bool,
+    /// Selects paths below the source. The default is all of them.
+    pub wanted: Option<&'a dyn Fn(&[u8]) -> Wanted>,
+}
+
+/// Whether a path is copied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Wanted {
+    Yes,
+    /// A directory is skipped with its contents.
+    No,
+    /// A directory that is needed only for paths below it. An existing one is never updated, and `change_mode` never makes a
+    /// new one impossible to enter.
+    AsParent,
 }
 
 /// What could not be copied, and why.
@@ -125,6 +142,7 @@ struct Level {
     target: OwnedFd,
     /// What it is to be like once it is filled, which changes its times.
     stat: Option<Stat>,
+    as_parent: bool,
     /// Of its path.
     length: usize,
 }
@@ -135,6 +153,7 @@ impl Level {
             source: Listing::open(source)?,
             target,
             stat,
+            as_parent: false,
             length,
         })
     }
@@ -166,7 +185,11 @@ impl<'a> Copier<'a> {
             self.path.truncate(level.length);
             let Some(name) = level.source.next()? else {
                 if let Some(stat) = &level.stat {
-                    self.dress(&level.source.fd, &level.target, stat)?;
+                    let mode = match self.mode(stat) {
+                        mode if level.as_parent && !mode.contains(Mode::XUSR) => Mode::from_raw_mode(0o755),
+                        mode => mode,
+                    };
+                    self.dress(&level.source.fd, &level.target, stat, mode)?;
                 }
                 levels.pop();
                 continue;
@@ -197,18 +220,19 @@ impl<'a> Copier<'a> {
         let stat = statat(source, name, AtFlags::SYMLINK_NOFOLLOW)?;
         let kind = kind(&stat);
         let below = self.path.get(self.above..).unwrap_or_default();
-        let unwanted = self.options.wanted.is_some_and(|wanted| !wanted(below, kind));
+        let wanted = self.options.wanted.map_or(Wanted::Yes, |wanted| wanted(below));
+        let unwanted = wanted == Wanted::No;
         // A socket means nothing without who listens on it.
         if unwanted || overlay::is_whiteout(&stat) || matches!(kind, FileType::Socket | FileType::Unknown) {
             return Ok(None);
         }
         if kind == FileType::Directory {
-            let made = match mkdirat(target, new, Mode::from_raw_mode(0o700)) {
-                Err(Errno::EXIST) if self.options.merge => false,
-                made => made.map(|()| true)?,
-            };
-            let (from, to) = (subdirectory(source, name)?, subdirectory(target, new)?);
-            return Level::new(from, to, made.then_some(stat), self.path.len()).map(Some);
+            let (to, made) = self.make_directory(target, new)?;
+            let as_parent = wanted == Wanted::AsParent;
+            let update = made || self.options.update_directories && !as_parent;
+            let from = subdirectory(source, name)?;
+            let level = Level::new(from, to, update.then_some(stat), self.path.len())?;
+            return Ok(Some(Level { as_parent, ..level }));
         }
         let inode = (stat.st_dev, stat.st_ino);
         if stat.st_nlink > 1
@@ -283,7 +307,23 @@ impl<'a> Copier<'a> {
                 Err(error) => return Err(error),
             }
         }
-        self.dress(&from, &to, stat)
+        self.dress(&from, &to, stat, self.mode(stat))
+    }
+
+    /// Opens the directory, and returns whether it had to be created.
+    fn make_directory(&self, target: BorrowedFd<'_>, name: &[u8]) -> Result<(OwnedFd, bool), Errno> {
+        let make = || mkdirat(target, name, Mode::from_raw_mode(0o700));
+        match make() {
+            Err(Errno::EXIST) if self.options.merge => match subdirectory(target, name) {
+                Err(Errno::NOTDIR | Errno::LOOP) if self.options.replace_types => {
+                    unlinkat(target, name, AtFlags::empty())?;
+                    make()?;
+                }
+                existing => return Ok((existing?, false)),
+            },
+            made => made?,
+        }
+        Ok((subdirectory(target, name)?, true))
     }
 
     /// Makes something, in the place of what is there if that may be.
@@ -295,7 +335,10 @@ impl<'a> Copier<'a> {
     ) -> Result<T, Errno> {
         match make() {
             Err(Errno::EXIST) if self.options.merge => {
-                unlinkat(target, name, AtFlags::empty())?;
+                match self.options.replace_types {
+                    true => tree::remove(target, name)?,
+                    false => unlinkat(target, name, AtFlags::empty())?,
+                }
                 make()
             }
             made => made,
@@ -303,12 +346,14 @@ impl<'a> Copier<'a> {
     }
 
     /// Owner, mode, extended attributes and times, in the order in which none clears another.
-    fn dress(&self, source: &OwnedFd, target: &OwnedFd, stat: &Stat) -> Result<(), Errno> {
+    fn dress(&self, source: &OwnedFd, target: &OwnedFd, stat: &Stat, mode: Mode) -> Result<(), Errno> {
         let (uid, gid) = self.owner(stat);
         fchown(target, uid, gid)?;
-        fchmod(target, self.mode(stat))?;
+        fchmod(target, mode)?;
         if self.options.attributes {
-            xattrs::set(target, &xattrs::all(source)?)?;
+            let wanted =
+                |(name, _): &&xattrs::Xattr| self.options.wanted_xattr.is_none_or(|wanted| wanted(name));
+            xattrs::set(target, xattrs::all(source)?.iter().filter(wanted))?;
             futimens(target, &times(stat))?;
         }
         Ok(())
@@ -419,7 +464,7 @@ mod tests {
             owner: Some((5, 6)),
             mode: Some(0o640),
             merge: true,
-            wanted: Some(&|path, _| path != b"e"),
+            wanted: Some(&|path| if path == b"e" { Wanted::No } else { Wanted::Yes }),
             ..Options::default()
         };
         entry(&from, b"d", &to, b"new", &options).unwrap();

@@ -1,5 +1,5 @@
-//! One digest of what an instruction reads. Times do not count, nor do write bits of group and others, in which a checkout
-//! differs with its umask.
+//! One digest of what an instruction reads. Times do not count, nor do a client's extended attributes or its group write
+//! bits, in which checkouts differ with their umask.
 
 use std::collections::HashMap;
 use std::io::Read;
@@ -10,18 +10,19 @@ use parking_lot::Mutex;
 use rustix::fs::{FileType, Stat, fstat};
 use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
-use shoal_node_core_build::{Input, Patterns};
+use shoal_node_core_build::{Input, Patterns, Source};
+use shoal_node_os::copy::Wanted;
 use shoal_node_os::descriptor::{entry, kind, link_target, regular_file};
 use shoal_node_os::xattrs;
 
 use super::select::{Object, resolve, select, split};
-use super::{Files, walk};
+use super::{Files, Filter, walk};
 use crate::error::{Error, Result};
 
 const ENTRIES_MAX: usize = 1 << 18;
 /// A file that was changed so recently may change again without another time.
 const SETTLED: Duration = Duration::from_millis(50);
-const WRITABLE_BY_OTHERS: u32 = 0o022;
+const GROUP_WRITE: u32 = 0o020;
 
 /// Digests of files that were read before, by their inode and everything that changes with the content.
 #[derive(Default)]
@@ -31,19 +32,22 @@ pub(crate) struct Hashes(Mutex<HashMap<(u64, u64), ([i64; 5], [u8; 32])>>);
 pub(crate) fn checksum(files: &Files, input: &Input, exclude: &Patterns, hashes: &Hashes) -> Result<String> {
     let mut sum = Sum {
         hash: Sha256::new(),
-        exclude,
+        source: &input.from,
         hashes,
     };
-    for selected in select(files.root(), input)? {
+    for selected in select(files.root(), input, exclude)? {
         let shown = || String::from_utf8_lossy(&selected.path).into_owned();
         let failed = |errno: Errno| Error::failed(format!("read /{}: {errno}", shown()));
-        let name = selected
-            .kept
-            .as_deref()
-            .unwrap_or_else(|| split(&selected.path).1);
-        sum.text(name);
+        sum.text(split(&selected.path).1);
         match resolve(files.root(), &selected.path) {
-            Ok(Object::Directory(fd)) => sum.tree(&fd).map_err(failed)?,
+            Ok(Object::Directory(fd)) => {
+                let filter = Filter::new(&fd, &selected.include, exclude)?;
+                sum.tree(&fd, &filter).map_err(failed)?;
+                if input.is_pattern() {
+                    // Separates its entries from the next match.
+                    sum.text(b"/");
+                }
+            }
             Ok(Object::Other { directory, name, .. }) => {
                 let fd = entry(&directory, &name).map_err(failed)?;
                 let stat = fstat(&fd).map_err(failed)?;
@@ -58,7 +62,7 @@ pub(crate) fn checksum(files: &Files, input: &Input, exclude: &Patterns, hashes:
 
 struct Sum<'a> {
     hash: Sha256,
-    exclude: &'a Patterns,
+    source: &'a Source,
     hashes: &'a Hashes,
 }
 
@@ -68,11 +72,9 @@ impl Sum<'_> {
         self.hash.update(text);
     }
 
-    fn tree(&mut self, top: &OwnedFd) -> Result<(), Errno> {
+    fn tree(&mut self, top: &OwnedFd, filter: &Filter<'_>) -> Result<(), Errno> {
         walk(top, |path, fd, stat| {
-            let shown = String::from_utf8_lossy(path);
-            let is_directory = kind(stat) == FileType::Directory;
-            if self.exclude.exclude(&shown) && (!is_directory || self.exclude.exclude_all_below(&shown)) {
+            if filter.wanted(path) == Wanted::No {
                 return Ok(false);
             }
             self.text(path);
@@ -83,8 +85,8 @@ impl Sum<'_> {
     fn one(&mut self, fd: &OwnedFd, stat: &Stat) -> Result<(), Errno> {
         let kind = kind(stat);
         let mut mode = stat.st_mode;
-        if kind != FileType::Symlink {
-            mode &= !WRITABLE_BY_OTHERS;
+        if kind != FileType::Symlink && !self.source.is_layers() {
+            mode &= !GROUP_WRITE;
         }
         for number in [mode, stat.st_uid, stat.st_gid] {
             self.hash.update(number.to_le_bytes());
@@ -98,7 +100,7 @@ impl Sum<'_> {
             FileType::Directory => {}
             _ => self.hash.update(stat.st_rdev.to_le_bytes()),
         }
-        if matches!(kind, FileType::RegularFile | FileType::Directory) {
+        if self.source.is_layers() && matches!(kind, FileType::RegularFile | FileType::Directory) {
             for (name, value) in xattrs::archived(fd)? {
                 self.text(&name);
                 self.text(&value);
@@ -158,7 +160,6 @@ impl Hashes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use shoal_node_core_build::Source;
     use std::fs::{self, Permissions};
     use std::os::unix::fs::PermissionsExt;
 
@@ -182,7 +183,14 @@ mod tests {
         fs::File::open(at("d/f")).unwrap().set_modified(old).unwrap();
         fs::set_permissions(at("d/f"), Permissions::from_mode(0o664)).unwrap();
         fs::write(at("beside"), "").unwrap();
+        xattrs::set(
+            fs::File::open(at("d/f")).unwrap(),
+            &[(b"user.origin".into(), b"x".into())],
+        )
+        .unwrap();
         assert_eq!(sum(), first);
+        fs::set_permissions(at("d/f"), Permissions::from_mode(0o666)).unwrap();
+        assert_ne!(sum(), first);
         fs::set_permissions(at("d/f"), Permissions::from_mode(0o755)).unwrap();
         let executable = sum();
         assert_ne!(executable, first);

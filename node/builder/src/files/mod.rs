@@ -1,10 +1,9 @@
 //! Files that steps read: the context, layers of other steps, what was fetched.
 
 mod checksum;
-mod credentials;
+mod filter;
 mod free_space;
 mod receive;
-mod remote;
 mod select;
 mod walk;
 
@@ -19,10 +18,10 @@ use crate::error::{Error, Result};
 use crate::snapshot::Snapshot;
 
 pub(crate) use checksum::{Hashes, checksum};
+pub(crate) use filter::Filter;
 pub use free_space::FreeSpace;
 pub(crate) use receive::{Folder, Folders, receive, receive_with, unpacked};
-pub(crate) use remote::{Fetched, checkout, clone, download, fetch, is_archive};
-pub(crate) use select::{Object, join, names, resolve, select, split};
+pub(crate) use select::{Object, Selected, follow, join, names, resolve, select, split};
 pub(crate) use walk::walk;
 
 /// One directory to read from. It stays as it is for as long as this lives.

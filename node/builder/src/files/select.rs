@@ -6,10 +6,10 @@ use std::os::unix::ffi::OsStrExt;
 
 use rustix::fs::{FileType, OFlags, Stat, fstat};
 use rustix::io::Errno;
-use shoal_node_core_build::Input;
+use shoal_node_core_build::{Input, Patterns};
 use shoal_node_os::descriptor::{kind, link_target};
 use shoal_node_os::listing::Listing;
-use shoal_node_os::root;
+use shoal_node_os::root::{self, ResolveFlags};
 
 use crate::error::{Error, Result};
 use crate::glob;
@@ -18,12 +18,14 @@ use crate::glob;
 const LINKS_MAX: u32 = 40;
 
 /// One file or directory that was named, perhaps by a pattern.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Selected {
     /// In the source's root.
     pub path: Vec<u8>,
-    /// `--parents`: its path below the destination.
-    pub kept: Option<Vec<u8>>,
+    /// `--parents`: the pattern for the entries of this directory; empty for all.
+    pub include: String,
+    /// `--parents`: where the entries go below the destination. Not empty only for a path through a link.
+    pub below: Vec<u8>,
 }
 
 /// What a path leads to in the end.
@@ -36,25 +38,29 @@ pub(crate) enum Object {
     },
 }
 
-/// Sorted. A pattern may select nothing, a plain path may not.
-pub(crate) fn select(root: BorrowedFd<'_>, input: &Input) -> Result<Vec<Selected>> {
+/// Sorted. A pattern may select nothing, a plain path may not. `exclude` drops files that a pattern matches, by their name.
+pub(crate) fn select(top: BorrowedFd<'_>, input: &Input, exclude: &Patterns) -> Result<Vec<Selected>> {
+    let is_pattern = input.is_pattern();
+    let is_excluded = |path: &[u8]| {
+        is_pattern
+            && exclude.exclude(&String::from_utf8_lossy(split(path).1))
+            && root::open(top, path, OFlags::PATH | OFlags::DIRECTORY).is_err()
+    };
     let mut found = Vec::new();
-    for path in expand(root, Vec::new(), input.path.as_bytes())? {
-        let Some(kept) = &input.kept else {
-            found.push(Selected { path, kept: None });
-            continue;
-        };
-        let above = path.len();
-        for path in expand(root, path, kept.as_bytes())? {
-            let below = &path[above..];
-            let below = below.strip_prefix(b"/").unwrap_or(below).to_vec();
-            found.push(Selected {
+    for path in expand(top, input.path.as_bytes())? {
+        match input.kept.as_deref() {
+            None | Some("") if is_excluded(&path) => {}
+            None | Some("") => found.push(Selected {
                 path,
-                kept: Some(below),
-            });
+                ..Selected::default()
+            }),
+            Some(kept) if is_pattern || exists(top, &literal(top, &path, kept.as_bytes()))? => {
+                found.extend(with_parents(top, path, kept));
+            }
+            Some(_) => {}
         }
     }
-    if found.is_empty() && !input.is_pattern() {
+    if found.is_empty() && !is_pattern {
         let kept = input.kept.as_deref().unwrap_or_default();
         let path = format!("{}/{kept}", input.path.trim_end_matches('/'));
         return Err(Error::missing(path.trim_end_matches('/')));
@@ -62,75 +68,135 @@ pub(crate) fn select(root: BorrowedFd<'_>, input: &Input) -> Result<Vec<Selected
     Ok(found)
 }
 
-/// The paths below `start` that there are.
-fn expand(top: BorrowedFd<'_>, start: Vec<u8>, pattern: &[u8]) -> Result<Vec<Vec<u8>>> {
-    let mut found = vec![start];
+/// The walk for `--parents` follows no link, so it starts behind those that the fixed start of the pattern leads through.
+fn with_parents(top: BorrowedFd<'_>, path: Vec<u8>, pattern: &str) -> Option<Selected> {
+    let flags = OFlags::PATH | OFlags::DIRECTORY;
+    let directory = root::open(top, &path[..], flags).ok()?;
+    let wildcard = pattern.find(['*', '?', '[', '\\']).unwrap_or(pattern.len());
+    if let Some(slash) = pattern[..wildcard].rfind('/') {
+        let (fixed, rest) = (&pattern.as_bytes()[..slash], &pattern[slash + 1..]);
+        let behind = join(&path, fixed);
+        if root::open_with(&directory, fixed, flags, ResolveFlags::NO_SYMLINKS).is_err()
+            && root::open(top, &behind[..], flags).is_ok()
+        {
+            return Some(Selected {
+                path: behind,
+                include: rest.to_owned(),
+                below: fixed.to_vec(),
+            });
+        }
+    }
+    Some(Selected {
+        path,
+        include: pattern.to_owned(),
+        below: Vec::new(),
+    })
+}
+
+/// The existing paths that match. After the first wildcard no link to a directory is followed, as in Docker.
+fn expand(top: BorrowedFd<'_>, pattern: &[u8]) -> Result<Vec<Vec<u8>>> {
+    let mut found = vec![Vec::new()];
+    let mut flags = OFlags::RDONLY | OFlags::DIRECTORY;
     for name in names(pattern) {
         let mut next = Vec::new();
         for above in &found {
+            let failed = |errno| Error::failed(format!("list /{}: {errno}", String::from_utf8_lossy(above)));
+            let directory = match root::open(top, OsStr::from_bytes(above), flags) {
+                Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => continue,
+                directory => directory.map_err(failed)?,
+            };
             if !glob::is_pattern(name) {
-                next.push(join(above, &glob::plain(name)));
+                next.push(literal(top, above, name));
                 continue;
             }
-            let failed = |errno| Error::failed(format!("list /{}: {errno}", String::from_utf8_lossy(above)));
-            let directory = root::open(top, OsStr::from_bytes(above), OFlags::RDONLY | OFlags::DIRECTORY);
-            let mut entries = match directory {
-                Err(Errno::NOENT | Errno::NOTDIR) => continue,
-                directory => directory.and_then(Listing::open).map_err(failed)?,
-            };
+            let mut entries = Listing::open(directory).map_err(failed)?;
             while let Some(entry) = entries.next().map_err(failed)? {
                 if glob::matches(name, entry.to_bytes()) {
                     next.push(join(above, entry.to_bytes()));
                 }
             }
         }
+        if glob::is_pattern(name) {
+            flags |= OFlags::NOFOLLOW;
+        }
         found = next;
     }
     let mut there = Vec::with_capacity(found.len());
     for path in found {
-        match root::open_itself(top, OsStr::from_bytes(&path)) {
-            Ok(_) => there.push(path),
-            Err(Errno::NOENT | Errno::NOTDIR) => {}
-            Err(errno) => {
-                let path = String::from_utf8_lossy(&path);
-                return Err(Error::failed(format!("open /{path}: {errno}")));
-            }
+        if exists(top, &path)? {
+            there.push(path);
         }
     }
     Ok(there)
 }
 
-/// Follows links, inside the root.
-pub(crate) fn resolve(top: BorrowedFd<'_>, path: &[u8]) -> Result<Object, Errno> {
-    let mut path = path.to_vec();
-    for _ in 0..LINKS_MAX {
-        let fd = root::open_itself(top, OsStr::from_bytes(&path))?;
-        let stat = fstat(&fd)?;
-        match kind(&stat) {
-            FileType::Directory => return Ok(Object::Directory(fd)),
-            FileType::Symlink => {
-                let target = link_target(&fd)?;
-                path = match target.starts_with(b"/") {
-                    true => target,
-                    false => join(split(&path).0, &target),
-                };
-            }
-            _ => {
-                let (above, name) = split(&path);
-                let directory = OFlags::PATH | OFlags::DIRECTORY;
-                return Ok(Object::Other {
-                    directory: root::open(top, OsStr::from_bytes(above), directory)?,
-                    name: name.to_vec(),
-                    stat,
-                });
-            }
+/// The path for a name without wildcards. A backslash is an escape unless a file has exactly this name.
+fn literal(top: BorrowedFd<'_>, above: &[u8], name: &[u8]) -> Vec<u8> {
+    let path = join(above, name);
+    match name.contains(&b'\\') && root::open_itself(top, &path[..]).is_err() {
+        true => join(above, &glob::plain(name)),
+        false => path,
+    }
+}
+
+fn exists(top: BorrowedFd<'_>, path: &[u8]) -> Result<bool> {
+    match root::open_itself(top, path) {
+        Ok(_) => Ok(true),
+        Err(Errno::NOENT | Errno::NOTDIR) => Ok(false),
+        Err(errno) => {
+            let path = String::from_utf8_lossy(path);
+            Err(Error::failed(format!("open /{path}: {errno}")))
         }
     }
-    Err(Errno::LOOP)
+}
+
+/// The path without links, `.` or `..`, relative to the root. Its end need not exist.
+pub(crate) fn follow(top: BorrowedFd<'_>, path: &[u8]) -> Result<Vec<u8>, Errno> {
+    let reversed = |path: &[u8]| names(path).rev().map(<[u8]>::to_vec).collect::<Vec<_>>();
+    let (mut done, mut todo, mut links) = (Vec::new(), reversed(path), 0);
+    while let Some(name) = todo.pop() {
+        if name == b".." {
+            done.truncate(split(&done).0.len());
+            continue;
+        }
+        let next = join(&done, &name);
+        match root::open_itself(top, &next[..]) {
+            Ok(fd) if kind(&fstat(&fd)?) == FileType::Symlink => {
+                links += 1;
+                if links > LINKS_MAX {
+                    return Err(Errno::LOOP);
+                }
+                let target = link_target(&fd)?;
+                if target.starts_with(b"/") {
+                    done.clear();
+                }
+                todo.extend(reversed(&target));
+            }
+            Ok(_) | Err(Errno::NOENT) => done = next,
+            Err(errno) => return Err(errno),
+        }
+    }
+    Ok(done)
+}
+
+/// Follows links, inside the root.
+pub(crate) fn resolve(top: BorrowedFd<'_>, path: &[u8]) -> Result<Object, Errno> {
+    let path = follow(top, path)?;
+    let fd = root::open_itself(top, &path[..])?;
+    let stat = fstat(&fd)?;
+    if kind(&stat) == FileType::Directory {
+        return Ok(Object::Directory(fd));
+    }
+    let (above, name) = split(&path);
+    Ok(Object::Other {
+        directory: root::open(top, above, OFlags::PATH | OFlags::DIRECTORY)?,
+        name: name.to_vec(),
+        stat,
+    })
 }
 
 /// The names in a path.
-pub(crate) fn names(path: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn names(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     path.split(|&b| b == b'/')
         .filter(|name| !matches!(*name, b"" | b"."))
 }
@@ -176,26 +242,22 @@ mod tests {
             std::fs::create_dir_all(path.parent().unwrap()).unwrap();
             std::fs::write(path, name).unwrap();
         }
+        symlink("e", dir.path().join("d/link")).unwrap();
         let root = std::fs::File::open(dir.path()).unwrap();
-        let found = |path: &str, kept: Option<&str>| -> Vec<String> {
-            let found = select(root.as_fd(), &input(path, kept)).unwrap();
-            let shown = found.into_iter().map(|one| {
-                let kept = one
-                    .kept
-                    .map(|kept| format!(" as {}", String::from_utf8(kept).unwrap()));
-                String::from_utf8(one.path).unwrap() + &kept.unwrap_or_default()
-            });
-            shown.collect()
+        let selected = |path: &str, kept| select(root.as_fd(), &input(path, kept), &Patterns::default());
+        let found = |path: &str, kept| -> Vec<String> {
+            let found = selected(path, kept).unwrap().into_iter();
+            found.map(|one| String::from_utf8(one.path).unwrap()).collect()
         };
         assert_eq!(found("/*.txt", None), ["a.txt", "b.txt"]);
         assert_eq!(found("/d/*/f.txt", None), ["d/e/f.txt", "d/g/f.txt"]);
         assert_eq!(found("/", None), [""]);
-        assert_eq!(
-            found("/d", Some("*/f.txt")),
-            ["d/e/f.txt as e/f.txt", "d/g/f.txt as g/f.txt"]
-        );
+        assert_eq!(found("/d/link/*", None), ["d/link/f.txt"]);
+        assert_eq!(found("/d", Some("*/f.txt")), ["d"]);
+        assert_eq!(found("/d", Some("link/f.txt")), ["d/link"]);
+        assert!(selected("/d", Some("e/nofile")).is_err());
         assert!(found("/nothing*", None).is_empty());
-        let missing = select(root.as_fd(), &input("/nofile", None)).unwrap_err();
+        let missing = selected("/nofile", None).unwrap_err();
         assert!(missing.message.ends_with("\"/nofile\": not found"), "{missing}");
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use rustix::fs::{FileType, Stat, fstat};
 use rustix::io::Errno;
-use shoal_node_core_build::{Key, Op, Step};
+use shoal_node_core_build::{Key, Op, Owner, Step};
 use shoal_node_drivers_images::{Digest, IncomingLayer, chain_id};
 use shoal_node_os::descriptor::kind;
 use shoal_node_os::root;
@@ -31,8 +31,8 @@ impl Solving {
     ) -> Result<Made> {
         if let Some(parent) = parent.as_ref().filter(|_| is_independent(step)) {
             let stacked = match self.made(step, vertex, None, files.clone()).await {
-                // Several files may go to a name that is a directory below.
-                Err(error) if error.kind == Kind::Invalid => None,
+                // Several sources may go to a name that is a directory below.
+                Err(error) if matches!(error.kind, Kind::Invalid | Kind::Failed) => None,
                 alone => self.stacked(step, vertex, alone?, parent).await?,
             };
             if let Some(made) = stacked {
@@ -86,7 +86,7 @@ impl Solving {
 
 /// Names in `--chown` are looked up in the layers below.
 fn is_independent(step: &Step) -> bool {
-    matches!(&step.op, Op::Copy(copy) if copy.link && copy.owner.bytes().all(|b| b.is_ascii_digit() || b == b':'))
+    matches!(&step.op, Op::Copy(copy) if copy.link && !Owner::needs_lookup(&copy.owner))
 }
 
 /// A path at which the upper layer does more than add files or replace them.

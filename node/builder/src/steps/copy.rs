@@ -1,13 +1,11 @@
-//! COPY and ADD.
+//! COPY and ADD. Sources are copied one after another, so each sees what the earlier ones created.
 
-use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::ffi::OsStrExt;
 
 use rustix::fs::{
-    AtFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Uid, fchmod, fchown, openat, statat, unlinkat,
+    AtFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Uid, fchmod, fchown, fstat, openat, unlinkat,
 };
 use rustix::io::Errno;
 use shoal_node_core_build::{Copy, Input, Patterns, Text};
@@ -16,14 +14,15 @@ use shoal_node_os::copy::{self, Options};
 use shoal_node_os::descriptor::{entry, kind, regular_file};
 use shoal_node_os::root;
 
-use super::tree::{Tree, owner};
+use super::tree::{NewDirectory, Target, Tree};
 use crate::error::{Error, Result};
-use crate::files::{Files, Object, is_archive, join, resolve, select, split};
+use crate::files::{Files, Filter, Object, Selected, follow, join, resolve, select, split};
+use crate::sources::is_archive;
 
-/// As the kernel has it for one path.
-const LINKS_MAX: u32 = 40;
-const SEVERAL: &str =
-    "When using COPY with more than one source file, the destination must be a directory and end with a /";
+const ROOT: NewDirectory = NewDirectory {
+    owner: Some((0, 0)),
+    mode: None,
+};
 
 /// Where the files of an input come from.
 pub(crate) struct Origin<'a> {
@@ -31,341 +30,261 @@ pub(crate) struct Origin<'a> {
     pub input: &'a Input,
 }
 
-/// Copies into the root of a step, which is mounted. Blocks.
-pub(crate) fn copy(top: &OwnedFd, step: &Copy, origins: &[Origin<'_>]) -> Result<()> {
+/// Copies into the root of a step, which is mounted. Returns warnings. Blocks.
+pub(super) fn copy(target: &Target, step: &Copy, origins: &[Origin<'_>]) -> Result<Vec<String>> {
     let exclude = Patterns::new(&step.exclude).map_err(|e| Error::invalid(e.to_string()))?;
-    let owner = owner(top.as_fd(), &step.owner)?;
-    let mut copying = Copying {
-        tree: Tree::new(top.as_fd(), owner),
-        step,
-        exclude,
-        newest: None,
-    };
     let mut sources = Vec::new();
     for origin in origins {
-        let selected = select(origin.files.root(), origin.input)?;
+        let selected = select(origin.files.root(), origin.input, &exclude)?;
         sources.extend(selected.into_iter().map(|selected| (origin, selected)));
     }
-    let is_directory = || {
-        let flags = OFlags::PATH | OFlags::DIRECTORY;
-        root::open(top, &step.destination, flags).is_ok()
+    let mut warnings = Vec::new();
+    let mut copying = Copying {
+        tree: Tree::new(target.root.as_fd()),
+        step,
+        destination: step.destination.as_bytes(),
+        owner: target.owner(&step.owner, step.classic, &mut warnings)?,
+        exclude,
+        newest: None,
+        renamed: 0,
     };
-    if !step.into && sources.len() + step.texts.len() > 1 && !is_directory() {
-        return Err(Error::invalid(SEVERAL));
+    if step.classic && !step.into && sources.len() > 1 && !copying.is_directory() {
+        let name = if step.add { "ADD" } else { "COPY" };
+        return Err(Error::invalid(format!(
+            "When using {name} with more than one source file, the destination must be a directory and end with a /"
+        )));
     }
     for (origin, selected) in &sources {
-        copying.one(origin, &selected.path, selected.kept.as_deref())?;
+        copying.source(origin, selected)?;
     }
     for text in &step.texts {
         copying.text(text)?;
     }
-    let newest = copying.newest;
-    copying.tree.finish(newest)
+    if copying.renamed > 1 {
+        warnings.push(format!(
+            "{} files were copied to the file {}, and only the last one remains: end the destination with a / to copy into a directory",
+            copying.renamed, step.destination
+        ));
+    }
+    copying.tree.finish(copying.newest)?;
+    Ok(warnings)
 }
 
 struct Copying<'a> {
     tree: Tree<'a>,
     step: &'a Copy,
+    destination: &'a [u8],
+    owner: Option<(u32, u32)>,
     exclude: Patterns,
-    /// The time of the newest thing that was named.
+    /// The time of the newest source.
     newest: Option<Timespec>,
+    /// The number of files that took the name of the destination.
+    renamed: usize,
 }
 
 impl Copying<'_> {
-    fn one(&mut self, origin: &Origin<'_>, path: &[u8], kept: Option<&[u8]>) -> Result<()> {
-        let shown = String::from_utf8_lossy(path).into_owned();
+    fn source(&mut self, origin: &Origin<'_>, selected: &Selected) -> Result<()> {
+        let shown = String::from_utf8_lossy(&selected.path).into_owned();
         let failed = |errno: Errno| Error::failed(format!("failed to copy /{shown}: {errno}"));
-        let base = split(path).1.to_vec();
-        if !base.is_empty() && self.exclude.exclude(&String::from_utf8_lossy(&base)) {
-            return Ok(());
-        }
-        let destination = self.step.destination.as_bytes().to_vec();
-        match resolve(origin.files.root(), path) {
+        match resolve(origin.files.root(), &selected.path) {
             Ok(Object::Directory(source)) => {
-                let stat = rustix::fs::fstat(&source).map_err(failed)?;
-                self.note(&stat);
-                let target = match kept {
-                    Some(kept) => join(&destination, kept),
-                    None => destination,
+                self.note_time(&fstat(&source).map_err(failed)?);
+                let filter = Filter::new(&source, &selected.include, &self.exclude)?;
+                let path = match &selected.below[..] {
+                    b"" => self.destination.to_vec(),
+                    below => join(
+                        self.destination.strip_suffix(b"/").unwrap_or(self.destination),
+                        below,
+                    ),
                 };
-                let into = self.tree.directory(&target)?;
-                self.copied(&shown, &target, |options| copy::contents(&source, &into, options))
+                let new = self.new_directory(origin.input, selected);
+                let into = make_destination(&mut self.tree, &path, new, self.step.classic)?;
+                self.with_options(origin.input, |options| {
+                    let wanted = |path: &[u8]| filter.wanted(path);
+                    let wanted = Some(&wanted as _);
+                    copy::contents(&source, &into, &Options { wanted, ..options })
+                })
+                .map_err(|error| copy_error(&shown, &path, &error))
             }
             Ok(Object::Other {
                 directory,
                 name,
                 stat,
             }) => {
-                self.note(&stat);
+                self.note_time(&stat);
                 if origin.input.unpack && kind(&stat) == FileType::RegularFile {
                     let fd = entry(&directory, &name).map_err(failed)?;
                     if is_archive(regular_file(&fd).map_err(failed)?) {
-                        return self.unpack(regular_file(&fd).map_err(failed)?, &destination);
+                        return self.unpack(regular_file(&fd).map_err(failed)?);
                     }
                 }
-                let (into, new) = match kept {
-                    Some(kept) => {
-                        let (above, _) = split(kept);
-                        (self.tree.directory(&join(&destination, above))?, base)
-                    }
-                    None => self.target(&destination, &base)?,
-                };
-                self.copied(&shown, &destination, |options| {
-                    copy::entry(&directory, &name, &into, &new, options)
+                let (into, path) = self.file_target(split(&selected.path).1)?;
+                let (above, new) = split(&path);
+                self.with_options(origin.input, |options| {
+                    copy::entry(&directory, &name, &into, new, &options)
                 })
+                .map_err(|error| copy_error(&shown, above, &error))
             }
             Err(Errno::NOENT) => Err(Error::missing(&format!("/{shown}"))),
             Err(errno) => Err(failed(errno)),
         }
     }
 
-    fn note(&mut self, stat: &Stat) {
-        let time = (stat.st_mtime, stat.st_mtime_nsec as i64);
-        if self
-            .newest
-            .is_none_or(|newest| (newest.tv_sec, newest.tv_nsec) < time)
-        {
-            self.newest = Some(Timespec {
-                tv_sec: stat.st_mtime,
-                tv_nsec: stat.st_mtime_nsec as _,
-            });
+    /// A new destination of a directory gets an octal `--chmod` less the umask 022, as in Docker. With `--parents` it is
+    /// above what is copied, and does not.
+    fn new_directory(&self, input: &Input, selected: &Selected) -> NewDirectory {
+        let is_above = input.kept.is_some() && !selected.include.is_empty();
+        let octal = self.step.mode.as_ref().and_then(|mode| mode.octal());
+        NewDirectory {
+            mode: octal.filter(|_| !is_above).map(|mode| mode & 0o755),
+            ..self.parents()
         }
     }
 
-    fn copied(
-        &self,
-        source: &str,
-        target: &[u8],
-        copy: impl FnOnce(&Options<'_>) -> Result<(), copy::Error>,
-    ) -> Result<()> {
-        let wanted = |path: &[u8], kind: FileType| {
-            let path = String::from_utf8_lossy(path);
-            let left_out = self.exclude.exclude(&path);
-            !left_out || kind == FileType::Directory && !self.exclude.exclude_all_below(&path)
+    /// The classic builder always sets an owner, so its directories never inherit the group of a setgid parent.
+    fn parents(&self) -> NewDirectory {
+        NewDirectory {
+            owner: self.owner.or(ROOT.owner.filter(|_| self.step.classic)),
+            mode: None,
+        }
+    }
+
+    fn note_time(&mut self, stat: &Stat) {
+        let time = Timespec {
+            tv_sec: stat.st_mtime,
+            tv_nsec: stat.st_mtime_nsec as _,
         };
-        let change = |mode: u32, directory: bool| match &self.step.mode {
+        let order = |time: Timespec| (time.tv_sec, time.tv_nsec);
+        if self.newest.is_none_or(|newest| order(newest) < order(time)) {
+            self.newest = Some(time);
+        }
+    }
+
+    fn with_options<T>(&self, input: &Input, work: impl FnOnce(Options<'_>) -> T) -> T {
+        // The classic builder sets owners last, which clears setuid, setgid and capabilities.
+        let chowned = self.step.classic && (self.owner.is_some() || !input.from.is_layers());
+        let change_mode = |mode: u32, directory: bool| match &self.step.mode {
             Some(given) => given.apply(mode, directory),
+            None if chowned && !directory => mode & if mode & 0o010 == 0 { !0o4000 } else { !0o6000 },
             None => mode,
         };
-        let options = Options {
-            owner: self.tree.owner,
-            change_mode: Some(&change),
-            attributes: true,
-            merge: true,
-            wanted: Some(&wanted),
-            ..Options::default()
+        let wanted_xattr = |name: &[u8]| {
+            input.from.is_layers() && (!self.step.classic || !chowned && name == b"security.capability")
         };
-        copy(&options).map_err(|error| {
-            let target = join(target, &error.path);
-            let target = String::from_utf8_lossy(&target);
-            Error::failed(match error.errno {
-                Errno::ISDIR => format!("cannot replace to directory {target} with file"),
-                Errno::NOTDIR | Errno::EXIST => format!("cannot copy to non-directory: {target}"),
-                errno => format!("failed to copy /{source} to {target}: {errno}"),
-            })
+        work(Options {
+            owner: self.owner,
+            change_mode: Some(&change_mode),
+            attributes: true,
+            wanted_xattr: Some(&wanted_xattr),
+            merge: true,
+            update_directories: true,
+            replace_types: self.step.classic,
+            ..Options::default()
         })
     }
 
-    /// The directory and the name that a file gets: of a destination that is a directory, or that ends in a slash, its own
-    /// name there. Links are followed.
-    fn target(&mut self, destination: &[u8], own: &[u8]) -> Result<(OwnedFd, Vec<u8>)> {
-        if self.step.into {
-            return Ok((self.tree.directory(destination)?, own.to_vec()));
-        }
-        let mut path = destination.to_vec();
-        for _ in 0..LINKS_MAX {
-            let (above, name) = split(&path);
-            if matches!(name, b"" | b"." | b"..") {
-                return Ok((self.tree.directory(&path)?, own.to_vec()));
-            }
-            let found = root::open_itself(self.tree.root, OsStr::from_bytes(&path));
-            let found = found.and_then(|fd| Ok((rustix::fs::fstat(&fd)?, fd)));
-            match found {
-                Ok((stat, _)) if kind(&stat) == FileType::Directory => {
-                    return Ok((self.tree.directory(&path)?, own.to_vec()));
-                }
-                Ok((stat, fd)) if kind(&stat) == FileType::Symlink => {
-                    let link = shoal_node_os::descriptor::link_target(&fd)
-                        .map_err(|e| Error::failed(format!("read a link: {e}")))?;
-                    path = match link.starts_with(b"/") {
-                        true => link,
-                        false => join(above, &link),
-                    };
-                }
-                _ => return Ok((self.tree.directory(above)?, name.to_vec())),
-            }
-        }
-        let destination = String::from_utf8_lossy(destination);
-        Err(Error::failed(format!("too many links at {destination}")))
+    fn is_directory(&self) -> bool {
+        root::open(self.tree.root, self.destination, OFlags::PATH | OFlags::DIRECTORY).is_ok()
     }
 
-    fn unpack(&mut self, archive: File, destination: &[u8]) -> Result<()> {
-        self.tree.directory(destination)?;
-        let path = String::from_utf8_lossy(destination);
+    /// The directory and the path for a file. It keeps its own name if the destination is a directory or ends in a slash.
+    fn file_target(&mut self, own_name: &[u8]) -> Result<(OwnedFd, Vec<u8>)> {
+        let new = self.parents();
+        let mut path = followed(&self.tree, self.destination)?;
+        match self.step.into || self.is_directory() {
+            true => path = join(&path, own_name),
+            false => self.renamed += 1,
+        }
+        Ok((self.tree.directory(split(&path).0, new)?, path))
+    }
+
+    fn unpack(&mut self, archive: File) -> Result<()> {
+        // The classic builder ignores `--chown` for archives.
+        let (owner, new) = match self.step.classic {
+            true => (None, ROOT),
+            false => (self.owner, self.parents()),
+        };
+        self.tree.directory(self.destination, new)?;
+        let path = &self.step.destination;
         let options = Unpacking {
-            owner: self.tree.owner,
+            owner,
             ..Unpacking::default()
         };
-        unpack(self.tree.root, &ClientPath::new(&path), archive, options)
+        unpack(self.tree.root, &ClientPath::new(path), archive, options)
             .map_err(|e| Error::failed(format!("unpack into {path}: {e}")))
     }
 
     fn text(&mut self, text: &Text) -> Result<()> {
-        let failed = |e: std::io::Error| Error::failed(format!("write {}: {e}", text.name));
-        let destination = self.step.destination.as_bytes().to_vec();
-        let (into, name) = self.target(&destination, text.name.as_bytes())?;
-        let there = statat(&into, &name[..], AtFlags::SYMLINK_NOFOLLOW);
-        if there.is_ok_and(|stat| kind(&stat) != FileType::Directory) {
-            unlinkat(&into, &name[..], AtFlags::empty()).map_err(|e| failed(e.into()))?;
+        let (into, path) = self.file_target(text.name.as_bytes())?;
+        let (above, name) = split(&path);
+        let failed = |errno: Errno| {
+            let path = name.to_vec();
+            copy_error(&text.name, above, &copy::Error { path, errno })
+        };
+        match unlinkat(&into, name, AtFlags::empty()) {
+            Ok(()) | Err(Errno::NOENT) => {}
+            Err(errno) => return Err(failed(errno)),
         }
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let made = openat(&into, &name[..], flags, Mode::from_raw_mode(0o600));
-        let mut file = File::from(made.map_err(|e| failed(e.into()))?);
-        file.write_all(text.content.as_bytes()).map_err(failed)?;
-        let (uid, gid) = self.tree.owner.unwrap_or((0, 0));
-        let owned = fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
-        owned.map_err(|e| failed(e.into()))?;
+        let mut file = File::from(openat(&into, name, flags, Mode::from_raw_mode(0o600)).map_err(failed)?);
+        file.write_all(text.content.as_bytes())
+            .map_err(|e| Error::failed(format!("write {}: {e}", text.name)))?;
+        let (uid, gid) = self.owner.unwrap_or((0, 0));
+        fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid))).map_err(failed)?;
         let mode = self
             .step
             .mode
             .as_ref()
             .map_or(0o644, |mode| mode.apply(0o644, false));
-        fchmod(&file, Mode::from_raw_mode(mode)).map_err(|e| failed(e.into()))
+        fchmod(&file, Mode::from_raw_mode(mode)).map_err(failed)
+    }
+}
+
+/// Opens or creates the directory that takes the contents of a source directory.
+fn make_destination(tree: &mut Tree<'_>, path: &[u8], new: NewDirectory, classic: bool) -> Result<OwnedFd> {
+    let path = followed(tree, path)?;
+    match root::open_itself(tree.root, &path[..]).and_then(fstat) {
+        Ok(stat) if kind(&stat) != FileType::Directory => return Err(non_directory(&path)),
+        // The classic builder gives the owner to the destination only, not to its new parents.
+        Err(Errno::NOENT) if classic => drop(tree.directory(split(&path).0, ROOT)?),
+        _ => {}
+    }
+    tree.directory(&path, new)
+}
+
+fn followed(tree: &Tree<'_>, path: &[u8]) -> Result<Vec<u8>> {
+    follow(tree.root, path).map_err(|errno| {
+        let path = String::from_utf8_lossy(path);
+        Error::failed(match errno {
+            Errno::NOTDIR => format!("lstat {path}: not a directory"),
+            Errno::LOOP => format!("lstat {path}: too many links"),
+            errno => format!("lstat {path}: {errno}"),
+        })
+    })
+}
+
+fn absolute(path: &[u8]) -> String {
+    format!("/{}", String::from_utf8_lossy(path).trim_start_matches('/'))
+}
+
+fn non_directory(path: &[u8]) -> Error {
+    Error::failed(format!("cannot copy to non-directory: {}", absolute(path)))
+}
+
+fn copy_error(source: &str, directory: &[u8], error: &copy::Error) -> Error {
+    let path = join(directory, &error.path);
+    match error.errno {
+        Errno::ISDIR => Error::failed(format!(
+            "cannot replace to directory {} with file",
+            absolute(&path)
+        )),
+        Errno::NOTDIR | Errno::EXIST => non_directory(&path),
+        errno => Error::failed(format!(
+            "failed to copy /{source} to {}: {errno}",
+            absolute(&path)
+        )),
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use shoal_node_core_build::Source;
-    use std::fs::{self, Permissions};
-    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
-    use std::path::Path;
-    use std::time::{Duration, UNIX_EPOCH};
-
-    struct Case {
-        context: tempfile::TempDir,
-        root: tempfile::TempDir,
-    }
-
-    impl Case {
-        fn new() -> Case {
-            let case = Case {
-                context: tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap(),
-                root: tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap(),
-            };
-            for (name, mode) in [
-                ("a.txt", 0o640),
-                ("b.txt", 0o600),
-                ("dir/s.txt", 0o644),
-                ("dir/sub/t", 0o755),
-            ] {
-                let path = case.context.path().join(name);
-                fs::create_dir_all(path.parent().unwrap()).unwrap();
-                fs::write(&path, name).unwrap();
-                fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
-                let file = File::open(&path).unwrap();
-                file.set_modified(UNIX_EPOCH + Duration::from_secs(1_000_000_000))
-                    .unwrap();
-            }
-            fs::set_permissions(case.context.path().join("dir"), Permissions::from_mode(0o700)).unwrap();
-            case
-        }
-
-        fn copy(&self, sources: &[&str], step: Copy) -> Result<()> {
-            let files = Files::directory(self.context.path(), ()).unwrap();
-            let inputs = sources.iter().map(|source| Input {
-                from: Source::Context,
-                path: (*source).to_owned(),
-                kept: None,
-                unpack: false,
-            });
-            let inputs: Vec<Input> = inputs.collect();
-            let origins: Vec<Origin<'_>> = inputs
-                .iter()
-                .map(|input| Origin { files: &files, input })
-                .collect();
-            let top = OwnedFd::from(File::open(self.root.path()).unwrap());
-            copy(&top, &step, &origins)
-        }
-
-        fn at(&self, path: &str) -> fs::Metadata {
-            fs::symlink_metadata(self.root.path().join(path)).unwrap_or_else(|e| panic!("{path}: {e}"))
-        }
-    }
-
-    fn to(destination: &str, into: bool) -> Copy {
-        Copy {
-            destination: destination.into(),
-            into,
-            ..Copy::default()
-        }
-    }
-
-    #[test]
-    fn a_directory_gives_its_contents_and_a_file_its_name() {
-        let case = Case::new();
-        case.copy(&["/dir"], to("/x", false)).unwrap();
-        assert_eq!(case.at("x").mode() & 0o7777, 0o755, "not the source's mode");
-        assert_eq!(case.at("x/sub/t").mode() & 0o7777, 0o755);
-        case.copy(&["/a.txt"], to("/x", false)).unwrap();
-        assert_eq!(case.at("x/a.txt").mtime(), 1_000_000_000);
-        case.copy(&["/a.txt"], to("/new/name", false)).unwrap();
-        assert_eq!(case.at("new/name").mode() & 0o7777, 0o640);
-        assert_eq!(
-            case.at("new").mtime(),
-            1_000_000_000,
-            "the copy leaves no time of its own"
-        );
-        case.copy(&["/*.txt"], to("/all/", true)).unwrap();
-        assert!(case.at("all/a.txt").is_file() && case.at("all/b.txt").is_file());
-        case.copy(&["/nothing*"], to("/none/", true)).unwrap();
-        assert!(!case.root.path().join("none").exists());
-        assert_eq!(
-            case.copy(&["/*.txt"], to("/one", false)).unwrap_err().message,
-            SEVERAL
-        );
-        assert!(case.copy(&["/dir/s.txt"], to("/x/sub/t/y", false)).is_err());
-    }
-
-    #[test]
-    fn links_at_the_destination_stay_inside_the_root() {
-        let case = Case::new();
-        let outside = tempfile::tempdir().unwrap();
-        let at = |name: &str| case.root.path().join(name);
-        fs::create_dir(at("real")).unwrap();
-        symlink("/real", at("link")).unwrap();
-        symlink(outside.path(), at("out")).unwrap();
-        symlink("real/file", at("file")).unwrap();
-        case.copy(&["/a.txt"], to("/link/", true)).unwrap();
-        case.copy(&["/a.txt"], to("/file", false)).unwrap();
-        case.copy(&["/a.txt"], to("/out/", true)).unwrap();
-        assert!(case.at("real/a.txt").is_file() && case.at("real/file").is_file());
-        assert_eq!(fs::read_dir(outside.path()).unwrap().count(), 0);
-        let below = outside.path().strip_prefix(Path::new("/")).unwrap();
-        assert!(at("").join(below).join("a.txt").exists());
-    }
-
-    #[test]
-    fn owners_modes_and_exclusions() {
-        let case = Case::new();
-        fs::create_dir(case.root.path().join("etc")).unwrap();
-        fs::write(case.root.path().join("etc/passwd"), "app:x:7:8::/:/bin/sh\n").unwrap();
-        let step = Copy {
-            owner: "app".into(),
-            mode: Some(shoal_node_core_build::Mode::parse("u=rwX,go=rX").unwrap()),
-            exclude: vec!["sub".into()],
-            ..to("/n/x", false)
-        };
-        case.copy(&["/dir"], step).unwrap();
-        let file = case.at("n/x/s.txt");
-        assert_eq!((file.uid(), file.gid(), file.mode() & 0o7777), (7, 8, 0o644));
-        assert_eq!((case.at("n").uid(), case.at("n").mode() & 0o7777), (7, 0o755));
-        assert!(!case.root.path().join("n/x/sub").exists());
-        let unknown = Copy {
-            owner: "nobody-here".into(),
-            ..to("/y", false)
-        };
-        assert!(case.copy(&["/a.txt"], unknown).is_err());
-    }
-}
+mod tests;

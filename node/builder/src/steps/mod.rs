@@ -5,6 +5,7 @@ mod failed;
 mod mounts;
 mod run;
 mod tree;
+mod volumes;
 
 use std::io::Write;
 use std::os::fd::{AsFd, OwnedFd};
@@ -17,6 +18,7 @@ use shoal_node_drivers_images::{self as images, Digest, Images, Rootfs, Sealed};
 use shoal_node_drivers_runtime as runtime;
 use tokio_util::sync::CancellationToken;
 
+use self::tree::Target;
 use crate::builder::Inner;
 use crate::clock::now;
 use crate::error::{Error, Result, of_images};
@@ -44,7 +46,8 @@ pub(crate) async fn make(
     };
     let _slot = slot.map_err(|_| Error::system("the builder is going down"))?;
     let snapshot = Snapshot::new(&inner.images, parent.as_ref()).await?;
-    let mut mounted = Vec::new();
+    let (mut mounted, mut warnings) = (Vec::new(), Vec::new());
+    let has_layers = parent.is_some();
     match &step.op {
         Op::Run(instruction) => {
             let run = run::run(
@@ -63,20 +66,27 @@ pub(crate) async fn make(
             let (rootfs, instruction, inputs) =
                 (snapshot.rootfs.clone(), instruction.clone(), step.inputs.clone());
             let work = move || {
-                let top = writable(rootfs)?;
+                let root = writable(rootfs)?;
                 let origins = files.iter().zip(&inputs);
                 let origins: Vec<_> = origins
                     .map(|(files, input)| copy::Origin { files, input })
                     .collect();
-                copy::copy(&top, &instruction, &origins)
+                copy::copy(&Target { root, has_layers }, &instruction, &origins)
             };
-            crate::blocking(work).await?;
+            warnings = crate::blocking(work).await?;
         }
         Op::Workdir(workdir) => {
             let (rootfs, workdir) = (snapshot.rootfs.clone(), workdir.clone());
-            crate::blocking(move || tree::workdir(&writable(rootfs)?, &workdir.path, &workdir.user)).await?;
+            let work = move || {
+                let root = writable(rootfs)?;
+                tree::workdir(&Target { root, has_layers }, &workdir)
+            };
+            warnings = crate::blocking(work).await?;
         }
         Op::Image { .. } => return Err(Error::system("a base image is no step to run")),
+    }
+    for warning in warnings {
+        transcript.line(&format!("WARNING: {warning}")).await;
     }
     if cancel.is_cancelled() {
         return Err(Error::canceled());
@@ -88,7 +98,7 @@ pub(crate) async fn make(
 }
 
 /// The root of a step, mounted nowhere that anybody sees, for as long as the descriptor is open.
-fn writable(rootfs: Rootfs) -> Result<OwnedFd> {
+pub(crate) fn writable(rootfs: Rootfs) -> Result<OwnedFd> {
     let overlay = runtime::Rootfs::Overlay {
         lower: rootfs.lower,
         upper: rootfs.upper,
@@ -98,7 +108,7 @@ fn writable(rootfs: Rootfs) -> Result<OwnedFd> {
     overlay.detached().map_err(|e| Error::system(e.to_string()))
 }
 
-async fn seal(store: &Images, snapshot: &Snapshot, mounted: Vec<String>) -> Result<Sealed> {
+pub(crate) async fn seal(store: &Images, snapshot: &Snapshot, mounted: Vec<String>) -> Result<Sealed> {
     let mounted = mounted.into_iter().map(PathBuf::from).collect();
     store
         .seal(snapshot.key(), mounted, difference)

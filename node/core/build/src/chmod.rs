@@ -10,13 +10,14 @@ pub struct Clause {
     operator: char,
     /// Bits of the three classes and the special ones.
     bits: u32,
-    /// `X`: the execute bits, for directories and for files that somebody may execute already.
+    /// `X`: the execute bits, for directories and for files that were executable before the first clause.
     execute_if: bool,
     /// `g=u`: shift of the class whose bits are taken.
     copied: Option<u32>,
 }
 
 const ALL: u32 = 0o7777;
+const STICKY: u32 = 0o1000;
 
 impl Mode {
     pub fn parse(text: &str) -> Result<Mode, String> {
@@ -25,13 +26,7 @@ impl Mode {
         };
         if !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit()) {
             let bits = u32::from_str_radix(text, 8).ok().filter(|bits| *bits <= ALL);
-            return Ok(Mode(vec![Clause {
-                who: ALL,
-                operator: '=',
-                bits: bits.ok_or_else(bad)?,
-                execute_if: false,
-                copied: None,
-            }]));
+            return bits.map(Mode::Octal).ok_or_else(bad);
         }
         let mut clauses = Vec::new();
         for part in text.split(',') {
@@ -39,15 +34,27 @@ impl Mode {
                 format!("invalid chmod parameter: '{text}'. it should be octal or like u=rwX,go=rX")
             })?;
         }
-        Ok(Mode(clauses))
+        Ok(Mode::Symbolic(clauses))
+    }
+
+    pub fn octal(&self) -> Option<u32> {
+        match self {
+            Mode::Octal(bits) => Some(*bits),
+            Mode::Symbolic(_) => None,
+        }
     }
 
     /// The new permission bits of a file or directory that has these.
     pub fn apply(&self, mode: u32, directory: bool) -> u32 {
+        let clauses = match self {
+            Mode::Octal(bits) => return *bits,
+            Mode::Symbolic(clauses) => clauses,
+        };
+        let executable = directory || mode & 0o111 != 0;
         let mut mode = mode & ALL;
-        for clause in &self.0 {
+        for clause in clauses {
             let mut bits = clause.bits;
-            if clause.execute_if && (directory || mode & 0o111 != 0) {
+            if clause.execute_if && executable {
                 bits |= 0o111;
             }
             if let Some(shift) = clause.copied {
@@ -57,7 +64,7 @@ impl Mode {
             mode = match clause.operator {
                 '+' => mode | bits,
                 '-' => mode & !bits,
-                _ => (mode & !clause.who) | bits,
+                _ => (mode & (!clause.who | STICKY)) | bits,
             };
         }
         mode
@@ -69,9 +76,10 @@ fn symbolic(part: &str, clauses: &mut Vec<Clause>) -> Option<()> {
     let start = part.find(['+', '-', '='])?;
     let who = part[..start].chars().try_fold(0, |who, c| {
         Some(match c {
-            'u' => who | 0o4700,
-            'g' => who | 0o2070,
-            'o' => who | 0o1007,
+            // As in BSD's chmod, which BuildKit follows, `o` does not cover the sticky bit.
+            'u' => who | 0o5700,
+            'g' => who | 0o3070,
+            'o' => who | 0o0007,
             'a' => who | ALL,
             _ => return None,
         })
@@ -95,7 +103,7 @@ fn symbolic(part: &str, clauses: &mut Vec<Clause>) -> Option<()> {
             'x' => clause.bits |= 0o111,
             'X' => clause.execute_if = true,
             's' => clause.bits |= 0o6000,
-            't' => clause.bits |= 0o1000,
+            't' => clause.bits |= STICKY,
             'u' => clause.copied = Some(6),
             'g' => clause.copied = Some(3),
             'o' => clause.copied = Some(0),
@@ -121,6 +129,10 @@ mod tests {
             ("go-w", 0o666, false, 0o644),
             ("g=u", 0o640, false, 0o660),
             ("u+s,o=", 0o755, false, 0o4750),
+            ("a-x,u+X", 0o755, false, 0o744),
+            ("u+x,g+X", 0o644, false, 0o744),
+            ("u+t,a=r", 0o644, false, 0o1444),
+            ("o+t", 0o644, false, 0o644),
             ("a=r-r+w", 0o777, false, 0o222),
         ] {
             assert_eq!(

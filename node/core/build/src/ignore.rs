@@ -29,7 +29,13 @@ impl Patterns {
     }
 
     pub fn new(lines: &[String]) -> Result<Patterns, Error> {
-        Patterns::numbered(lines.iter().map(|line| (&**line, 0)))
+        let lines = lines.iter().filter(|line| !line.trim().is_empty());
+        Patterns::numbered(lines.map(|line| (&**line, 0)))
+    }
+
+    /// Excludes everything that one pattern does not match.
+    pub fn all_but(pattern: &str) -> Result<Patterns, Error> {
+        Patterns::new(&["**".into(), format!("!{pattern}")])
     }
 
     fn numbered<'a>(lines: impl Iterator<Item = (&'a str, u32)>) -> Result<Patterns, Error> {
@@ -75,8 +81,16 @@ impl Patterns {
         &self.lines
     }
 
+    /// Whether a line begins with `!`.
+    pub fn has_exceptions(&self) -> bool {
+        self.lines.iter().any(|line| line.starts_with('!'))
+    }
+
     /// Whether a path, relative to the context's root, is left out.
     pub fn exclude(&self, path: &str) -> bool {
+        if self.lines.is_empty() {
+            return false;
+        }
         let last = self.set.matches(path.trim_matches('/')).iter().next_back();
         last.is_some_and(|at| !self.lines[at].starts_with('!'))
     }
@@ -90,7 +104,9 @@ impl Patterns {
             .filter_map(|line| line.strip_prefix('!'))
             .any(|pattern| {
                 let end = pattern.find(['*', '?', '[', '\\']).unwrap_or(pattern.len());
-                pattern[..end].starts_with(&below) || below.starts_with(&pattern[..end])
+                let deeper =
+                    pattern.contains("**") || pattern.matches('/').count() >= below.matches('/').count();
+                deeper && (pattern[..end].starts_with(&below) || below.starts_with(&pattern[..end]))
             });
         !returns && self.exclude(directory)
     }
@@ -98,6 +114,13 @@ impl Patterns {
 
 /// For a path, or any below it.
 fn expression(pattern: &str) -> Option<String> {
+    // Docker reads `**.log` as a suffix, but only if the rest has no wildcard.
+    if let Some(suffix) = pattern.strip_prefix("**")
+        && !suffix.starts_with('/')
+        && !suffix.contains(['*', '?', '[', ']', '\\'])
+    {
+        return Some(format!("(?s){}(?:/.*)?$", regex::escape(suffix)));
+    }
     let mut out = String::from("(?s)^");
     let mut chars = pattern.chars().peekable();
     let exact = |c: char| regex::escape(&c.to_string());
@@ -161,6 +184,9 @@ mod tests {
             ("*.md", "d/a.md", false),
             ("**/*.md", "a.md", true),
             ("**/*.md", "d/e/a.md", true),
+            ("**.log", "d/a.log", true),
+            ("**.log", "a.logs", false),
+            ("**", "a/b", true),
             ("node_modules", "node_modules/a/b", true),
             ("node_modules", "x/node_modules", false),
             ("*/*.md", "d/a.md", true),
@@ -196,5 +222,7 @@ mod tests {
         assert!(patterns.exclude_all_below("target"));
         assert!(!patterns.exclude_all_below("src"));
         assert!(!patterns.exclude_all_below("doc"));
+        let patterns = Patterns::all_but("web/*/package.json").expect("patterns");
+        assert!(!patterns.exclude_all_below("web/ui") && patterns.exclude_all_below("web/ui/node_modules"));
     }
 }

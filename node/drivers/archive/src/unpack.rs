@@ -6,8 +6,9 @@ use std::io::{self, BufRead, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{
-    AtFlags, FileType, Gid, Mode, OFlags, Timestamps, Uid, chmod, chownat, fchmod, fchown, fstat, futimens,
-    linkat, makedev, mkdirat, mknodat, openat, statat, symlinkat, utimensat,
+    AtFlags, FileType, Gid, Mode, OFlags, StatxAttributes, StatxFlags, Timestamps, Uid, chmod, chownat,
+    fchmod, fchown, fstat, futimens, linkat, makedev, mkdirat, mknodat, openat, statat, statx, symlinkat,
+    utimensat,
 };
 use rustix::io::Errno;
 
@@ -151,7 +152,7 @@ impl Unpacker {
         extracted
     }
 
-    /// The directory to work in, made (0755, by whom everything else is made) if the archive did not name it.
+    /// The directory to work in, made (0755, always root's as in Docker) if the archive did not name it.
     fn enter(&mut self, above: &[&[u8]], path: &[u8]) -> Result<OwnedFd> {
         if let Some((last, fd)) = self.parent.take()
             && last == above.join(&b'/')
@@ -159,8 +160,7 @@ impl Unpacker {
             return Ok(fd);
         }
         let owned = |directory: &OwnedFd| {
-            let (uid, gid) = self.options.owner.unwrap_or((0, 0));
-            let (uid, gid) = self.shift.outside(fstat(directory)?.st_dev, uid, gid);
+            let (uid, gid) = self.shift.outside(fstat(directory)?.st_dev, 0, 0);
             fchown(directory, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))
         };
         beneath::make(self.top.as_fd(), above, owned).map_err(|e| unreached(e, above, path))
@@ -278,7 +278,13 @@ impl Unpacker {
             }
             _ => {}
         }
-        tree::remove(parent, name).map_err(Error::on("unlinkat", &member.path))?;
+        let failed = Error::on("unlinkat", &member.path);
+        // The kernel refuses this only inside the view's mount namespace. From here it would unmount it in the container too.
+        let found = statx(parent, name, AtFlags::SYMLINK_NOFOLLOW, StatxFlags::empty()).map_err(&failed)?;
+        if found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT) {
+            return Err(failed(Errno::BUSY));
+        }
+        tree::remove(parent, name).map_err(failed)?;
         Ok(false)
     }
 

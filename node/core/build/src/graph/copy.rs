@@ -4,7 +4,7 @@ use super::stage::{Builder, StageCursor, State};
 use crate::config::below;
 use crate::dockerfile::{Files, Instruction};
 use crate::error::Error;
-use crate::expand::{Style, expand};
+use crate::expand::Style;
 use crate::ignore::Patterns;
 use crate::remote::{Git, Remote, Url, without_passwords};
 use crate::stage_table::ResolvedInstruction;
@@ -20,18 +20,8 @@ pub fn copy(
 ) -> Result<(), Error> {
     let instruction = &*resolved.instruction;
     let name = if files.add { "ADD" } else { "COPY" };
-    let (escape, scope, lint) = (
-        builder.dockerfile.directives.escape,
-        &state.scope,
-        &mut builder.lint,
-    );
-    let mut word = |text: &str, style: Style| -> Result<String, Error> {
-        // In a heredoc only the usual sign escapes.
-        let escape = if style == Style::Text { '\\' } else { escape };
-        let word = expand(text, scope, escape, style).map_err(Error::new)?;
-        lint.undefined("UndefinedVar", &word.unknown, scope, instruction);
-        Ok(word.text)
-    };
+    let mut words = super::words::Words::new(builder, &state.scope, instruction);
+    let mut word = |text: &str, style: Style| words.expand_as(text, style);
     let mut sources = Vec::new();
     for source in &files.sources {
         sources.push(word(source, Style::Word)?);
@@ -75,7 +65,7 @@ pub fn copy(
                 if from == Source::Context {
                     check_ignored(builder, source, instruction);
                 }
-                local(source, files, from.clone())
+                local(source, files, from.clone())?
             }
             Some(Remote::Url(_)) if !files.add => return Err(Error::new("source can't be a URL for COPY")),
             Some(Remote::Git(_)) if !files.add => {
@@ -91,6 +81,9 @@ pub fn copy(
     }
 
     let mut history = name.to_owned();
+    if files.parents {
+        history += " --parents";
+    }
     for (flag, value) in [("--chown", &owner), ("--chmod", &chmod)] {
         if !value.is_empty() {
             history = history + " " + flag + "=" + value;
@@ -105,18 +98,25 @@ pub fn copy(
     history = history + " " + &destination + " # buildkit";
     builder.spend(history.len() + texts.iter().map(|text| text.content.len()).sum::<usize>())?;
 
-    let ends = ["/", "/.", "/.."].iter().any(|end| destination.ends_with(end));
+    // An instruction that Docker's classic builder does not have follows BuildKit's rules.
+    let extended = files.link || files.parents || mode.is_some() || !exclude.is_empty() || !texts.is_empty();
+    let classic = builder.options.classic && !extended;
+    let into = destination.ends_with('/')
+        || matches!(&*destination, "" | ".")
+        || destination.ends_with("/.") && !classic;
     let step = Step {
         name: without_passwords(&builder.expanded_name(state, cursor, &instruction.text)),
         inputs,
         op: Op::Copy(Copy {
             texts,
-            into: ends || matches!(&*destination, "" | "." | ".."),
+            into,
             destination: below(&state.file.config.working_dir, &destination),
             owner,
             mode,
             exclude,
             link: files.link,
+            add: files.add,
+            classic,
         }),
         ..builder.step(state, cursor, instruction.lines)
     };
@@ -124,22 +124,26 @@ pub fn copy(
 }
 
 /// A path cannot lead out of where it starts.
-fn local(source: &str, files: &Files, from: Source) -> Input {
+fn local(source: &str, files: &Files, from: Source) -> Result<Input, Error> {
     let (path, kept) = match (files.parents, source.split_once("/./")) {
         (false, _) => (source, None),
         (true, Some((path, kept))) => (path, Some(kept)),
         (true, None) => ("", Some(source)),
     };
     let rooted = |path: &str| clean(&format!("/{path}"));
-    Input {
+    let input = Input {
         from,
         path: rooted(path),
         kept: kept.map(|kept| rooted(kept).trim_start_matches('/').to_owned()),
         unpack: files.add && files.unpack.unwrap_or(true),
+    };
+    if input.is_pattern() && source.contains('[') && Patterns::all_but(source).is_err() {
+        return Err(Error::new(format!("syntax error in pattern: {source}")));
     }
+    Ok(input)
 }
 
-fn fetched(remote: Remote, files: &Files, checksum: &str) -> Result<Input, Error> {
+pub(crate) fn fetched(remote: Remote, files: &Files, checksum: &str) -> Result<Input, Error> {
     let given = Some(checksum.to_owned()).filter(|checksum| !checksum.is_empty());
     let source = match remote {
         Remote::Url(url) => {
@@ -182,8 +186,7 @@ fn check_ignored(builder: &mut Builder, source: &str, instruction: &Instruction)
     };
     let path = clean(&format!("/{source}"));
     // What returns below an excluded directory cannot be told from its name.
-    let returns = patterns.lines().iter().any(|line| line.starts_with('!'));
-    if path != "/" && !returns && patterns.exclude(&path) {
+    if path != "/" && !patterns.has_exceptions() && patterns.exclude(&path) {
         let message = format!("{source} is excluded by .dockerignore");
         builder.lint.warn(
             "CopyIgnoredFile",
