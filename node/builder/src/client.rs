@@ -83,6 +83,8 @@ pub struct Wanted {
     pub follow: Vec<String>,
     /// Patterns of `.dockerignore`, in order.
     pub exclude: Vec<String>,
+    /// Files kept from an earlier build are not reused, even if their size and time are the same.
+    pub refetch: bool,
 }
 
 /// A directory of the client, copied to this host.

@@ -12,6 +12,8 @@
 mod change;
 
 use super::difference::{Difference, difference, is_same};
+use super::listing::order;
+use super::sample::Check;
 use super::tree::Tree;
 use parking_lot::Mutex;
 use prost::Message;
@@ -122,10 +124,28 @@ impl Contexts {
 
     /// A copy to be made like `new`. Without a key it is not kept. Blocks.
     pub fn change(self: &Arc<Self>, key: &str, new: Vec<Stat>) -> io::Result<Change> {
-        let (number, old) = match self.shared(key, &new) {
-            Some((number, old)) => (number, old),
-            None => self.take(key),
-        };
+        self.change_checked(key, new, &Check::default())
+    }
+
+    /// Whether a copy with this key is kept.
+    pub fn has(&self, key: &str) -> bool {
+        !key.is_empty() && self.table.lock().copies.iter().any(|copy| copy.key == key)
+    }
+
+    /// Like `change`, but all files are fetched again if the kept copy fails the check.
+    pub fn change_checked(self: &Arc<Self>, key: &str, new: Vec<Stat>, check: &Check) -> io::Result<Change> {
+        let (number, old) = self.shared(key, &new, check).unwrap_or_else(|| {
+            let (number, mut old) = self.take(key);
+            let is_unchanged = |entry: &Stat| {
+                let found = old.binary_search_by(|old| order(&old.path, &entry.path));
+                found.is_ok_and(|at| is_same(&old[at], entry))
+            };
+            if !check.trusts(&self.path(number).join("files"), &new, is_unchanged) {
+                // No listed file has this size.
+                old.iter_mut().for_each(|entry| entry.size = -1);
+            }
+            (number, old)
+        });
         let dir = self.path(number);
         let started = || {
             let difference = difference(&old, &new);
@@ -166,7 +186,7 @@ impl Contexts {
     }
 
     /// A copy that others read and that is exactly like `new`.
-    fn shared(&self, key: &str, new: &[Stat]) -> Option<(u64, Vec<Stat>)> {
+    fn shared(&self, key: &str, new: &[Stat], check: &Check) -> Option<(u64, Vec<Stat>)> {
         if key.is_empty() {
             return None;
         }
@@ -178,7 +198,9 @@ impl Contexts {
         for number in numbers {
             let old = read_index(&self.path(number)).map(|index| index.entries)?;
             let same = |(a, b): (&Stat, &Stat)| a.path == b.path && is_same(a, b);
-            if old.len() != new.len() || !old.iter().zip(new).all(same) {
+            let root = self.path(number).join("files");
+            if old.len() != new.len() || !old.iter().zip(new).all(same) || !check.trusts(&root, new, |_| true)
+            {
                 continue;
             }
             let mut table = self.table.lock();

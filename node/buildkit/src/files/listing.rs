@@ -11,7 +11,6 @@ pub(crate) const ENTRIES_MAX: usize = 4_000_000;
 const NAMES_BYTES_MAX: usize = 512 << 20;
 const PATH_BYTES_MAX: usize = 4095;
 const NAME_BYTES_MAX: usize = 255;
-const XATTRS_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug, Default)]
 pub(crate) struct Listing {
@@ -22,7 +21,9 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    pub fn add(&mut self, stat: Stat) -> Result<(), String> {
+    pub fn add(&mut self, mut stat: Stat) -> Result<(), String> {
+        // Extended attributes belong to the client's system, or are private, like the URL of a download.
+        stat.xattrs.clear();
         let shown = || String::from_utf8_lossy(&stat.path).into_owned();
         check_path(&stat.path).map_err(|why| format!("the client listed {:?}, which {why}", shown()))?;
         let refuse = |why: &str| Err(format!("the client listed {:?}, {why}", shown()));
@@ -56,15 +57,10 @@ impl Listing {
         {
             return refuse("a link that leads nowhere");
         }
-        let xattrs: usize = stat
-            .xattrs
-            .iter()
-            .map(|(name, value)| name.len() + value.len())
-            .sum();
-        if stat.size < 0 || xattrs > XATTRS_BYTES_MAX {
+        if stat.size < 0 {
             return refuse("whose size cannot be");
         }
-        self.bytes += stat.path.len() + stat.link.len() + xattrs;
+        self.bytes += stat.path.len() + stat.link.len();
         if self.entries.len() >= ENTRIES_MAX || self.bytes > NAMES_BYTES_MAX {
             return Err(format!(
                 "the directory has more than {ENTRIES_MAX} entries, or too long names"

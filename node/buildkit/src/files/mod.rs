@@ -6,6 +6,7 @@
 //! difference  what an older copy lacks                                   pure
 //! tree      the copy on disk, changed by descriptor
 //! contexts  copies that are kept between builds
+//! sample    whether a kept copy is of the same directory
 //! send      a result's files to the client
 //! mode      Go's file modes                                              pure
 //! ```
@@ -15,5 +16,6 @@ pub(crate) mod difference;
 pub(crate) mod listing;
 pub(crate) mod mode;
 pub(crate) mod receive;
+pub(crate) mod sample;
 pub(crate) mod send;
 pub(crate) mod tree;

@@ -3,11 +3,13 @@
 
 use super::contexts::{Contexts, Lease};
 use super::listing::Listing;
+use super::sample::{self, Check};
 use crate::status::from_client;
 use bytes::Bytes;
 use prost::Message;
 use shoal_api_buildkit::files::{Packet, packet::Type};
 use shoal_node_builder::{Error, Result};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -15,6 +17,8 @@ use tonic::Streaming;
 
 /// Packets on their way to the client, and from it to the disk: of 32 KiB each.
 const PACKETS: usize = 64;
+/// Samples are held in memory, and a file may have grown since it was listed.
+const SAMPLE_BYTES_MAX: usize = 16 << 20;
 
 /// Packets for the client, and the stream that carries them.
 pub(crate) fn outgoing() -> (mpsc::Sender<Packet>, ReceiverStream<Packet>) {
@@ -43,14 +47,57 @@ impl<T: Fn(u64) + Send + Sync> Incoming<T> {
             _ => Ok(packet),
         }
     }
+
+    /// Fetches fewer than `PACKETS` small files into memory.
+    async fn samples(
+        &mut self,
+        out: &mpsc::Sender<Packet>,
+        ids: Vec<usize>,
+    ) -> Result<BTreeMap<usize, Vec<u8>>> {
+        request(out, &ids).await?;
+        let (mut waiting, mut bytes) = (BTreeSet::from_iter(ids), 0);
+        let mut samples = BTreeMap::<usize, Vec<u8>>::new();
+        while !waiting.is_empty() {
+            let packet = self.next().await?;
+            let id = packet.id as usize;
+            if packet.r#type() != Type::Data || !waiting.contains(&id) {
+                return Err(out_of_turn());
+            }
+            bytes += packet.data.len();
+            if bytes > SAMPLE_BYTES_MAX {
+                return Err(Error::invalid(
+                    "a file of the build context grew during the transfer",
+                ));
+            }
+            samples.entry(id).or_default().extend_from_slice(&packet.data);
+            if packet.data.is_empty() {
+                waiting.remove(&id);
+            }
+        }
+        Ok(samples)
+    }
 }
 
-/// `key` names the copy that is kept for the next build; empty for none. `told` hears how many bytes came so far.
+async fn request(out: &mpsc::Sender<Packet>, ids: &[usize]) -> Result<()> {
+    for id in ids {
+        let request = Packet {
+            r#type: Type::Req.into(),
+            id: *id as u32,
+            ..Packet::default()
+        };
+        out.send(request).await.map_err(|_| Error::canceled())?;
+    }
+    Ok(())
+}
+
+/// `key` names the copy that is kept for the next build; empty for none. With `refetch` none of its files is reused. `told`
+/// hears how many bytes came so far.
 pub(crate) async fn receive(
     client: Streaming<Packet>,
     out: mpsc::Sender<Packet>,
     contexts: &Arc<Contexts>,
     key: String,
+    refetch: bool,
     told: impl Fn(u64) + Send + Sync,
 ) -> Result<Lease> {
     let mut incoming = Incoming {
@@ -67,23 +114,29 @@ pub(crate) async fn receive(
             _ => return Err(out_of_turn()),
         }
     }
-    let contexts = contexts.clone();
-    let change = blocking(move || contexts.change(&key, listing.into_entries())).await?;
-    let wanted: Vec<u32> = change.difference.fetch.iter().map(|at| *at as u32).collect();
+    let (contexts, entries) = (contexts.clone(), listing.into_entries());
+    let samples = match !refetch && contexts.has(&key) {
+        true => incoming.samples(&out, sample::choose(&entries)).await?,
+        false => BTreeMap::new(),
+    };
+    let check = Check { refetch, samples };
+    let begin = move || Ok((contexts.change_checked(&key, entries, &check)?, check.samples));
+    let (change, mut samples) = blocking(begin).await?;
+    // A client sends each file only once.
+    let (mut wanted, mut sampled) = (Vec::new(), Vec::new());
+    for at in change.difference.fetch.iter().copied() {
+        match samples.remove(&at) {
+            Some(content) if content.is_empty() => sampled.push((at, Bytes::new())),
+            Some(content) => sampled.extend([(at, content.into()), (at, Bytes::new())]),
+            None => wanted.push(at),
+        }
+    }
     let mut left = wanted.len();
     let (to_disk, mut from_client) = mpsc::channel::<(usize, Bytes)>(PACKETS);
-    let written = tokio::task::spawn_blocking(move || change.complete(|| from_client.blocking_recv()));
-    let asking = async {
-        for id in wanted {
-            let request = Packet {
-                r#type: Type::Req.into(),
-                id,
-                ..Packet::default()
-            };
-            out.send(request).await.map_err(|_| Error::canceled())?;
-        }
-        Ok(())
-    };
+    let mut sampled = sampled.into_iter();
+    let next = move || sampled.next().or_else(|| from_client.blocking_recv());
+    let written = tokio::task::spawn_blocking(move || change.complete(next));
+    let asking = request(&out, &wanted);
     let reading = async {
         while left > 0 {
             let packet = incoming.next().await?;

@@ -5,19 +5,18 @@ use super::difference::Difference;
 use super::mode::{self, Kind};
 use bytes::Bytes;
 use rustix::fs::{
-    AtFlags, FileType, Mode, OFlags, ResolveFlags, Timespec, Timestamps, UTIME_OMIT, XattrFlags, fchmod,
-    fsetxattr, futimens, linkat, makedev, mkdirat, mknodat, open, openat, renameat, symlinkat, unlinkat,
-    utimensat,
+    AtFlags, FileType, Mode, OFlags, ResolveFlags, Timespec, Timestamps, UTIME_OMIT, chmodat, fchmod,
+    futimens, linkat, makedev, mkdirat, mknodat, open, openat, renameat, symlinkat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
 use shoal_api_buildkit::files::Stat;
 use shoal_node_builder::FreeSpace;
 use shoal_node_os::descriptor::proc_path;
-use shoal_node_os::{root, xattrs};
+use shoal_node_os::root;
 use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Write};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::path::Path;
 
 pub(crate) struct Tree {
@@ -73,7 +72,12 @@ impl Tree {
     fn make(&mut self, entry: &Stat) -> io::Result<()> {
         let permissions = Mode::from_raw_mode(mode::permissions(entry.mode));
         let (parent, name) = self.parent_of(&entry.path)?;
-        let special = |kind, device| mknodat(parent, name, kind, permissions, device);
+        let special = |kind, device| {
+            mknodat(parent, name, kind, permissions, device)?;
+            // Whatever the umask.
+            chmodat(parent, name, permissions, AtFlags::empty())?;
+            utimensat(parent, name, &times(entry), AtFlags::SYMLINK_NOFOLLOW)
+        };
         let number = |part: i64| u32::try_from(part).map_err(|_| io::Error::from(Errno::INVAL));
         let gone = || match unlinkat(parent, name, AtFlags::empty()) {
             Err(error) if error != Errno::NOENT => Err(error),
@@ -161,7 +165,6 @@ impl Tree {
     }
 
     fn place(&mut self, entry: &Stat, incoming: Incoming) -> io::Result<()> {
-        set_xattrs(&incoming.file, entry)?;
         fchmod(&incoming.file, Mode::from_raw_mode(mode::permissions(entry.mode)))?;
         futimens(&incoming.file, &times(entry))?;
         let from = self.incoming.try_clone()?;
@@ -183,7 +186,6 @@ impl Tree {
             .filter(|e| mode::kind(e.mode) == Some(Kind::Directory));
         for entry in directories {
             let directory = self.directory(&entry.path).map_err(|error| on(entry, error))?;
-            set_xattrs(&directory, entry)?;
             fchmod(&directory, Mode::from_raw_mode(mode::permissions(entry.mode)))?;
             futimens(&directory, &times(entry))?;
         }
@@ -228,17 +230,6 @@ fn on(entry: &Stat, error: impl Into<io::Error>) -> io::Error {
     io::Error::new(error.kind(), format!("copying {path} of the client: {error}"))
 }
 
-/// Only those that an archive of files carries: others are the kernel's own, such as an overlay's marks.
-fn set_xattrs(file: impl AsFd, entry: &Stat) -> io::Result<()> {
-    for (name, value) in &entry.xattrs {
-        let carried = name == "security.capability" || name.starts_with("user.");
-        if carried && !xattrs::is_overlay(name.as_bytes()) {
-            fsetxattr(&file, name.as_str(), value, XattrFlags::empty())?;
-        }
-    }
-    Ok(())
-}
-
 fn times(entry: &Stat) -> Timestamps {
     Timestamps {
         last_access: Timespec {
@@ -253,6 +244,10 @@ fn times(entry: &Stat) -> Timestamps {
 }
 
 /// The beginning of a small file in a copy.
-pub(crate) fn read_file(root: &Path, path: &str, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
+pub(crate) fn read_file(
+    root: &Path,
+    path: impl rustix::path::Arg,
+    bytes_max: u64,
+) -> io::Result<Option<Vec<u8>>> {
     root::read(open(root, DIRECTORY, Mode::empty())?, path, bytes_max)
 }

@@ -11,7 +11,7 @@ use crate::status::from_client;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_api_buildkit::control::VertexStatus;
-use shoal_api_buildkit::filesync::CredentialsRequest;
+use shoal_api_buildkit::filesync::{CredentialsRequest, FetchTokenRequest};
 use shoal_api_buildkit::secrets::GetSecretRequest;
 use shoal_api_buildkit::ssh::CheckAgentRequest;
 use shoal_api_types::auth::AuthConfig;
@@ -64,6 +64,15 @@ impl SessionClient {
         session.ok_or_else(|| Error::new(Kind::Canceled, missing()))
     }
 
+    /// The job's session, if it has one that serves this method.
+    async fn serving(&self, method: &str) -> Result<Option<Arc<Session>>> {
+        if self.session.is_empty() {
+            return Ok(None);
+        }
+        let session = self.session(&self.session).await?;
+        Ok(Some(session).filter(|session| session.serves(method)))
+    }
+
     /// Warnings point into the first of these files that there is.
     async fn show_dockerfile(&self, root: PathBuf, names: Vec<String>) {
         let record = self.record.clone();
@@ -100,7 +109,7 @@ impl SessionClient {
             false => format!("{name}\n{}", session.shared_key),
         };
         let shown = Shown::new(&self.record, name, small);
-        let lease = receive(packets, out, &self.contexts, key, |bytes| {
+        let lease = receive(packets, out, &self.contexts, key, wanted.refetch, |bytes| {
             shown.tell(bytes, false)
         })
         .await?;
@@ -128,10 +137,12 @@ impl Client for SessionClient {
             id: id.to_owned(),
             ..GetSecretRequest::default()
         };
-        let session = self.session(&self.session).await?;
-        if !session.serves("/moby.buildkit.secrets.v1.Secrets/GetSecret") {
+        let Some(session) = self
+            .serving("/moby.buildkit.secrets.v1.Secrets/GetSecret")
+            .await?
+        else {
             return Ok(None);
-        }
+        };
         let mut secrets = session.secrets();
         tokio::select! {
             answer = secrets.get_secret(request) => match answer {
@@ -154,10 +165,9 @@ impl Client for SessionClient {
     }
 
     async fn has_ssh(&self, id: &str) -> Result<bool> {
-        let session = self.session(&self.session).await?;
-        if !session.serves("/moby.sshforward.v1.SSH/CheckAgent") {
+        let Some(session) = self.serving("/moby.sshforward.v1.SSH/CheckAgent").await? else {
             return Ok(false);
-        }
+        };
         let request = CheckAgentRequest { id: id.to_owned() };
         Ok(session.ssh().check_agent(request).await.is_ok())
     }
@@ -173,10 +183,9 @@ impl Client for SessionClient {
     }
 
     async fn login(&self, host: &str) -> Result<Option<AuthConfig>> {
-        let session = self.session(&self.session).await?;
-        if !session.serves("/moby.filesync.v1.Auth/Credentials") {
+        let Some(session) = self.serving("/moby.filesync.v1.Auth/Credentials").await? else {
             return Ok(None);
-        }
+        };
         let asked = match host {
             "docker.io" | "index.docker.io" => "registry-1.docker.io",
             host => host,
@@ -189,13 +198,22 @@ impl Client for SessionClient {
             answer = logins.credentials(request) => answer.map_err(|status| from_client(&status))?.into_inner(),
             () = session.gone() => return Err(Error::canceled()),
         };
-        if answer.secret.is_empty() {
-            return Ok(None);
-        }
         let mut login = AuthConfig {
             serveraddress: host.to_owned(),
             ..AuthConfig::default()
         };
+        if answer.secret.is_empty() {
+            // A `registrytoken` comes only this way. Without a realm, a client that has none fails at once and contacts no server.
+            let request = FetchTokenRequest {
+                host: asked.to_owned(),
+                ..FetchTokenRequest::default()
+            };
+            login.registrytoken = tokio::select! {
+                answer = logins.fetch_token(request) => answer.map(|answer| answer.into_inner().token).unwrap_or_default(),
+                () = session.gone() => return Err(Error::canceled()),
+            };
+            return Ok(Some(login).filter(|login| !login.registrytoken.is_empty()));
+        }
         match answer.username.is_empty() {
             true => login.identitytoken = answer.secret,
             false => (login.username, login.password) = (answer.username, answer.secret),

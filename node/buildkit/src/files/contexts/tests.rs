@@ -66,6 +66,24 @@ fn a_copy_that_is_read_does_not_change() {
 }
 
 #[test]
+fn a_copy_of_another_directory_is_fetched_again() {
+    let dir = tempfile::tempdir().expect("directory");
+    let contexts = Contexts::open(dir.path()).expect("open");
+    let listing = [file("a", 1), file("b", 1)];
+    for (refetch, sample, fetched) in [(false, "1", 0), (false, "2", 2), (true, "1", 2)] {
+        let check = Check {
+            refetch,
+            samples: [(0, sample.into())].into(),
+        };
+        for in_use in [false, true] {
+            let _lease = in_use.then_some(synced(&contexts, "k", &listing).0);
+            let change = contexts.change_checked("k", listing.to_vec(), &check);
+            assert_eq!(change.expect("change").difference.fetch.len(), fetched);
+        }
+    }
+}
+
+#[test]
 fn a_broken_transfer_leaves_nothing() {
     let dir = tempfile::tempdir().expect("directory");
     let contexts = Contexts::open(dir.path()).expect("open");

@@ -33,7 +33,7 @@ fn private_sources_take_logins_that_are_left_nowhere() {
     let Some(client) = Client::new(&engine, &files) else {
         return;
     };
-    let commit = "git init -q && git add . && git -c user.name=a -c user.email=a@b commit -qm a";
+    let commit = "git init -q && git add . && GIT_COMMITTER_DATE='1000000000 +0000' git -c user.name=a -c user.email=a@b commit -qm a";
     run_ok(
         Command::new("sh")
             .args(["-c", commit])
@@ -41,7 +41,7 @@ fn private_sources_take_logins_that_are_left_nowhere() {
     );
     let server = engine.server(PRIVATE, &client.path("").display().to_string());
     let repository = format!("127.0.0.1:{}/r.git", server.port);
-    client.refuses(&format!("build http://{repository}"), "git fetch");
+    client.refuses(&format!("build http://{repository}"), "failed to fetch remote");
     client.typed(&format!(
         "build --secret id=GIT_AUTH_TOKEN,src=token -o out --metadata-file told http://{repository}"
     ));
@@ -51,6 +51,11 @@ fn private_sources_take_logins_that_are_left_nowhere() {
         "build --build-arg BUILDKIT_CONTEXT_KEEP_GIT_DIR=1 -o kept http://user:sesame@{repository}"
     ));
     assert!(client.read("kept/.git/config").contains(&repository));
+    client.typed(&format!("build --check http://user:sesame@{repository}"));
+    client.typed(&format!(
+        "build --build-arg SOURCE_DATE_EPOCH=context -t dated http://user:sesame@{repository}"
+    ));
+    assert_eq!(client.typed("inspect -f {{.Created}} dated").trim(), "2001-09-09T01:46:40Z");
     let bake = [
         "buildx",
         "bake",
@@ -130,4 +135,56 @@ fn an_insecure_step_needs_the_daemons_consent() {
         "build --allow security.insecure .",
         "not allowed by build daemon configuration",
     );
+}
+
+/// The last figure of the line `transferring context:`, in bytes.
+fn transferred(output: &str) -> f64 {
+    let (_, rest) = output.rsplit_once("transferring context: ").expect(output);
+    let figure = rest.split_whitespace().next().expect(output);
+    let (number, unit) = figure.split_at(figure.find(char::is_alphabetic).expect(output));
+    let factor = match unit {
+        "B" => 1.0,
+        "kB" => 1e3,
+        _ => 1e6,
+    };
+    number.parse::<f64>().expect(output) * factor
+}
+
+#[test]
+fn only_files_that_are_read_and_changed_are_sent() {
+    let engine = Engine::ours();
+    let large = "x".repeat(50_000);
+    let files = [
+        ("Dockerfile", "FROM scratch\nCOPY package*.json ./\n"),
+        ("package.json", "{}"),
+        ("package-lock.json", &large),
+    ];
+    let Some(client) = Client::new(&engine, &files) else {
+        return;
+    };
+    for number in 0..500 {
+        client.write(&format!("node_modules/some-package/file-{number}.js"), "");
+    }
+    assert!(transferred(&client.typed("build .")) > 50_000.0);
+    let second = client.typed("build .");
+    assert!(transferred(&second) < 1_000.0, "{second}");
+
+    // Directories of one name, whose files have the same size and time. A large file is not among the samples.
+    for (version, size, options) in [
+        ("1", 1, ""),
+        ("2", 1, ""),
+        ("3", 999, ""),
+        ("4", 999, " --no-cache"),
+    ] {
+        let (name, text) = (format!("{version}/app/version"), version.repeat(size));
+        client.write(&name, &text);
+        let file = std::fs::File::open(client.path(&name)).expect("a file");
+        file.set_modified(std::time::UNIX_EPOCH).expect("a time");
+        client.write(
+            &format!("{version}/app/Dockerfile"),
+            "FROM scratch\nCOPY version /\n",
+        );
+        client.typed(&format!("build{options} -o out{version} {version}/app"));
+        assert_eq!(client.read(&format!("out{version}/version")), text);
+    }
 }
