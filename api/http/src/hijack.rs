@@ -120,7 +120,7 @@ impl Takeover {
     ) -> Answer {
         let far = async move {
             start.await.unwrap_or_else(|error| {
-                let text = format!("{}\r\n", error.message);
+                let text = format!("{}\r\n", shoal_api_types::os_error::reword(&error.message));
                 let bytes = if tty { text.into_bytes() } else { frame(1, &text) };
                 let stream = tokio::io::join(std::io::Cursor::new(bytes), tokio::io::sink());
                 Attached {

@@ -17,6 +17,7 @@ pub mod limits;
 pub mod message;
 pub mod mount;
 pub mod network;
+pub mod os_error;
 pub mod swarm;
 pub mod system;
 pub mod text;

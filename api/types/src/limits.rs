@@ -14,6 +14,8 @@ pub const LABEL_BYTES: Limit = Limit::bytes("bytes of labels", 1 << 20);
 /// Of a container or a service.
 pub const MOUNTS: Limit = Limit::count("mounts", 4_096);
 pub const NETWORKS: Limit = Limit::count("networks", 256);
+/// In the port ranges of a container: every port of TCP and UDP.
+pub const EXPOSED_PORTS: Limit = Limit::count("ports in exposed ranges", 2 << 16);
 
 /// Of a service. Also a job's completions and its concurrent tasks.
 pub const REPLICAS: Limit = Limit::count("replicas", 100_000);

@@ -10,6 +10,7 @@ pub struct JsonMessage {
     #[serde(skip_serializing_if = "empty")]
     pub stream: String,
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub status: String,
     #[serde(rename = "progressDetail", skip_serializing_if = "empty")]
     pub progress_detail: Option<ProgressDetail>,
@@ -22,6 +23,7 @@ pub struct JsonMessage {
     pub error_detail: Option<ErrorDetail>,
     /// Copy of `errorDetail.message`; for clients older than API 1.48.
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub error: String,
     #[serde(skip_serializing_if = "empty")]
     pub aux: Option<serde_json::Value>,
@@ -72,6 +74,7 @@ pub struct ErrorDetail {
     #[serde(skip_serializing_if = "empty")]
     pub code: i64,
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub message: String,
 }
 
@@ -79,6 +82,7 @@ pub struct ErrorDetail {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ErrorResponse {
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub message: String,
 }
 

@@ -220,5 +220,6 @@ pub struct Examined {
     /// What differs between what it should have and what its kernel has, in words.
     pub differences: Vec<String>,
     /// Why it could not be asked; empty if it was.
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub error: String,
 }

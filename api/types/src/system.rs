@@ -138,6 +138,7 @@ pub struct Info {
     pub discovered_devices: Slice<DeviceInfo>,
     #[serde(skip_serializing_if = "empty")]
     pub containerd: Option<ContainerdInfo>,
+    #[serde(serialize_with = "crate::os_error::serialize_all")]
     pub warnings: Slice<String>,
 }
 

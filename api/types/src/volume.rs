@@ -35,6 +35,7 @@ pub struct VolumeUsage {
 pub struct VolumeListResponse {
     /// Never null.
     pub volumes: Vec<Volume>,
+    #[serde(serialize_with = "crate::os_error::serialize_all")]
     pub warnings: Slice<String>,
 }
 

@@ -5,6 +5,8 @@ use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
 use shoal_api_backend::Duplex;
+use shoal_api_types::os_error;
+use std::borrow::Cow;
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -44,7 +46,20 @@ async fn catch_panic(
     call: impl Future<Output = Result<hyper::Response<Body>, Infallible>>,
 ) -> Result<hyper::Response<Body>, Infallible> {
     let caught = AssertUnwindSafe(call).catch_unwind().await;
-    caught.unwrap_or_else(|_| Ok(Status::internal("internal error: see the daemon's log").into_http()))
+    let response =
+        caught.unwrap_or_else(|_| Ok(Status::internal("internal error: see the daemon's log").into_http()));
+    response.map(reword_os_errors)
+}
+
+/// A call that fails before its first message has its status in the headers.
+fn reword_os_errors(mut response: hyper::Response<Body>) -> hyper::Response<Body> {
+    if let Some(status) = Status::from_header_map(response.headers())
+        && let Cow::Owned(message) = os_error::reword(status.message())
+    {
+        // Fails only for a message that is no header value, and this one was one.
+        let _ = Status::new(status.code(), message).add_header(response.headers_mut());
+    }
+    response
 }
 
 #[cfg(test)]

@@ -73,6 +73,15 @@ pub(crate) fn again(status: rpc::Status) -> Status {
     with(Code::from_i32(status.code), &status.message, status.details)
 }
 
+/// The inverse of [`again`].
+pub(crate) fn whole(status: &Status) -> rpc::Status {
+    let details = rpc::Status::decode(status.details()).unwrap_or_default().details;
+    rpc::Status {
+        details,
+        ..kept(status)
+    }
+}
+
 /// As it is kept in the history.
 pub(crate) fn kept(status: &Status) -> rpc::Status {
     rpc::Status {
@@ -93,7 +102,8 @@ pub(crate) fn from_client(status: &Status) -> Error {
 }
 
 fn with(code: Code, message: &str, details: Vec<Any>) -> Status {
-    let message = clipped(message, MESSAGE_BYTES_MAX);
+    let message = shoal_api_types::os_error::reword(message);
+    let message = clipped(&message, MESSAGE_BYTES_MAX);
     let whole = rpc::Status {
         code: code.into(),
         message: message.to_owned(),

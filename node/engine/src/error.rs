@@ -39,8 +39,7 @@ pub fn no_such_container(reference: &str) -> Error {
 
 /// The kernel's words without Rust's `(os error N)`, in lower case as Go writes them.
 pub fn plain(e: &std::io::Error) -> String {
-    let text = e.to_string();
-    text.split(" (os error").next().unwrap_or_default().to_lowercase()
+    shoal_api_types::os_error::reword(&e.to_string()).into_owned()
 }
 
 /// An input or output error on something of ours.

@@ -17,6 +17,7 @@ use futures_util::StreamExt;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use shoal_api_backend::{Attach, Error, LogStream, Logs, PutArchive, WaitCondition};
 use shoal_api_types::container::{PathStat, WaitExitError, WaitResponse};
+use shoal_api_types::os_error;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -83,10 +84,11 @@ pub(super) fn log_options(params: &Params) -> Result<Logs, Failure> {
 pub(super) fn log_reply(log: LogStream, version: shoal_api_backend::ApiVersion) -> Response {
     let tty = log.tty;
     // What fails from here on is said in the log's own words: it cannot be said in a status any more.
-    let frames = log.frames.map(move |chunk| match chunk {
-        Err(error) if tty => Ok(format!("Error grabbing logs: {error}\n").into()),
-        Err(error) => Ok(system_error(&format!("Error grabbing logs: {error}\n"))),
-        chunk => chunk,
+    let frames = log.frames.map(move |chunk| {
+        chunk.or_else(|error| {
+            let text = format!("Error grabbing logs: {}\n", os_error::reword(&error.message));
+            Ok(if tty { text.into() } else { system_error(&text) })
+        })
     });
     reply::bytes(content_type(tty, version), Box::pin(frames))
 }

@@ -24,6 +24,7 @@ pub struct WaitResponse {
 #[serde(rename_all = "PascalCase", default)]
 pub struct WaitExitError {
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub message: String,
 }
 

@@ -66,6 +66,7 @@ pub struct State {
     pub dead: bool,
     pub pid: i64,
     pub exit_code: i64,
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub error: String,
     pub started_at: Timestamp,
     pub finished_at: Timestamp,

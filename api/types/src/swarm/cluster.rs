@@ -216,6 +216,7 @@ pub struct Info {
     pub local_node_state: String,
     /// Whether cluster calls are answered here; the stock client refuses on its own when not.
     pub control_available: bool,
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub error: String,
     pub remote_managers: Slice<Peer>,
     #[serde(skip_serializing_if = "empty")]
@@ -225,6 +226,7 @@ pub struct Info {
     #[serde(skip_serializing_if = "empty")]
     pub cluster: Option<ClusterInfo>,
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize_all")]
     pub warnings: Slice<String>,
 }
 

@@ -31,6 +31,7 @@ pub struct WaitingReplica {
     #[serde(rename = "TaskID")]
     pub task_id: String,
     pub state: String,
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub reason: String,
     /// Of the replica's last task that ended, if that failed.
     pub last_error: String,

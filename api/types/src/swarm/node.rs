@@ -92,6 +92,7 @@ pub struct NodeStatus {
     #[serde(skip_serializing_if = "empty")]
     pub state: String,
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub message: String,
     #[serde(skip_serializing_if = "empty")]
     pub addr: String,

@@ -203,6 +203,7 @@ pub struct UpdateStatus {
     #[serde(skip_serializing_if = "empty")]
     pub completed_at: Option<Timestamp>,
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub message: String,
 }
 
@@ -227,11 +228,13 @@ pub struct ServiceCreateResponse {
     #[serde(rename = "ID")]
     pub id: String,
     #[serde(rename = "Warnings")]
+    #[serde(serialize_with = "crate::os_error::serialize_all")]
     pub warnings: Slice<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ServiceUpdateResponse {
+    #[serde(serialize_with = "crate::os_error::serialize_all")]
     pub warnings: Slice<String>,
 }

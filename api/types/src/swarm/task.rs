@@ -66,8 +66,10 @@ pub struct TaskStatus {
     #[serde(skip_serializing_if = "empty")]
     pub state: String,
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub message: String,
     #[serde(skip_serializing_if = "empty")]
+    #[serde(serialize_with = "crate::os_error::serialize")]
     pub err: String,
     #[serde(skip_serializing_if = "empty")]
     pub container_status: Option<ContainerStatus>,

@@ -18,6 +18,7 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::time::SystemTime;
 use tokio::sync::watch;
 
@@ -26,14 +27,14 @@ pub(super) const MESSAGE_BYTES_MAX: usize = 1 << 20;
 
 pub(crate) struct Record {
     path: PathBuf,
+    /// Created with the first message. Followers share it, since the history may remove the path before they read.
+    file: Arc<OnceLock<File>>,
     written: Mutex<Written>,
     length: watch::Sender<Length>,
 }
 
 #[derive(Default)]
 struct Written {
-    /// Made with the first message.
-    file: Option<File>,
     vertices: BTreeMap<String, Vertex>,
     warnings: i32,
     dockerfile: Option<SourceInfo>,
@@ -59,13 +60,23 @@ impl Record {
     pub fn new(path: &Path) -> Record {
         Record {
             path: path.to_owned(),
+            file: Arc::default(),
             written: Mutex::default(),
             length: watch::Sender::default(),
         }
     }
 
     pub fn follow(&self) -> Follow {
-        Follow::new(&self.path, self.length.subscribe())
+        Follow::new(&self.path, self.file.clone(), self.length.subscribe())
+    }
+
+    /// Removes the file of a build that the history does not keep. Followers still read it.
+    pub fn unlink(&self) {
+        if self.file.get().is_some()
+            && let Err(error) = std::fs::remove_file(&self.path)
+        {
+            tracing::warn!(path = %self.path.display(), %error, "could not remove the log of a build");
+        }
     }
 
     /// The file that warnings point into.
@@ -213,11 +224,19 @@ impl Record {
         }
         let mut bytes = (message.encoded_len() as u32).to_le_bytes().to_vec();
         bytes.extend(message.encode_to_vec());
-        let file = match &mut written.file {
+        let file = match self.file.get() {
             Some(file) => Ok(file),
-            none => File::create(&self.path).map(|file| none.insert(file)),
+            None => {
+                let created = File::options()
+                    .read(true)
+                    .write(true)
+                    .create(true)
+                    .truncate(true)
+                    .open(&self.path);
+                created.map(|file| self.file.get_or_init(|| file))
+            }
         };
-        match file.and_then(|file| file.write_all(&bytes)) {
+        match file.and_then(|mut file| file.write_all(&bytes)) {
             Ok(()) => self
                 .length
                 .send_modify(|length| length.bytes += bytes.len() as u64),
@@ -244,7 +263,7 @@ impl Progress for Record {
                 cached: vertex.cached,
                 started: vertex.started.map(Into::into),
                 completed: vertex.completed.map(Into::into),
-                error: vertex.error.unwrap_or_default(),
+                error: shoal_api_types::os_error::reword(&vertex.error.unwrap_or_default()).into_owned(),
                 progress_group: None,
             }),
             Event::Status(status) => self.status(converted(status)),
