@@ -60,6 +60,10 @@ pub fn sockets(config: &Config) -> Result<Sockets> {
     }
     if sockets.is_empty() {
         sockets.push(Socket::Unix(DEFAULT_SOCKET.into()));
+        // Not for `--tls` alone: that would give every local user root without being asked to.
+        if config.tlsverify {
+            sockets.push(tcp("", tls.as_ref(), false)?);
+        }
     }
     let group = Some(config.group.clone()).filter(|g| g != "docker");
     Ok(Sockets { list: sockets, group })
@@ -217,6 +221,14 @@ mod tests {
         );
         assert!(plan_of(&["tcp://127.0.0.1:x"], |_| ()).is_err());
         assert!(plan_of(&["ftp://x"], |_| ()).is_err());
+    }
+
+    #[test]
+    fn tlsverify_without_hosts_listens_on_localhost() {
+        let planned = plan_of(&[], |c| c.tlsverify = true).unwrap();
+        assert!(matches!(&planned[..], [Socket::Unix(_), Socket::Tcp(a, Some(_))] if a == "127.0.0.1:2376"));
+        assert_eq!(plan_of(&[], |c| c.tls = true).unwrap().len(), 1);
+        assert_eq!(plan_of(&["/s"], |c| c.tlsverify = true).unwrap().len(), 1);
     }
 
     #[tokio::test]

@@ -1,6 +1,9 @@
 //! The daemon's own log, on standard error, where systemd and supervisors look for it.
 
+mod format;
+
 use crate::config::Config;
+use format::Format;
 use std::sync::OnceLock;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::fmt::format::FmtSpan;
@@ -12,11 +15,16 @@ pub fn start(config: &Config) {
     let builder = tracing_subscriber::fmt()
         .with_env_filter(wanted(config))
         .with_writer(std::io::stderr as fn() -> std::io::Stderr)
-        .with_span_events(FmtSpan::NONE)
-        .with_ansi(!config.raw_logs && std::io::IsTerminal::is_terminal(&std::io::stderr()));
+        .with_span_events(FmtSpan::NONE);
+    let format = match config.log_format.as_str() {
+        "json" => Some(Format::Json),
+        // A person is reading: colors and columns.
+        _ if !config.raw_logs && std::io::IsTerminal::is_terminal(&std::io::stderr()) => None,
+        _ => Some(Format::Text),
+    };
     // A second start in one process cannot happen outside tests; it keeps the first log.
-    if config.log_format == "json" {
-        let builder = builder.json().with_filter_reloading();
+    if let Some(format) = format {
+        let builder = builder.event_format(format).with_filter_reloading();
         let handle = builder.reload_handle();
         let _ = CHANGE.set(Box::new(move |filter| drop(handle.reload(filter))));
         let _ = builder.try_init();

@@ -1,6 +1,7 @@
 //! The data root: whether it is ours, who we are in it, and that nobody else uses it now.
 
 use crate::files::{self, Durability};
+use sha2::{Digest, Sha256};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
@@ -33,8 +34,9 @@ pub enum Error {
 #[derive(Debug)]
 pub struct Home {
     pub root: PathBuf,
-    /// 32 hex digits, made once.
+    /// 32 hex digits, made once, or the text that an administrator put in its file.
     pub engine_id: String,
+    sid: String,
     _lock: File,
 }
 
@@ -100,14 +102,15 @@ impl Home {
         let engine_id = engine_id(root)?;
         Ok(Home {
             root: root.into(),
+            sid: short_id(&engine_id),
             engine_id,
             _lock: lock,
         })
     }
 
-    /// The first eight digits: part of the names of everything of ours in the kernel.
+    /// Eight hex digits: part of the names of everything of ours in the kernel.
     pub fn sid(&self) -> &str {
-        &self.engine_id[..8]
+        &self.sid
     }
 
     pub fn containers(&self) -> PathBuf {
@@ -144,17 +147,21 @@ fn engine_id(root: &Path) -> Result<String, Error> {
     };
     if let Some(bytes) = files::read(&path).map_err(fail("read"))? {
         let id = String::from_utf8_lossy(&bytes).trim().to_string();
-        if id.len() >= 12 && id.bytes().all(|b| b.is_ascii_hexdigit()) {
+        if !id.is_empty() {
             return Ok(id);
         }
-        return Err(fail("read")(io::Error::new(
-            io::ErrorKind::InvalidData,
-            "not an engine id",
-        )));
     }
     let id = hex::encode(rand::random::<[u8; 16]>());
     files::replace(root, "engine-id", id.as_bytes(), Durability::Synced).map_err(fail("write"))?;
     Ok(id)
+}
+
+/// An ID of the user's choice is hashed: it may be short, share its beginning with others, or be no valid interface name.
+fn short_id(engine_id: &str) -> String {
+    match engine_id.len() >= 12 && engine_id.bytes().all(|b| b.is_ascii_hexdigit()) {
+        true => engine_id[..8].to_owned(),
+        false => hex::encode(&Sha256::digest(engine_id)[..4]),
+    }
 }
 
 #[cfg(test)]
@@ -172,6 +179,19 @@ mod tests {
         assert_eq!(Home::open(&root).expect("opened again").engine_id, id);
         let mode = std::fs::metadata(&root).expect("there").permissions().mode();
         assert_eq!(mode & 0o777, 0o710);
+    }
+
+    #[test]
+    fn any_text_can_be_the_engine_id() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let open = |text: &str| {
+            std::fs::write(dir.path().join("engine-id"), text).expect("written");
+            let home = Home::open(dir.path()).expect("opened");
+            (home.engine_id.clone(), home.sid().to_owned())
+        };
+        assert_eq!(open("abc\n"), ("abc".into(), "ba7816bf".into()));
+        assert_eq!(open("0123456789abcdef").1, "01234567");
+        assert_eq!(open("").0.len(), 32);
     }
 
     #[test]
