@@ -20,6 +20,8 @@ pub struct CreateContainer {
     pub of_task: bool,
     /// The image of a task, whatever the name in `request` means on this node.
     pub image_id: Option<String>,
+    /// Read-only `Binds` leave the mounts below them writable, as clients before API 1.44 expect.
+    pub read_only_non_recursive: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

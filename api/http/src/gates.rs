@@ -1,136 +1,20 @@
 //! What changed between API versions: requests lose what their version did not have, replies get or lose what a client of
 //! that age relies on. One function per object, newest gates last.
 
+mod create;
+
+pub(crate) use create::create;
+
 use serde_json::{Map, Value, json};
-use shoal_api_backend::{ApiVersion, Error, Listed};
+use shoal_api_backend::{ApiVersion, Listed};
 use shoal_api_types::build::BuildCache;
 use shoal_api_types::container::{ContainerInspect, ContainerSummary, CreateRequest, Resources};
 use shoal_api_types::event::EventMessage;
 use shoal_api_types::exec::ExecCreateRequest;
 use shoal_api_types::image::{ImageInspect, ImageSummary};
-use shoal_api_types::mount::{BindOptions, Mount};
 use shoal_api_types::network::NetworkCreateRequest;
 use shoal_api_types::swarm::{InitRequest, ServiceSpec};
 use shoal_api_types::system::{DiskUsage, Info};
-
-/// A request to create a container.
-pub(crate) fn create(
-    request: &mut CreateRequest,
-    version: ApiVersion,
-) -> Result<Option<&'static str>, Error> {
-    let host = &mut request.host_config;
-    if !version.at_least(25) {
-        // Those clients remove the container themselves.
-        host.auto_remove = false;
-    }
-    if !version.at_least(40) {
-        if host.ipc_mode.is_empty() {
-            host.ipc_mode = "shareable".into();
-        }
-        for mount in mounts(&mut host.mounts.0) {
-            if let Some(bind) = &mut mount.bind_options {
-                bind.non_recursive = false;
-            }
-        }
-    }
-    if version.at_least(42) {
-        host.resources.kernel_memory = 0;
-        // Zero and less meant "unlimited" before it meant "unchanged".
-    } else {
-        for mount in mounts(&mut host.mounts.0) {
-            if let Some(bind) = &mut mount.bind_options {
-                bind.create_mountpoint = false;
-            }
-        }
-    }
-    old_pids_limit(&mut host.resources, version);
-    if !version.at_least(43) {
-        host.annotations = Default::default();
-    }
-    if !version.at_least(44) {
-        if let Some(check) = &mut request.config.healthcheck {
-            check.start_interval = 0;
-        }
-        for mount in mounts(&mut host.mounts.0).filter(|mount| mount.kind == "bind") {
-            let bind = mount.bind_options.get_or_insert_with(BindOptions::default);
-            // Before, read-only binds left the mounts below them writable.
-            bind.read_only_non_recursive = true;
-            bind.read_only_force_recursive = false;
-        }
-        if request.networking_config.endpoints_config.len() > 1 {
-            return Err(Error::invalid(
-                "Container cannot be created with network endpoints: more than one is supported since API v1.44",
-            ));
-        }
-    }
-    if !version.at_least(45)
-        && host.mounts.iter().any(|mount| {
-            mount
-                .volume_options
-                .as_ref()
-                .is_some_and(|o| !o.subpath.is_empty())
-        })
-    {
-        return Err(Error::invalid("VolumeOptions.Subpath needs API v1.45 or newer"));
-    }
-    if !version.at_least(48) && host.mounts.iter().any(|mount| mount.kind == "image") {
-        return Err(Error::invalid(
-            "the \"image\" mount type needs API v1.48 or newer",
-        ));
-    }
-    mac_address(request, version)
-}
-
-/// The address moved from the container to the endpoint in 1.44; the old field still counts for one network. Answers what
-/// the client is told of that.
-fn mac_address(request: &mut CreateRequest, version: ApiVersion) -> Result<Option<&'static str>, Error> {
-    let wide = std::mem::take(&mut request.config.mac_address);
-    if wide.is_empty() {
-        return Ok(None);
-    }
-    if version.at_least(52) {
-        // Ignored since then.
-        return Ok(None);
-    }
-    let mode = match request.host_config.network_mode.as_str() {
-        "" | "default" => "bridge".to_owned(),
-        "host" => {
-            return Err(Error::invalid(
-                "conflicting options: mac-address and the network mode",
-            ));
-        }
-        mode => mode.to_owned(),
-    };
-    if mode == "none" || mode.starts_with("container:") {
-        return Err(Error::invalid(
-            "conflicting options: mac-address and the network mode",
-        ));
-    }
-    let endpoints = request.networking_config.endpoints_config.to_mut();
-    let alone = endpoints.len() == 1;
-    let name = if alone {
-        endpoints.keys().next().cloned().unwrap_or(mode)
-    } else {
-        mode
-    };
-    let endpoint = endpoints
-        .entry(name)
-        .or_default()
-        .get_or_insert_with(Default::default);
-    if endpoint.mac_address.is_empty() {
-        endpoint.mac_address = wide;
-    } else if endpoint.mac_address != wide {
-        return Err(Error::invalid(
-            "the container-wide MAC address must match the endpoint-specific MAC address for the main network, or be left empty",
-        ));
-    }
-    let told = "The container-wide MacAddress field is now deprecated. It should be specified in EndpointsConfig instead.";
-    Ok(version.at_least(44).then_some(told))
-}
-
-fn mounts(list: &mut Option<Vec<Mount>>) -> impl Iterator<Item = &mut Mount> {
-    list.iter_mut().flatten()
-}
 
 /// Clients before 1.41 know no cgroup namespaces, and expect the host's on cgroup v1.
 pub(crate) fn old_cgroupns_mode(request: &mut CreateRequest, version: ApiVersion) {
@@ -139,7 +23,7 @@ pub(crate) fn old_cgroupns_mode(request: &mut CreateRequest, version: ApiVersion
     }
 }
 
-/// Before 1.40 no client could tell "no limit" from "leave it".
+/// In an update before 1.40 no client could tell "no limit" from "leave it".
 pub(crate) fn old_pids_limit(resources: &mut Resources, version: ApiVersion) {
     if !version.at_least(40) {
         resources.pids_limit = None;
@@ -150,24 +34,20 @@ pub(crate) fn exec(request: &mut ExecCreateRequest, version: ApiVersion) {
     if !version.at_least(42) {
         request.console_size = None;
     }
-    if !version.at_least(25) {
-        request.env = Default::default();
-    }
-    if !version.at_least(35) {
-        request.working_dir.clear();
-    }
 }
 
 /// A container as inspect shows it; answers JSON because members come and go.
 pub(crate) fn inspect(mut container: ContainerInspect, version: ApiVersion) -> ContainerInspect {
     if !version.at_least(45) {
-        // Aliases of user-defined networks used to end with the short id.
+        // Aliases of user-defined networks used to end with the short ID and the hostname.
         let short: String = container.id.chars().take(12).collect();
         if let Some(networks) = &mut container.network_settings.networks.0 {
             for (name, endpoint) in networks {
                 let predefined = matches!(name.as_str(), "bridge" | "host" | "none");
-                if !predefined && !endpoint.aliases.contains(&short) {
-                    endpoint.aliases.push(short.clone());
+                for alias in [&short, &container.config.hostname] {
+                    if !predefined && !endpoint.aliases.contains(alias) {
+                        endpoint.aliases.push(alias.clone());
+                    }
                 }
             }
         }

@@ -122,6 +122,14 @@ fn mismatch<T: DeserializeOwned>(value: &Value) -> String {
     let mut culprit = value;
     let mut reason = refusal::<T>(value).unwrap_or_default();
     'deeper: for _ in 0..16 {
+        // A list where a map belongs is wrong itself, whatever is in it.
+        let empty = match culprit {
+            Value::Array(_) => Value::Array(Vec::new()),
+            _ => Value::Object(Map::new()),
+        };
+        if refusal::<T>(&wrap(&path, &empty)).is_some_and(|why| why.contains("invalid type")) {
+            break;
+        }
         match culprit {
             Value::Object(members) => {
                 for (key, member) in members.iter().take(PROBES_MAX) {
@@ -243,6 +251,10 @@ mod tests {
             (
                 r#"{"Image":5}"#,
                 "invalid JSON: json: cannot unmarshal number into Go struct field .Image of type string",
+            ),
+            (
+                r#"{"Labels":["a"]}"#,
+                "invalid JSON: json: cannot unmarshal array into Go struct field .Labels of type map[string]string",
             ),
             (r#"{"Image":"x"} {}"#, "unexpected content after JSON"),
             (

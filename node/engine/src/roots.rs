@@ -12,6 +12,8 @@ pub struct Roots {
     images: Images,
     /// The layer with the mount points that every container needs.
     skeleton: PathBuf,
+    /// For temporary mount points.
+    tmp: PathBuf,
 }
 
 impl Roots {
@@ -19,6 +21,7 @@ impl Roots {
         Roots {
             images,
             skeleton: data_root.join("skeleton"),
+            tmp: data_root.join("tmp"),
         }
     }
 
@@ -36,6 +39,11 @@ impl Roots {
     /// The image's layers below a writable one of this name.
     pub fn snapshot(&self, name: &str) -> Result<images::Rootfs> {
         self.images.rootfs(name).map_err(crate::images::error)
+    }
+
+    /// Calls `work` with the read-only files of the image below the writable layer of this name.
+    pub fn with_image_of<T>(&self, name: &str, work: impl FnOnce(&Path) -> Result<T>) -> Result<T> {
+        crate::volumes::with_layers(&self.snapshot(name)?.lower, &self.tmp, work)
     }
 
     /// What the image lacks of the places that something is mounted on comes from a layer below it, shared by all containers,

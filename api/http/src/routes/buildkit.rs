@@ -36,9 +36,13 @@ async fn session(State(api): Api, mut request: Request) -> Answer {
 }
 
 fn http2(request: &mut Request) -> Result<Takeover, Failure> {
-    let takeover = Takeover::of(request)?;
-    match takeover.protocol().eq_ignore_ascii_case(PROTOCOL) {
-        true => Ok(takeover),
-        false => Err(Error::invalid(format!("no upgrade proposal in request, or not to {PROTOCOL}")).into()),
+    let protocol = request.headers().get(http::header::UPGRADE);
+    match protocol.map(|value| String::from_utf8_lossy(value.as_bytes())) {
+        None => return Err(Error::invalid("no upgrade proto in request").into()),
+        Some(other) if !other.eq_ignore_ascii_case(PROTOCOL) => {
+            return Err(Error::invalid(format!("protocol {other} not supported")).into());
+        }
+        Some(_) => {}
     }
+    Takeover::of(request)
 }

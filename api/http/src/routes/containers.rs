@@ -95,7 +95,7 @@ async fn create(
     if request == CreateRequest::default() {
         return Err(Error::invalid("config cannot be empty in order to create a container").into());
     }
-    let deprecated = gates::create(&mut request, version)?;
+    let warnings = gates::create(&mut request, version)?;
     if api.containers.uses_cgroup_v1() {
         gates::old_cgroupns_mode(&mut request, version);
     }
@@ -119,6 +119,7 @@ async fn create(
         request,
         of_task: false,
         image_id: None,
+        read_only_non_recursive: !version.at_least(44),
     };
     let mut created = match (remote, qualified, shared) {
         (Some(remote), Some((node, name)), _) => remote.create(node, named(name)).await?,
@@ -133,7 +134,7 @@ async fn create(
         }
         _ => api.containers.create(named(name)).await?,
     };
-    created.warnings.extend(deprecated.map(str::to_owned));
+    created.warnings.extend(warnings);
     Ok(reply::json_with(StatusCode::CREATED, &created))
 }
 

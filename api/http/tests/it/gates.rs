@@ -171,7 +171,9 @@ async fn requests_lose_what_their_version_did_not_have() {
         assert_eq!(first.host_config.ipc_mode, "shareable");
         // The engine knows which one the host's version of control groups stands for.
         assert_eq!(first.host_config.cgroupns_mode, "");
-        assert!(first.host_config.annotations.is_empty() && first.host_config.resources.pids_limit.is_none());
+        assert!(first.host_config.annotations.is_empty());
+        assert_eq!(first.host_config.resources.pids_limit, Some(0));
+        assert!(created[1].read_only_non_recursive && !created[2].read_only_non_recursive);
         assert_eq!(second.host_config.annotations.len(), 1);
         assert_eq!(second.config.healthcheck.as_ref().unwrap().start_interval, 0);
         assert!(

@@ -101,6 +101,20 @@ pub fn parse(text: &str) -> Result<Bind, String> {
     Ok(bind)
 }
 
+/// Parses `--volumes-from container[:options]` into the container and whether its mounts become read-only.
+pub fn parse_volumes_from(text: &str) -> Result<(&str, bool), String> {
+    if text.is_empty() {
+        return Err("volumes-from specification cannot be an empty string".into());
+    }
+    let (container, mode) = text.split_once(':').unwrap_or((text, ""));
+    // The mounts keep their own propagation, and their volumes are filled already.
+    let is_inherited = |word| PROPAGATION.contains(&word) || word == "nocopy";
+    if !mode_is_valid(mode) || mode.split(',').any(is_inherited) {
+        return Err(format!("invalid mode: {mode}"));
+    }
+    Ok((container, mode.split(',').any(|word| word == "ro")))
+}
+
 /// How a bind of the host's `source` follows the host's mounts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Propagation {
@@ -243,7 +257,11 @@ pub fn clean(path: &str) -> String {
 
 /// `--tmpfs` options → mount options for a tmpfs, Docker's defaults first. Refuses what is not a tmpfs option.
 pub fn tmpfs_options(text: &str) -> Result<Vec<String>, String> {
-    const FLAGS: [&str; 22] = [
+    const FLAGS: [&str; 26] = [
+        "defaults",
+        "nostrictatime",
+        "unbindable",
+        "runbindable",
         "rw",
         "ro",
         "exec",
@@ -303,6 +321,21 @@ mod tests {
         let a = parse("/anon").unwrap();
         assert!(a.is_volume() && a.source.is_empty());
         assert!(parse("data:/x:nocopy").unwrap().no_copy);
+    }
+
+    #[test]
+    fn volumes_from_takes_several_options() {
+        for (text, read_only) in [
+            ("c", false),
+            ("c:", false),
+            ("c:ro,z", true),
+            ("c:Z,rw,cached", false),
+        ] {
+            assert_eq!(parse_volumes_from(text), Ok(("c", read_only)));
+        }
+        for text in ["", "c:ro,rw", "c:nocopy", "c:ro,rshared", "c:x"] {
+            assert!(parse_volumes_from(text).is_err(), "{text}");
+        }
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub fn with_image(container: &[String], image: &[String]) -> Vec<String> {
 }
 
 /// The process's environment: Docker's defaults and what legacy links tell, overridden by the configuration; `HOME` where
-/// nothing sets it.
+/// it is unset or empty.
 pub fn process(
     configured: &[String],
     linked: Vec<String>,
@@ -57,6 +57,7 @@ pub fn process(
     }
     base.extend(linked);
     let mut out = merge(&base, configured);
+    out.retain(|entry| entry != "HOME=");
     if !out.iter().any(|e| key(e) == "HOME") {
         out.push(format!("HOME={home}"));
     }
@@ -85,6 +86,18 @@ mod tests {
             process(&list(&["HOME=/x"]), list(&["L=1"]), "h", false, "/"),
             list(&[PATH, "HOSTNAME=h", "L=1", "HOME=/x"])
         );
+    }
+
+    #[test]
+    fn an_empty_home_becomes_the_users() {
+        let got = process(
+            &list(&["HOME=/x", "HOME=", "A="]),
+            Vec::new(),
+            "h",
+            false,
+            "/root",
+        );
+        assert_eq!(got, list(&[PATH, "HOSTNAME=h", "A=", "HOME=/root"]));
     }
 
     #[test]

@@ -7,13 +7,27 @@ pub const PROTOCOLS: [&str; 3] = ["tcp", "udp", "sctp"];
 pub fn parse(text: &str) -> Result<(u16, &str), String> {
     let (port, proto) = text.split_once('/').unwrap_or((text, "tcp"));
     let proto = if proto.is_empty() { "tcp" } else { proto };
-    if !PROTOCOLS.contains(&proto) {
+    let Some(proto) = PROTOCOLS
+        .into_iter()
+        .find(|known| known.eq_ignore_ascii_case(proto))
+    else {
         return Err(format!("invalid proto: {proto}"));
-    }
+    };
     let port = port
         .parse::<u16>()
         .map_err(|_| format!("invalid port '{port}': invalid syntax"))?;
     Ok((port, proto))
+}
+
+/// Parses an exposed port, which may be a range: Compose sends `expose: [8000-8010]` as it is written.
+pub fn parse_exposed(text: &str) -> Result<(std::ops::RangeInclusive<u16>, &str), String> {
+    let (first, last) = text.split_once('-').unwrap_or(("", text));
+    let (last, protocol) = parse(last)?;
+    match first.parse() {
+        Ok(first) if first <= last => Ok((first..=last, protocol)),
+        _ if !text.contains('-') => Ok((last..=last, protocol)),
+        _ => Err(format!("invalid port range '{text}'")),
+    }
 }
 
 /// A host port as written: nothing (any), one port, or a range from which a free one is taken.
@@ -35,6 +49,15 @@ pub fn parse_host(text: &str) -> Result<(u16, u16), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn exposed_ports_may_be_ranges() {
+        assert_eq!(parse_exposed("80"), Ok((80..=80, "tcp")));
+        assert_eq!(parse_exposed("80-82/UDP"), Ok((80..=82, "udp")));
+        for text in ["82-80", "-80", "80-", "x-80", "1-2-3"] {
+            assert!(parse_exposed(text).is_err(), "{text}");
+        }
+    }
 
     #[test]
     fn ports_and_ranges() {

@@ -136,7 +136,7 @@ pub fn resolve_for(machine: Machine, profile: &str, host: Host<'_>) -> Result<Li
         && profile.arch_map.as_ref().is_some_and(|a| !a.is_empty());
     if both {
         return Err(Error::Invalid(
-            "both 'architectures' and 'archMap' are specified in the seccomp profile",
+            "both 'architectures' and 'archMap' are specified in the seccomp profile, use either 'architectures' or 'archMap'",
         ));
     }
     if profile.listener_path.is_some_and(|p| !p.is_empty()) {
@@ -210,7 +210,7 @@ impl Rule {
         match (self.name.is_empty(), names.is_empty()) {
             (false, false) => {
                 return Err(Error::Invalid(
-                    "both 'name' and 'names' are specified in the seccomp profile",
+                    "both 'name' and 'names' are specified in the seccomp profile, use either 'name' or 'names'",
                 ));
             }
             (false, true) => names.push(self.name),

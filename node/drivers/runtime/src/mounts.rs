@@ -263,6 +263,10 @@ impl PreparedMount {
                         made => made?,
                     }
                 };
+                if !is_dir && self::is_dir(&target)? {
+                    // move_mount would only say EINVAL.
+                    return Err(Errno::NOTDIR);
+                }
                 refuse_proc(target.as_fd(), &destination)?;
                 let [own, all] = attributes_of(&options);
                 attributes::attach(tree.as_fd(), target.as_fd(), &[peers, own, all])?;

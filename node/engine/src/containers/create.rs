@@ -15,7 +15,6 @@ use crate::roots::Roots;
 use crate::volumes::{Fill, VolumeTable};
 use shoal_api_backend::CreateContainer;
 use shoal_api_types::container::{CreateRequest, CreateResponse, HostConfig};
-use shoal_api_types::image::OciPlatform;
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::{binds, labels, names, signals};
 use shoal_node_drivers_images::{Image, Images};
@@ -40,15 +39,8 @@ pub struct Creator {
 impl Containers {
     /// Undoes its work on errors only: the caller must not drop the future.
     pub async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
-        let CreateContainer {
-            name,
-            platform,
-            request,
-            of_task,
-            image_id,
-        } = request;
         let id = ids::new();
-        let name = match name.as_str() {
+        let name = match request.name.as_str() {
             "" => self.registry.reserve_generated(&id)?,
             given => {
                 let given = names::check(given).map_err(invalid)?;
@@ -56,10 +48,7 @@ impl Containers {
                 given.to_string()
             }
         };
-        let done = self
-            .creator
-            .create(&id, &name, platform, request, of_task, image_id)
-            .await;
+        let done = self.creator.create(&id, &name, request).await;
         if done.is_err() {
             self.registry.release(&name, &id);
         }
@@ -68,15 +57,15 @@ impl Containers {
 }
 
 impl Creator {
-    async fn create(
-        &self,
-        id: &str,
-        name: &str,
-        platform: Option<OciPlatform>,
-        request: CreateRequest,
-        of_task: bool,
-        image_id: Option<String>,
-    ) -> Result<CreateResponse> {
+    async fn create(&self, id: &str, name: &str, request: CreateContainer) -> Result<CreateResponse> {
+        let CreateContainer {
+            name: _,
+            platform,
+            request,
+            of_task,
+            image_id,
+            read_only_non_recursive,
+        } = request;
         let CreateRequest {
             config,
             mut host_config,
@@ -97,6 +86,7 @@ impl Creator {
         }
         let own_hostname = config.hostname.clone();
         let mut config = image_config::merge(config, crate::images::config_of(&image));
+        image_config::expand_port_ranges(&mut config)?;
         let (path, args) = image_config::command(&config)?;
         self.name_containers(&mut host_config)?;
         config.hostname = self.hostname(id, own_hostname, &host_config);
@@ -119,8 +109,8 @@ impl Creator {
             // Only warnings: labels also come from images, which the user may be unable to change.
             false => warnings.extend(labels::container_warnings(&config, &host_config)),
         }
-        let resolved = mounts::resolve(self, id, &config, &host_config).await?;
-        let record = Record {
+        let resolved = mounts::resolve(self, id, &config, &host_config, read_only_non_recursive).await?;
+        let mut record = Record {
             id: id.into(),
             name: name.into(),
             created: clock::now(),
@@ -135,7 +125,9 @@ impl Creator {
             stop_signal,
             of_task,
             whole_layer: true,
+            inherited: Default::default(),
         };
+        record.inherit(&self.checks.defaults);
         let dir = self.actors.directories.containers.join(id);
         if let Err(e) = self.make(&record, &image, &dir, &resolved.fill).await {
             self.undo(id, &record.mounts, &dir).await;

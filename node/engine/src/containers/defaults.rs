@@ -2,7 +2,7 @@
 
 use super::validate::Checks;
 use shoal_api_types::Dict;
-use shoal_api_types::container::{HostConfig, Ulimit};
+use shoal_api_types::container::HostConfig;
 
 impl Checks {
     /// Fills in what Docker shows for what was left out.
@@ -48,15 +48,6 @@ impl Checks {
         if host.runtime.is_empty() {
             host.runtime.clone_from(&live.default_runtime);
         }
-        for (list, default) in [
-            (&mut host.dns, &self.defaults.dns),
-            (&mut host.dns_search, &self.defaults.dns_search),
-            (&mut host.dns_options, &self.defaults.dns_options),
-        ] {
-            if list.is_empty() && !default.is_empty() {
-                *list = default.clone().into();
-            }
-        }
         let resources = &mut host.resources;
         if resources.memory > 0 && resources.memory_swap == 0 {
             resources.memory_swap = resources.memory.saturating_mul(2);
@@ -66,15 +57,6 @@ impl Checks {
         if self.groups.support.oom_kill_disable && resources.oom_kill_disable.is_none() {
             resources.oom_kill_disable = Some(false);
         }
-        for (name, soft, hard) in &self.defaults.ulimits {
-            if !resources.ulimits.iter().any(|u| u.name == *name) {
-                resources.ulimits.push(Ulimit {
-                    name: name.clone(),
-                    soft: *soft,
-                    hard: *hard,
-                });
-            }
-        }
         if self.defaults.no_new_privileges
             && !host
                 .security_opt
@@ -82,6 +64,11 @@ impl Checks {
                 .any(|o| o.starts_with("no-new-privileges"))
         {
             host.security_opt.push("no-new-privileges".into());
+        }
+        // Tools that compare inspect with a definition expect it, also without SELinux.
+        let shares_host = host.privileged || host.pid_mode == "host" || host.ipc_mode == "host";
+        if shares_host && !host.security_opt.iter().any(|o| o.starts_with("label")) {
+            host.security_opt.push("label=disable".into());
         }
         // The CLI turns `--security-opt systempaths=unconfined` into empty lists; other clients leave it to us.
         if host.security_opt.iter().any(|o| o == "systempaths=unconfined") {

@@ -1,9 +1,11 @@
 //! A container's configuration merged with its image's, as `docker create` does it.
 
 use crate::error::{Result, invalid};
+use shoal_api_types::Empty;
 use shoal_api_types::container::Config;
 use shoal_api_types::image::ImageConfig;
-use shoal_node_core_host::env;
+use shoal_api_types::limits::EXPOSED_PORTS;
+use shoal_node_core_host::{env, ports};
 
 /// Fills what the container does not say from the image. The container's own words always win.
 pub fn merge(mut own: Config, image: &ImageConfig) -> Config {
@@ -19,7 +21,10 @@ pub fn merge(mut own: Config, image: &ImageConfig) -> Config {
     if own.volumes.is_empty() {
         own.volumes = image.volumes.clone();
     }
-    if !image.env.is_empty() {
+    if own.env.is_empty() && !image.env.is_empty() {
+        // With its duplicates, of which the last one counts.
+        own.env = image.env.clone();
+    } else if !image.env.is_empty() {
         own.env = env::with_image(&own.env, &image.env).into();
     }
     for (key, value) in image.labels.iter() {
@@ -29,12 +34,14 @@ pub fn merge(mut own: Config, image: &ImageConfig) -> Config {
             .or_insert_with(|| value.clone());
     }
     // A container's own entrypoint leaves nothing of the image's command.
-    if own.entrypoint.is_empty() && own.entrypoint.is_nil() {
+    if own.entrypoint.is_empty() {
         if own.cmd.is_empty() {
             own.cmd = image.cmd.clone();
-            own.args_escaped = image.args_escaped;
         }
-        own.entrypoint = image.entrypoint.clone();
+        // An empty list resets the image's entrypoint.
+        if own.entrypoint.is_nil() {
+            own.entrypoint = image.entrypoint.clone();
+        }
     }
     if own.entrypoint.len() == 1 && own.entrypoint[0].is_empty() {
         own.entrypoint = Default::default();
@@ -72,6 +79,27 @@ pub fn merge(mut own: Config, image: &ImageConfig) -> Config {
         _ => {}
     }
     own
+}
+
+/// Replaces each range of exposed ports by its ports, as the CLI and the builder do.
+pub fn expand_port_ranges(config: &mut Config) -> Result<()> {
+    let Some(exposed) = &mut config.exposed_ports.0 else {
+        return Ok(());
+    };
+    let keys = exposed.keys().filter(|key| key.contains('-'));
+    let keys: Vec<String> = keys.cloned().collect();
+    let mut count = 0;
+    for key in keys {
+        // What an image exposes has not been validated.
+        let Ok((range, protocol)) = ports::parse_exposed(&key) else {
+            continue;
+        };
+        count += range.len();
+        EXPOSED_PORTS.check(count).map_err(|e| invalid(e.to_string()))?;
+        exposed.remove(&key);
+        exposed.extend(range.map(|port| (format!("{port}/{protocol}"), Empty)));
+    }
+    Ok(())
 }
 
 /// What is executed: the first word and the rest.
@@ -131,6 +159,11 @@ mod tests {
             ..Config::default()
         };
         assert_eq!(words(none).expect("words"), ["ls"]);
+        let reset = Config {
+            entrypoint: list(&[]),
+            ..Config::default()
+        };
+        assert_eq!(words(reset).expect("words"), ["serve"]);
         let nothing = Config {
             entrypoint: list(&[""]),
             ..Config::default()

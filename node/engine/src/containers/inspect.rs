@@ -1,6 +1,6 @@
 //! `docker inspect`.
 
-use super::{Containers, Describer, Record, View};
+use super::{Containers, Describer, Handle, Record, View};
 use crate::clock;
 use crate::error::Result;
 use crate::launch::{HOSTNAME, HOSTS, RESOLV_CONF};
@@ -11,13 +11,14 @@ use shoal_api_types::container::{
 use shoal_api_types::network::EndpointSettings;
 use shoal_api_types::{Dict, Slice};
 use shoal_node_core_host::lifecycle::Phase;
+use shoal_node_core_host::ocispec;
 use std::path::Path;
 
 impl Containers {
     pub async fn inspect(&self, reference: &str, size: bool) -> Result<ContainerInspect> {
         let handle = self.registry.get(reference)?;
         let view = handle.view();
-        let mut out = self.describer.describe(&view, handle.dir());
+        let mut out = self.describer.describe(&view, &handle);
         if size {
             let image = crate::images::find(&self.images, &view.record.image_id).map_or(0, |i| i.size);
             let own = self.images.usage(handle.id()).await.unwrap_or(0);
@@ -30,13 +31,16 @@ impl Containers {
 }
 
 impl Describer {
-    fn describe(&self, view: &View, dir: &Path) -> ContainerInspect {
-        let record = &view.record;
+    fn describe(&self, view: &View, handle: &Handle) -> ContainerInspect {
+        let (record, dir) = (&view.record, handle.dir());
+        // A shared network comes with the files of its owner.
+        let owner = self.registry.network_owner(handle);
+        let files = owner.as_ref().map_or(dir, Handle::dir);
         // These are written at the first start, one that fails too.
         let started = view.state.started_at.0 > 0 || dir.join(HOSTS).exists();
         let path = |name: &str| {
             if started {
-                dir.join(name).to_string_lossy().into_owned()
+                files.join(name).to_string_lossy().into_owned()
             } else {
                 String::new()
             }
@@ -46,9 +50,13 @@ impl Describer {
             _ => String::new(),
         };
         let mut host = record.host.clone();
-        if host.masked_paths.is_nil() && !host.privileged {
-            host.masked_paths = shoal_node_core_host::ocispec::masked_paths().into();
-            host.readonly_paths = shoal_node_core_host::ocispec::readonly_paths().into();
+        record.inherited.remove_dns(&mut host);
+        if !host.privileged {
+            let thermal_cpus = &self.confinement.host.thermal_cpus;
+            host.masked_paths
+                .0
+                .get_or_insert_with(|| ocispec::masked_paths(thermal_cpus));
+            host.readonly_paths.0.get_or_insert_with(ocispec::readonly_paths);
         }
         // Links of other networks are shown there.
         let links = crate::launch::links(&self.registry, record)
@@ -178,7 +186,7 @@ impl Describer {
             networks: self.networks(view),
             ..NetworkSettings::default()
         };
-        if live {
+        if live && !record.host.network_mode.starts_with("container:") {
             out.sandbox_id = record.id.clone();
             out.sandbox_key = format!("/proc/{}/ns/net", view.state.pid);
         }

@@ -115,6 +115,9 @@ impl Checks {
             cpuset::check(&asked.cpuset_cpus, &cpus, "CPUs", "cpus").map_err(invalid)?;
             cpuset::check(&asked.cpuset_mems, &mems, "memory nodes", "mems").map_err(invalid)?;
         }
+        if std::mem::take(&mut asked.cpu_percent) > 0 {
+            warnings.push("linux does not support CPU percent. Percent discarded.".into());
+        }
         if asked.io_maximum_bandwidth != 0 {
             return Err(invalid(
                 "invalid option: QoS maximum bandwidth configuration is not supported on linux",

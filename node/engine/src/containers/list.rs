@@ -138,6 +138,11 @@ impl<'a> Filter<'a> {
             .map_err(|v| invalid(format!("invalid filter 'is-task=[{v}]'")))?;
         for key in ["publish", "expose"] {
             for port in filters.get(key) {
+                if port.contains(':') {
+                    return Err(invalid(format!(
+                        "filter for '{key}' should not contain ':': {port}"
+                    )));
+                }
                 let (range, protocol) = port.split_once('/').unwrap_or((port, "tcp"));
                 let number = ports::parse_host(range)
                     .map(drop)
@@ -160,7 +165,7 @@ impl<'a> Filter<'a> {
                 ancestors.extend(own);
             }
         }
-        let implied = options.limit > 0 || filters.contains("status") || filters.contains("exited");
+        let implied = options.limit > 0 || filters.contains("status");
         Ok(Filter {
             options,
             before: created("before")?,
@@ -230,7 +235,9 @@ impl<'a> Filter<'a> {
             })
             && any("network", &|n| self.is_on(view, n))
             && any("volume", &|v| record.mounts.iter().any(|m| is_of(&m.point, v)))
-            && any("publish", &|p| matches_port(p, &published))
-            && any("expose", &|p| matches_port(p, &exposed))
+            // Unlike other keys, these two are alternatives.
+            && (!(filters.contains("publish") || filters.contains("expose"))
+                || filters.get("publish").any(|p| matches_port(p, &published))
+                || filters.get("expose").any(|p| matches_port(p, &exposed)))
     }
 }

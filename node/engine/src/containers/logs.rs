@@ -1,9 +1,10 @@
 //! `docker logs`.
 
 use super::{Containers, Handle, View};
-use crate::error::{Error, Result, invalid, not_implemented, system};
+use crate::error::{Error, Result, conflict, invalid, not_implemented, system};
 use futures_util::stream::unfold;
 use shoal_api_backend::{BoxStream, Bytes, LogStream, Logs};
+use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_drivers_logs::{Line, ReadOptions, Stop, Stream, read};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,6 +25,11 @@ impl Containers {
             return Err(invalid("Bad parameters: you must choose at least one stream"));
         }
         let view = handle.view();
+        if matches!(view.phase(), Phase::Removing | Phase::Dead) {
+            return Err(conflict(
+                "can not get logs from container which is dead or marked for removal",
+            ));
+        }
         Ok(LogStream {
             tty: view.record.config.tty,
             frames: stream(&handle, &options)?,

@@ -15,6 +15,7 @@ mod directories;
 mod handle;
 mod host_shutdown;
 mod image_config;
+mod inherited;
 mod inspect;
 mod kill;
 mod limits;

@@ -23,13 +23,20 @@ pub struct Resolved {
     pub made: Vec<String>,
 }
 
-pub async fn resolve(creator: &Creator, id: &str, config: &Config, host: &HostConfig) -> Result<Resolved> {
+pub async fn resolve(
+    creator: &Creator,
+    id: &str,
+    config: &Config,
+    host: &HostConfig,
+    read_only_non_recursive: bool,
+) -> Result<Resolved> {
     let mut resolver = Resolver {
         creator,
         id,
         out: Resolved::default(),
         taken: BTreeMap::new(),
         driver: host.volume_driver.clone(),
+        read_only_non_recursive,
     };
     match resolver.all(config, host).await {
         Ok(()) => Ok(resolver.out),
@@ -56,6 +63,8 @@ struct Resolver<'a> {
     taken: BTreeMap<String, bool>,
     /// `HostConfig.VolumeDriver`: of volumes that name none themselves.
     driver: String,
+    /// Applies to `Binds`; `Mounts` have an option for it.
+    read_only_non_recursive: bool,
 }
 
 impl Resolver<'_> {
@@ -63,6 +72,10 @@ impl Resolver<'_> {
         // Everything is judged before anything is made.
         let parsed = host.binds.iter().map(|text| binds::parse(text).map_err(invalid));
         let parsed = parsed.collect::<Result<Vec<_>>>()?;
+        let tmpfs: BTreeSet<String> = host.tmpfs.keys().map(|d| binds::clean(d)).collect();
+        if let Some(bind) = parsed.iter().find(|bind| tmpfs.contains(&bind.destination)) {
+            return Err(duplicate(&bind.destination));
+        }
         for mount in host.mounts.iter() {
             check(mount)?;
         }
@@ -75,7 +88,6 @@ impl Resolver<'_> {
         for mount in host.mounts.iter() {
             self.mount(mount).await?;
         }
-        let tmpfs: BTreeSet<String> = host.tmpfs.keys().map(|d| binds::clean(d)).collect();
         for destination in config.volumes.keys() {
             // An image may name one from its root without saying so: `VOLUME data`.
             let destination = binds::clean(&format!("/{destination}"));
@@ -83,15 +95,15 @@ impl Resolver<'_> {
                 return Err(invalid(format!("invalid volume specification: '{destination}'")));
             }
             if !self.taken.contains_key(&destination) && !tmpfs.contains(&destination) {
-                let bind = Bind {
+                self.bind(Bind {
                     destination,
                     ..Bind::default()
-                };
-                let request = VolumeRequest {
-                    driver: self.driver.clone(),
-                    ..VolumeRequest::default()
-                };
-                self.volume(bind, request, true, "").await?;
+                })
+                .await?;
+                // Only volumes from `Binds` and `Mounts` show a mode.
+                if let Some(added) = self.out.mounts.last_mut() {
+                    added.point.mode.clear();
+                }
             }
         }
         Ok(())
@@ -109,13 +121,7 @@ impl Resolver<'_> {
     }
 
     fn from(&mut self, text: &str) -> Result<()> {
-        if text.is_empty() {
-            return Err(invalid("volumes-from specification cannot be an empty string"));
-        }
-        let (reference, mode) = text.split_once(':').unwrap_or((text, "rw"));
-        if !matches!(mode, "rw" | "ro" | "z" | "Z") {
-            return Err(invalid(format!("invalid mode: {mode}")));
-        }
+        let (reference, read_only) = binds::parse_volumes_from(text).map_err(invalid)?;
         // Not "not found": clients would take that for the image.
         let other = self
             .creator
@@ -125,7 +131,7 @@ impl Resolver<'_> {
             .view();
         for mount in &other.record.mounts {
             let mut mount = mount.clone();
-            mount.point.rw &= mode != "ro";
+            mount.point.rw &= !read_only;
             if !mount.layer.is_empty() {
                 // The image is the same, what lies on top of it is each container's own.
                 mount.layer = self.layer();
@@ -170,6 +176,7 @@ impl Resolver<'_> {
                 ..MountPoint::default()
             },
             propagation_preferred: propagation.preferred,
+            read_only_top: self.read_only_non_recursive,
             ..MountRecord::default()
         });
         Ok(())
@@ -210,7 +217,7 @@ impl Resolver<'_> {
                 name,
                 source: volume.mountpoint,
                 destination: bind.destination,
-                mode: if bind.mode.is_empty() && !anonymous && volume.driver == LOCAL {
+                mode: if bind.mode.is_empty() && volume.driver == LOCAL {
                     "z".into()
                 } else {
                     bind.mode
@@ -281,7 +288,8 @@ impl Resolver<'_> {
     fn typed_bind(&mut self, mount: &Mount, destination: String) -> Result<()> {
         let options = mount.bind_options.clone().unwrap_or_default();
         let source = binds::clean(&mount.source);
-        if !Path::new(&source).exists() && !options.create_mountpoint {
+        let exists = Path::new(&source).try_exists();
+        if !exists.map_err(|e| bad(mount, format!("stat {source}: {e}")))? && !options.create_mountpoint {
             return Err(bad(mount, format!("bind source path does not exist: {source}")));
         }
         let propagation = self.propagation(&source, &options.propagation)?;

@@ -42,6 +42,7 @@ pub struct Record {
     /// Its layer holds whole files and directories only. That of a container of an earlier daemon was written to as the
     /// kernel's defaults are, and may need the image's layers to be read.
     pub whole_layer: bool,
+    pub inherited: super::inherited::Inherited,
 }
 
 /// A resolved mount.

@@ -24,6 +24,7 @@ impl Containers {
         let mut handles = Vec::new();
         for mut stored in all {
             actors.volumes().relocate(&mut stored.record);
+            stored.record.inherit(&self.creator.checks.defaults);
             let (id, name) = (stored.record.id.clone(), stored.record.name.clone());
             if let Err(error) = registry.reserve(&name, &id) {
                 tracing::error!(%id, %name, %error, "duplicate container name; using the ID as this container's name");

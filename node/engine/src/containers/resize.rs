@@ -11,9 +11,11 @@ impl Containers {
         let Some(shim) = &view.shim else {
             return Err(conflict(format!("container {} is not running", handle.id())));
         };
-        shim.resize(size.width, size.height)
-            .await
-            .map_err(|e| system(format!("cannot resize the terminal: {e}")))?;
+        // Clients also resize containers that have no terminal, and Docker accepts that.
+        if view.record.config.tty {
+            let resized = shim.resize(size.width, size.height).await;
+            resized.map_err(|e| system(format!("cannot resize the terminal: {e}")))?;
+        }
         let mut attributes = super::attributes(&view.record);
         attributes.insert("height".into(), size.height.to_string());
         attributes.insert("width".into(), size.width.to_string());

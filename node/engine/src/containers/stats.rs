@@ -142,8 +142,12 @@ fn sample(describer: &Describer, handle: &Handle) -> Stats {
         // Version 1 names them, though the kernel counts none of them any more.
         ..if v1 { none_counted() } else { BlkioStats::default() }
     };
-    for endpoint in view.endpoints.iter() {
-        if let Ok(c) = describer.networks.counters(&view.record.id, endpoint) {
+    let owner = describer
+        .registry
+        .network_owner(handle)
+        .map_or(view, |owner| owner.view());
+    for endpoint in owner.endpoints.iter() {
+        if let Ok(c) = describer.networks.counters(&owner.record.id, endpoint) {
             let stats = NetworkStats {
                 rx_bytes: c.rx_bytes,
                 rx_packets: c.rx_packets,

@@ -47,8 +47,8 @@ impl Describer {
     pub(super) fn summary(&self, view: &View, image: &str, now: Time) -> ContainerSummary {
         let record = &view.record;
         let health = view.health.as_ref().map(|h| h.health);
-        let words = std::iter::once(record.path.as_str()).chain(record.args.iter().map(String::as_str));
-        let command = words.map(quoted).collect::<Vec<_>>().join(" ");
+        let words = std::iter::once(record.path.clone()).chain(record.args.iter().map(|arg| quoted(arg)));
+        let command = words.collect::<Vec<_>>().join(" ");
         ContainerSummary {
             id: record.id.clone(),
             names: self.names_of(record),

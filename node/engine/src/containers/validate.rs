@@ -44,7 +44,7 @@ impl Checks {
         }
         health(config)?;
         for port in config.exposed_ports.keys() {
-            ports::parse(port).map_err(invalid)?;
+            ports::parse_exposed(port).map_err(invalid)?;
         }
         published(host)?;
         let policy = Policy::parse(&host.restart_policy.name, host.restart_policy.maximum_retry_count)
@@ -95,6 +95,23 @@ impl Checks {
         }
         for host_entry in host.extra_hosts.iter() {
             extra_host(host_entry)?;
+        }
+        for server in host.dns.iter() {
+            let address = server
+                .split_once('%')
+                .map_or(server.as_str(), |(address, _zone)| address);
+            if address.parse::<std::net::IpAddr>().is_err() {
+                return Err(invalid(format!(
+                    "bad nameserver address {server}: unable to parse IP"
+                )));
+            }
+        }
+        for link in host.links.iter() {
+            match link.split(':').count() {
+                _ if link.is_empty() => return Err(invalid("empty string specified for links")),
+                1 | 2 => {}
+                _ => return Err(invalid(format!("bad format for links: {link}"))),
+            }
         }
         if host.shm_size < 0 {
             return Err(invalid("SHM size can not be less than 0"));
@@ -200,7 +217,8 @@ fn security(host: &HostConfig) -> Result<()> {
         };
         let good = match value {
             Some(value) => VALUES.contains(&key) || SWITCHES.contains(&key) && go_bool(value).is_some(),
-            None => SWITCHES.contains(&key),
+            // The old spelling of `label=disable`.
+            None => SWITCHES.contains(&key) || key == "disable",
         };
         if !good {
             let number = if value.is_some() { 2 } else { 1 };
@@ -221,7 +239,9 @@ fn sysctls(host: &HostConfig) -> Result<()> {
         "kernel.shmmni",
         "kernel.shm_rmid_forced",
     ];
-    for key in host.sysctls.keys() {
+    for given in host.sysctls.keys() {
+        // As in sysctl.conf, the name may be a path.
+        let key = &given.replace('/', ".");
         let of_ipc = IPC.contains(&key.as_str()) || key.starts_with("fs.mqueue.");
         let of_network = key.starts_with("net.");
         let of_uts = matches!(key.as_str(), "kernel.domainname" | "kernel.hostname");
@@ -236,8 +256,10 @@ fn sysctls(host: &HostConfig) -> Result<()> {
             )));
         }
         // Everything else belongs to the whole host.
-        if !(of_ipc || of_network || of_uts) || key.contains("..") || key.contains('/') {
-            return Err(invalid(format!("sysctl '{key}' is not whitelisted")));
+        if !(of_ipc || of_network || of_uts) || key.contains("..") {
+            return Err(invalid(format!(
+                "sysctl {key:?} is not in a separate kernel namespace"
+            )));
         }
     }
     Ok(())

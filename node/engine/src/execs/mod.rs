@@ -75,12 +75,10 @@ impl Execs {
                 _ => conflict(format!("exec command {id} is already running")),
             });
         }
-        let done = self.make(&view, id, &entry.request, start, detached).await;
-        match done {
-            Ok(exec) => {
-                self.emit("exec_start", &view, id, &entry.request.cmd, None);
-                Ok((exec, entry.request.tty))
-            }
+        // Also for a command that cannot be started, as in Docker.
+        self.emit("exec_start", &view, id, &entry.request.cmd, None);
+        match self.make(&view, id, &entry.request, start, detached).await {
+            Ok(exec) => Ok((exec, entry.request.tty)),
             Err((code, e)) => {
                 self.table.ended(id, code, 0);
                 Err(e)
@@ -222,7 +220,7 @@ impl api::Execs for Execs {
         self.table.get(id).is_some()
     }
 
-    async fn create(&self, container: &str, request: ExecCreateRequest) -> Result<String> {
+    async fn create(&self, container: &str, mut request: ExecCreateRequest) -> Result<String> {
         let handle = self.registry.get(container)?;
         let view = running(&handle.view(), handle.id()).map_err(|e| match handle.view().phase() {
             // Docker calls it here as its user did.
@@ -254,6 +252,9 @@ impl api::Execs for Execs {
             let user = request.user.clone();
             launch::blocking(move || launch::exec_user(&confinement, &view.record, view.state.pid, &user))
                 .await?;
+        }
+        if request.user.is_empty() {
+            request.user.clone_from(&view.record.config.user);
         }
         let id = ids::new();
         self.emit("exec_create", &view, &id, &request.cmd, None);

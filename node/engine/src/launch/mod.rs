@@ -11,6 +11,7 @@ mod devices;
 mod exec;
 mod files;
 mod identity;
+pub(crate) mod image_mount;
 mod links;
 mod mounts;
 mod namespaces;

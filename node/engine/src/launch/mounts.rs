@@ -52,7 +52,7 @@ pub fn mounts(
             }
         }
         out.push(match mount.point.kind.as_str() {
-            "image" => of_image(roots, mount)?,
+            "image" => super::image_mount::for_start(roots, mount)?,
             _ => one(mount, &mut table, places, held)?,
         });
     }
@@ -99,18 +99,6 @@ fn make_source(source: &Path, ids: Option<&IdMap>) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn of_image(roots: &Roots, mount: &MountRecord) -> Result<Mount> {
-    let rootfs = roots.snapshot(&mount.layer)?;
-    Ok(Mount::Image {
-        lower: rootfs.lower,
-        upper: rootfs.upper,
-        work: rootfs.work,
-        subpath: mount.subpath.clone(),
-        destination: mount.point.destination.clone(),
-        read_only: true,
-    })
 }
 
 /// `table` is this host's mounts, read when first needed.

@@ -50,7 +50,8 @@ impl Profiles {
 
     /// The text of the container's profile; none when it is unconfined.
     fn profile<'a>(&'a self, record: &'a Record) -> Option<&'a str> {
-        match (option(&record.host.security_opt, "seccomp"), &self.default) {
+        let own = option(&record.host.security_opt, "seccomp").filter(|profile| !profile.is_empty());
+        match (own, &self.default) {
             (Some("unconfined"), _) | (None, SeccompDefault::Unconfined) => None,
             // It goes without the daemon's profile, not without one of its own.
             (None, _) if record.host.privileged => None,

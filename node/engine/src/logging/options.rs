@@ -146,7 +146,14 @@ pub fn check(driver: &str, options: &BTreeMap<String, String>) -> Result<()> {
         driver,
         "syslog" | "gelf" | "fluentd" | "awslogs" | "gcplogs" | "splunk"
     ) {
-        delivery::sink(driver, options, About::default(), &Proxies::default()).map_err(invalid)?;
+        let made = delivery::sink(driver, options, About::default(), &Proxies::default());
+        made.map_err(|why| match driver {
+            // Docker finds these mistakes only when the container starts.
+            "splunk" | "gcplogs" | "awslogs" => {
+                invalid(format!("failed to initialize logging driver: {why}"))
+            }
+            _ => invalid(why),
+        })?;
     }
     Ok(())
 }

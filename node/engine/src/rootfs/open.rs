@@ -85,7 +85,7 @@ impl Files {
         .await
     }
 
-    /// What is mounted into the container and Docker shows: binds, volumes, and the files that the engine writes.
+    /// What is mounted into the container and Docker shows: binds, volumes, images, and the files that the engine writes.
     fn trees(&self, handle: &Handle, record: &Record) -> Result<Vec<Tree>> {
         let fail = |e: shoal_node_drivers_archive::Error| system(e.to_string());
         let mut trees = Vec::new();
@@ -102,25 +102,26 @@ impl Files {
         )?;
         mounts.sort_by_key(|m| m.destination().split('/').count());
         for mount in &mounts {
-            let Mount::Bind {
-                source,
-                destination,
-                read_only,
-                recursive,
-                ..
-            } = mount
-            else {
-                continue;
+            let open = |source: &Path, recursive, read_only| {
+                Tree::open(source, Path::new(mount.destination()), recursive, read_only).map_err(fail)
             };
-            trees.push(
-                Tree::open(
+            match mount {
+                Mount::Bind {
                     source,
-                    Path::new(destination),
-                    *recursive,
-                    *read_only != ReadOnly::No,
-                )
-                .map_err(fail)?,
-            );
+                    read_only,
+                    recursive,
+                    ..
+                } => {
+                    trees.push(open(source, *recursive, *read_only != ReadOnly::No)?);
+                }
+                Mount::Image { destination, .. } => {
+                    if let Some(image) = record.mounts.iter().find(|m| m.point.destination == *destination) {
+                        let open = |source: &Path| open(source, false, true);
+                        trees.push(launch::image_mount::with_source(&self.roots, image, open)?);
+                    }
+                }
+                Mount::Tmpfs { .. } | Mount::Given { .. } => {}
+            }
         }
         // A shared network comes with the files of the container that it belongs to.
         let Some(owner) = self.registry.network_owner(handle) else {

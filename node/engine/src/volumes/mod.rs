@@ -10,3 +10,4 @@ mod view;
 pub(crate) use foreign::Foreign;
 pub use table::{Fill, LOCAL, VolumeRequest, VolumeTable};
 pub use verbs::Volumes;
+pub(crate) use view::with_layers;

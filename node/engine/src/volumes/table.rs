@@ -328,6 +328,14 @@ impl VolumeTable {
                 Rootfs::Directory(dir) => Layers::open([dir.as_path()]),
             };
             let layers = layers.map_err(|e| system(format!("open the image's layers: {e}")))?;
+            // A subpath may name a file.
+            let mut whole = wanted.iter().filter(|fill| fill.subpath.is_empty());
+            if let Some(fill) = whole.find(|fill| matches!(layers.read(&fill.path, 0), Ok(Some(_)))) {
+                return Err(invalid(format!(
+                    "cannot mount volume over existing file, file exists {}",
+                    fill.path
+                )));
+            }
             let there = |path: &str| layers.is_dir(path).unwrap_or(false);
             Ok(wanted.into_iter().filter(|fill| there(&fill.path)).collect())
         })

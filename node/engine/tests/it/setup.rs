@@ -115,10 +115,8 @@ impl Lab {
                 .containers
                 .create(CreateContainer {
                     name: name.into(),
-                    platform: None,
                     request,
-                    of_task: false,
-                    image_id: None,
+                    ..CreateContainer::default()
                 })
                 .await?
                 .id;
@@ -138,10 +136,8 @@ impl Lab {
                 .containers
                 .create(CreateContainer {
                     name: name.into(),
-                    platform: None,
                     request,
-                    of_task: false,
-                    image_id: None,
+                    ..CreateContainer::default()
                 })
                 .await?
                 .id)

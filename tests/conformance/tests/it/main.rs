@@ -10,6 +10,7 @@ mod cli_build;
 mod clients;
 mod commit;
 mod compose;
+mod container_requests;
 mod daemon_config;
 mod daemon_settings;
 mod docker_py;

@@ -84,7 +84,7 @@ pub(super) fn kill(mut s: State, rules: &Rules, signal: i32) -> Answer {
                 s.manually_stopped = true;
             }
             effects.push(Effect::Signal(signal));
-            if s.phase == Phase::Paused && signal == SIGKILL {
+            if s.phase == Phase::Paused && fatal {
                 s.phase = Phase::Running;
                 effects.push(Effect::Thaw);
             }

@@ -34,8 +34,11 @@ const READONLY: [&str; 5] = [
 ];
 
 /// What is hidden from a container that says nothing else.
-pub fn masked_paths() -> Vec<String> {
-    MASKED.iter().map(|p| p.to_string()).collect()
+pub fn masked_paths(thermal_cpus: &[u32]) -> Vec<String> {
+    let thermal = thermal_cpus
+        .iter()
+        .map(|n| format!("/sys/devices/system/cpu/cpu{n}/thermal_throttle"));
+    MASKED.iter().map(|p| p.to_string()).chain(thermal).collect()
 }
 
 /// What it may only read.
@@ -179,16 +182,10 @@ fn guarded(input: &Input) -> (Vec<String>, Vec<String>) {
             input.readonly_paths.clone().unwrap_or_default(),
         );
     }
-    let masked = input.masked_paths.clone().unwrap_or_else(|| {
-        let thermal = input
-            .thermal_cpus
-            .iter()
-            .map(|n| format!("/sys/devices/system/cpu/cpu{n}/thermal_throttle"));
-        MASKED.iter().map(|p| p.to_string()).chain(thermal).collect()
-    });
-    let readonly = input
-        .readonly_paths
+    let masked = input
+        .masked_paths
         .clone()
-        .unwrap_or_else(|| READONLY.iter().map(|p| p.to_string()).collect());
+        .unwrap_or_else(|| masked_paths(&input.thermal_cpus));
+    let readonly = input.readonly_paths.clone().unwrap_or_else(readonly_paths);
     (masked, readonly)
 }

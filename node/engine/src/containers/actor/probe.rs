@@ -153,15 +153,15 @@ async fn probe(
         execs::emit(&services.events, action, &view.record, &id, cmd, code);
     };
     emit("exec_create", &request.cmd, None);
+    emit("exec_start", &request.cmd, None);
     let made = services
         .execs
         .make(view, &id, request, &ExecStartRequest::default(), false)
         .await;
     let mut exec = match made {
         Ok(exec) => exec,
-        Err((_, e)) => return end(-1, e.message),
+        Err((_, e)) => return end(-1, shoal_api_types::os_error::reword(&e.message).into_owned()),
     };
-    emit("exec_start", &request.cmd, None);
     let mut output = Vec::new();
     let stream = exec.stream.take();
     let run = async {
