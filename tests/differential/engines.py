@@ -201,7 +201,13 @@ def _start(name: str, root: Path, daemon: list[str]) -> Iterator[Engine]:
         ):
             engine = Engine(name, folder, process.pid)
             _wait_until_ready(engine, process)
-            yield engine
+            try:
+                yield engine
+            finally:
+                # With cgroup v1 the processes of a paused container cannot be killed.
+                for state in Path("/sys/fs/cgroup/freezer", folder.name).glob("*/freezer.state"):
+                    with suppress(OSError):
+                        state.write_text("THAWED")
     finally:
         _remove_cgroups(folder.name)
         shutil.rmtree(folder, ignore_errors=True)
