@@ -3,11 +3,11 @@
 use std::time::SystemTime;
 
 use shoal_node_core_build::{BaseImage, ImageName};
-use shoal_node_drivers_images::{Digest, Image, Images, Progress as Pulled, Reference, Sink};
+use shoal_node_drivers_images::{Digest, Image, Images, Platform, Progress as Pulled, Reference, Sink};
 use tokio::sync::mpsc;
 
 use crate::client::Client;
-use crate::error::{Error, Result, of_images};
+use crate::error::{Error, Kind, Result, of_images};
 use crate::progress::{Event, Progress, Status};
 
 const LINES_MAX: usize = 64;
@@ -18,23 +18,40 @@ pub(crate) struct Search<'a> {
     pub progress: &'a dyn Progress,
     /// The registry is asked although the image is here.
     pub pull: bool,
-    /// The platform was asked for; else an image for another one will do.
-    pub exact: bool,
+    /// The build's target platforms; none for the host's.
+    pub platforms: &'a [Platform],
 }
 
 impl Search<'_> {
-    /// `vertex` is told of a pull.
+    /// Reports a pull below `vertex`.
     pub async fn find(&self, name: &ImageName, vertex: &str) -> Result<Image> {
-        let wanted = &name.platform;
-        let here = || match self.images.get_for(&name.name, Some(wanted)) {
-            Err(_) if !self.exact => self.images.get(&name.name),
-            found => found,
-        };
-        if let Ok(image) = here()
-            && (!self.pull || is_id(&name.name, &image))
-        {
+        let (wanted, host) = (&name.platform, Platform::host());
+        let fitting = self.images.get_for(&name.name, Some(wanted)).ok();
+        if let Some(image) = fitting.filter(|image| !self.pull || is_id(&name.name, image)) {
             return Ok(image);
         }
+        let local = self.images.get(&name.name).ok();
+        // Without `--platform`, a local image of another platform is the last resort.
+        let fallback = local
+            .clone()
+            .filter(|_| self.platforms.is_empty() && *wanted == host);
+        if let Some(image) = fallback.clone().filter(|image| is_id(&name.name, image)) {
+            return Ok(image);
+        }
+        // Other builds and `docker run` use the tag too: only a build for the host sets it, and never changes its platform.
+        let tag = self
+            .platforms
+            .iter()
+            .chain([wanted])
+            .all(|platform| platform.normalized() == host.normalized())
+            && local.is_none_or(|image| host.accepts(&image.config.platform()));
+        match self.pull(name, tag, vertex).await {
+            Err(error) if !self.pull && error.kind != Kind::Canceled => fallback.ok_or(error),
+            pulled => pulled,
+        }
+    }
+
+    async fn pull(&self, name: &ImageName, tag: bool, vertex: &str) -> Result<Image> {
         let reference = Reference::parse(&name.name);
         let reference =
             reference.map_err(|e| Error::invalid(format!("failed to parse {:?}: {e}", name.name)))?;
@@ -43,9 +60,9 @@ impl Search<'_> {
         let (sender, mut lines) = mpsc::channel(LINES_MAX);
         let sink = Sink::new(sender);
         let pulling = async {
-            let pulled = self
-                .images
-                .pull(&reference, Some(wanted.clone()), login, &sink)
+            let images = self.images.for_client(shoal_api_backend::user_agent());
+            let pulled = images
+                .pull_base(&reference, name.platform.clone(), tag, login, &sink)
                 .await;
             drop(sink);
             pulled
@@ -63,8 +80,7 @@ impl Search<'_> {
                 name.name
             );
             Error { message, ..error }
-        })?;
-        here().map_err(of_images)
+        })
     }
 }
 

@@ -9,9 +9,10 @@ use std::time::Duration;
 use shoal_api_types::auth::AuthConfig;
 
 use crate::error::{Error, Result};
+use crate::images::image::Image;
 use crate::images::image_store::Names;
 use crate::images::install::{Fetch, Report};
-use crate::images::{Images, Origin};
+use crate::images::{Images, Origin, lookup};
 use crate::progress::Sink;
 use crate::registry::{Access, Session};
 use crate::spec::digest::Digest;
@@ -26,6 +27,23 @@ use resolve::Resolved;
 /// Statements about an image are text. What is larger is not fetched with it.
 const ATTESTATION_MAX: u64 = 64 << 20;
 
+/// Why an image is pulled.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    User,
+    /// As the base image of a build. `tag`: it may get the tag that it is pulled by.
+    Base {
+        tag: bool,
+    },
+}
+
+struct Pulled {
+    /// The image's id, or its name with a digest.
+    image: String,
+    /// It was not in the store before.
+    is_new: bool,
+}
+
 impl Images {
     /// Pulls an image for `platform` (this machine's by default) and gives it the name that it was asked by. What
     /// other platforms' images came under the same name, from the same index, stay beside it.
@@ -38,9 +56,41 @@ impl Images {
         sink: &Sink,
     ) -> Result<()> {
         let name = name.clone().or_latest();
-        let new = self.pull_one(&name, platform, auth, sink).await?;
-        said(&name, new, sink).await;
+        let pulled = self.pull_one(&name, platform, auth, Purpose::User, sink).await?;
+        said(&name, pulled.is_new, sink).await;
         Ok(())
+    }
+
+    /// Pulls a base image for a build. A name without an index gives its one image, whatever its platform is.
+    ///
+    /// The image is stored under its digest. It also gets the tag if `tag` is set and this machine can run it.
+    pub async fn pull_base(
+        &self,
+        name: &Reference,
+        platform: Platform,
+        tag: bool,
+        auth: Option<AuthConfig>,
+        sink: &Sink,
+    ) -> Result<Image> {
+        let name = name.clone().or_latest();
+        let pulling = self.pull_one(&name, Some(platform), auth, Purpose::Base { tag }, sink);
+        let pulled = pulling.await?;
+        said(&name, pulled.is_new, sink).await;
+        self.get(&pulled.image)
+    }
+
+    /// Fetches the configuration of an image, without its layers. Nothing is stored.
+    pub async fn fetch_config(&self, name: &Reference, platform: Platform, auth: Option<AuthConfig>) -> Result<crate::ConfigFile> {
+        let name = name.clone().or_latest();
+        let which = name.digest().map_or(name.tag().unwrap_or_default(), Digest::as_str);
+        let mut lease = Lease::building(&self.store);
+        match self.source(&name, which, Some(platform.clone()), auth, &mut lease).await? {
+            Source::Found(_, found) => Ok(found.image.config),
+            Source::Current(digest) => {
+                let image = self.get_for(&name.with_digest(digest).to_string(), Some(&platform))?;
+                Ok((*image.config).clone())
+            }
+        }
     }
 
     /// Pulls every tag of a repository. Returns their names.
@@ -58,37 +108,48 @@ impl Images {
         for tag in session.tags().await? {
             let tagged = name.with_tag(&tag)?;
             new |= self
-                .pull_one(&tagged, platform.clone(), auth.clone(), sink)
-                .await?;
+                .pull_one(&tagged, platform.clone(), auth.clone(), Purpose::User, sink)
+                .await?
+                .is_new;
             pulled.push(tagged);
         }
         said(name, new, sink).await;
         Ok(pulled)
     }
 
-    /// Whether it was not there before.
     async fn pull_one(
         &self,
         name: &Reference,
         platform: Option<Platform>,
         auth: Option<AuthConfig>,
+        purpose: Purpose,
         sink: &Sink,
-    ) -> Result<bool> {
+    ) -> Result<Pulled> {
         let which = name
             .digest()
             .map_or(name.tag().unwrap_or_default(), Digest::as_str)
             .to_owned();
         let mut lease = Lease::building(&self.store);
         let source = self
-            .source(name, &which, platform, auth.clone(), &mut lease)
+            .source(name, &which, platform.clone(), auth.clone(), &mut lease)
             .await?;
+        if let (Purpose::User, Some(wanted), Source::Found(_, found)) = (purpose, &platform, &source)
+            && found.index.is_none()
+            && !wanted.accepts(&found.image.config.platform())
+        {
+            let own = found.image.config.platform();
+            return Err(lookup::other_platform(&name.familiar(), &own, wanted));
+        }
         sink.status(&which, format!("Pulling from {}", name.path())).await;
         let (session, found) = match source {
             Source::Found(session, found) => (session, *found),
             Source::Current(digest) => {
                 lease.done();
                 sink.status("", format!("Digest: {digest}")).await;
-                return Ok(false);
+                return Ok(Pulled {
+                    image: name.with_digest(digest).to_string(),
+                    is_new: false,
+                });
             }
         };
         let Resolved {
@@ -99,6 +160,13 @@ impl Images {
         } = found;
 
         let id = image.id.clone();
+        let pulled = id.to_string();
+        let named = match purpose {
+            Purpose::Base { tag } if !tag || !Platform::machine().accepts(&image.config.platform()) => {
+                name.with_digest(digest.clone())
+            }
+            _ => name.clone(),
+        };
         for layer in &image.layers {
             self.store.known.add_repository(&layer.digest, &name.repository());
         }
@@ -119,7 +187,7 @@ impl Images {
             }
         }
         let names = Names {
-            names: names(name, &digest)?,
+            names: names(&named, &digest)?,
             index,
             origin: Origin::Pulled,
         };
@@ -151,7 +219,10 @@ impl Images {
         }
         lease.done();
         sink.status("", format!("Digest: {digest}")).await;
-        Ok(!present)
+        Ok(Pulled {
+            image: pulled,
+            is_new: !present,
+        })
     }
 
     /// Brings the statements of one manifest.

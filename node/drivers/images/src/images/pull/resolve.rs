@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use crate::error::{Error, Result};
 use crate::images::Images;
 use crate::images::install::Incoming;
-use crate::images::lookup;
 use crate::registry::Session;
 use crate::spec::config::ConfigFile;
 use crate::spec::digest::Digest;
@@ -106,10 +105,6 @@ impl Images {
             }
         };
         let image = self.image(session, manifest, top, lease).await?;
-        let own = image.config.platform();
-        if platform.is_some() && !wanted.accepts(&own) {
-            return Err(lookup::other_platform(&name.familiar(), &own, &wanted));
-        }
         Ok(Resolved {
             image,
             digest,
