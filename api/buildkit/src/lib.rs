@@ -5,8 +5,9 @@
 //! client ──/grpc────▶ daemon    Control, LLBBridge, Content
 //! client ◀──/session─ daemon    FileSync, FileSend, Auth, Secrets, Ssh, Upload, Content, Health
 //! ```
-//! Packages, services, methods and field numbers are the protocol's; names of fields are ours. Fields that no stock client
-//! sends and no answer needs are left out, and so are dropped when read.
+//! Packages, services, methods and field numbers are the protocol's; names of fields are ours. Every field of a request, up to
+//! BuildKit 0.33, is read or refused by `node/buildkit`, or has a comment that says why it does not matter. Responses leave out
+//! fields that are never set. Methods that are not declared return `Unimplemented`.
 
 mod packages {
     include!(concat!(env!("OUT_DIR"), "/packages.rs"));

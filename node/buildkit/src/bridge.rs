@@ -7,11 +7,13 @@ use crate::job::Job;
 use crate::options::{self, Given};
 use crate::provenance::Provenance;
 use crate::references::{Lease, Reference, definition};
+use crate::remote::Remote;
 use crate::session::SessionClient;
-use crate::{cache_options, questions, status, workers};
+use crate::warnings::Warnings;
+use crate::{cache_options, status, subrequests, workers};
 use bytes::Bytes;
 use serde_json::json;
-use shoal_api_buildkit::control::CacheOptionsEntry;
+use shoal_api_buildkit::control::{CacheOptionsEntry, SourcePolicy};
 use shoal_api_buildkit::definition::Definition;
 use shoal_api_buildkit::frontend::llb_bridge_server::LlbBridge;
 use shoal_api_buildkit::frontend::result::References;
@@ -23,9 +25,12 @@ use shoal_api_buildkit::frontend::{
 use shoal_node_builder::{Context, Error, Job as BuilderJob};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tonic::{Request, Response, Status};
 
 const JOB: &str = "buildkit-controlapi-buildid";
+/// How long a failed `Solve` waits for the client to cancel it.
+const FAILURE_DELAY: Duration = Duration::from_secs(2);
 
 pub(crate) struct Bridge {
     shared: Arc<Shared>,
@@ -37,7 +42,9 @@ pub(crate) struct Wanted<'a> {
     pub frontend: &'a str,
     pub options: &'a options::Options,
     pub inputs: &'a BTreeMap<String, Definition>,
+    /// Caches and policies besides those of the job.
     pub cache: &'a [CacheOptionsEntry],
+    pub policies: &'a [SourcePolicy],
 }
 
 impl Bridge {
@@ -71,6 +78,8 @@ impl LlbBridge for Bridge {
         let result = match &request.definition {
             // One of our own results, as it was given out.
             Some(definition) if !definition.operations.is_empty() => {
+                crate::request::check(&job.request, &request.source_policies)
+                    .map_err(|error| status::of(&error))?;
                 match self.shared.references.meant(definition) {
                     Some(meant) => result(&self.lease, meant)?,
                     None => look::fetch(&self.shared, &self.lease, &job, definition).await?,
@@ -82,8 +91,15 @@ impl LlbBridge for Bridge {
                     options: &request.options,
                     inputs: &request.frontend_inputs,
                     cache: &request.cache_imports,
+                    policies: &request.source_policies,
                 };
-                solve(&self.shared, &self.lease, &job, wanted).await?
+                match solve(&self.shared, &self.lease, &job, wanted).await {
+                    // Clients repeat a failed subrequest in another form.
+                    Err(failure) if !request.options.contains_key("requestid") => {
+                        return Err(fail(&job, failure).await);
+                    }
+                    solved => solved?,
+                }
             }
         };
         Ok(Response::new(SolveResponse { result: Some(result) }))
@@ -135,6 +151,14 @@ impl LlbBridge for Bridge {
     }
 }
 
+/// Ends the job with an error before `Solve` returns it. If both calls fail at once, a race in the client decides whether it
+/// prints `failed to solve` or `failed to run Build function`. This way it cancels the second call.
+async fn fail(job: &Job, failure: Status) -> Status {
+    job.give_back(Err(status::whole(&failure)));
+    tokio::time::sleep(FAILURE_DELAY).await;
+    failure
+}
+
 /// Builds, and gives the result a name. A client that drops the call cancels the build.
 pub(crate) async fn solve(
     shared: &Arc<Shared>,
@@ -144,13 +168,17 @@ pub(crate) async fn solve(
 ) -> Result<Returned, Status> {
     options::check_frontend(wanted.frontend, wanted.options)?;
     options::check_features(wanted.options)?;
-    let order = order(shared, job, &wanted).map_err(|error| status::of(&error))?;
+    let mut warnings = Warnings::default();
+    let order = order(shared, job, &wanted, &mut warnings).map_err(|error| status::of(&error))?;
     if let Some(question) = wanted.options.get("requestid") {
         return Ok(Returned {
             references: Some(References::Single(Ref::default())),
-            metadata: questions::answer(question, &order).await?,
+            metadata: subrequests::answer(&*shared.solver, question, &order).await?,
+            ..Returned::default()
         });
     }
+    crate::request::check(&job.request, wanted.policies).map_err(|error| status::of(&error))?;
+    warnings.report(&*job.record).await;
     run(shared, lease, job, order, wanted.options).await
 }
 
@@ -172,7 +200,12 @@ async fn run(
     result(lease, Reference::new(solved, order, provenance))
 }
 
-fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<BuilderJob, Error> {
+fn order(
+    shared: &Arc<Shared>,
+    job: &Arc<Job>,
+    wanted: &Wanted<'_>,
+    warnings: &mut Warnings,
+) -> Result<BuilderJob, Error> {
     let client = SessionClient {
         elsewhere: options::elsewhere(wanted.options),
         cache_manifest: job.cache_manifest.clone(),
@@ -182,34 +215,36 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Bu
     order.cancel = job.cancel.child_token();
     let input = |key: &str| {
         let definition = wanted.inputs.get(key)?;
-        match shared.references.meant(definition) {
-            Some(meant) => Some(Context::Solved(meant.solved.clone())),
-            None => crate::remote::subdirectory(definition).map(Context::Remote),
+        match (shared.references.meant(definition), Remote::parse(definition)) {
+            (Some(meant), _) => Some(Context::Solved(meant.solved.clone())),
+            (None, Some(Remote::Context(url))) => Some(Context::Remote(url)),
+            _ => None,
         }
     };
+    if let Some(key) = ["context", "dockerfile"]
+        .into_iter()
+        .find(|key| wanted.inputs.contains_key(*key) && input(key).is_none())
+    {
+        return Err(Error::invalid(format!(
+            "the {key} is not supported: it must be a whole archive, a directory of a repository or the result of a build"
+        )));
+    }
     let mut entitlements = job.request.entitlements.iter();
-    if let Some(name) = entitlements.find(|name| !shared.settings.entitlements.contains(&name.as_str())) {
+    let granted =
+        |name: &str| (shared.settings.entitlements).contains(&name.split('=').next().unwrap_or(name));
+    if let Some(name) = entitlements.find(|name| !granted(name)) {
         return Err(Error::invalid(format!(
             "granting entitlement {name} is not allowed by build daemon configuration"
         )));
-    }
-    if job
-        .request
-        .source_policy
-        .as_ref()
-        .is_some_and(|policy| !policy.rules.is_empty())
-    {
-        return Err(Error::invalid(
-            "source policies are not supported: replace images with --build-context instead",
-        ));
     }
     let given = Given {
         entitlements: &job.request.entitlements,
         input: &input,
     };
-    options::apply(&mut order, wanted.options, &given)?;
-    order.cache_from = cache_options::imports(wanted.options, wanted.cache)?;
-    order.cache_to = cache_options::exports(&job.request)?;
+    options::apply(&mut order, wanted.options, &given, warnings)?;
+    let imports = job.request.cache.iter().flat_map(|cache| &cache.imports);
+    order.cache_from = cache_options::imports(wanted.options, wanted.cache.iter().chain(imports), warnings)?;
+    order.cache_to = cache_options::exports(&job.request, warnings)?;
     order.push_to = cache_options::pushed_names(&job.request.exporters);
     for exporter in &job.request.exporters {
         if let Some(seconds) = exporter.attributes.get("source-date-epoch") {
@@ -218,8 +253,7 @@ fn order(shared: &Arc<Shared>, job: &Arc<Job>, wanted: &Wanted<'_>) -> Result<Bu
                 .entry("SOURCE_DATE_EPOCH".into())
                 .or_insert(seconds.clone());
         }
-        // A wrong output is refused before any step runs.
-        crate::export::output(exporter, &order)?;
+        crate::export::check(exporter, &order, warnings)?;
     }
     Ok(order)
 }
@@ -265,6 +299,7 @@ fn result(lease: &Lease, reference: Arc<Reference>) -> Result<Returned, Status> 
     Ok(Returned {
         references: Some(references),
         metadata,
+        ..Returned::default()
     })
 }
 

@@ -5,6 +5,7 @@ use crate::export::Exports;
 use crate::progress::Record;
 use crate::provenance::Provenance;
 use crate::session::SessionClient;
+use crate::warnings::Warnings;
 use async_trait::async_trait;
 use shoal_api_backend::BuildOutput;
 use shoal_api_buildkit::control::Exporter;
@@ -34,6 +35,11 @@ impl Sessions for BuildKit {
             attributes: output.attributes,
         };
         let exporters: Vec<Exporter> = outputs.into_iter().map(exporter).collect();
+        let mut warnings = Warnings::default();
+        for exporter in &exporters {
+            crate::export::check(exporter, job, &mut warnings)?;
+        }
+        warnings.report(&*job.progress).await;
         let exports = Exports {
             solver: &*self.shared.solver,
             sessions: &self.shared.sessions,

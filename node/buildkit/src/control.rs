@@ -59,7 +59,7 @@ impl Control for Controller {
     }
 
     async fn solve(&self, request: Request<SolveRequest>) -> Result<Response<SolveResponse>, Status> {
-        let request = request.into_inner();
+        let request = crate::request::upgrade(request.into_inner());
         let id = &request.r#ref;
         if id.is_empty() || id.len() > ID_BYTES_MAX || !id.bytes().all(|b| b.is_ascii_alphanumeric()) {
             return Err(Status::invalid_argument(format!("{id:?} is no id of a build")));
@@ -108,7 +108,7 @@ impl Control for Controller {
         &self,
         request: Request<DiskUsageRequest>,
     ) -> Result<Response<DiskUsageResponse>, Status> {
-        let record = cache::usage(&self.shared, &request.into_inner().filter).await?;
+        let record = cache::usage(&self.shared, &request.into_inner()).await?;
         Ok(Response::new(DiskUsageResponse { record }))
     }
 
@@ -177,6 +177,12 @@ impl Controller {
     /// Waits for the result that the client gives back, or makes one where the job itself says what to build, and exports it.
     async fn run(&self, job: &Arc<Job>) -> Result<BTreeMap<String, String>, Status> {
         let result = async {
+            let definition = job.request.definition.as_ref();
+            if definition.is_some_and(|definition| !definition.operations.is_empty()) {
+                return Err(Status::unimplemented(
+                    "LLB definitions are not supported: only Dockerfiles are built",
+                ));
+            }
             if job.request.frontend.is_empty() {
                 return job.returned().await.map_err(status::again);
             }
@@ -184,7 +190,8 @@ impl Controller {
                 frontend: &job.request.frontend,
                 options: &job.request.frontend_attributes,
                 inputs: &job.request.frontend_inputs,
-                cache: job.request.cache.as_ref().map_or(&[], |cache| &cache.imports),
+                cache: &[],
+                policies: &[],
             };
             bridge::solve(&self.shared, &self.lease, job, wanted).await
         };
@@ -203,6 +210,11 @@ impl Controller {
     }
 
     async fn export(&self, job: &Arc<Job>, result: &Returned) -> Result<BTreeMap<String, String>, Status> {
+        if !result.attestations.is_empty() {
+            return Err(Status::unimplemented(
+                "attestations from the client are not supported",
+            ));
+        }
         let Some(id) = bridge::returned(result) else {
             return Ok(BTreeMap::new());
         };
@@ -284,6 +296,7 @@ fn remember(shared: &Arc<Shared>, job: &Arc<Job>, ended: &Result<BTreeMap<String
     shared.jobs.close(job);
     let exported = job.exported.lock().take();
     if job.request.internal {
+        job.record.unlink();
         return;
     }
     let mut record = described(job);
@@ -306,6 +319,8 @@ fn described(job: &Job) -> BuildHistoryRecord {
         .request
         .frontend_attributes
         .iter()
+        // It holds the tokens of cache backends.
+        .filter(|(key, _)| *key != "cache-imports")
         .map(|(key, value)| (key.clone(), without_passwords(value)));
     let counts = job.record.counts();
     BuildHistoryRecord {

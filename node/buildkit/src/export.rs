@@ -2,7 +2,7 @@
 
 mod attributes;
 
-pub(crate) use attributes::{boolean, output};
+pub(crate) use attributes::{boolean, check, output};
 
 use crate::files::receive::outgoing;
 use crate::files::send::send;

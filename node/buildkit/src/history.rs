@@ -178,7 +178,8 @@ impl History {
         };
         found.retain(|record| request.r#ref.is_empty() || record.r#ref == request.r#ref);
         found.sort_by_key(|record| std::cmp::Reverse(completed(record)));
-        if let Ok(limit @ 1..) = usize::try_from(request.limit) {
+        // With a filter the client selects the records, and needs all of them.
+        if let (Ok(limit @ 1..), []) = (usize::try_from(request.limit), &request.filter[..]) {
             found.truncate(limit);
         }
         let complete = |record| event(BuildHistoryEventType::Complete, record);

@@ -26,14 +26,16 @@ mod job;
 mod options;
 mod progress;
 mod provenance;
-mod questions;
 mod references;
 mod remote;
+mod request;
 mod serve;
 mod session;
 mod solver;
 mod status;
+mod subrequests;
 mod table;
+mod warnings;
 mod workers;
 
 pub use door::{BuildKit, Settings};

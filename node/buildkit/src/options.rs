@@ -2,6 +2,7 @@
 
 use crate::session::UPLOAD;
 use crate::status;
+use crate::warnings::Warnings;
 use shoal_api_types::container::Ulimit;
 use shoal_node_builder::{Context, Error, Job, Network, NoCache};
 use shoal_node_drivers_images::{Digest, Platform};
@@ -12,6 +13,8 @@ pub(crate) type Options = BTreeMap<String, String>;
 
 /// The allowance for `--network=host`.
 const HOST_NETWORK: &str = "network.host";
+/// The allowance for `RUN --device`: alone for all devices, or as `device=NAME`.
+const DEVICE: &str = "device";
 /// Clients also name them with `+forward` behind, for frontends that hand them on.
 const FEATURES: &[&str] = &[
     "moby.buildkit.frontend.inputs",
@@ -19,8 +22,30 @@ const FEATURES: &[&str] = &[
     "moby.buildkit.frontend.contexts",
     "moby.buildkit.frontend.gitquerystring",
 ];
-/// Images that are the language itself: it is built in.
-const BUILT_IN: &[&str] = &["docker/dockerfile", "docker/dockerfile-upstream"];
+
+/// Options that `apply` does not read in its loop. A name that ends in `:` is a prefix.
+const OTHER_OPTIONS: &[&str] = &[
+    // Read after the loop, or by other modules.
+    "context",
+    "contextkey",
+    "contextsubdir",
+    "dockerfilekey",
+    "source",
+    "frontend.caps",
+    "requestid",
+    "cache-from",
+    "cache-imports",
+    "attest:",
+    "vcs:",
+    "local-sessionid:",
+    // The unparsed form of `source`.
+    "cmdline",
+    // These describe inputs. Their configuration and URL are known from the inputs themselves.
+    "input-metadata:",
+    "input:",
+    // A hint for reusing the copy of a named context. Its name and the session's key serve instead.
+    "sharedkey:",
+];
 
 /// What options can refer to.
 pub(crate) struct Given<'a> {
@@ -32,12 +57,9 @@ pub(crate) struct Given<'a> {
 /// Refuses a frontend that is an image, unless it is Docker's own.
 pub(crate) fn check_frontend(frontend: &str, options: &Options) -> Result<(), Status> {
     let source = options.get("source").map_or("", String::as_str);
-    let name = source.split('@').next().unwrap_or_default();
-    let name = name.strip_prefix("docker.io/").unwrap_or(name);
-    let name = name.split(':').next().unwrap_or_default();
     match frontend {
         "dockerfile.v0" => Ok(()),
-        "gateway.v0" if BUILT_IN.contains(&name) => Ok(()),
+        "gateway.v0" if shoal_node_core_build::is_builtin_frontend(source) => Ok(()),
         "gateway.v0" => Err(Status::unknown(format!(
             "the frontend {source} cannot run here: only Dockerfiles are built, without a frontend of their own"
         ))),
@@ -63,8 +85,13 @@ pub(crate) fn elsewhere(options: &Options) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// Changes a job as the options say. Unknown ones belong to newer clients, and mean nothing here.
-pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Result<(), Error> {
+/// Changes a job as the options say. Unknown ones come from newer clients and get a warning.
+pub(crate) fn apply(
+    job: &mut Job,
+    options: &Options,
+    given: &Given<'_>,
+    warnings: &mut Warnings,
+) -> Result<(), Error> {
     for (key, value) in options {
         let invalid = |why: &str| Error::invalid(format!("invalid {key} {value:?}: {why}"));
         let number = || value.parse().map_err(|_| invalid("it is no number"));
@@ -83,7 +110,18 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
                     false => NoCache::Stages(list(value).map(str::to_owned).collect()),
                 }
             }
-            "image-resolve-mode" => job.pull = value == "pull",
+            "image-resolve-mode" => {
+                job.pull = match value.as_str() {
+                    "pull" => true,
+                    "" | "default" | "local" => false,
+                    _ => return Err(invalid("use default, local or pull")),
+                }
+            }
+            "multi-platform" => {
+                job.build_args
+                    .entry("BUILDKIT_MULTI_PLATFORM".into())
+                    .or_insert(value.clone());
+            }
             "add-hosts" => {
                 job.hosts = hosts(value).ok_or_else(|| invalid("it is no list of NAME=ADDRESS"))?
             }
@@ -113,6 +151,8 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
                     job.labels.insert(name.to_owned(), value.clone());
                 } else if let Some(name) = key.strip_prefix("context:") {
                     job.contexts.insert(name.to_owned(), context(value, given)?);
+                } else if !OTHER_OPTIONS.contains(&key.split_inclusive(':').next().unwrap_or_default()) {
+                    warnings.add(format!("the option {key} is not supported and has no effect"));
                 }
             }
         }
@@ -122,6 +162,14 @@ pub(crate) fn apply(job: &mut Job, options: &Options, given: &Given<'_>) -> Resu
         .entitlements
         .iter()
         .any(|given| given == "security.insecure");
+    let devices = given
+        .entitlements
+        .iter()
+        .filter_map(|given| match given.split_once('=') {
+            Some((name, pattern)) => (name == DEVICE).then_some(pattern),
+            None => (given == DEVICE).then_some(""),
+        });
+    job.devices_allowed = devices.map(str::to_owned).collect();
     // A bake whose file is in a repository gives that as the context.
     if let Some(input) = (given.input)("context") {
         job.context = input;
@@ -231,7 +279,7 @@ mod tests {
 
     fn job(options: &[(&str, &str)], entitlements: &[String]) -> Result<Job, Error> {
         let mut job = Job::new(Arc::new(Nobody), Arc::new(Nobody));
-        let options = options
+        let options: Options = options
             .iter()
             .map(|(key, value)| ((*key).into(), (*value).into()))
             .collect();
@@ -241,7 +289,14 @@ mod tests {
             entitlements,
             input: &input,
         };
-        apply(&mut job, &options, &given).map(|()| job)
+        let mut warnings = Warnings::default();
+        apply(&mut job, &options, &given, &mut warnings)?;
+        assert_eq!(
+            warnings.0.len(),
+            usize::from(options.contains_key("newer")),
+            "{warnings:?}"
+        );
+        Ok(job)
     }
 
     #[test]
@@ -259,6 +314,7 @@ mod tests {
                 ("context:dep", "input:0-a::linux/amd64"),
                 ("context:more", "local:more"),
                 ("vcs:revision", "of no interest"),
+                ("newer", "1"),
             ],
             &[],
         )
@@ -312,6 +368,7 @@ mod tests {
         assert!(features("moby.buildkit.frontend.contexts+forward").is_ok() && features("other").is_err());
         let frontend =
             |source: &str| check_frontend("gateway.v0", &[("source".into(), source.into())].into());
+        assert!(frontend("mirror.example:5000/docker/dockerfile:1").is_ok());
         assert!(frontend("docker/dockerfile:1.7@sha256:00").is_ok() && frontend("tonistiigi/x").is_err());
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct Provenance {
 struct Request {
     /// `mode=max`: with arguments, labels, the Dockerfile and its steps.
     max: bool,
-    /// SLSA 1 instead of 0.2.
+    /// SLSA 1, the default, or else 0.2.
     v1: bool,
     builder_id: String,
     reproducible: bool,
@@ -70,7 +70,7 @@ impl Provenance {
     /// Adds to an output what the user asked for.
     pub fn attach(&self, output: &mut Output, solved: &Solved) {
         let Some(request) = &self.request else { return };
-        let is_inline = matches!(output, Output::Image(image) if matches!(image.destination, Destination::Store | Destination::Registry));
+        let is_inline = matches!(output, Output::Image(image) if !matches!(image.destination, Destination::Archive | Destination::Layout));
         if request.inline_only && !is_inline {
             return;
         }
@@ -104,6 +104,7 @@ impl Provenance {
     pub fn recorded(&self, solved: &Solved) -> Vec<(String, Predicate)> {
         let request = Request {
             max: true,
+            // Old clients read no other version from the history.
             v1: false,
             ..self.request.clone().unwrap_or_default()
         };
@@ -121,7 +122,10 @@ impl Provenance {
 
 impl Request {
     fn parse(text: &str) -> Result<Request> {
-        let mut request = Request::default();
+        let mut request = Request {
+            v1: true,
+            ..Request::default()
+        };
         for field in list(text) {
             match field.split_once('=').unwrap_or((field, "")) {
                 ("type", _) | ("disabled", "false") => {}

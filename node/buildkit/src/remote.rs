@@ -1,67 +1,125 @@
-//! A remote file or repository that a client looks into before it builds: `-f https://…`, `buildx bake https://….git`. It is
-//! fetched as ADD would do it, into an image without anything else.
+//! A remote file, archive or repository that a client names by an LLB definition: to read it before the build (`-f https://…`, a
+//! bake file, a policy file), or as a context.
 
 use crate::session::SessionClient;
 use async_trait::async_trait;
 use prost::Message;
-use shoal_api_buildkit::definition::{Definition, Op, Source};
+use shoal_api_buildkit::definition::{Definition, FileCopy, Op, Source};
 use shoal_node_builder::{Client, Connection, Error, Result, Secret, Tree, Wanted};
 
-/// The Dockerfile that fetches a source; None for one that is neither a file nor a repository.
-pub(crate) fn dockerfile(source: &Source) -> Option<String> {
-    let attribute = |name: &str| source.attributes.get(name).filter(|value| !value.is_empty());
-    let (from, to) = match source.identifier.split_once("://")? {
-        ("git", _) => (repository(source), String::new()),
-        ("http" | "https", rest) => {
-            let last = rest.split(['?', '#']).next()?.rsplit('/').next()?;
-            let name = attribute("http.filename").map_or(last, String::as_str);
-            (source.identifier.clone(), name.to_owned())
-        }
-        _ => return None,
-    };
-    let literal = |text: String| text.replace('\\', "\\\\").replace('$', "\\$");
-    let words = serde_json::json!([
-        literal(from.trim_end_matches('#').to_owned()),
-        literal(format!("/{to}"))
-    ]);
-    Some(format!("FROM scratch\nADD {words}\n"))
+/// Attributes of a git source, and the keys of a git URL's query that mean the same.
+const GIT_QUERY: [(&str, &str); 4] = [
+    ("git.checksum", "checksum"),
+    ("git.fetchbycommit", "fetch-by-commit"),
+    ("git.keepgitdir", "keep-git-dir"),
+    ("git.mtime", "mtime"),
+];
+/// Clients always send the default ids of the secrets and the agent, which the builder uses too. The builder checks host keys
+/// by its own rules.
+const GIT_DEFAULTS: [&str; 4] = [
+    "git.authheadersecret",
+    "git.authtokensecret",
+    "git.mountsshsock",
+    "git.knownsshhosts",
+];
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Remote {
+    /// A download as it is.
+    File { url: String, name: String },
+    /// The URL of a repository's directory, or of an archive that is unpacked.
+    Context(String),
 }
 
-/// `URL#REFERENCE:DIRECTORY` of a git source; what follows `#` may be missing.
-fn repository(source: &Source) -> String {
-    let (plain, fragment) = source
+impl Remote {
+    /// Reads a source followed by copies that unpack it or select a directory. None for any other definition.
+    pub fn parse(definition: &Definition) -> Option<Remote> {
+        let [source, copies @ .., _end] = &definition.operations[..] else {
+            return None;
+        };
+        let source = Op::decode(&source[..]).ok()?.source?;
+        let copies: Vec<FileCopy> = copies.iter().map(|op| plain_copy(op)).collect::<Option<_>>()?;
+        let directory = |copies: &[FileCopy]| {
+            let parts = copies.iter().flat_map(|copy| copy.source.split('/'));
+            let parts: Vec<_> = parts.filter(|part| !matches!(*part, "" | ".")).collect();
+            (!copies.iter().any(|copy| copy.unpack)).then(|| parts.join("/"))
+        };
+        let (scheme, rest) = source.identifier.split_once("://")?;
+        let is_download =
+            matches!(scheme, "http" | "https") && source.attributes.keys().all(|key| key == "http.filename");
+        match &copies[..] {
+            _ if scheme == "git" => repository(&source, &directory(&copies)?).map(Remote::Context),
+            [] if is_download => {
+                let last = rest.split(['?', '#']).next()?.rsplit('/').next()?;
+                let name = source
+                    .attributes
+                    .get("http.filename")
+                    .filter(|name| !name.is_empty());
+                Some(Remote::File {
+                    name: name.map_or(last, String::as_str).to_owned(),
+                    url: source.identifier.clone(),
+                })
+            }
+            [first, rest @ ..] if is_download && first.unpack && directory(rest)?.is_empty() => {
+                Some(Remote::Context(source.identifier.clone()))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The operation's only action, if it copies into the root and changes nothing.
+fn plain_copy(op: &[u8]) -> Option<FileCopy> {
+    let op = Op::decode(op).ok().filter(|op| op.inputs.len() == 1)?;
+    let [action] = <[_; 1]>::try_from(op.file?.actions).ok()?;
+    action.copy.filter(|copy| {
+        let keeps_metadata = copy.owner.is_none() && copy.mode == -1 && copy.mode_text.is_empty();
+        let takes_all = copy.include_patterns.is_empty() && copy.exclude_patterns.is_empty();
+        copy.destination == "/" && keeps_metadata && takes_all
+    })
+}
+
+/// `URL?QUERY#REFERENCE:DIRECTORY` of a git source. None if it has an attribute that no URL can express.
+fn repository(source: &Source, directory: &str) -> Option<String> {
+    let (mut url, fragment) = source
         .identifier
         .split_once('#')
         .unwrap_or((&source.identifier, ""));
-    let full = source.attributes.get("git.fullurl").filter(|url| !url.is_empty());
-    let url = full.and_then(|url| url.split('#').next()).unwrap_or(plain);
+    let mut query = Vec::new();
+    for (key, value) in source.attributes.iter().filter(|(_, value)| !value.is_empty()) {
+        match (
+            key.as_str(),
+            GIT_QUERY.iter().find(|(attribute, _)| attribute == key),
+        ) {
+            (_, Some((_, name))) => query.push(format!("{name}={value}")),
+            ("git.skipsubmodules", _) => query.push(format!("submodules={}", value != "true")),
+            ("git.fullurl", _) => url = value.split('#').next()?,
+            (key, _) if GIT_DEFAULTS.contains(&key) => {}
+            _ => return None,
+        }
+    }
     // An HTTP URL is taken for a repository by its end.
     let end = if url.starts_with("http") && !url.ends_with(".git") {
         ".git"
     } else {
         ""
     };
-    format!("{url}{end}#{fragment}")
+    let mark = if query.is_empty() { "" } else { "?" };
+    let (reference, above) = fragment.split_once(':').unwrap_or((fragment, ""));
+    let directory = format!("{above}/{directory}");
+    let fragment = format!("#{reference}:{}", directory.trim_matches('/'));
+    Some(format!(
+        "{url}{end}{mark}{}{}",
+        query.join("&"),
+        fragment.trim_end_matches([':', '#'])
+    ))
 }
 
-/// The URL of a repository's directory. A bake file in a repository gives its contexts so: as the source, and a copy from it.
-pub(crate) fn subdirectory(definition: &Definition) -> Option<String> {
-    let [source, copy, _end] = &definition.operations[..] else {
-        return None;
-    };
-    let source = Op::decode(&source[..]).ok()?.source?;
-    let [action] = <[_; 1]>::try_from(Op::decode(&copy[..]).ok()?.file?.actions).ok()?;
-    let copy = action.copy.filter(|copy| copy.destination == "/")?;
-    let url = source
-        .identifier
-        .starts_with("git://")
-        .then(|| repository(&source))?;
-    let separator = if url.split_once('#')?.1.contains(':') {
-        '/'
-    } else {
-        ':'
-    };
-    Some(format!("{url}{separator}{}", copy.source))
+/// The Dockerfile that downloads a file into an empty image.
+pub(crate) fn download(url: &str, name: &str) -> String {
+    let literal = |text: &str| text.replace('\\', "\\\\").replace('$', "\\$");
+    let words = serde_json::json!([literal(url), literal(&format!("/{name}"))]);
+    format!("FROM scratch\nADD {words}\n")
 }
 
 /// A client that has a Dockerfile, and the logins of a session.
@@ -103,32 +161,80 @@ impl Client for Text {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use shoal_api_buildkit::definition::{FileAction, FileOp, Input};
 
-    fn fetched(identifier: &str, attributes: &[(&str, &str)]) -> Option<String> {
-        dockerfile(&Source {
+    /// `copies` are the path that each copies, and whether it unpacks.
+    fn parse(identifier: &str, attributes: &[(&str, &str)], copies: &[(&str, bool)]) -> Option<Remote> {
+        let source = Source {
             identifier: identifier.into(),
             attributes: attributes
                 .iter()
                 .map(|(key, value)| ((*key).into(), (*value).into()))
                 .collect(),
+        };
+        let mut operations = vec![Op {
+            source: Some(source),
+            ..Op::default()
+        }];
+        for (path, unpack) in copies {
+            let copy = Some(FileCopy {
+                source: (*path).into(),
+                destination: "/".into(),
+                mode: -1,
+                unpack: *unpack,
+                ..FileCopy::default()
+            });
+            operations.push(Op {
+                inputs: vec![Input::default()],
+                file: Some(FileOp {
+                    actions: vec![FileAction { copy }],
+                }),
+                ..Op::default()
+            });
+        }
+        operations.push(Op::default());
+        Remote::parse(&Definition {
+            operations: operations.iter().map(|op| op.encode_to_vec().into()).collect(),
+            ..Definition::default()
         })
     }
 
     #[test]
-    fn sources_are_added() {
-        let file = fetched("https://host/a/$x?y=1", &[("http.filename", "Dockerfile")]);
+    fn definitions_become_urls() {
+        let context = |url: &str| Some(Remote::Context(url.into()));
+        let (url, named) = ("https://host/a/$x?y=1", [("http.filename", "f")]);
+        let file = Remote::File {
+            url: url.into(),
+            name: "f".into(),
+        };
+        assert_eq!(parse(url, &named, &[]), Some(file));
         assert_eq!(
-            file.expect("file"),
-            "FROM scratch\nADD [\"https://host/a/\\\\$x?y=1\",\"/Dockerfile\"]\n"
+            download(url, "f"),
+            "FROM scratch\nADD [\"https://host/a/\\\\$x?y=1\",\"/f\"]\n"
         );
-        let repository = fetched(
-            "git://host/r.git#main:dir",
-            &[("git.fullurl", "https://host/r.git")],
+        assert_eq!(parse(url, &named, &[("/f", true), ("/.", false)]), context(url));
+        let git = [
+            ("git.fullurl", "https://host/r"),
+            ("git.checksum", "abc"),
+            ("git.skipsubmodules", "true"),
+        ];
+        assert_eq!(
+            parse("git://host/r#main:dir", &git, &[("/sub", false)]),
+            context("https://host/r.git?checksum=abc&submodules=false#main:dir/sub")
+        );
+    }
+
+    #[test]
+    fn other_definitions_are_not_misread() {
+        assert_eq!(parse("docker-image://x", &[], &[]), None);
+        assert_eq!(
+            parse("https://host/f", &[("http.checksum", "sha256:0")], &[]),
+            None
         );
         assert_eq!(
-            repository.expect("repository"),
-            "FROM scratch\nADD [\"https://host/r.git#main:dir\",\"/\"]\n"
+            parse("https://host/f", &[], &[("/f", true), ("/sub", false)]),
+            None
         );
-        assert!(fetched("docker-image://x", &[]).is_none() && fetched("x", &[]).is_none());
+        assert_eq!(parse("git://host/r", &[("git.bundle", "b")], &[]), None);
     }
 }

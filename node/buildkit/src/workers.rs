@@ -32,15 +32,21 @@ const DEFINITION: &[&str] = &[
     "exporter.image.attestations",
     "exporter.multiple",
     "gc.freespacefilter",
-    // For a Dockerfile or bake file behind a URL.
+    // For a Dockerfile, bake file or policy file behind a URL.
     "constraints",
+    "file.base",
     "meta.description",
     "platform",
     "source.git",
+    "source.git.checksum",
+    "source.git.fetchbycommit",
     "source.git.fullurl",
     "source.git.httpauth",
+    "source.git.keepgitdir",
     "source.git.knownsshhosts",
     "source.git.mountsshsock",
+    "source.git.mtime",
+    "source.git.skipsubmodules",
     "source.git.subdir",
     "source.http",
 ];
@@ -124,9 +130,9 @@ pub(crate) fn frontend_capabilities() -> Vec<ApiCap> {
 }
 
 pub(crate) fn definition_capabilities() -> Vec<ApiCap> {
-    // buildx drops these caches without a word unless they are announced. This way they arrive, and are refused.
-    let refused = ["cache.gha", "cache.s3"];
-    DEFINITION.iter().chain(&refused).map(enabled).collect()
+    // buildx drops these caches without a word unless they are announced. This way they arrive, and get a warning.
+    let unavailable = ["cache.gha", "cache.s3"];
+    DEFINITION.iter().chain(&unavailable).map(enabled).collect()
 }
 
 fn enabled(id: &&str) -> ApiCap {

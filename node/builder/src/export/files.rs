@@ -8,7 +8,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rustix::fs::{FileType, Mode, OFlags, openat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, Timespec, Timestamps, futimens, openat, utimensat};
 use shoal_api_backend::BoxStream;
 use shoal_node_drivers_archive::{Shift, export};
 use shoal_node_drivers_images::{Digest, Predicate};
@@ -30,6 +30,10 @@ pub struct FileOptions {
     pub split: Option<bool>,
     /// None, or one for each platform of the result: the name of a file, and what it states about all others.
     pub attestations: Vec<(String, Predicate)>,
+    /// Prepended to the names of the attestations' files.
+    pub attestation_prefix: String,
+    /// `SOURCE_DATE_EPOCH`: the modification time of every file, in Unix seconds.
+    pub time: Option<u64>,
 }
 
 /// A directory to read, which stays as it is for as long as this lives.
@@ -69,7 +73,12 @@ pub(super) async fn directory(
     options: FileOptions,
 ) -> Result<Directory> {
     let split = options.split.unwrap_or(solved.results.len() > 1);
-    if let ([built], false, []) = (&solved.results[..], split, &options.attestations[..]) {
+    if let ([built], false, [], None) = (
+        &solved.results[..],
+        split,
+        &options.attestations[..],
+        options.time,
+    ) {
         let files = Files::layers(&inner.images, built.top.as_ref()).await?;
         let root = files.root().try_clone_to_owned();
         return Ok(Directory::new(
@@ -78,7 +87,8 @@ pub(super) async fn directory(
         ));
     }
     let folder = Arc::new(inner.folders.make()?);
-    let mut attestations = options.attestations.into_iter();
+    let prefixed = |(name, predicate)| (format!("{}{name}", options.attestation_prefix), predicate);
+    let mut attestations = options.attestations.into_iter().map(prefixed);
     for built in &solved.results {
         let files = Files::layers(&inner.images, built.top.as_ref()).await?;
         let (folder, attestation, platform) =
@@ -91,8 +101,31 @@ pub(super) async fn directory(
         })
         .await?;
     }
-    let root = File::open(folder.path()).map_err(|e| Error::system(format!("open the result: {e}")))?;
-    Ok(Directory::new(root.into(), folder))
+    crate::blocking(move || {
+        let root = File::open(folder.path()).map_err(|e| Error::system(format!("open the result: {e}")))?;
+        if let Some(seconds) = options.time {
+            set_times(&root, seconds)
+                .map_err(|e| Error::system(format!("set the times of the result: {e}")))?;
+        }
+        Ok(Directory::new(root.into(), folder))
+    })
+    .await
+}
+
+fn set_times(top: &File, seconds: u64) -> rustix::io::Result<()> {
+    let time = Timespec {
+        tv_sec: i64::try_from(seconds).unwrap_or(i64::MAX),
+        tv_nsec: 0,
+    };
+    let times = Timestamps {
+        last_access: time,
+        last_modification: time,
+    };
+    // The folder is private and the walk follows no link, so each path stays inside it.
+    walk(top, |path, _, _| {
+        utimensat(top, path, &times, AtFlags::SYMLINK_NOFOLLOW).map(|()| true)
+    })?;
+    futimens(top, &times)
 }
 
 fn add(

@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use super::ExportResult;
 use crate::bases::status;
 use crate::builder::{Inner, Solved};
+use crate::cache::export::repository;
 use crate::error::{Error, Result, of_images};
 use crate::job::Job;
 use crate::progress::{Event, Status};
@@ -42,6 +43,10 @@ pub enum Destination {
     Store,
     /// The store, and the registry of each name.
     Registry,
+    /// Only the registry of each name. Unless `tagged`, no tag is set there.
+    RegistryOnly { tagged: bool },
+    /// Nowhere: the client only gets the image's digest.
+    Discard,
     /// A tar that is both an OCI layout and what `docker save` writes.
     Archive,
     /// A directory in OCI's layout.
@@ -84,8 +89,8 @@ pub(super) async fn export(
     options: &ImageOptions,
 ) -> Result<ExportResult> {
     let name = match options.destination {
-        Destination::Store | Destination::Registry => "exporting to image",
         Destination::Archive | Destination::Layout => "exporting to oci image format",
+        _ => "exporting to image",
     };
     let vertices = Vertices::new(job.progress.clone());
     let exporting = Exporting {
@@ -139,6 +144,13 @@ impl Exporting<'_> {
                     self.push(name, &mut image.descriptor).await?;
                 }
             }
+            Destination::RegistryOnly { tagged } => {
+                for name in &self.names {
+                    let pushed = self.push_unlisted(name, &assembled, tagged).await;
+                    pushed.map_err(|error| Error::failed(format!("failed to push {name}: {error}")))?;
+                }
+            }
+            Destination::Discard => {}
             Destination::Archive => {
                 let failed = |e| Error::failed(format!("write an image archive: {e}"));
                 return Ok(ExportResult::Archive(
@@ -197,7 +209,11 @@ impl Exporting<'_> {
             images,
             names: self.names.clone(),
             index: (options.index || pushed_plain || !index.is_empty()).then_some(index),
-            compression: options.compression,
+            compression: match options.destination {
+                // Its blobs are pushed as they are.
+                Destination::RegistryOnly { .. } => Some(options.compression.unwrap_or_default()),
+                _ => options.compression,
+            },
             media_types: options.media_types,
         };
         self.inner.images.assemble(assembly).await.map_err(of_images)
@@ -207,9 +223,7 @@ impl Exporting<'_> {
         let stored = assembled.store().await.map_err(of_images)?;
         let id = stored.id.as_str();
         self.line(format!("writing image {id}")).await;
-        if self.names.is_empty() {
-            self.inner.runner.image_made("create", id, id);
-        }
+        self.inner.runner.image_made("create", id, id);
         for name in &self.names {
             self.line(format!("naming to {name}")).await;
             self.inner.runner.image_made("tag", id, &name.familiar());
@@ -248,6 +262,14 @@ impl Exporting<'_> {
         pushed
             .map(drop)
             .map_err(|error| Error::failed(format!("failed to push {name}: {error}")))
+    }
+
+    async fn push_unlisted(&self, name: &Reference, image: &Assembled, tagged: bool) -> Result<()> {
+        let repository = repository(&self.inner.images, &*self.job.client, &name.to_string()).await?;
+        repository.push_image(image, tagged).await.map_err(of_images)?;
+        let (name, digest) = (name.repository(), &image.descriptor.digest);
+        self.line(format!("pushing manifest for {name}@{digest}")).await;
+        Ok(())
     }
 
     async fn line(&self, id: String) {

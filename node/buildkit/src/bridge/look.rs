@@ -4,8 +4,8 @@ use super::run;
 use crate::door::Shared;
 use crate::files::send::described;
 use crate::job::Job;
-use crate::references::{Lease, Reference, source};
-use crate::remote::{Text, dockerfile};
+use crate::references::{Lease, Reference};
+use crate::remote::{Remote, Text, download};
 use crate::session::SessionClient;
 use crate::status;
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use rustix::fs::{OFlags, fstat};
 use shoal_api_buildkit::definition::Definition;
 use shoal_api_buildkit::files::Stat;
 use shoal_api_buildkit::frontend::{ReadFileRequest, Result as Returned, StatFileRequest};
-use shoal_node_builder::{ExportResult, Job as BuilderJob, Output};
+use shoal_node_builder::{Context, ExportResult, Job as BuilderJob, Output};
 use shoal_node_os::root;
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
@@ -23,26 +23,33 @@ use tonic::Status;
 /// Below what a message may have.
 const FILE_BYTES_MAX: u64 = 15 << 20;
 
-/// Fetches what a definition with a single source names.
+/// Fetches what a definition names into an image without anything else.
 pub(super) async fn fetch(
     shared: &Arc<Shared>,
     lease: &Lease,
     job: &Arc<Job>,
     definition: &Definition,
 ) -> Result<Returned, Status> {
-    let dockerfile = source(definition)
-        .and_then(|source| dockerfile(&source))
-        .ok_or_else(|| {
-            Status::unimplemented(
-                "only Dockerfiles are built, and definitions that name a single file or repository",
-            )
-        })?;
+    let remote = Remote::parse(definition).ok_or_else(|| {
+        Status::unimplemented(
+            "only Dockerfiles are built, and definitions that name a single file, archive or repository",
+        )
+    })?;
+    let (dockerfile, context) = match remote {
+        Remote::File { url, name } => (download(&url, &name), None),
+        // As a named context, so that its `.dockerignore` hides nothing.
+        Remote::Context(url) => (
+            "FROM scratch\nCOPY --from=remote / /\n".to_owned(),
+            Some(("remote".to_owned(), Context::Remote(url))),
+        ),
+    };
     let client = Text {
         session: SessionClient::new(shared, &job.request.session, job.record.clone()),
         dockerfile,
     };
     let mut order = BuilderJob::new(Arc::new(client), job.record.clone());
     order.cancel = job.cancel.child_token();
+    order.contexts.extend(context);
     run(shared, lease, job, order, &Default::default()).await
 }
 

@@ -3,23 +3,30 @@
 use crate::door::Shared;
 use crate::files::contexts::Kept;
 use shoal_api_backend::PruneBuildCache;
-use shoal_api_buildkit::control::{PruneRequest, UsageRecord};
+use shoal_api_buildkit::control::{DiskUsageRequest, PruneRequest, UsageRecord};
 use shoal_api_types::Filters;
 use shoal_api_types::build::BuildCache;
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 use tonic::Status;
 
 const CONTEXT: &str = "source.local";
 /// Matches no record. A filter without any value would match all.
 const NO_ID: &str = "none";
 
-pub(crate) async fn usage(shared: &Shared, filters: &[String]) -> Result<Vec<UsageRecord>, Status> {
-    let filters = Terms::parse(filters)?;
+pub(crate) async fn usage(shared: &Shared, request: &DiskUsageRequest) -> Result<Vec<UsageRecord>, Status> {
+    let filters = Terms::parse(&request.filter)?;
     let mut records: Vec<UsageRecord> = cached(shared).await?.into_iter().map(of_cache).collect();
     records.extend(shared.contexts.kept().iter().map(of_context));
-    records.retain(|record| filters.admit(record));
+    let age = Duration::from_nanos(u64::try_from(request.age_limit).unwrap_or_default());
+    let is_recent = |record: &UsageRecord| {
+        let used = record
+            .last_used_at
+            .and_then(|time| SystemTime::try_from(time).ok());
+        used.is_some_and(|used| used.elapsed().unwrap_or_default() < age)
+    };
+    records.retain(|record| filters.admit(record) && !is_recent(record));
     Ok(records)
 }
 

@@ -1,13 +1,61 @@
 //! What `--output type=…,key=value` and `--annotation` mean.
 
+use crate::warnings::Warnings;
 use shoal_api_buildkit::control::Exporter;
 use shoal_node_builder::{
     Annotation, AnnotationLevel, Destination, Error, FileOptions, ImageOptions, Job, Output, Result,
 };
 use shoal_node_drivers_images::{Codec, LayerCompression, MediaTypes, Platform};
 
-/// Attributes of BuildKit that would change the result and are not built here.
-const UNSUPPORTED: [&str; 2] = ["push-by-digest", "oci-artifact"];
+/// The attributes that [`output`] or its caller reads, besides annotations.
+const READ: &[&str] = &[
+    "name",
+    "push",
+    "push-by-digest",
+    "store",
+    "tar",
+    "compression",
+    "compression-level",
+    "force-compression",
+    "oci-mediatypes",
+    "oci-artifact",
+    "rewrite-timestamp",
+    "source-date-epoch",
+    "platform-split",
+    "attestation-prefix",
+];
+const HARMLESS: &[&str] = &[
+    // Applied by the client.
+    "context",
+    "dest",
+    "load",
+    "mode",
+    "prefer-image-digest",
+    // A stored image is always unpacked, and one without a name is listed by its id.
+    "unpack",
+    "dangling-name-prefix",
+    "dangling-name-only",
+    // BuildKit 0.12 removed build information.
+    "buildinfo",
+    "buildinfo-attrs",
+    // As in dockerd, the daemon's `insecure-registries` decides.
+    "registry.insecure",
+];
+
+/// Refuses a wrong output before any step runs, and reports the attributes that will have no effect.
+pub(crate) fn check(exporter: &Exporter, job: &Job, warnings: &mut Warnings) -> Result<()> {
+    output(exporter, job)?;
+    let is_known =
+        |key: &str| READ.contains(&key) || HARMLESS.contains(&key) || key.starts_with("annotation");
+    warnings.add_unknown("--output", &exporter.attributes, is_known);
+    if let Some(value) = exporter.attributes.get("rewrite-timestamp")
+        && boolean("rewrite-timestamp", value)?
+        && epoch(exporter, job).is_none()
+    {
+        warnings.add("rewrite-timestamp has no effect without --build-arg SOURCE_DATE_EPOCH=SECONDS".into());
+    }
+    Ok(())
+}
 
 pub(crate) fn output(exporter: &Exporter, job: &Job) -> Result<Output> {
     let flag = |name: &str| {
@@ -17,43 +65,53 @@ pub(crate) fn output(exporter: &Exporter, job: &Job) -> Result<Output> {
             .map(|value| boolean(name, value))
             .transpose()
     };
+    let index = job.build_args.get_key_value("BUILDKIT_MULTI_PLATFORM");
+    let index = index.filter(|(_, value)| !value.is_empty());
+    let index = index.map_or(Ok(false), |(name, value)| boolean(name, value))?;
     let files = FileOptions {
-        split: flag("platform-split")?,
+        split: flag("platform-split")?.or(index.then_some(true)),
+        attestation_prefix: exporter
+            .attributes
+            .get("attestation-prefix")
+            .cloned()
+            .unwrap_or_default(),
+        time: epoch(exporter, job),
         ..FileOptions::default()
     };
     let destination = match exporter.r#type.as_str() {
         "local" => return Ok(Output::Files(files)),
         "tar" => return Ok(Output::Tar(files)),
-        "moby" | "image" if flag("push")? == Some(true) => Destination::Registry,
-        "moby" | "image" => Destination::Store,
+        "moby" | "image" => match (flag("push")?, flag("push-by-digest")?, flag("store")?) {
+            (Some(true), Some(true), _) => Destination::RegistryOnly { tagged: false },
+            (Some(true), _, Some(false)) => Destination::RegistryOnly { tagged: true },
+            (Some(true), ..) => Destination::Registry,
+            (.., Some(false)) => Destination::Discard,
+            _ => Destination::Store,
+        },
         "oci" | "docker" if flag("tar")? == Some(false) => Destination::Layout,
         "oci" | "docker" => Destination::Archive,
         other => return Err(Error::invalid(format!("exporter {other:?} could not be found"))),
     };
-    for name in UNSUPPORTED {
-        if flag(name)? == Some(true) {
-            return Err(Error::invalid(format!(
-                "the output's attribute {name} is not supported"
-            )));
-        }
+    if flag("oci-artifact")? == Some(true) {
+        return Err(Error::invalid(
+            "the output's attribute oci-artifact is not supported",
+        ));
     }
+    let rewrite = flag("rewrite-timestamp")? == Some(true);
     let names = exporter.attributes.get("name").map_or("", String::as_str);
     let annotations = exporter
         .attributes
         .iter()
         .filter_map(|(key, value)| Some(annotation(key.strip_prefix("annotation")?, value)));
-    let index = job.build_args.get_key_value("BUILDKIT_MULTI_PLATFORM");
     let image = ImageOptions {
         destination,
         names: crate::options::list(names).map(str::to_owned).collect(),
         annotations: annotations.collect::<Result<_>>()?,
         attestations: Vec::new(),
-        index: index.map_or(Ok(false), |(name, value)| boolean(name, value))?,
+        index,
         compression: compression(exporter, flag("force-compression")? == Some(true))?,
         media_types: MediaTypes::Oci,
-        clamp_times: (flag("rewrite-timestamp")? == Some(true))
-            .then(|| epoch(job))
-            .transpose()?,
+        clamp_times: files.time.filter(|_| rewrite),
     };
     // Docker's manifests have no annotations.
     Ok(Output::Image(match flag("oci-mediatypes")? {
@@ -123,12 +181,9 @@ fn compression(exporter: &Exporter, force: bool) -> Result<Option<LayerCompressi
     Ok(Some(LayerCompression { codec, level, force }))
 }
 
-fn epoch(job: &Job) -> Result<u64> {
-    let seconds = job
-        .build_args
-        .get("SOURCE_DATE_EPOCH")
-        .and_then(|seconds| seconds.parse().ok());
-    seconds.ok_or_else(|| Error::invalid("rewrite-timestamp needs --build-arg SOURCE_DATE_EPOCH=SECONDS"))
+fn epoch(exporter: &Exporter, job: &Job) -> Option<u64> {
+    let own = exporter.attributes.get("source-date-epoch");
+    own.or(job.build_args.get("SOURCE_DATE_EPOCH"))?.parse().ok()
 }
 
 #[cfg(test)]

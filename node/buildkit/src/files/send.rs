@@ -9,6 +9,7 @@ use shoal_api_buildkit::files::{Packet, Stat, packet::Type};
 use shoal_node_builder::{Directory, Error, Result};
 use shoal_node_os::beneath::DEPTH_MAX;
 use shoal_node_os::root::open_with;
+use std::collections::HashMap;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
@@ -73,7 +74,8 @@ fn list(directory: &Directory, out: &mpsc::Sender<Packet>) -> io::Result<FileSou
     let mut sources = FileSources::new();
     let root = openat(&directory.root, ".", DIRECTORY, Mode::empty())?;
     walk(root, &mut |path, stat| {
-        let bytes = stat.mode & (1 << 31 | 1 << 27 | 1 << 26 | 1 << 25 | 1 << 24) == 0;
+        let bytes =
+            stat.mode & (1 << 31 | 1 << 27 | 1 << 26 | 1 << 25 | 1 << 24) == 0 && stat.link.is_empty();
         sources.push(bytes.then(|| path.to_vec()));
         let path = path.to_vec().into();
         say(out, Type::Stat, 0, Some(Stat { path, ..stat }), Bytes::new())
@@ -101,6 +103,8 @@ pub(crate) fn described(stat: &rustix::fs::Stat) -> Stat {
 /// Visits everything below `root` in the order of names, a directory before its contents.
 fn walk(root: OwnedFd, tell: &mut dyn FnMut(&[u8], Stat) -> io::Result<()>) -> io::Result<()> {
     let mut levels = vec![(sorted_names(&root)?, root, Vec::new())];
+    // The first path of each file with several names: the others are listed as hard links to it.
+    let mut first_paths = HashMap::new();
     while let Some((names, directory, above)) = levels.last_mut() {
         let Some(name) = names.next() else {
             levels.pop();
@@ -108,13 +112,19 @@ fn walk(root: OwnedFd, tell: &mut dyn FnMut(&[u8], Stat) -> io::Result<()>) -> i
         };
         let stat = statat(&*directory, &name[..], AtFlags::SYMLINK_NOFOLLOW)?;
         let kind = FileType::from_raw_mode(stat.st_mode);
-        let link = match kind {
-            FileType::Symlink => readlinkat(&*directory, &name[..], Vec::new())?.into_bytes(),
-            _ => Vec::new(),
-        };
         let path = match above.is_empty() {
             true => name.clone(),
             false => [&above[..], b"/", &name].concat(),
+        };
+        let link = match kind {
+            FileType::Symlink => readlinkat(&*directory, &name[..], Vec::new())?.into_bytes(),
+            FileType::RegularFile if stat.st_nlink > 1 => {
+                let first = first_paths
+                    .entry((stat.st_dev, stat.st_ino))
+                    .or_insert_with(|| path.clone());
+                if *first == path { Vec::new() } else { first.clone() }
+            }
+            _ => Vec::new(),
         };
         let entry = Stat {
             link: link.into(),

@@ -9,7 +9,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 use tonic::Status;
@@ -20,7 +20,7 @@ const GATHER: Duration = Duration::from_millis(20);
 /// A reader's place in the file.
 pub(crate) struct Follow {
     path: PathBuf,
-    file: Option<Arc<File>>,
+    file: Arc<OnceLock<File>>,
     offset: u64,
     length: watch::Receiver<Length>,
 }
@@ -29,14 +29,14 @@ pub(crate) struct Follow {
 pub(crate) fn replay(path: &Path) -> Follow {
     let bytes = std::fs::metadata(path).map_or(0, |about| about.len());
     let (_, length) = watch::channel(Length { bytes, ended: true });
-    Follow::new(path, length)
+    Follow::new(path, Arc::default(), length)
 }
 
 impl Follow {
-    pub(super) fn new(path: &Path, length: watch::Receiver<Length>) -> Follow {
+    pub(super) fn new(path: &Path, file: Arc<OnceLock<File>>, length: watch::Receiver<Length>) -> Follow {
         Follow {
             path: path.to_owned(),
-            file: None,
+            file,
             offset: 0,
             length,
         }
@@ -67,11 +67,15 @@ impl Follow {
         if length.bytes <= offset {
             return Ok(None);
         }
-        let file = match &self.file {
-            Some(file) => file.clone(),
-            None => self.file.insert(Arc::new(File::open(&self.path)?)).clone(),
-        };
-        let read = tokio::task::spawn_blocking(move || read(&file, offset, length.bytes)).await;
+        let (file, path) = (self.file.clone(), self.path.clone());
+        let read = tokio::task::spawn_blocking(move || {
+            let file = match file.get() {
+                Some(file) => file,
+                None => File::open(path).map(|opened| file.get_or_init(|| opened))?,
+            };
+            read(file, offset, length.bytes)
+        });
+        let read = read.await;
         let (message, offset) = read.map_err(io::Error::other)??;
         self.offset = offset;
         Ok(Some(message))

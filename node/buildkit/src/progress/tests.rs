@@ -65,3 +65,14 @@ async fn a_build_that_tells_nothing_leaves_no_file() {
     assert_eq!(all(record.follow()).await, StatusResponse::default());
     assert!(!dir.path().join("log").exists());
 }
+
+#[tokio::test]
+async fn a_removed_log_still_reaches_its_client() {
+    let dir = tempfile::tempdir().expect("directory");
+    let record = Record::new(&dir.path().join("log"));
+    record.tell(log("kept")).await;
+    record.end(None);
+    record.unlink();
+    assert!(!dir.path().join("log").exists());
+    assert_eq!(all(record.follow()).await.logs[0].message, "kept");
+}

@@ -52,16 +52,28 @@ async fn an_image_is_built_from_what_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_github_cache_is_refused_and_not_dropped() {
+async fn a_github_cache_is_reported_and_its_token_not_stored() {
     let Some(engine) = Engine::start() else { return };
     engine.write("app/Dockerfile", "ECHO one\n");
     let service = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let cache = format!(
-        "type=gha,token=x,url=http://{}",
+        "type=gha,token=hidden,url=http://{}",
         service.local_addr().expect("an address")
     );
-    let done = engine.buildx(&["build", "--cache-to", &cache, "."]).await;
-    assert!(done.text.contains("type=gha is not supported"), "{}", done.text);
+    let done = engine
+        .buildx(&["build", "--cache-to", &cache, "--cache-from", &cache, "."])
+        .await;
+    assert_eq!(done.code, Some(0), "{}", done.text);
+    for flag in ["--cache-to", "--cache-from"] {
+        assert!(
+            done.text.contains(&format!("{flag} type=gha is not supported")),
+            "{}",
+            done.text
+        );
+    }
+    // It waits until the record is written.
+    assert!(engine.buildx(&["history", "ls"]).await.text.contains("Completed"));
+    assert!(!holds(&engine.dir.path().join("data"), b"hidden"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,13 +102,13 @@ async fn secrets_agents_and_logins_come_through_the_session() {
     let Some(engine) = Engine::start() else { return };
     engine.write(
         "app/Dockerfile",
-        "SECRET one\nSECRET none\nSSH default\nLOGIN registry.example\nLOGIN docker.io\n",
+        "SECRET one\nSECRET none\nSSH default\nLOGIN registry.example\nLOGIN docker.io\nLOGIN token.example\nLOGIN none.example\n",
     );
     engine.write("app/one.txt", "hidden");
     // base64 of user:word.
     engine.write(
         ".docker/config.json",
-        r#"{"auths":{"registry.example":{"auth":"dXNlcjp3b3Jk"},"https://index.docker.io/v1/":{"auth":"aHViOndvcmQ="}}}"#,
+        r#"{"auths":{"token.example":{"registrytoken":"bearer"},"registry.example":{"auth":"dXNlcjp3b3Jk"},"https://index.docker.io/v1/":{"auth":"aHViOndvcmQ="}}}"#,
     );
     let agent = UnixListener::bind(engine.dir.path().join("agent")).expect("listen");
     tokio::spawn(async move {
@@ -121,6 +133,8 @@ async fn secrets_agents_and_logins_come_through_the_session() {
         "keys [0, 0, 0, 5, 12, 0, 0, 0, 0]",
         "registry.example user:word",
         "docker.io hub:word",
+        "token.example :bearer",
+        "none.example :",
     ] {
         assert!(
             engine.player.has_heard(heard),

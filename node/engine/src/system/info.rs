@@ -90,6 +90,9 @@ impl System {
                 ["Using metacopy", "false"],
                 ["Native Overlay Diff", "true"],
                 ["userxattr", text(shoal_node_os::overlay::uses_userxattr())],
+                // Clients infer from this row that the store keeps indexes. Without it buildx and Compose refuse to load an
+                // image that has attestations or several platforms.
+                ["driver-type", "io.containerd.snapshotter.v1"],
             ]
             .map(|pair| pair.map(String::from))
             .into_iter()

@@ -1,8 +1,11 @@
 //! `docker build` as it comes, with buildx; bake, and Compose's `up --build`.
 
 mod cache;
+mod clients;
 mod contexts;
+mod language;
 mod outputs;
+mod protocol;
 
 use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::{Guests, docker, run};
@@ -15,6 +18,7 @@ use tempfile::TempDir;
 pub struct Client<'a> {
     engine: &'a Engine,
     dir: TempDir,
+    docker: String,
 }
 
 impl Client<'_> {
@@ -28,6 +32,7 @@ impl Client<'_> {
         let client = Client {
             engine,
             dir: tempfile::tempdir().expect("a folder"),
+            docker: docker(),
         };
         let plugins = client.dir.path().join("config/cli-plugins");
         fs::create_dir_all(&plugins).expect("a folder");
@@ -56,7 +61,7 @@ impl Client<'_> {
     }
 
     pub fn command(&self, args: &[&str]) -> Command {
-        self.command_of(&docker(), args)
+        self.command_of(&self.docker, args)
     }
 
     /// Of a program that calls the CLI.

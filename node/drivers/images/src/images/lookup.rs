@@ -55,7 +55,7 @@ pub(crate) fn find(state: &View, name: &str) -> Result<Found> {
     if let Ok(id) = Digest::parse(&full) {
         return match state.images.contains_key(&id) {
             true => Ok(by_id(id)),
-            false => Err(missing(name)),
+            false => by_manifest(state, &id).ok_or_else(|| Error::no_such_image(&id)),
         };
     }
     let by_name = Reference::parse(name).map(|reference| (by_reference(state, &reference), reference));
@@ -70,6 +70,20 @@ pub(crate) fn find(state: &View, name: &str) -> Result<Found> {
         }
     }
     by_name.and_then(|_| Err(missing(name)))
+}
+
+/// The image whose manifest or index has this digest. That is the id in containerd's store, and buildx prints it after `--load`.
+fn by_manifest(state: &View, digest: &Digest) -> Option<Found> {
+    if let Some(id) = state.default_of(digest) {
+        let index = Some(digest.clone());
+        return Some(Found { id, index });
+    }
+    let mut records = state.images.values().map(|image| &image.record);
+    let id = records
+        .find(|record| record.manifest.digest == *digest)?
+        .id
+        .clone();
+    Some(Found { id, index: None })
 }
 
 /// Of what a name stands for, the image that fits a platform.

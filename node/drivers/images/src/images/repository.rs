@@ -6,6 +6,7 @@ use shoal_api_types::auth::AuthConfig;
 
 use crate::error::{Error, Result};
 use crate::images::Images;
+use crate::images::assemble::Assembled;
 use crate::images::layer_transfer::{IncomingLayer, content};
 use crate::images::pull::download::Download;
 use crate::images::push::blob::Upload;
@@ -14,7 +15,7 @@ use crate::images::sealed::Sealed;
 use crate::progress::Sink;
 use crate::registry::{Access, Session};
 use crate::spec::digest::Digest;
-use crate::spec::manifest::{CONFIG_MAX, Descriptor};
+use crate::spec::manifest::{CONFIG_MAX, DOCKER_MANIFEST, Descriptor, MANIFEST_MAX, OCI_MANIFEST};
 use crate::spec::reference::Reference;
 use crate::store::Lease;
 
@@ -83,6 +84,38 @@ impl Repository {
         let mut lease = Lease::building(&self.images.store);
         lease.pin(&blob.digest);
         self.images.blocking(move |store| store.put_blob(&text)).await?;
+        self.push_stored(blob).await
+    }
+
+    /// Pushes an image that the store does not list. Unless `tagged`, only its digest refers to it in the registry.
+    pub async fn push_image(&self, image: &Assembled, tagged: bool) -> Result<()> {
+        let is_manifest = |blob: &&Descriptor| {
+            blob.is_index() || [OCI_MANIFEST, DOCKER_MANIFEST].contains(&blob.media_type.as_str())
+        };
+        let (manifests, blobs): (Vec<_>, Vec<_>) = image.blobs.iter().partition(is_manifest);
+        futures_util::future::try_join_all(
+            blobs
+                .into_iter()
+                .map(|blob| self.push_stored(blob))
+                .collect::<Vec<_>>(),
+        )
+        .await?;
+        for manifest in manifests {
+            let digest = manifest.digest.clone();
+            let read = self
+                .images
+                .blocking(move |store| store.read_blob(&digest, MANIFEST_MAX));
+            let text = read.await?;
+            let which = match tagged && manifest.digest == image.descriptor.digest {
+                true => self.tag_or_digest(),
+                false => manifest.digest.as_str(),
+            };
+            self.session.put_manifest(which, manifest, &text).await?;
+        }
+        Ok(())
+    }
+
+    async fn push_stored(&self, blob: &Descriptor) -> Result<()> {
         let content = Content {
             label: blob.digest.short().to_owned(),
             blob: blob.clone(),

@@ -128,19 +128,27 @@ fn a_pushed_image_is_a_cache() {
 }
 
 #[test]
-fn other_cache_types_are_refused_before_a_step_runs() {
+fn only_a_mistaken_cache_export_fails_the_build() {
     let engine = Engine::start();
     let Some(client) = project(&engine, TWO_STAGES) else {
         return;
     };
-    for flag in ["--cache-to", "--cache-from"] {
-        let (code, said) = client.run(&["build", flag, "type=azblob,name=x", "."]);
-        let refusal = format!("{flag} type=azblob is not supported: use type=registry");
-        assert!(
-            code != 0 && said.contains(&refusal) && !said.contains("RUN"),
-            "{said}"
-        );
+    let said = client.typed(
+        "build --cache-from type=azblob,name=x --cache-to type=azblob,name=x --cache-to type=local,dest=../cache,compression=zstd .",
+    );
+    for warning in [
+        "--cache-from type=azblob is not",
+        "--cache-to type=azblob is not",
+        "gzip layers",
+    ] {
+        assert!(said.contains(warning), "{warning}: {said}");
     }
+    assert!(client.path("../cache/index.json").exists());
+    let (code, said) = client.run(&["build", "--cache-to", "type=regsitry", "."]);
+    assert!(
+        code != 0 && said.contains("type=regsitry is not supported") && !said.contains("RUN"),
+        "{said}"
+    );
 }
 
 #[test]
