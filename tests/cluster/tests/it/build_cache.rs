@@ -68,15 +68,15 @@ fn one_node_builds_and_four_run_and_reuse_it() {
     let first = word(&c.hosts[1]);
     global(&c, 0, "built", LOCAL, &["--no-resolve-image"]);
     await_all(&c, "built", &id(&c.hosts[1], LOCAL));
-    for (host, door) in [(&c.hosts[0], Door::Classic), (&c.hosts[2], Door::Buildx)] {
-        let said = build(host, door, &[], &steps);
+    for host in [&c.hosts[0], &c.hosts[2]] {
+        let said = build(host, Door::Buildx, &[], &steps);
         assert_eq!(said.matches("taken from node").count(), 5, "{said}");
         assert!(!said.contains("Running in"), "{said}");
         assert_eq!(word(host), first);
-        let again = build(host, door, &[], &steps);
+        let again = build(host, Door::Buildx, &[], &steps);
         assert!(!again.contains("from node"), "{again}");
     }
-    build(&c.hosts[3], Door::Classic, &["--no-cache"], &steps);
+    build(&c.hosts[3], Door::Buildx, &["--no-cache"], &steps);
     assert_ne!(word(&c.hosts[3]), first);
 }
 

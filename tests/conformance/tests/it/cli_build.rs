@@ -14,7 +14,8 @@ fn build(e: &Engine, project: &Project, args: &[&str]) -> (i32, String) {
 #[test]
 fn explain_says_why_each_step_ran() {
     let (e, project) = (Engine::start(), service());
-    built(&e, &project, &[]);
+    let (code, said) = build(&e, &project, &[]);
+    assert_eq!(code, 0, "{said}");
     project.write("page.html", "<b>COUNT</b>\n");
     let (code, said) = build(&e, &project, &["-t", "web", "--explain"]);
     assert_eq!(code, 0, "{said}");
@@ -23,10 +24,7 @@ fn explain_says_why_each_step_ran() {
             .find(|line| line.starts_with('[') && line.contains(step))
             .expect(&said)
     };
-    assert!(
-        row("RUN sort").contains("cached"),
-        "docker's cache is used: {said}"
-    );
+    assert!(row("RUN sort").contains("cached"), "{said}");
     assert!(row("COPY page.html").ends_with("content changed"), "{said}");
     assert!(said.ends_with("4 ran, 3 cached"), "{said}");
     assert_eq!(e.ok(&["run", "--rm", "web"]), "<b>3</b>");
