@@ -2,6 +2,7 @@
 
 use super::Client;
 use shoal_tests_conformance::{Engine, IMAGE};
+use shoal_tests_harness::Guests;
 
 #[test]
 fn steps_get_the_sandbox_and_cache_mounts_of_buildkit() {
@@ -40,13 +41,18 @@ fn a_check_knows_the_variables_of_the_base_image() {
     let Some(client) = Client::new(&engine, &[("Dockerfile", "FROM IMAGE\nENV TOOLS=/opt\n")]) else {
         return;
     };
-    let base = engine.name("base");
-    client.ok(&["build", "-t", &base, "."]);
+    let registry = engine.registry(Guests::Everybody).expect("a registry");
+    let base = registry.name("base:1");
+    client.ok(&["build", "--push", "-t", &base, "."]);
     client.write(
         "Dockerfile",
         &format!("FROM {base}\nARG V\nENV PATH=$TOOLS/$V:$PATH\n"),
     );
     client.ok(&["build", "--check", "."]);
+    // Now from the registry, without a pull.
+    engine.ok(&["rmi", "-f", &base]);
+    client.ok(&["build", "--check", "."]);
+    assert_ne!(engine.code(&["image", "inspect", &base]).0, 0);
     client.write(
         "Dockerfile",
         &format!("FROM {base}\nLABEL a=$TOOL\nSTOPSIGNAL no\n"),
@@ -56,13 +62,12 @@ fn a_check_knows_the_variables_of_the_base_image() {
         code == 1 && said.contains("UndefinedVar") && said.contains("invalid signal"),
         "{said}"
     );
-    engine.ok(&["rmi", &base]);
 }
 
 #[test]
 fn a_step_gets_a_cdi_device_if_it_is_allowed() {
-    let mut engine = Engine::ours();
-    let host = engine.host().expect("a host");
+    let mut engine = Engine::start();
+    let Some(host) = engine.host() else { return };
     let specs = host.dir().join("cdi");
     std::fs::create_dir(&specs).expect("a directory");
     let file = specs.join("vendor.json");

@@ -1,0 +1,3 @@
+FROM base
+ENTRYPOINT [""]
+HEALTHCHECK --interval=5s NONE
