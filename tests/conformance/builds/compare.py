@@ -2,10 +2,14 @@
 """Builds the Dockerfiles of this folder on an engine and compares images with those of the reference engine.
 
     compare.py record unix:///run/docker.sock          writes recorded.txt, through `docker build`
+    compare.py record-classic unix:///run/docker.sock  writes recorded-classic.txt, through DOCKER_BUILDKIT=0
     compare.py buildkit|classic unix:///run/docker.sock [NAME...]   prints what is different, and fails if something is
 
 The first door needs docker's buildx plugin; the other is that of DOCKER_BUILDKIT=0 and of SDKs. A Dockerfile's last lines
 may be `#: OPTION` of docker build, or `#: ignore LINE` for .dockerignore.
+
+The reference's classic builder lacks BuildKit's extensions, and ours has them. For a Dockerfile that uses one, our classic builder
+must give the files that BuildKit gives.
 """
 
 from __future__ import annotations
@@ -31,7 +35,8 @@ from typing import Any, Iterator
 from urllib.parse import urlencode
 
 HERE = Path(__file__).parent
-RECORDED = HERE / "recorded.txt"
+RECORDED = {"buildkit": HERE / "recorded.txt", "classic": HERE / "recorded-classic.txt"}
+EXTENSIONS = re.compile(r"<<|--(mount|chmod|link|parents|exclude|unpack|network|security)\b|(BUILD|TARGET)(PLATFORM|OS|ARCH)")
 DIFFERENCES = HERE.parent / "DIFFERENCES.md"
 BASE = "base"
 # As the tests make it; see tests/harness/src/image.rs.
@@ -210,7 +215,7 @@ def case(engine: Engine, door: str, path: Path, below: dict[str, str]) -> list[s
             build(engine, door, name, directory, given)
         except RuntimeError as error:
             last = str(error).strip().splitlines()[-1]
-            # The client hears of an error on two calls, and words it by the one that ends first.
+            # With the reference engine, a race in the client decides between these two prefixes.
             message = re.split("failed to (?:solve|run Build function): ", last)[-1].removeprefix("Error response from daemon: ")
             message = re.sub(r" \(\S+:\d+\)$", "", message)  # our classic door names the line
             return [f"error {re.sub(r'ref [^ ]+:|/var/lib[^ ]*/merged', '…', message)}"]
@@ -224,32 +229,51 @@ def case(engine: Engine, door: str, path: Path, below: dict[str, str]) -> list[s
     return lines
 
 
-def read() -> dict[str, list[str]]:
-    blocks = RECORDED.read_text().split("== ")[1:]
+def comparable(lines: list[str], classic: bool, extended: bool) -> list[str]:
+    """Leaves out what a classic build cannot share with the recording."""
+    if not classic:
+        return lines
+    if extended:
+        return ["error" if line.startswith("error ") else line for line in lines if not line.startswith(("config ", "history "))]
+    # The reference names an intermediate image, hashes the sources of a COPY, and writes no layer for a step without changes.
+    lines = [re.sub(r"^history . ", "history ", line) for line in lines if not line.startswith("config Image ")]
+    return [re.sub(r"(#\(nop\) (COPY|ADD)) .*", r"\1", line) for line in lines]
+
+
+def read(door: str) -> dict[str, list[str]]:
+    blocks = RECORDED[door].read_text().split("== ")[1:]
     return {block.split("\n", 1)[0]: block.strip("\n").split("\n")[1:] for block in blocks}
 
 
 def main() -> int:
-    door, url, *names = sys.argv[1:]
+    command, url, *names = sys.argv[1:]
+    door = "classic" if command.endswith("classic") else "buildkit"
     engine = Engine(url)
     engine.base(BUSYBOX)
     below = tree(engine, BASE)
     paths = [path for path in sorted(HERE.glob("*.Dockerfile")) if not names or path.stem in names]
+    extended = {path.stem for path in paths if door == "classic" and EXTENSIONS.search(path.read_text())}
+    if command == "record-classic":
+        paths = [path for path in paths if path.stem not in extended]
     with ThreadPoolExecutor(4) as pool:
-        lines = pool.map(lambda path: case(engine, "buildkit" if door == "record" else door, path, below), paths)
+        lines = pool.map(lambda path: case(engine, door, path, below), paths)
         found = dict(zip([path.stem for path in paths], lines, strict=True))
-    if door == "record":
-        known = read() if names else {}
+    if command.startswith("record"):
+        known = read(door) if names else {}
         blocks = {**known, **found}
-        RECORDED.write_text("".join(f"== {name}\n" + "\n".join(blocks[name]) + "\n" for name in sorted(blocks)))
+        RECORDED[door].write_text("".join(f"== {name}\n" + "\n".join(blocks[name]) + "\n" for name in sorted(blocks)))
         return 0
-    known, recorded = differences(), read()
+    rows = differences()
+    recorded = read(door) | {name: lines for name, lines in read("buildkit").items() if name in extended}
+    found, recorded = (
+        {name: comparable(lines, door == "classic", name in extended) for name, lines in side.items()} for side in (found, recorded)
+    )
     wrong = [
         f"{name} | {sign} {line}"
         for name, lines in found.items()
         for sign, some, others in (("-", recorded[name], lines), ("+", lines, recorded[name]))
         for line in some
-        if line not in others and not any(row.fullmatch(f"{name} {line}") for row in known)
+        if line not in others and not any(row.fullmatch(f"{name} {scope}{line}") for row in rows for scope in ("", f"{door}: "))
     ]
     print("\n".join(wrong))
     return int(bool(wrong))

@@ -22,6 +22,8 @@ pub(super) fn of_preparation(mut error: Error, dockerfile: &str) -> Error {
         error = Error::invalid(format!("Cannot locate specified Dockerfile: {dockerfile}"));
     } else if error.message == "the Dockerfile cannot be empty" {
         error.message = format!("the Dockerfile ({dockerfile}) cannot be empty");
+    } else if error.message == "source can't be a URL for COPY" {
+        error.message = format!("COPY failed: {}", error.message);
     } else if error.message == "file with no instructions" {
         error.message = format!("failed to parse {dockerfile}: {}", error.message);
     }

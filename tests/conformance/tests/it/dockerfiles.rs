@@ -1,7 +1,7 @@
 //! The Dockerfiles of `builds/`, through both doors of the builder: files, configuration and history of each image are those
 //! that the reference engine made, but for the rows of `DIFFERENCES.md`.
 //!
-//! `builds/compare.py record URL` writes down anew what the reference engine makes.
+//! `builds/compare.py record URL` and `record-classic URL` record the reference engine again.
 
 use shoal_tests_conformance::Engine;
 use shoal_tests_harness::{busybox_tar, run};
