@@ -297,8 +297,11 @@ fn overlay_options_are_applied_or_refused() {
         "mesh"
     );
 
-    ok(&format!("run -d --name c --network mesh {IMAGE} sleep 1000"));
-    refused("network connect mesh c", "c is already attached to network mesh");
+    ok(&format!("run -d --name plain --network mesh {IMAGE} sleep 1000"));
+    refused(
+        "network connect mesh plain",
+        "plain is already attached to network mesh",
+    );
     let check = "--health-cmd false --health-interval 100ms --health-retries 1 --stop-grace-period 1ms";
     ok(&format!(
         "service create -d --no-resolve-image --name sick -p 80 --restart-condition none {check} {IMAGE} sleep 1000"
