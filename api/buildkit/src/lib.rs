@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! client ──/grpc────▶ daemon    Control, LLBBridge, Content
-//! client ◀──/session─ daemon    FileSync, FileSend, Auth, Secrets, Ssh, Upload, Content, Health
+//! client ◀──/session─ daemon    FileSync, FileSend, Auth, Secrets, Ssh, Upload, Content, Health, PolicyVerifier
 //! ```
 //! Packages, services, methods and field numbers are the protocol's; names of fields are ours. Every field of a request, up to
 //! BuildKit 0.33, is read or refused by `node/buildkit`, or has a comment that says why it does not matter. Responses leave out
@@ -19,6 +19,7 @@ pub use packages::google::rpc;
 pub use packages::grpc::health::v1 as health;
 pub use packages::moby::buildkit::secrets::v1 as secrets;
 pub use packages::moby::buildkit::v1 as control;
+pub use packages::moby::buildkit::v1::sourcepolicy::policysession as policy;
 pub use packages::moby::buildkit::v1::{apicaps as capabilities, frontend, types as workers};
 pub use packages::moby::filesync::v1 as filesync;
 pub use packages::moby::sshforward::v1 as ssh;

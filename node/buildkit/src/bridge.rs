@@ -78,7 +78,8 @@ impl LlbBridge for Bridge {
         let result = match &request.definition {
             // One of our own results, as it was given out.
             Some(definition) if !definition.operations.is_empty() => {
-                crate::request::check(&job.request, &request.source_policies)
+                crate::request::check(&self.shared.sessions, &job.request, &request.source_policies)
+                    .await
                     .map_err(|error| status::of(&error))?;
                 match self.shared.references.meant(definition) {
                     Some(meant) => result(&self.lease, meant)?,
@@ -177,7 +178,9 @@ pub(crate) async fn solve(
             ..Returned::default()
         });
     }
-    crate::request::check(&job.request, wanted.policies).map_err(|error| status::of(&error))?;
+    crate::request::check(&shared.sessions, &job.request, wanted.policies)
+        .await
+        .map_err(|error| status::of(&error))?;
     warnings.report(&*job.record).await;
     run(shared, lease, job, order, wanted.options).await
 }

@@ -1,5 +1,6 @@
 //! The fields of `Control.Solve` that old clients send in another form, and those that cannot be honoured.
 
+use crate::session::{PATIENCE, Sessions};
 use shoal_api_buildkit::control::{CacheOptionsEntry, Exporter, SolveRequest, SourcePolicy};
 use shoal_node_builder::{Error, Result};
 use std::collections::BTreeMap;
@@ -39,11 +40,26 @@ pub(crate) fn upgrade(mut request: SolveRequest) -> SolveRequest {
 
 /// Refuses a build that would succeed without a restriction or an output that the client asked for. `policies` are those of the
 /// `LLBBridge.Solve` call.
-pub(crate) fn check(request: &SolveRequest, policies: &[SourcePolicy]) -> Result<()> {
+pub(crate) async fn check(
+    sessions: &Sessions,
+    request: &SolveRequest,
+    policies: &[SourcePolicy],
+) -> Result<()> {
+    let has_session_policy = match request.source_policy_session.as_str() {
+        "" => false,
+        id => match sessions.wait(id, PATIENCE).await {
+            Some(session) => session.has_policy().await,
+            None => true,
+        },
+    };
+    check_fields(request, policies, has_session_policy)
+}
+
+fn check_fields(request: &SolveRequest, policies: &[SourcePolicy], has_session_policy: bool) -> Result<()> {
     let mut policies = request.source_policy.iter().chain(policies);
     let refusal = if policies.any(|policy| !policy.rules.is_empty()) {
         "source policies are not supported: replace images with --build-context instead"
-    } else if !request.source_policy_session.is_empty() {
+    } else if has_session_policy {
         "build policies (Dockerfile.rego, --policy) cannot be enforced: use a builder from `docker buildx create`, or \
          build without them with --policy disabled=true"
     } else if request.proxy_network {
@@ -82,18 +98,17 @@ mod tests {
     #[test]
     fn restrictions_that_are_not_enforced_are_refused() {
         assert!(
-            check(&decode(b"\x62\x02\x08\x01"), &[]).is_ok(),
+            check_fields(&decode(b"\x62\x02\x08\x01"), &[], false).is_ok(),
             "a policy without rules"
         );
-        // Fields 12 and 14 to 17.
+        // Fields 12, 14, 16 and 17.
         for field in [
             &b"\x62\x02\x12\x00"[..],
             b"\x70\x01",
-            b"\x7a\x01s",
             b"\x80\x01\x0a",
             b"\x88\x01\x01",
         ] {
-            assert!(check(&decode(field), &[]).is_err(), "{field:?}");
+            assert!(check_fields(&decode(field), &[], false).is_err(), "{field:?}");
         }
     }
 }

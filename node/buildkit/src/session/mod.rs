@@ -21,6 +21,8 @@ use shoal_api_buildkit::filesync::file_send_client::FileSendClient;
 use shoal_api_buildkit::filesync::file_sync_client::FileSyncClient;
 use shoal_api_buildkit::health::HealthCheckRequest;
 use shoal_api_buildkit::health::health_client::HealthClient;
+use shoal_api_buildkit::policy::CheckPolicyRequest;
+use shoal_api_buildkit::policy::policy_verifier_client::PolicyVerifierClient;
 use shoal_api_buildkit::secrets::secrets_client::SecretsClient;
 use shoal_api_buildkit::ssh::ssh_client::SshClient;
 use shoal_api_buildkit::upload::upload_client::UploadClient;
@@ -129,6 +131,17 @@ impl Session {
 
     pub fn serves(&self, method: &str) -> bool {
         self.methods.contains(method)
+    }
+
+    /// buildx offers its policy service for every remote context, also if it finds no policy there. Then it allows a request
+    /// without a source, which fails with any policy loaded. Every other outcome counts as a policy.
+    pub async fn has_policy(&self) -> bool {
+        let mut verifier = PolicyVerifierClient::new(self.channel.clone());
+        let decision = tokio::select! {
+            response = verifier.check_policy(CheckPolicyRequest {}) => response.ok().and_then(|response| response.into_inner().decision),
+            () = self.gone() => None,
+        };
+        decision.is_none_or(|decision| decision.action != 0)
     }
 
     pub async fn gone(&self) {
