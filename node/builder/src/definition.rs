@@ -13,6 +13,9 @@ use crate::progress::{Event, Warning};
 use crate::sources::Fetcher;
 use crate::vertices::Vertices;
 
+/// Each warning of a build is sent with an excerpt whose size grows with the Dockerfile.
+const WARNINGS_MAX: usize = 200;
+
 pub(crate) struct Definition {
     pub dockerfile: Location,
     pub options: Options,
@@ -74,7 +77,7 @@ impl Definition {
     }
 
     pub async fn report(&self, warnings: &[language::Warning], vertices: &Vertices) {
-        for warning in warnings {
+        for warning in warnings.iter().take(WARNINGS_MAX) {
             let lines = warning.lines;
             let warning = Warning {
                 vertex: self.vertex.clone(),
@@ -84,6 +87,13 @@ impl Definition {
                 lines: vec![(lines.first, lines.last)],
             };
             vertices.progress.tell(Event::Warning(warning)).await;
+        }
+        if warnings.len() > WARNINGS_MAX {
+            let text = format!(
+                "{} more warnings are shown by --check\n",
+                warnings.len() - WARNINGS_MAX
+            );
+            vertices.log(&self.vertex, text).await;
         }
     }
 }

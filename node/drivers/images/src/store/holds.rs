@@ -75,7 +75,17 @@ impl Store {
         self.step("before-hold");
         self.write_file(&path, &bytes)?;
         self.step("hold-written");
-        self.state.lock().holds.insert(owner.to_owned(), hold);
+        let mut state = self.state.lock();
+        for layer in &hold.layers {
+            state.spared.remove(&layer.id.chain);
+            state.spared.remove(&layer.blob.digest);
+        }
+        let earlier = state.holds.insert(owner.to_owned(), hold);
+        // The release of this lease then collects what the owner no longer holds.
+        if earlier.is_some_and(|earlier| earlier.tops != tops) {
+            state.spared.extend(tops.iter().cloned());
+        }
+        drop(state);
         Ok(())
     }
 

@@ -46,6 +46,12 @@ impl Lease {
         }
     }
 
+    /// For complete content that outlives the operation. Its release starts a collection, unless an owner holds it by then.
+    pub fn collect_unless_held(&mut self, state: &mut State) {
+        state.spared.extend(self.pinned.iter().cloned());
+        self.building = false;
+    }
+
     pub fn done(mut self) {
         self.building = false;
     }

@@ -61,6 +61,8 @@ impl Store {
         self.discard_snapshot(key)?;
         let layer = self.state.lock().layers.get(&id.chain).cloned();
         let layer = layer.ok_or_else(|| Error::no_such_layer(&id.chain))?;
+        // A collection visits every layer, so one for each step would make a long build quadratic.
+        lease.collect_unless_held(&mut self.state.lock());
         Ok((layer, lease))
     }
 
