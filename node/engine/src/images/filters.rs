@@ -20,12 +20,9 @@ pub(super) fn by_reference(names: &[String], filters: &Filters) -> Vec<String> {
         .collect()
 }
 
-/// Whether a `label!` filter keeps it out: each of them does.
+/// Whether the `label!` filters exclude an image. As for containers, networks and volumes, all of them have to match.
 pub(super) fn excluded<'a>(filters: &Filters, label: impl Fn(&str) -> Option<&'a str>) -> bool {
-    filters.get("label!").any(|wanted| match wanted.split_once('=') {
-        Some((key, value)) => label(key) == Some(value),
-        None => label(wanted).is_some(),
-    })
+    filters.contains("label!") && filters.matches_labels("label!", label)
 }
 
 /// As Go's `path.Match`: `*`, `?` and `[a-z]` within one path component, a backslash before what is meant as it is.

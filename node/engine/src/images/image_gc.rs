@@ -169,6 +169,7 @@ impl ImagesService {
         }
         let gone = choose(&self.needed_by_services().await);
         for (id, why) in gone {
+            let Ok(image) = self.find(&id) else { continue };
             // A container may have come since.
             match self.store.remove_unused(&id, &self.in_use()).await {
                 Ok(deleted) => {
@@ -178,7 +179,7 @@ impl ImagesService {
                         .find(|image| image.id == id)
                         .map(|image| &image.ids[..]);
                     for item in deleted {
-                        self.told(item, &id, ids.unwrap_or_default(), Some(why));
+                        self.told(item, &image, ids.unwrap_or_default(), Some(why));
                     }
                 }
                 Err(error) => tracing::debug!(image = %id, "could not remove an unused image: {error}"),

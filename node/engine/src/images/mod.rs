@@ -65,14 +65,13 @@ impl ImagesService {
 
     /// Publishes an event of an image, with its labels.
     pub fn emit(&self, action: &str, id: &str, name: &str) {
-        self.emit_why(action, id, name, None);
+        self.emit_why(action, id, name, self.store.get(id).ok().as_ref(), None);
     }
 
-    fn emit_why(&self, action: &str, id: &str, name: &str, reason: Option<&str>) {
-        let mut attributes = match self.store.get(id) {
-            Ok(image) => image.config.config.labels.clone().into_map(),
-            Err(_) => Default::default(),
-        };
+    /// The event carries the labels of `image`, which may have been removed by now.
+    fn emit_why(&self, action: &str, id: &str, name: &str, image: Option<&Image>, reason: Option<&str>) {
+        let labels = image.map(|image| image.config.config.labels.clone());
+        let mut attributes = labels.unwrap_or_default().into_map();
         attributes.insert("name".into(), name.into());
         attributes.extend(reason.map(|reason| ("reason".into(), reason.into())));
         self.events.publish("image", action, id, attributes);

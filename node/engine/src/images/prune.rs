@@ -2,7 +2,6 @@
 
 use super::ImagesService;
 use super::filters::excluded;
-use crate::clock;
 use crate::error::{Result, invalid};
 use shoal_api_types::image::{ImageDeleteItem, ImagePruneReport};
 use shoal_api_types::{Filters, Slice};
@@ -15,13 +14,18 @@ impl ImagesService {
         }
         let bad = |v: String| invalid(format!("invalid filter 'dangling=[{v}]'"));
         let only_untagged = filters.get_bool("dangling").map_err(bad)?.unwrap_or(true);
-        let until = crate::containers::until(filters)?.unwrap_or_else(clock::now).0 / 1_000_000_000;
+        let until = crate::containers::until(filters)?.map(|time| i128::from(time.0));
         let mut items: Vec<ImageDeleteItem> = Vec::new();
         let before = self.store.layers_size();
         let mut needed = None;
+        let parents = self.store.parents();
         for image in self.store.list() {
             let label = |key: &str| image.config.config.labels.get(key).map(String::as_str);
-            let wanted = (image.repo_tags.is_empty() || !only_untagged) && image.created_unix <= until;
+            // A parent without a tag is removed with its last child.
+            let wanted = match image.repo_tags.is_empty() {
+                true => !parents.contains(&image.id),
+                false => !only_untagged,
+            } && until.is_none_or(|until| image.created_nanos <= until);
             if !wanted || excluded(filters, label) || !filters.matches_labels("label", label) {
                 continue;
             }
@@ -31,10 +35,20 @@ impl ImagesService {
             if needed.as_ref().is_some_and(|needed| needed.contains(&image.id)) {
                 continue;
             }
-            let in_use = self.in_use();
+            let mut in_use = self.in_use();
+            let removable = self.removable_with(&image);
+            // A parent that a service needs is kept as if a container used it.
+            let for_services = |id: &&String| needed.as_ref().is_some_and(|needed| needed.contains(*id));
+            in_use.extend(removable.iter().filter(for_services).map(|id| InUse {
+                container: String::new(),
+                image: id.clone(),
+                running: false,
+            }));
             let platforms = self.store.platforms(&image);
             let gone = match in_use.iter().any(|user| platforms.contains(&user.image)) {
                 true => self.spare_names(&image, &in_use),
+                // A parent loses its tags, and stays while it has a child.
+                false if parents.contains(&image.id) => image.repo_tags.clone(),
                 // By id and with force: every name of it goes.
                 false => vec![image.id.clone()],
             };
@@ -42,7 +56,7 @@ impl ImagesService {
             for name in gone {
                 if let Ok(deleted) = self.store.remove(&name, force, false, &in_use).await {
                     let told = deleted.into_iter();
-                    items.extend(told.map(|deleted| self.told(deleted, &image.id, &platforms, None)));
+                    items.extend(told.map(|deleted| self.told(deleted, &image, &removable, None)));
                 }
             }
         }

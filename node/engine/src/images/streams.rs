@@ -50,6 +50,9 @@ impl ImagesService {
                 .store
                 .import(source, name.as_ref(), configure, &message, platform, &sink)
                 .await?;
+            if let Some(name) = name {
+                this.emit("tag", &id, &name.familiar());
+            }
             this.emit("import", &id, &id);
             Ok(())
         }))

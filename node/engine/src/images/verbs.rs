@@ -13,7 +13,7 @@ use shoal_api_types::container::DriverData;
 use shoal_api_types::image::*;
 use shoal_api_types::message::JsonMessage;
 use shoal_api_types::{Dict, Filters, Slice, Timestamp};
-use shoal_node_drivers_images::{Deleted, Image, InUse, Reference};
+use shoal_node_drivers_images::{Deleted, Image, InUse};
 use std::path::Path;
 
 const FILTERS: [&str; 7] = [
@@ -51,13 +51,8 @@ impl ImagesService {
             .collect()
     }
 
-    /// `shared` has the bytes counted that others have too; `manifests` has each platform told.
-    pub(crate) fn summaries(
-        &self,
-        filters: &Filters,
-        shared: bool,
-        manifests: bool,
-    ) -> Result<Vec<ImageSummary>> {
+    pub(crate) fn summaries(&self, options: &ListImages) -> Result<Vec<ImageSummary>> {
+        let (filters, shared, manifests) = (&options.filters, options.shared_size, options.manifests);
         if let Some(key) = filters.unknown_key(&FILTERS) {
             return Err(invalid(format!("invalid filter '{key}'")));
         }
@@ -72,11 +67,18 @@ impl ImagesService {
         let (before, since) = (created("before")?, created("since")?);
         let until = crate::containers::until(filters)?.map(|t| i128::from(t.0));
         let in_use = self.in_use();
+        let parents = self.store.parents();
         let mut out = Vec::new();
         for image in self.store.list() {
             let label = |key: &str| image.config.config.labels.get(key).map(String::as_str);
-            let untagged = image.repo_tags.is_empty();
-            let passes = dangling.is_none_or(|d| d == untagged)
+            let named = !image.repo_tags.is_empty() || !image.repo_digests.is_empty();
+            let is_parent = parents.contains(&image.id);
+            let shown = match dangling {
+                Some(true) => image.repo_tags.is_empty() && !is_parent,
+                Some(false) => named,
+                None => named || !is_parent || options.all,
+            };
+            let passes = shown
                 && before.is_none_or(|t| image.created_nanos < t)
                 && since.is_none_or(|t| image.created_nanos > t)
                 && until.is_none_or(|t| image.created_nanos < t)
@@ -142,6 +144,9 @@ fn describe(image: &Image) -> ImageInspect {
             );
         }
     }
+    let mut config = file.config.clone();
+    // As in Docker, no labels are null here, and `{}` in lists if they were stored so.
+    config.labels.0.take_if(|labels| labels.is_empty());
     let time = |text: &str| text.parse::<Timestamp>().ok();
     ImageInspect {
         id: image.id.clone(),
@@ -154,7 +159,7 @@ fn describe(image: &Image) -> ImageInspect {
         container: file.container.clone(),
         container_config: file.container_config.clone(),
         author: file.author.clone(),
-        config: Some(file.config.clone()),
+        config: Some(config),
         architecture: image.architecture.clone(),
         variant: image.variant.clone(),
         os: image.os.clone(),
@@ -185,7 +190,7 @@ fn describe(image: &Image) -> ImageInspect {
 #[async_trait]
 impl api::Images for ImagesService {
     async fn list(&self, options: ListImages) -> Result<Vec<ImageSummary>> {
-        self.summaries(&options.filters, options.shared_size, options.manifests)
+        self.summaries(&options)
     }
 
     async fn inspect(
@@ -280,16 +285,11 @@ impl api::Images for ImagesService {
     }
 
     async fn tag(&self, name: &str, repo: &str, tag: &str) -> Result<()> {
-        let mut target = Reference::parse(repo).map_err(error)?;
-        if target.digest().is_some() {
-            return Err(invalid("refusing to create a tag with a digest reference"));
-        }
-        if !tag.is_empty() {
-            target = target.with_tag(tag).map_err(error)?;
-        }
+        let target = super::new_name(repo, tag)?;
+        let target = target.ok_or_else(|| invalid("repository name must have at least one component"))?;
         let image = self.find(name)?;
         self.store.tag(name, &target).await.map_err(error)?;
-        self.emit("tag", &image.id, &target.or_latest().familiar());
+        self.emit("tag", &image.id, &target.familiar());
         Ok(())
     }
 
@@ -299,7 +299,7 @@ impl api::Images for ImagesService {
 
     async fn remove(&self, name: &str, options: RemoveImage) -> Result<Vec<ImageDeleteItem>> {
         let image = self.find(name)?;
-        let images = self.store.platforms(&image);
+        let images = self.removable_with(&image);
         let (force, in_use) = (options.force, self.in_use());
         let deleted = match options.platforms.is_empty() {
             true => self.store.remove(name, force, options.no_prune, &in_use).await,
@@ -311,7 +311,7 @@ impl api::Images for ImagesService {
         let deleted = deleted.map_err(error)?;
         Ok(deleted
             .into_iter()
-            .map(|d| self.told(d, &image.id, &images, None))
+            .map(|d| self.told(d, &image, &images, None))
             .collect())
     }
 
@@ -321,18 +321,29 @@ impl api::Images for ImagesService {
 }
 
 impl ImagesService {
+    /// IDs of the images that a removal of this one may delete: its platforms and its ancestors.
+    pub(super) fn removable_with(&self, image: &Image) -> Vec<String> {
+        let mut ids = self.store.platforms(image);
+        let mut next = image.parent.clone();
+        while let Some(parent) = next.filter(|parent| !ids.contains(parent)) {
+            next = self.store.get(&parent).ok().and_then(|image| image.parent);
+            ids.push(parent);
+        }
+        ids
+    }
+
     /// Says what a removal did, as an event and as a line of the answer.
     /// `images` are those for all platforms. What went without being asked to has a reason.
     pub(super) fn told(
         &self,
         deleted: Deleted,
-        id: &str,
+        image: &Image,
         images: &[String],
         reason: Option<&str>,
     ) -> ImageDeleteItem {
         match deleted {
             Deleted::Untagged(name) => {
-                self.emit_why("untag", id, id, reason);
+                self.emit_why("untag", &image.id, &image.id, Some(image), reason);
                 ImageDeleteItem {
                     untagged: name,
                     ..ImageDeleteItem::default()
@@ -340,7 +351,7 @@ impl ImagesService {
             }
             Deleted::Deleted(digest) => {
                 if images.contains(&digest) {
-                    self.emit_why("delete", &digest, &digest, reason);
+                    self.emit_why("delete", &digest, &digest, None, reason);
                 }
                 ImageDeleteItem {
                     deleted: digest,

@@ -30,12 +30,8 @@ impl Containers {
         if request.container.is_empty() {
             return Err(invalid("invalid name or ID supplied: \"\""));
         }
+        let name = images::new_name(&request.repo, &request.tag)?;
         let handle = self.registry.get(&request.container)?;
-        let name = match (request.repo.as_str(), request.tag.as_str()) {
-            ("", _) => None,
-            (repo, "") => Some(Reference::parse(repo).map_err(images::error)?.or_latest()),
-            (repo, tag) => Some(Reference::parse(&format!("{repo}:{tag}")).map_err(images::error)?),
-        };
         let record = handle.view().record.clone();
         let mut config = image_config(request.config.clone().unwrap_or_else(|| record.config.clone()));
         changes::apply(&mut config, &request.changes)?;

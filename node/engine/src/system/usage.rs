@@ -2,8 +2,7 @@
 
 use super::System;
 use crate::error::Result;
-use shoal_api_backend::{ListContainers, MeasureUsage};
-use shoal_api_types::Filters;
+use shoal_api_backend::{ListContainers, ListImages, MeasureUsage};
 use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::system::DiskUsage;
 
@@ -15,7 +14,11 @@ impl System {
             let store = self.images.store();
             let size = store.layers_size().saturating_sub(store.held_size());
             out.layers_size = i64::try_from(size).unwrap_or(i64::MAX);
-            out.images = self.images.summaries(&Filters::new(), true, false)?.into();
+            let options = ListImages {
+                shared_size: true,
+                ..ListImages::default()
+            };
+            out.images = self.images.summaries(&options)?.into();
         }
         if what.containers {
             let options = ListContainers {

@@ -77,8 +77,11 @@ impl Images {
         })
     }
 
-    /// Removes an image with all its names, one after the other and never by force: it stays if a container uses it.
+    /// Removes an image with all its names, one after the other and never by force: it stays if a container or a child needs it.
     pub async fn remove_unused(&self, id: &str, in_use: &[InUse]) -> Result<Vec<Deleted>> {
+        if self.parents().contains(id) {
+            return Err(Error::Conflict(format!("image {id} has dependent child images")));
+        }
         let mut done = Vec::new();
         loop {
             let Ok(image) = self.get(id) else {
@@ -86,7 +89,8 @@ impl Images {
             };
             let name = image.repo_tags.first().or(image.repo_digests.first());
             let name = name.map_or(id, String::as_str);
-            done.extend(self.remove(name, false, false, in_use).await?);
+            // A service may need the parent.
+            done.extend(self.remove(name, false, true, in_use).await?);
         }
     }
 }

@@ -14,16 +14,19 @@ use crate::spec::reference::Reference;
 
 impl Images {
     /// Removes a name, and with its last name the image, of all platforms; by id, the image with all its names, or of
-    /// several platforms the one. `in_use` are the containers of all images. `_no_prune` is about untagged parents,
-    /// which this store does not keep.
+    /// several platforms the one. `in_use` are the containers of all images. Unless `no_prune` is set, parents
+    /// without a name, a container or another child are removed too.
     pub async fn remove(
         &self,
         name: &str,
         force: bool,
-        _no_prune: bool,
+        no_prune: bool,
         in_use: &[InUse],
     ) -> Result<Vec<Deleted>> {
-        self.removal(name, force, in_use, |removal| removal.run()).await
+        self.removal(name, force, in_use, move |removal| {
+            Removal { no_prune, ..removal }.run()
+        })
+        .await
     }
 
     /// Removes the images for some platforms that a name stands for; its others stay. With the last one the name goes.
@@ -40,11 +43,11 @@ impl Images {
         .await
     }
 
-    /// Removes an image that has no name left and is not in use; nothing if it has or is.
+    /// Removes an image that has no name, no container and no child; does nothing otherwise.
     pub async fn remove_dangling(&self, id: &str, in_use: &[InUse]) -> Result<Vec<Deleted>> {
         let image = self.get(id)?;
         let used = in_use.iter().any(|container| container.image == image.id);
-        match used || !image.repo_tags.is_empty() {
+        match used || !image.repo_tags.is_empty() || self.parents().contains(&image.id) {
             true => Ok(Vec::new()),
             false => self.remove(&image.id, true, true, in_use).await,
         }
@@ -63,6 +66,7 @@ impl Images {
                 store,
                 name,
                 force,
+                no_prune: true,
                 in_use,
                 done: Vec::new(),
             })
@@ -75,6 +79,7 @@ struct Removal<'a> {
     store: &'a ImageStore,
     name: String,
     force: bool,
+    no_prune: bool,
     in_use: Vec<InUse>,
     done: Vec<Deleted>,
 }
@@ -179,7 +184,8 @@ impl Removal<'_> {
                 self.done.push(Deleted::Deleted(id.to_string()));
             }
         }
-        self.collect()
+        self.collect()?;
+        Ok(self.done)
     }
 
     /// The images that names stand for, the one that is meant first.
@@ -200,27 +206,32 @@ impl Removal<'_> {
         images
     }
 
-    /// Removes those of the images that no name leads to and no container uses.
-    fn sweep(mut self, images: Vec<Digest>) -> Result<Vec<Deleted>> {
-        let mut any = false;
-        for id in images {
-            let needed = !self.all_names(&id).is_empty() || self.conflict(&id, false).is_some();
-            if !needed && self.store.forget(&id)? {
-                any = true;
-                self.done.push(Deleted::Deleted(id.to_string()));
+    /// Removes those of the images that no name leads to and no container or child needs, and then their parents likewise.
+    fn sweep(mut self, mut images: Vec<Digest>) -> Result<Vec<Deleted>> {
+        while !images.is_empty() {
+            let before = self.done.len();
+            for id in std::mem::take(&mut images) {
+                let needed = !self.all_names(&id).is_empty() || self.conflict(&id, false).is_some();
+                let parent = self.store.view().parent_of(&id);
+                if !needed && self.store.forget(&id)? {
+                    self.done.push(Deleted::Deleted(id.to_string()));
+                    images.extend(parent.filter(|_| !self.no_prune));
+                }
             }
+            if self.done.len() > before {
+                self.collect()?;
+            }
+            // A stopped container always keeps a parent.
+            self.force = false;
         }
-        match any {
-            true => self.collect(),
-            false => Ok(self.done),
-        }
+        Ok(self.done)
     }
 
-    fn collect(mut self) -> Result<Vec<Deleted>> {
+    fn collect(&mut self) -> Result<()> {
         let layers = self.store.collect()?.into_iter();
         let layers = layers.map(|layer| Deleted::Deleted(layer.chain.to_string()));
         self.done.extend(layers);
-        Ok(self.done)
+        Ok(())
     }
 
     fn untag_one(&mut self, id: &Digest, name: &Reference, images: &[Digest]) -> Result<()> {
@@ -284,7 +295,10 @@ impl Removal<'_> {
 
     fn conflict(&self, id: &Digest, several: bool) -> Option<Error> {
         let users = || self.in_use.iter().filter(|user| user.image == id.as_str());
-        let (how, why) = if let Some(user) = users().find(|user| user.running) {
+        let has_children = self.store.view().has_children(id);
+        let (how, why) = if has_children {
+            ("cannot be forced", "image has dependent child images".to_owned())
+        } else if let Some(user) = users().find(|user| user.running) {
             (
                 "cannot be forced",
                 format!(

@@ -100,7 +100,9 @@ fn wanted(store: &ImageStore, names: &[String], platforms: &[Platform]) -> Resul
             });
             wanted.len() - 1
         });
-        wanted[at].names.extend(name);
+        let names = &mut wanted[at].names;
+        let new = name.filter(|name| !names.contains(name));
+        names.extend(new);
         Ok::<_, Error>(())
     };
     for name in names {
@@ -123,7 +125,8 @@ fn wanted(store: &ImageStore, names: &[String], platforms: &[Platform]) -> Resul
             }
             continue;
         }
-        let found = find(&state, name)?;
+        // A repository stands for all its tags here, so the error does not name `latest`.
+        let found = find(&state, name).map_err(|error| bare.map_or(error, |_| Error::no_such_image(name)))?;
         let named = reference.filter(|reference| reference.tag().is_some() && is_name(&state, name));
         add(
             name,

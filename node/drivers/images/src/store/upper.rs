@@ -60,7 +60,8 @@ pub(super) fn clean(upper: &Path) -> io::Result<Option<u64>> {
             levels.push(Level::open(below)?);
             continue;
         }
-        if kind(&stat) == FileType::RegularFile && (stat.st_nlink == 1 || seen.insert(stat.st_ino)) {
+        let counted = matches!(kind(&stat), FileType::RegularFile | FileType::Symlink);
+        if counted && (stat.st_nlink == 1 || seen.insert(stat.st_ino)) {
             size += stat.st_size as u64;
         }
         if stat.st_mtime_nsec != 0 {

@@ -68,12 +68,12 @@ async fn import_gives_an_image() {
     assert_eq!(image.repo_tags, ["tiny:1"]);
     assert_eq!(
         (image.os.as_str(), image.layers.len(), image.size),
-        ("linux", 1, 33)
+        ("linux", 1, 35)
     );
     assert_eq!(image.config.config.env[..], ["A=b"]);
     assert_eq!(image.config.history[0].comment, "hello");
     assert_eq!(fs::read(image.lower[0].join("bin/sh")).expect("file"), b"#!shell");
-    assert_eq!(images.history("tiny:1", None).expect("history")[0].size, 33);
+    assert_eq!(images.history("tiny:1", None).expect("history")[0].size, 35);
 
     // The same again from disk.
     drop(images);
@@ -371,7 +371,7 @@ async fn what_docker_saved_loads_with_all_its_configuration() {
     let steps = images.history("images-fixture:1", None).expect("history");
     assert_eq!(
         steps.iter().map(|step| step.size).collect::<Vec<_>>(),
-        [0, 0, 0, 0, 0, 0, 4, 4]
+        [0, 0, 0, 0, 0, 0, 4, 7]
     );
     // The manifest of the archive's OCI side is kept.
     let again = entries(&save(&images, &["images-fixture"]).await);

@@ -246,7 +246,7 @@ async fn cut(cuts: u64, layers: &[Layer], disk: u64) {
             .iter()
             .filter(|image| !image.repo_tags.contains(&"kept:latest".to_owned()))
         {
-            images.remove(&image.id, true, false, &[]).await.expect("remove");
+            images.remove(&image.id, true, true, &[]).await.expect("remove");
         }
     }
     eprintln!("{cuts} cuts with seed {seed}, {acknowledged} of them after an acknowledgement");

@@ -185,7 +185,7 @@ async fn everybody_at_once() {
     run_all(&images, "again").await;
     save_all(&images).await;
     for image in images.list() {
-        late(images.remove(&image.id, true, false, &[]).await, "remove");
+        late(images.remove(&image.id, true, true, &[]).await, "remove");
     }
     assert!(images.list().is_empty());
     for (place, left) in [

@@ -181,7 +181,7 @@ async fn sealed_directory_is_what_its_archive_unpacks_to() {
     let points = points.map(PathBuf::from).to_vec();
     let sealed = images.seal("build-1", points, difference).await.expect("seal");
     assert!(images.snapshots().is_empty());
-    assert_eq!(sealed.size, 4 + 3, "bytes of files, each once");
+    assert_eq!(sealed.size, 4 + 3 + 3, "bytes of files and symlinks, each once");
     images
         .hold("cache", std::slice::from_ref(&sealed.chain))
         .await

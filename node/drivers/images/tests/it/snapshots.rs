@@ -104,7 +104,10 @@ async fn names_and_lookups() {
             "A",
             "invalid reference format: repository name (library/A) must be lowercase",
         ),
-        (&"0".repeat(64), &format!("No such image: {}", "0".repeat(64))),
+        (
+            &"0".repeat(64),
+            &format!("No such image: sha256:{}", "0".repeat(64)),
+        ),
     ] {
         assert_eq!(images.get(name).expect_err(name).to_string(), want);
     }

@@ -188,6 +188,12 @@ impl View<'_> {
         parent.filter(|parent| self.images.contains_key(parent))
     }
 
+    /// Whether another image was committed on this one.
+    pub fn has_children(&self, id: &Digest) -> bool {
+        let mut images = self.images.values();
+        images.any(|entry| entry.record.parent.as_ref() == Some(id))
+    }
+
     /// As the names that mean it show it, or all that lead to it if none does.
     pub fn image(&self, paths: &Paths, entry: &Entry) -> Image {
         let config = &entry.config;

@@ -26,7 +26,7 @@ const LATER_MAX: usize = 16 << 20;
 
 /// What came of an archive.
 pub(super) struct Made {
-    /// Bytes of its files.
+    /// Bytes of its files and of its symlinks' targets, as Docker counts them.
     pub size: u64,
     /// Directories that it did not list.
     pub unlisted: Unlisted,
@@ -155,6 +155,7 @@ impl Applier<'_> {
                     return Err(damaged("invalid link target"));
                 }
                 symlinkat(&member.link[..], parent, name).map_err(&failed)?;
+                self.made.size += member.link.len() as u64;
             }
             Kind::Fifo => mknodat(parent, name, FileType::Fifo, mode, 0).map_err(&failed)?,
             Kind::CharDevice | Kind::BlockDevice => {
