@@ -35,7 +35,11 @@ pub(crate) fn attach(wanted: &Mount, path: &Path) -> Result<(), String> {
             text += &format!(", flags: {:#x}", wanted.flags.bits());
         }
         if !data.is_empty() {
-            text += &format!(", data: {data}");
+            let masked = data.split(',').map(|option| match option.split_once('=') {
+                Some((key @ ("password" | "password2" | "pass" | "secret"), _)) => format!("{key}=********"),
+                _ => option.to_owned(),
+            });
+            text += &format!(", data: {}", masked.collect::<Vec<_>>().join(","));
         }
         format!("failed to mount local volume: {text}: {}", words(&error))
     };

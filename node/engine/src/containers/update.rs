@@ -9,14 +9,16 @@ use shoal_node_core_host::lifecycle::Policy;
 
 impl Containers {
     pub async fn update(&self, reference: &str, mut update: UpdateConfig) -> Result<UpdateResponse> {
-        let handle = self.registry.get(reference)?;
         let mut warnings = Vec::new();
         self.creator
             .checks
             .limits(&mut update.resources, true, &mut warnings)?;
         let policy = &update.restart_policy;
-        Policy::parse(&policy.name, policy.maximum_retry_count).map_err(invalid)?;
-        handle
+        if !policy.name.is_empty() {
+            Policy::parse(&policy.name, policy.maximum_retry_count).map_err(invalid)?;
+        }
+        self.registry
+            .get(reference)?
             .ask(|reply| super::actor::Input::Update {
                 update: Box::new(update),
                 reply,

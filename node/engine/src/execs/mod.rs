@@ -310,7 +310,10 @@ impl api::Execs for Execs {
     }
 
     async fn resize(&self, id: &str, size: TerminalSize) -> Result<()> {
+        // The request of an exec that outlived a daemon is unknown, and so is its terminal.
+        let has_no_terminal = |entry: Entry| !entry.request.tty && !entry.request.cmd.is_empty();
         match self.begun(id).await {
+            Ok(Some(State::Running(_))) if self.table.get(id).is_some_and(has_no_terminal) => Ok(()),
             Ok(Some(State::Running(exec))) => exec
                 .resize(size.width, size.height)
                 .await

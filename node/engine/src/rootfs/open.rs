@@ -5,6 +5,7 @@ use super::views::Pass;
 use crate::containers::{Handle, Record};
 use crate::error::{Result, io, no_such_container, system};
 use crate::launch;
+use crate::volumes::Lease;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use shoal_node_core_host::binds;
 use shoal_node_core_host::ocispec::{Mount, ReadOnly};
@@ -23,6 +24,9 @@ const READ_ONLY_VOLUME: &str = "mounted volume is marked read-only";
 pub struct OpenRoot {
     // Dropped in this order: a start may go on when the view is gone.
     view: Arc<View>,
+    /// Of a stopped container. Others reuse its overlay while it is held.
+    _shared: Option<Arc<View>>,
+    _volumes: Option<Lease>,
     pass: Pass,
     pub record: Arc<Record>,
     shift: Shift,
@@ -38,12 +42,15 @@ pub enum Show {
 impl Files {
     pub(super) async fn open(self: &Arc<Self>, handle: &Handle, show: Show) -> Result<OpenRoot> {
         let pass = self.views.enter(handle.id()).await;
-        let (files, handle) = (self.clone(), handle.clone());
+        let (files, handle, seen) = (self.clone(), handle.clone(), handle.view());
+        if seen.gone {
+            return Err(no_such_container(handle.id()));
+        }
+        let lease = match show == Show::All && !seen.phase().is_live() {
+            true => self.volumes.lease(&seen.record).await?,
+            false => None,
+        };
         launch::blocking(move || {
-            let seen = handle.view();
-            if seen.gone {
-                return Err(no_such_container(handle.id()));
-            }
             let record = seen.record.clone();
             let process = match seen.phase().is_live() {
                 true => process(seen.state.pid, &record.id)?,
@@ -53,30 +60,33 @@ impl Files {
             let fail = |e: shoal_node_drivers_archive::Error| system(e.to_string());
             // Only through a process does a user namespace show: on the disk there is none.
             let ids = process.as_ref().and(files.confinement.ids(&record)?);
-            let view = match process {
-                Some(process) => {
-                    let trees = match show {
-                        Show::All => files.trees(&handle, &record)?,
-                        Show::RootOnly => Vec::new(),
-                    };
-                    Arc::new(View::open(Base::Process(process), read_only, trees).map_err(fail)?)
-                }
+            let derive = |base| {
+                let trees = match show {
+                    Show::All => files.trees(&handle, &record)?,
+                    Show::RootOnly => Vec::new(),
+                };
+                View::open(base, read_only, trees).map(Arc::new).map_err(fail)
+            };
+            let (view, shared) = match process {
+                Some(process) => (derive(Base::Process(process))?, None),
                 None => {
                     let shared = pass.slot.share(|| {
                         let base = overlay(files.roots.with_mount_points(files.roots.of(&record)?)?);
                         let trees = files.trees(&handle, &record)?;
                         View::open(base, read_only, trees).map_err(fail)
                     })?;
-                    match show {
-                        Show::All => shared,
-                        Show::RootOnly => {
-                            Arc::new(View::open(Base::Bare(shared), read_only, Vec::new()).map_err(fail)?)
-                        }
-                    }
+                    // The shared view may be older than the mounts of the lease.
+                    let view = match (show, &lease) {
+                        (Show::All, None) => shared.clone(),
+                        _ => derive(Base::Bare(shared.clone()))?,
+                    };
+                    (view, Some(shared))
                 }
             };
             Ok(OpenRoot {
                 view,
+                _shared: shared,
+                _volumes: lease,
                 pass,
                 record,
                 shift: ids.as_ref().map(shift).unwrap_or_default(),

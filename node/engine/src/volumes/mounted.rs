@@ -26,7 +26,50 @@ impl Users {
     }
 }
 
+/// Keeps volumes mounted for something other than a running container. They are released in the background.
+pub struct Lease {
+    table: VolumeTable,
+    names: Vec<String>,
+    user: String,
+    /// A lease may be dropped on a thread without a runtime.
+    runtime: tokio::runtime::Handle,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        let (table, names, user) = (self.table.clone(), self.names.clone(), self.user.clone());
+        self.runtime.spawn(async move {
+            for name in names {
+                table.unmount(&name, &user).await;
+            }
+        });
+    }
+}
+
 impl VolumeTable {
+    /// Mounts the volumes of a stopped container. `None` if all are plain directories.
+    pub(crate) async fn lease(&self, record: &Record) -> Result<Option<Lease>> {
+        let mut names = volumes(record);
+        names.retain(|name| self.needs_mount(name));
+        if names.is_empty() {
+            return Ok(None);
+        }
+        let lease = Lease {
+            table: self.clone(),
+            names: names.into_iter().collect(),
+            user: crate::ids::new(),
+            runtime: tokio::runtime::Handle::current(),
+        };
+        for name in &lease.names {
+            self.mount(name, &lease.user).await?;
+        }
+        Ok(Some(lease))
+    }
+
+    fn needs_mount(&self, name: &str) -> bool {
+        self.foreign().get(name).is_some() || self.driver().is_mount(name)
+    }
+
     /// Makes the volumes of a container that starts usable. Where each is that is not where the record says. What was
     /// mounted before a failure is released by whoever releases the container.
     pub(crate) async fn mount_all(&self, record: &Record) -> Result<BTreeMap<String, PathBuf>> {
@@ -112,8 +155,7 @@ impl VolumeTable {
     /// A container's process has ended: its volumes are released in the background.
     pub(crate) fn release(&self, record: &Arc<Record>) {
         let wanted = volumes(record);
-        let special = |name: &String| self.foreign().get(name).is_some() || self.driver().is_mount(name);
-        if !wanted.iter().any(special) {
+        if !wanted.iter().any(|name| self.needs_mount(name)) {
             return;
         }
         let (table, record) = (self.clone(), record.clone());

@@ -83,6 +83,10 @@ impl Volumes {
         let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
         let mut out = Vec::new();
         for volume in self.table.driver().list() {
+            // A device or a network share takes no space in the data root, and walking it may take hours.
+            if self.table.driver().is_mount(&volume.name) {
+                continue;
+            }
             let volume = table::Volume::from(volume);
             let mut shown = self.show(&volume);
             shown.usage_data = Some(VolumeUsage {

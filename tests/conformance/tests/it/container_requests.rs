@@ -80,7 +80,7 @@ fn options_take_effect_and_errors_use_dockers_words() {
     let name = e.name("options");
     let sysctl = "net.ipv4.conf.eth0.log_martians";
     let body = json!({
-        "Image": IMAGE, "User": "app", "Env": ["HOME="], "Cmd": ["sh", "-c", "trap 'exit 3' TERM; touch /tmp/up; sleep 1000 & wait"],
+        "Image": IMAGE, "User": "app", "Env": ["HOME="], "Cmd": ["sh", "-c", "trap 'exit 3' TERM; touch /dev/shm/up; sleep 60 & wait"],
         "HostConfig": {"Sysctls": {sysctl: "1"}},
     });
     e.api(
@@ -89,7 +89,9 @@ fn options_take_effect_and_errors_use_dockers_words() {
         Some(&body),
     );
     e.ok(&["start", &name]);
-    let script = format!("until [ -e /tmp/up ]; do sleep 0.01; done; echo $HOME; sysctl -n {sysctl}");
+    let script = format!(
+        "for _ in $(seq 999); do [ -e /dev/shm/up ] && break; sleep 0.01; done; echo $HOME; sysctl -n {sysctl}"
+    );
     assert_eq!(e.ok(&["exec", &name, "sh", "-c", &script]), "/home/app\n1");
     let exec = e
         .api(
@@ -200,6 +202,55 @@ fn mounted_images_are_copied_from_and_their_subpaths_checked() {
     }
     e.ok(&["rm", &name]);
     e.ok(&["rmi", &image]);
+}
+
+#[test]
+fn volumes_with_a_device_are_mounted_for_a_copy() {
+    let e = Engine::start();
+    let (volume, name) = (e.name("device"), e.name("stopped"));
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("old"), "on the device").unwrap();
+    let device = format!("device={}", dir.path().display());
+    e.ok(&[
+        "volume",
+        "create",
+        "-o",
+        "type=none",
+        "-o",
+        "o=bind",
+        "-o",
+        &device,
+        &volume,
+    ]);
+    e.ok(&[
+        "create",
+        "--name",
+        &name,
+        "--read-only",
+        "-v",
+        &format!("{volume}:/x"),
+        IMAGE,
+    ]);
+    assert!(
+        e.ok(&["cp", &format!("{name}:/x/old"), "-"])
+            .contains("on the device")
+    );
+    e.ok(&["cp", "/etc/passwd", &format!("{name}:/x/new")]);
+    assert!(
+        !e.api("GET", "/system/df?type=volume", None)
+            .text()
+            .contains(&volume)
+    );
+    e.ok(&["rm", &name]);
+    e.ok(&["volume", "rm", &volume]);
+    assert!(dir.path().join("new").exists());
+
+    let broken = "type=volume,dst=/x,volume-opt=type=nofs,volume-opt=device=x,volume-opt=o=password=hunter2";
+    let error = e.code(&["run", "--rm", "--mount", broken, IMAGE, "true"]).2;
+    assert!(
+        error.contains("password=********") && !error.contains("hunter2"),
+        "{error}"
+    );
 }
 
 #[test]
