@@ -49,6 +49,10 @@ pub(crate) fn inspect(mut container: ContainerInspect, version: ApiVersion) -> C
                         endpoint.aliases.push(alias.clone());
                     }
                 }
+                let mut seen = std::collections::HashSet::new();
+                if let (Some(aliases), false) = (&mut endpoint.aliases.0, predefined) {
+                    aliases.retain(|alias| seen.insert(alias.clone()));
+                }
             }
         }
     }

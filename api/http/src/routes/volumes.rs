@@ -97,7 +97,7 @@ async fn update(Path(_): Path<String>) -> Answer {
 
 async fn prune(State(api): Api, Version(version): Version, params: Params) -> Answer {
     let mut filters = filters::read(&params, filters::PRUNE_VOLUMES)?;
-    if !version.at_least(42) {
+    if !version.at_least(42) && !filters.contains("all") {
         // Named volumes were pruned too until then.
         filters.add("all", "true");
     }

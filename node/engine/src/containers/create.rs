@@ -95,12 +95,12 @@ impl Creator {
         }
         let mode = host_config.network_mode.clone();
         let networks = networks(&mode, networking_config.endpoints_config.into_map());
+        let networks = self.endpoints(networks).await?;
         if matches!(mode.as_str(), "host" | "none") && networks.len() > 1 {
             return Err(invalid(format!(
                 "conflicting options: cannot attach both {mode} and other networks"
             )));
         }
-        let networks = self.endpoints(networks).await?;
         let legacy = mode == "bridge" && networks.contains_key("bridge");
         self.name_links(&mut host_config, legacy)?;
         let stop_signal = signals::number(&config.stop_signal).unwrap_or(15);
@@ -168,6 +168,12 @@ impl Creator {
     /// The same for links on the default bridge.
     fn name_links(&self, host: &mut HostConfig, legacy: bool) -> Result<()> {
         for link in host.links.iter_mut() {
+            if link.is_empty() {
+                return Err(invalid("empty string specified for links"));
+            }
+            if link.matches(':').count() > 1 {
+                return Err(invalid(format!("bad format for links: {link}")));
+            }
             let (name, alias) = crate::networks::split_link(link);
             let other = match self.registry.get(name) {
                 Ok(other) => other,

@@ -8,6 +8,7 @@ use shoal_api_types::limits::EXPOSED_PORTS;
 use shoal_node_core_host::{env, ports};
 
 /// Fills what the container does not say from the image. The container's own words always win.
+/// As in Docker, `Shell` is not inherited: it is for the image's build, not for health checks.
 pub fn merge(mut own: Config, image: &ImageConfig) -> Config {
     if own.user.is_empty() {
         own.user = image.user.clone();
@@ -51,9 +52,6 @@ pub fn merge(mut own: Config, image: &ImageConfig) -> Config {
     }
     if own.stop_signal.is_empty() {
         own.stop_signal = image.stop_signal.clone();
-    }
-    if own.shell.is_empty() {
-        own.shell = image.shell.clone();
     }
     if own.labels.is_nil() {
         own.labels = shoal_api_types::Dict::new();

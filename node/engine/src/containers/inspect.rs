@@ -136,6 +136,9 @@ impl Describer {
     pub(super) fn networks(&self, view: &View) -> Dict<EndpointSettings> {
         let mut out: Dict<EndpointSettings> = Dict::new();
         let started = view.state.started_at.0 > 0;
+        if view.record.config.network_disabled {
+            return out;
+        }
         let shown = view.record.networks.iter();
         for (name, asked) in shown.filter(|(name, _)| shows(&view.record, name)) {
             let held: Option<&Endpoint> = view
@@ -191,8 +194,12 @@ impl Describer {
             out.sandbox_key = format!("/proc/{}/ns/net", view.state.pid);
         }
         let first = view.endpoints.iter().find(|e| e.network == "bridge");
+        let asked_mac = out.networks.get("bridge").map(|asked| asked.mac_address.clone());
         out.default_network = Some(match first.map(|first| first.settings(None)) {
-            None => DefaultNetworkSettings::default(),
+            None => DefaultNetworkSettings {
+                mac_address: asked_mac.unwrap_or_default(),
+                ..DefaultNetworkSettings::default()
+            },
             Some(settings) => DefaultNetworkSettings {
                 endpoint_id: settings.endpoint_id,
                 gateway: settings.gateway,

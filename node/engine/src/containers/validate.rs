@@ -142,7 +142,7 @@ impl Checks {
         sysctls(host)?;
         self.log(host)?;
         runtimes::find(&self.settings.get(), &host.runtime)?;
-        if host.network_mode == "host" && (host.publish_all_ports || !host.port_bindings.is_empty()) {
+        if host.network_mode == "host" && !host.port_bindings.is_empty() {
             warnings.push("Published ports are discarded when using host network mode".into());
         }
         Ok(warnings)
@@ -182,6 +182,8 @@ fn health(config: &Config) -> Result<()> {
 
 fn published(host: &HostConfig) -> Result<()> {
     for (port, bindings) in host.port_bindings.iter() {
+        ports::parse_host(port.split_once('/').map_or(port.as_str(), |(number, _)| number))
+            .map_err(invalid)?;
         ports::parse(port).map_err(|e| invalid(format!("invalid port specification: {port:?}: {e}")))?;
         for binding in bindings {
             ports::parse_host(&binding.host_port).map_err(invalid)?;

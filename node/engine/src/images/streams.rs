@@ -85,10 +85,12 @@ impl ImagesService {
         }
         let platforms: Vec<_> = platforms.into_iter().map(platform).collect();
         let tar = self.store.save(&names, &platforms).map_err(error)?;
-        for name in &names {
-            if let Ok(image) = self.find(name) {
-                self.emit("save", &image.id, &image.id);
-            }
+        let found = names.iter().filter_map(|name| self.find(name).ok());
+        for id in found
+            .map(|image| image.id)
+            .collect::<std::collections::BTreeSet<_>>()
+        {
+            self.emit("save", &id, &id);
         }
         Ok(Box::pin(tar.map(|piece| {
             piece.map_err(|e| crate::error::system(e.to_string()))

@@ -30,44 +30,18 @@ pub fn requested(asked: EndpointSettings) -> EndpointSettings {
 pub fn check(asked: &EndpointSettings, record: &Record) -> Result<()> {
     let mut wrong = Vec::new();
     let config = asked.ipam_config.clone().unwrap_or_default();
-    if record.is_predefined() && !asked.aliases.is_empty() {
-        wrong.push(
-            "network-scoped alias is supported only for containers in user defined networks".to_owned(),
-        );
+    let addresses = [(&config.ipv4_address, false), (&config.ipv6_address, true)];
+    let addresses = || addresses.into_iter().filter(|(text, _)| !text.is_empty());
+    if record.is_predefined() && addresses().next().is_some() {
+        wrong.push("user specified IP address is supported on user defined networks only".to_owned());
     }
-    let by_user = |v6: bool| {
-        record
-            .subnets
-            .iter()
-            .any(|s| s.net.addr().is_ipv6() == v6 && s.given)
-    };
-    for (text, v6) in [(&config.ipv4_address, false), (&config.ipv6_address, true)] {
-        if text.is_empty() {
-            continue;
-        }
-        if record.is_predefined() {
-            wrong.push("user specified IP address is supported on user defined networks only".into());
-        }
-        match text.parse::<IpAddr>() {
-            Ok(address) if address.is_ipv6() == v6 && !address.is_unspecified() => {
-                let subnets = record.subnets.iter().filter(|s| s.net.addr().is_ipv6() == v6);
-                if record.name == "bridge" {
-                    // Said above.
-                } else if !by_user(v6) {
-                    wrong.push(
-                        "user specified IP address is supported only when connecting to networks with user configured subnets"
-                            .into(),
-                    );
-                } else if !subnets.clone().any(|s| s.net.contains(&address)) {
-                    wrong.push(format!(
-                        "no configured subnet or ip-range contain the IP address {address}"
-                    ));
-                }
-            }
-            _ => wrong.push(format!(
-                "invalid IPv{} address: {text}",
-                if v6 { "6" } else { "4" }
-            )),
+    if record.is_predefined() && !asked.aliases.is_empty() {
+        wrong.push("network-scoped alias is supported only for containers in user defined networks".into());
+    }
+    for (text, v6) in addresses() {
+        let address = text.parse::<IpAddr>();
+        if !address.is_ok_and(|address| address.is_ipv6() == v6 && !address.is_unspecified()) {
+            wrong.push(format!("invalid IPv{} address: {text}", if v6 { 6 } else { 4 }));
         }
     }
     for text in config.link_local_ips.iter() {
@@ -78,6 +52,20 @@ pub fn check(asked: &EndpointSettings, record: &Record) -> Result<()> {
                 wrong.push(format!("invalid link local IP address: {text}"))
             }
             _ => wrong.push(format!("invalid link-local IP address: {text}")),
+        }
+    }
+    for (text, v6) in addresses() {
+        let subnets = || record.subnets.iter().filter(|s| s.net.addr().is_ipv6() == v6);
+        let address = text.parse::<IpAddr>().ok();
+        if record.is_predefined() || !subnets().any(|s| s.given) {
+            wrong.push(
+                "user specified IP address is supported only when connecting to networks with user configured subnets"
+                    .into(),
+            );
+        } else if !address.is_some_and(|address| subnets().any(|s| s.net.contains(&address))) {
+            wrong.push(format!(
+                "no configured subnet or ip-range contain the IP address {text}"
+            ));
         }
     }
     wrong.extend(sysctls(asked, "").err());

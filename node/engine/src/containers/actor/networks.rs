@@ -49,6 +49,10 @@ impl Actor {
                 self.record.name, found.name
             )));
         }
+        if known {
+            // As in Docker, a stopped container keeps the settings of its first connect.
+            return Ok(());
+        }
         let mut record = (*self.record).clone();
         record.networks.insert(found.name.clone(), asked.clone());
         if asked.ipam_config.is_some() {

@@ -218,7 +218,7 @@ fn what_cannot_be_joined_says_why() {
         ),
         (
             vec!["run", "--rm", "--ip", "172.17.0.99", IMAGE, "true"],
-            "user specified IP address is supported on user defined networks only\n\nRun 'docker run --help'",
+            "user specified IP address is supported on user defined networks only",
         ),
         (
             vec!["network", "connect", "no-such-network", &c],
