@@ -37,6 +37,12 @@ def user_attributes(d: Difference) -> bool:
     return d.kind == "file xattrs" and [name for name in d.ours or [] if not name.startswith("user.")] == (d.reference or [])
 
 
+@accept("a classic COPY --from keeps the capabilities of a file; the reference does so only inside a copied directory")
+def classic_capabilities(d: Difference) -> bool:
+    is_kept = (d.builder, d.kind, d.reference, d.ours) == ("classic", "file xattrs", None, ["security.capability"])
+    return is_kept and any("--from=" in line and "--chown" not in line for line in d.case.instructions)
+
+
 @accept("new directories above what is copied get 755; the reference gives them the --chmod, which can lock users out")
 def chmod_of_parents(d: Difference) -> bool:
     if d.kind != "file mode" or not d.path.endswith("/") or not d.ours.endswith("755"):
@@ -78,6 +84,12 @@ def workdir_with_dots(d: Difference) -> bool:
     return d.kind == "file" and d.ours is None and f"WORKDIR {d.path}/../" in d.case.dockerfile
 
 
+@accept("uid, gid and mode of a cache mount also apply with source=; the reference ignores them there")
+def owner_of_seeded_cache(d: Difference) -> bool:
+    mounts = re.findall(r"--mount=type=cache\S*source=\S*", d.case.dockerfile)
+    return d.kind == "file content" and d.path.startswith("/tmp/out") and any(re.search("[ug]id=|mode=", one) for one in mounts)
+
+
 # Variables
 
 
@@ -105,6 +117,8 @@ def classic_is_lenient(d: Difference) -> bool:
         "forbidden path outside the build context",
         "more than one source file",
         "cannot determine filename for source",
+        # --chown=:GROUP
+        "no such user: $",
     )
     # --chown=USER where the image has no group of that name.
     users = re.findall(r"--chown=(\w+) ", d.case.dockerfile)

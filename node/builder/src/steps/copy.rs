@@ -118,7 +118,12 @@ impl Copying<'_> {
                         return self.unpack(regular_file(&fd).map_err(failed)?);
                     }
                 }
-                let (into, path) = self.file_target(split(&selected.path).1)?;
+                let mut parents = self.parents();
+                if origin.input.from.is_layers() {
+                    // For a file that keeps its owner, the classic builder sets none either.
+                    parents.owner = self.owner;
+                }
+                let (into, path) = self.file_target(split(&selected.path).1, parents)?;
                 let (above, new) = split(&path);
                 self.with_options(origin.input, |options| {
                     copy::entry(&directory, &name, &into, new, &options)
@@ -141,7 +146,7 @@ impl Copying<'_> {
         }
     }
 
-    /// The classic builder always sets an owner, so its directories never inherit the group of a setgid parent.
+    /// The classic builder sets an owner, so its directories do not inherit the group of a setgid parent.
     fn parents(&self) -> NewDirectory {
         NewDirectory {
             owner: self.owner.or(ROOT.owner.filter(|_| self.step.classic)),
@@ -188,8 +193,7 @@ impl Copying<'_> {
     }
 
     /// The directory and the path for a file. It keeps its own name if the destination is a directory or ends in a slash.
-    fn file_target(&mut self, own_name: &[u8]) -> Result<(OwnedFd, Vec<u8>)> {
-        let new = self.parents();
+    fn file_target(&mut self, own_name: &[u8], new: NewDirectory) -> Result<(OwnedFd, Vec<u8>)> {
         let mut path = followed(&self.tree, self.destination)?;
         match self.step.into || self.is_directory() {
             true => path = join(&path, own_name),
@@ -215,7 +219,7 @@ impl Copying<'_> {
     }
 
     fn text(&mut self, text: &Text) -> Result<()> {
-        let (into, path) = self.file_target(text.name.as_bytes())?;
+        let (into, path) = self.file_target(text.name.as_bytes(), self.parents())?;
         let (above, name) = split(&path);
         let failed = |errno: Errno| {
             let path = name.to_vec();

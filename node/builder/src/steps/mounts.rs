@@ -183,6 +183,11 @@ async fn acquire_caches(
                 supplies.inputs.get(input)?.path.clone(),
             ))
         });
+        let is_default = (owner.uid, owner.gid, owner.mode) == (0, 0, 0o755);
+        let inherited = seed.as_ref().filter(|(_, path)| is_default && path != "/");
+        let owner = inherited
+            .and_then(|(files, path)| owner_of(files, path))
+            .unwrap_or(owner);
         // Other initial contents make another cache.
         let id = match seed
             .as_ref()
@@ -247,6 +252,17 @@ async fn bind(
     Ok(Source::Layers {
         rootfs,
         path: if path == "/" { String::new() } else { path },
+    })
+}
+
+/// The owner and mode of a cache's `source=` directory, which the cache takes unless the mount sets its own.
+fn owner_of(files: &Files, path: &str) -> Option<Owner> {
+    let directory = root::open(files.root(), OsStr::new(path), OFlags::PATH).ok()?;
+    let stat = rustix::fs::fstat(&directory).ok()?;
+    Some(Owner {
+        uid: stat.st_uid,
+        gid: stat.st_gid,
+        mode: stat.st_mode & 0o7777,
     })
 }
 

@@ -64,6 +64,8 @@ impl Mode {
             mode = match clause.operator {
                 '+' => mode | bits,
                 '-' => mode & !bits,
+                // `g=u` leaves the setuid and setgid bits as they are.
+                _ if clause.copied.is_some() => (mode & !(clause.who & 0o777)) | bits,
                 _ => (mode & (!clause.who | STICKY)) | bits,
             };
         }
@@ -128,6 +130,7 @@ mod tests {
             ("+x", 0o644, false, 0o755),
             ("go-w", 0o666, false, 0o644),
             ("g=u", 0o640, false, 0o660),
+            ("g=u", 0o2755, true, 0o2775),
             ("u+s,o=", 0o755, false, 0o4750),
             ("a-x,u+X", 0o755, false, 0o744),
             ("u+x,g+X", 0o644, false, 0o744),
