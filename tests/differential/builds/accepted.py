@@ -79,6 +79,13 @@ def group_write_bit(d: Difference) -> bool:
     return modes in ({"0644", "0664"}, {"0755", "0775"}) and "--chmod" not in d.case.dockerfile
 
 
+@accept("a pattern may contain ..; the classic reference silently matches nothing then")
+def pattern_with_dots(d: Difference) -> bool:
+    sources = re.findall(r'\.\./([^",\n]*[*?\[][^",\n]*)', d.case.dockerfile) if d.builder == "classic" else []
+    patterns = [posixpath.basename(word) for source in sources for word in source.split()]
+    return d.kind.startswith("file") and any(fnmatch.fnmatchcase(posixpath.basename(d.path), one) for one in patterns)
+
+
 @accept("WORKDIR /a/../b creates only /b; a RUN on the reference also creates /a")
 def workdir_with_dots(d: Difference) -> bool:
     return d.kind == "file" and d.ours is None and f"WORKDIR {d.path}/../" in d.case.dockerfile
@@ -100,6 +107,14 @@ def dollar_in_replacement(d: Difference) -> bool:
     return bool(is_text and has_form) and str(d.ours).count("$") > str(d.reference).count("$")
 
 
+@accept("the default of an ARG is not expanded if --build-arg replaces it; the classic reference fails on its syntax")
+def unused_default(d: Difference) -> bool:
+    given = [value.partition("=")[0] for value in d.case.values("build-arg")]
+    word = _only_reference_fails(d, "classic", "^failed to process") and re.search(r'"(.*)": ', d.reference)
+    lines = [line.replace("\\", "") for line in d.case.instructions if line.startswith("ARG ")]
+    return bool(word and any(f" {name}=" + word[1].replace("\\", "") in line for name in given for line in lines))
+
+
 # Input that only the reference refuses
 
 
@@ -117,8 +132,8 @@ def classic_is_lenient(d: Difference) -> bool:
         "forbidden path outside the build context",
         "more than one source file",
         "cannot determine filename for source",
-        # --chown=:GROUP
-        "no such user: $",
+        # --chown=:GROUP and --chown=USER:
+        "no such (user|group): $",
     )
     # --chown=USER where the image has no group of that name.
     users = re.findall(r"--chown=(\w+) ", d.case.dockerfile)

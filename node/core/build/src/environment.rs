@@ -9,7 +9,8 @@ pub struct Environment(Arc<Table>);
 
 #[derive(Clone, Debug, Default)]
 struct Table {
-    entries: Vec<(Arc<str>, Arc<str>)>,
+    /// An unset variable keeps its entry without a value, so no other entry has to move.
+    entries: Vec<(Arc<str>, Option<Arc<str>>)>,
     places: BTreeMap<Arc<str>, usize>,
     /// Names of ARGs in their order, with or without a value.
     args: Vec<Arc<str>>,
@@ -30,7 +31,7 @@ impl Environment {
     }
 
     pub fn get(&self, name: &str) -> Option<&str> {
-        self.0.places.get(name).map(|at| &*self.0.entries[*at].1)
+        self.0.entries[*self.0.places.get(name)?].1.as_deref()
     }
 
     /// A new value takes the place of the old one.
@@ -38,14 +39,14 @@ impl Environment {
         let table = Arc::make_mut(&mut self.0);
         match table.places.get(name) {
             Some(at) => {
-                let old = std::mem::replace(&mut table.entries[*at].1, value.into());
-                table.size = table.size - old.len() + value.len();
+                let old = table.entries[*at].1.replace(value.into());
+                table.size = table.size - old.map_or(0, |old| old.len()) + value.len();
             }
             None => {
                 table.size += name.len() + value.len() + 2;
                 let name: Arc<str> = name.into();
                 table.places.insert(name.clone(), table.entries.len());
-                table.entries.push((name, value.into()));
+                table.entries.push((name, Some(value.into())));
             }
         }
     }
@@ -53,9 +54,8 @@ impl Environment {
     pub fn unset(&mut self, name: &str) {
         let table = Arc::make_mut(&mut self.0);
         if let Some(at) = table.places.remove(name) {
-            table.size -= name.len() + table.entries.remove(at).1.len() + 2;
-            let later = table.places.values_mut().filter(|place| **place > at);
-            later.for_each(|place| *place -= 1);
+            let old = table.entries[at].1.take();
+            table.size -= name.len() + old.map_or(0, |old| old.len()) + 2;
         }
     }
 
@@ -79,7 +79,7 @@ impl Environment {
 
     /// Names of the variables that have a value.
     pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.0.entries.iter().map(|(name, _)| &**name)
+        self.pairs().map(|(name, _)| name)
     }
 
     pub fn size(&self) -> usize {
@@ -87,7 +87,12 @@ impl Environment {
     }
 
     pub fn list(&self) -> Vec<String> {
+        let pairs = self.pairs();
+        pairs.map(|(name, value)| format!("{name}={value}")).collect()
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (&str, &str)> {
         let entries = self.0.entries.iter();
-        entries.map(|(name, value)| format!("{name}={value}")).collect()
+        entries.filter_map(|(name, value)| Some((&**name, value.as_deref()?)))
     }
 }

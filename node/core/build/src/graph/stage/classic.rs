@@ -89,6 +89,10 @@ impl Builder<'_> {
             parent,
         };
         self.show(stage.from.text.clone(), String::new(), None, role);
+        // MAINTAINER is not inherited.
+        if !stage.instructions.is_empty() {
+            state.file.author.clear();
+        }
         // An ARG ends with its stage.
         if state.scope.declared().next().is_some() {
             state.scope = state.env.clone();
@@ -122,9 +126,11 @@ impl Builder<'_> {
             }
             let given = self.options.args.get(name).cloned();
             let value = given.or(default).or_else(|| globals.get(name).map(String::from));
-            if let Some(value) = value.filter(|_| state.env.get(name).is_none()) {
-                state.scope.set(name, &value);
-                state.list = None;
+            match value {
+                _ if state.env.get(name).is_some() => {}
+                Some(value) => state.scope.set(name, &value),
+                // It replaces an earlier ARG of this name.
+                None => state.scope.unset(name),
             }
             state.scope.declare(name);
         }
