@@ -113,6 +113,11 @@ impl Checks {
                 _ => return Err(invalid(format!("bad format for links: {link}"))),
             }
         }
+        if let Some(value) = host.resources.memory_swappiness.filter(|value| *value < -1) {
+            return Err(invalid(format!(
+                "Invalid value: {value}, valid memory swappiness range is 0-100"
+            )));
+        }
         if host.shm_size < 0 {
             return Err(invalid("SHM size can not be less than 0"));
         }

@@ -145,8 +145,9 @@ fn describe(image: &Image) -> ImageInspect {
         }
     }
     let mut config = file.config.clone();
-    // As in Docker, no labels are null here, and `{}` in lists if they were stored so.
+    // As in Docker, empty labels and variables are null here, however they were stored.
     config.labels.0.take_if(|labels| labels.is_empty());
+    config.env.0.take_if(|env| env.is_empty());
     let time = |text: &str| text.parse::<Timestamp>().ok();
     ImageInspect {
         id: image.id.clone(),

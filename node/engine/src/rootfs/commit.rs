@@ -99,13 +99,16 @@ impl Containers {
 
     fn told(&self, record: &Record, image: &str, name: Option<Reference>, comment: String) {
         let named = name.map(|n| n.or_latest().familiar()).unwrap_or_default();
-        if !named.is_empty() {
-            let mut attributes = match images::find(&self.images, image) {
-                Ok(image) => images::config_of(&image).labels.clone().into_map(),
-                Err(_) => Default::default(),
-            };
-            attributes.insert("name".into(), named.clone());
-            self.events.publish("image", "tag", image, attributes);
+        let labels = match images::find(&self.images, image) {
+            Ok(image) => images::config_of(&image).labels.clone().into_map(),
+            Err(_) => Default::default(),
+        };
+        for (action, name) in [("create", image), ("tag", named.as_str())] {
+            if !name.is_empty() {
+                let mut attributes = labels.clone();
+                attributes.insert("name".into(), name.into());
+                self.events.publish("image", action, image, attributes);
+            }
         }
         let mut attributes = attributes(record);
         attributes.insert("comment".into(), comment);
