@@ -84,6 +84,11 @@ async fn events(
         Some(remote) if options.filters.contains("node") => remote.events(options).await?,
         _ => api.system.events(options).await?,
     };
+    let events = events.filter(move |event| {
+        // Images have had this event since API 1.46.
+        let is_image_create = matches!(event, Ok(event) if event.kind == "image" && event.action == "create");
+        std::future::ready(version.at_least(46) || !is_image_create)
+    });
     let lines = events.map(move |event| {
         let mut event = event.map_err(|reason| {
             // The broken end of the stream is how a reader learns that it lacks something.
