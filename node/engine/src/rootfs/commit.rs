@@ -33,7 +33,10 @@ impl Containers {
         let name = images::new_name(&request.repo, &request.tag)?;
         let handle = self.registry.get(&request.container)?;
         let record = handle.view().record.clone();
-        let mut config = image_config(request.config.clone().unwrap_or_else(|| record.config.clone()));
+        // SDKs send `{}` for no configuration, and their changes must see the container's variables.
+        let given = request.config.clone().map(image_config);
+        let given = given.filter(|config| *config != ImageConfig::default());
+        let mut config = given.unwrap_or_else(|| image_config(record.config.clone()));
         changes::apply(&mut config, &request.changes)?;
         let config = image_config(merge_image_config(
             Config {
