@@ -29,7 +29,8 @@ pub struct Ingredient {
 }
 
 const PARENT: &str = "the step before";
-/// The builders copy differently. Keys of 0.2.0 lack this, so its layers, with wrong owners of directories, are not reused.
+/// Keys of 0.2.0 lack this. It is added where the builders differ and for the flags that 0.2.0 applied wrongly; a plain COPY
+/// keeps its key, so that stored caches stay in use.
 const COPY_RULES: &str = "rules for copying";
 
 /// `parent` is the digest of the parent's key, and `inputs` has one digest for each input of the step: of the names, types,
@@ -209,7 +210,11 @@ impl Mix {
     }
 
     fn copy(&mut self, copy: &Copy) {
-        self.add(COPY_RULES, if copy.classic { "classic" } else { "BuildKit" });
+        if copy.classic {
+            self.add(COPY_RULES, "classic");
+        } else if !copy.owner.is_empty() || copy.mode.is_some() || !copy.exclude.is_empty() {
+            self.add(COPY_RULES, "BuildKit");
+        }
         let into = if copy.into { "/" } else { "" };
         self.add("destination", &format!("{}{into}", copy.destination));
         for text in &copy.texts {
