@@ -90,7 +90,7 @@ async fn named(images: &Images, job: &Job, name: &str, vertex: &str) -> Result<V
         client: &*job.client,
         progress: &*job.progress,
         pull: false,
-        exact: !job.platforms.is_empty(),
+        platforms: &job.platforms,
     };
     let mut platforms = job.platforms.clone();
     if platforms.is_empty() {
