@@ -45,10 +45,9 @@ impl Fetcher {
             let object = kept.about.version.rsplit(' ').next().unwrap_or_default();
             git.verify(kept.digest(), object).is_ok()
         });
-        if let Some(kept) = kept
-            .as_ref()
-            .filter(|_| git.checksum.is_some() || git.pinned().is_some())
-        {
+        // A prefix can be guessed, and another commit may share it, so only a full id skips the server and its login.
+        let has_full_id = git.pinned().is_some() || git.checksum.as_ref().is_some_and(|id| id.len() >= 40);
+        if let Some(kept) = kept.as_ref().filter(|_| has_full_id) {
             kept.mark_used();
             return Ok(kept.clone());
         }
