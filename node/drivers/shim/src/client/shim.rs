@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use tokio::net::UnixStream;
 use tokio::sync::watch;
@@ -10,6 +10,9 @@ use tokio::sync::watch;
 use super::connection::{self, Connection, End, accept};
 use super::{Error, ExecHandle};
 use crate::{Attach, Exec, Exit, LogState, Message, Reply, Request, Running, Status, Target, frame};
+
+/// How long a shim gets to confirm a signal.
+const SIGNAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Clone)]
 pub struct Shim {
@@ -97,12 +100,26 @@ impl Shim {
     }
 
     /// Send `signal` to the container's first process.
+    ///
+    /// A process that waits in `sendfile` to its output holds the pipe's lock, and the shim then blocks in `read`. If the shim
+    /// does not answer, SIGKILL is sent directly. Other signals stay queued for the shim, so that none is delivered twice.
     pub async fn signal(&self, signal: i32) -> Result<(), Error> {
-        self.ask(Request::Signal {
+        let request = Request::Signal {
             target: Target::Container,
             signal,
-        })
-        .await
+        };
+        if let Ok(answer) = tokio::time::timeout(SIGNAL_TIMEOUT, self.ask(request)).await {
+            return answer;
+        }
+        tracing::warn!(
+            pid = self.pid(),
+            signal,
+            "the shim did not confirm a signal in time"
+        );
+        if signal == rustix::process::Signal::KILL.as_raw() {
+            super::adopt::kill(&self.inner.running);
+        }
+        Ok(())
     }
 
     /// Change the size of the container's terminal, in characters.
