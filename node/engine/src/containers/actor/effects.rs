@@ -136,7 +136,7 @@ impl Actor {
         }
     }
 
-    fn emit(&self, action: Action) {
+    pub(super) fn emit(&self, action: Action) {
         let mut attributes = attributes(&self.record);
         let name = match action {
             Action::Start => "start",

@@ -95,6 +95,10 @@ impl Actor {
                 then,
                 reply,
             } => {
+                let was_stopped = matches!(
+                    self.run.state.phase,
+                    lifecycle::Phase::Created | lifecycle::Phase::Exited
+                );
                 let verdict = self
                     .step(lifecycle::Input::Stop {
                         signal,
@@ -102,6 +106,10 @@ impl Actor {
                         then,
                     })
                     .await;
+                // The state machine treats the restart of a stopped container as a plain start.
+                if was_stopped && self.run.state.phase.is_live() {
+                    self.emit(lifecycle::Action::Restart);
+                }
                 match verdict {
                     Ok(()) if self.run.state.is_stopping() => self.waiters.stop(reply),
                     verdict => self.answer_launch(verdict, reply),
