@@ -12,6 +12,10 @@ pub trait Execs: Send + Sync + 'static {
     fn contains(&self, id: &str) -> bool;
     /// Answers the exec's id.
     async fn create(&self, container: &str, request: ExecCreateRequest) -> Result<String>;
+    /// Fails if the exec's container is paused, restarting or stopped. Never blocks.
+    fn check_container(&self, _id: &str) -> Result<()> {
+        Ok(())
+    }
     /// Starts in the background.
     async fn start_detached(&self, id: &str, request: ExecStartRequest) -> Result<()>;
     /// Starts and hands over its input and output.

@@ -60,9 +60,10 @@ async fn start(
         api.execs.start_detached(&id, options).await?;
         return Ok(reply::ok());
     }
-    // Whether there is such an exec is said in the status, why it does not start in the stream: clients that ask for an
-    // upgrade show only the latter.
+    // As in Docker, the status reports an unknown exec and a container that does not run. Other failures go into the
+    // stream: clients that ask for an upgrade show only that.
     api.execs.inspect(&id).await?;
+    api.execs.check_container(&id)?;
     // The start says how the output comes, whatever the process has.
     let tty = options.tty;
     let takeover = Takeover::of(&mut request)?;

@@ -262,6 +262,11 @@ impl api::Execs for Execs {
         Ok(id)
     }
 
+    fn check_container(&self, id: &str) -> Result<()> {
+        let handle = self.registry.get(&self.entry(id)?.container)?;
+        running(&handle.view(), handle.id()).map(drop)
+    }
+
     async fn start_detached(&self, id: &str, request: ExecStartRequest) -> Result<()> {
         let container = self.entry(id)?.container;
         let (exec, _) = self.run(id, &request, true).await?;
