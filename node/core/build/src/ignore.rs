@@ -141,14 +141,11 @@ fn expression(pattern: &str) -> Option<String> {
                 };
                 let mut empty = true;
                 loop {
-                    let mut end = || match chars.next()? {
-                        '\\' => chars.next(),
-                        c => Some(c),
+                    let first = match chars.next()? {
+                        ']' => break,
+                        '\\' => chars.next()?,
+                        c => c,
                     };
-                    let first = end()?;
-                    if first == ']' {
-                        break;
-                    }
                     empty = false;
                     let last = match chars.next_if_eq(&'-') {
                         Some(_) => match chars.next()? {
@@ -187,6 +184,7 @@ mod tests {
             ("**.log", "d/a.log", true),
             ("**.log", "a.logs", false),
             ("**", "a/b", true),
+            ("[[]id[\\]]", "[id]", true),
             ("node_modules", "node_modules/a/b", true),
             ("node_modules", "x/node_modules", false),
             ("*/*.md", "d/a.md", true),
