@@ -60,7 +60,22 @@ impl SubKind {
 
 impl Links {
     /// Makes the interface on its parent, already inside of the container, and sets it up there.
+    ///
+    /// The namespace of a container that has just exited can keep the same address on the parent for tens of milliseconds,
+    /// longer if an announcement was being sent from it. That conflict is retried.
     pub fn attach_sub(&self, netns: &Netns, sub: &Sub) -> Result<()> {
+        for pause_ms in [10, 20, 40, 80, 160] {
+            match self.attach_sub_once(netns, sub) {
+                Err(e) if e.errno() == Some(libc::EADDRINUSE) => {
+                    std::thread::sleep(std::time::Duration::from_millis(pause_ms));
+                }
+                done => return done,
+            }
+        }
+        self.attach_sub_once(netns, sub)
+    }
+
+    fn attach_sub_once(&self, netns: &Netns, sub: &Sub) -> Result<()> {
         check_name(&sub.inside.name)?;
         let mut socket = self.socket.lock();
         let parent = link(&mut socket, &sub.parent)?
