@@ -215,7 +215,11 @@ impl Networks for AllNetworks {
             Route::Remote(duplex) => read(
                 &shoal_api_http::ask(duplex, Method::POST, "/swarm/networks/create", Some(&request)).await?,
             ),
-            Route::Refuse(error) => Err(error),
+            // As in Docker, this request is forbidden outside a swarm, where others are unavailable.
+            Route::Refuse(error) => match self.membership.info().await.local_node_state == "inactive" {
+                true => Err(Error::forbidden(error.message)),
+                false => Err(error),
+            },
         }
     }
 

@@ -54,9 +54,11 @@ async fn wait(State(api): Api, Version(version): Version, Path(id): Path<String>
     if !version.at_least(30) {
         // Those clients take the status for the answer: it comes when the wait is over.
         let answer = answers.collect::<Vec<_>>().await;
-        return Ok(reply::json(
-            &serde_json::json!({"StatusCode": answer.first().map_or(-1, |a| a.status_code)}),
-        ));
+        let mut body = serde_json::json!({"StatusCode": answer.first().map_or(-1, |a| a.status_code)});
+        if let Some(error) = answer.first().and_then(|a| a.error.as_ref()) {
+            body["Error"] = serde_json::json!({"Message": error.message});
+        }
+        return Ok(reply::json(&body));
     }
     Ok(reply::json_stream("application/json", answers))
 }

@@ -221,15 +221,12 @@ impl Creator {
         for (name, asked) in asked {
             let asked = crate::networks::requested_endpoint(asked.unwrap_or_default());
             // One that is not there yet may be when the container starts.
-            let Ok(network) = self.networks.find_any(&name).await else {
-                out.insert(name, asked);
-                continue;
-            };
-            crate::networks::check_endpoint(&asked, &network).map_err(|e| {
+            let network = self.networks.find_any(&name).await.ok();
+            crate::networks::check_endpoint(&asked, network.as_ref()).map_err(|e| {
                 let text = format!("invalid config for network {name}: {}", e.message);
                 Error::new(e.class, text)
             })?;
-            out.insert(network.name, asked);
+            out.insert(network.map_or(name, |network| network.name), asked);
         }
         Ok(out)
     }

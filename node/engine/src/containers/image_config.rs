@@ -22,7 +22,7 @@ pub fn merge(mut own: Config, image: &ImageConfig) -> Config {
     if own.volumes.is_empty() {
         own.volumes = image.volumes.clone();
     }
-    if own.env.is_empty() && !image.env.is_empty() {
+    if own.env.is_empty() && (image.env.is_nil() || !image.env.is_empty()) {
         // With its duplicates, of which the last one counts.
         own.env = image.env.clone();
     } else if !image.env.is_empty() {

@@ -8,6 +8,7 @@ use shoal_api_types::auth::AuthConfig;
 use shoal_api_types::image::OciPlatform;
 use shoal_api_types::message::{JsonMessage, ProgressDetail};
 use shoal_node_drivers_images::{self as driver, Progress, Reference, Sink};
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::io;
 use tokio::sync::mpsc;
@@ -85,16 +86,30 @@ impl ImagesService {
         }
         let platforms: Vec<_> = platforms.into_iter().map(platform).collect();
         let tar = self.store.save(&names, &platforms).map_err(error)?;
-        let found = names.iter().filter_map(|name| self.find(name).ok());
-        for id in found
-            .map(|image| image.id)
-            .collect::<std::collections::BTreeSet<_>>()
-        {
+        let ids: BTreeSet<String> = names.iter().flat_map(|name| self.saved_ids(name)).collect();
+        for id in ids {
             self.emit("save", &id, &id);
         }
         Ok(Box::pin(tar.map(|piece| {
             piece.map_err(|e| crate::error::system(e.to_string()))
         })))
+    }
+
+    /// The images that a name stands for in a save. A repository stands for all its tags.
+    fn saved_ids(&self, name: &str) -> Vec<String> {
+        let familiar = Reference::parse(name)
+            .map(|name| name.familiar())
+            .unwrap_or_default();
+        let is_in_repository = |tag: &String| {
+            tag.rsplit_once(':')
+                .is_some_and(|(repository, _)| repository == familiar)
+        };
+        let mut images = self.store.list();
+        images.retain(|image| image.repo_tags.iter().any(is_in_repository));
+        if images.is_empty() {
+            images.extend(self.find(name).ok());
+        }
+        images.into_iter().map(|image| image.id).collect()
     }
 
     pub(super) async fn pull_stream(&self, request: PullImage) -> Result<BoxStream<Result<JsonMessage>>> {

@@ -27,15 +27,16 @@ pub fn requested(asked: EndpointSettings) -> EndpointSettings {
 }
 
 /// What is wrong with it, all of it, in Docker's words. `record` is the network, where there is one.
-pub fn check(asked: &EndpointSettings, record: &Record) -> Result<()> {
+pub fn check(asked: &EndpointSettings, record: Option<&Record>) -> Result<()> {
+    let is_predefined = record.is_some_and(Record::is_predefined);
     let mut wrong = Vec::new();
     let config = asked.ipam_config.clone().unwrap_or_default();
     let addresses = [(&config.ipv4_address, false), (&config.ipv6_address, true)];
     let addresses = || addresses.into_iter().filter(|(text, _)| !text.is_empty());
-    if record.is_predefined() && addresses().next().is_some() {
+    if is_predefined && addresses().next().is_some() {
         wrong.push("user specified IP address is supported on user defined networks only".to_owned());
     }
-    if record.is_predefined() && !asked.aliases.is_empty() {
+    if is_predefined && !asked.aliases.is_empty() {
         wrong.push("network-scoped alias is supported only for containers in user defined networks".into());
     }
     for (text, v6) in addresses() {
@@ -55,9 +56,10 @@ pub fn check(asked: &EndpointSettings, record: &Record) -> Result<()> {
         }
     }
     for (text, v6) in addresses() {
+        let Some(record) = record else { break };
         let subnets = || record.subnets.iter().filter(|s| s.net.addr().is_ipv6() == v6);
         let address = text.parse::<IpAddr>().ok();
-        if record.is_predefined() || !subnets().any(|s| s.given) {
+        if is_predefined || !subnets().any(|s| s.given) {
             wrong.push(
                 "user specified IP address is supported only when connecting to networks with user configured subnets"
                     .into(),
@@ -69,7 +71,7 @@ pub fn check(asked: &EndpointSettings, record: &Record) -> Result<()> {
         }
     }
     wrong.extend(sysctls(asked, "").err());
-    if record.driver == "ipvlan" && !asked.mac_address.is_empty() {
+    if record.is_some_and(|record| record.driver == "ipvlan") && !asked.mac_address.is_empty() {
         wrong.push("ipvlan interfaces do not support custom mac address assignment".into());
     }
     if !asked.mac_address.is_empty() && super::parse_mac(&asked.mac_address).is_err() {

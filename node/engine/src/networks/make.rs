@@ -60,7 +60,9 @@ pub(super) fn make(table: &NetworkTable, request: NetworkCreateRequest) -> Resul
 
 /// What the request says, with a configuration-only network's part in it.
 fn read(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record> {
-    if request.config_only && (request.ingress || request.attachable || !request.scope.is_empty()) {
+    let has_operator_field =
+        request.ingress || request.internal || request.attachable || !request.scope.is_empty();
+    if request.config_only && has_operator_field {
         return Err(forbidden(
             "configuration network can only contain network specific fields. \
              Network operator fields like [ ingress | internal | attachable | scope ] are not supported.",

@@ -26,6 +26,9 @@ const FILTERS: [&str; 8] = [
     "dangling", "driver", "id", "label", "name", "scope", "type", "idOrName",
 ];
 
+const INVALID_DANGLING: &str =
+    r#"invalid value for filter 'dangling', must be "true" (or "1"), or "false" (or "0")"#;
+
 /// The filters of `network prune`.
 pub struct PruneFilter {
     filters: Filters,
@@ -97,13 +100,14 @@ impl Networks {
     fn delete(&self, record: &Record) -> Result<()> {
         let on = self.table.on(&record.id);
         if !on.is_empty() {
-            let users: Vec<String> = on
+            let mut users: Vec<String> = on
                 .iter()
                 .map(|(id, e)| {
                     let name = self.registry.get(id).map(|h| h.name()).unwrap_or_default();
                     format!("name:{name:?} id:{:?}", ids::short(&e.endpoint_id))
                 })
                 .collect();
+            users.sort();
             return Err(forbidden(format!(
                 "error while removing network: network {} has active endpoints ({})",
                 record.name,
@@ -153,7 +157,7 @@ impl api::Networks for Networks {
         }
         let dangling = filters
             .get_bool("dangling")
-            .map_err(|v| invalid(format!("invalid value for 'dangling': {v:?}")))?;
+            .map_err(|_| invalid(INVALID_DANGLING))?;
         if let Some(kind) = filters.get("type").find(|t| !matches!(*t, "custom" | "builtin")) {
             return Err(invalid(format!("invalid filter: 'type'='{kind}'")));
         }

@@ -14,7 +14,7 @@ impl Actor {
     pub(super) async fn connect(&mut self, network: &str, asked: EndpointSettings) -> Result<()> {
         self.may_change()?;
         let found = self.services.networks().find_any(network).await?;
-        check_endpoint(&asked, &found)?;
+        check_endpoint(&asked, Some(&found))?;
         let mode = self.record.host.network_mode.as_str();
         if mode == "host" || mode.starts_with("container:") {
             return Err(invalid(
