@@ -71,6 +71,10 @@ def compare(sequence: Sequence, reference: Json, ours: Json, accepted: Accepted)
             normalise(response, call.route, of["names"]) for response, of in zip(responses, (reference, ours), strict=True)
         )
         diverged = call.method not in ("GET", "HEAD") and (want["status"] < 400) != (have["status"] < 400)
+        # A name such as c2 would also find the container whose random ID begins with it.
+        diverged |= call.route == "/containers/create" and any(
+            of["names"].get(call.bind, "").startswith(("c1", "c2", "c3")) for of in (reference, ours)
+        )
         places = [outcomes(want, have)] if want["status"] != have["status"] else walk("", want, have)
         earlier.append(f"{call} => {want['status']}")
         for place in places:
