@@ -70,8 +70,8 @@ pub use job::{CacheExport, CacheImport, CacheTarget, Context, Job, NoCache};
 pub use origin::{Material, Origin};
 pub use progress::{Event, Log, Progress, Status, Stream, Vertex, Warning};
 pub use runner::{Limits, Mount, Network, Run, Runner, Source};
-pub use subrequests::Subrequest;
 pub use space::Space;
+pub use subrequests::Subrequest;
 
 /// Runs what may wait for the disk or the kernel away from the asynchronous threads.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {

@@ -96,7 +96,9 @@ impl Sources {
                 usage.unsynced_in.as_ref().is_none_or(|then| *then == boot) && !table.contains_key(&about.key)
             });
             let Some((about, usage)) = record else {
-                file::remove_directory(&entry.path())?;
+                if let Err(error) = file::remove_directory(&entry.path()) {
+                    tracing::warn!(path = %entry.path().display(), %error, "could not remove a build source");
+                }
                 continue;
             };
             let source = KeptSource {

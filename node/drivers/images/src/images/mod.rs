@@ -19,8 +19,8 @@ mod login;
 mod lookup;
 pub(crate) mod manifests;
 pub(crate) mod origin;
-pub(crate) mod peers;
 mod parent;
+pub(crate) mod peers;
 mod pull;
 mod push;
 mod remove;
@@ -137,7 +137,11 @@ impl Images {
             .filter(|entry| !beside.contains(&entry.record.id))
             .map(|e| state.image(&self.store.paths, e))
             .collect();
-        images.sort_by(|a, b| b.created_nanos.cmp(&a.created_nanos).then_with(|| a.id.cmp(&b.id)));
+        images.sort_by(|a, b| {
+            b.created_nanos
+                .cmp(&a.created_nanos)
+                .then_with(|| a.id.cmp(&b.id))
+        });
         images
     }
 

@@ -55,7 +55,10 @@ fn private_sources_take_logins_that_are_left_nowhere() {
     client.typed(&format!(
         "build --build-arg SOURCE_DATE_EPOCH=context -t dated http://user:sesame@{repository}"
     ));
-    assert_eq!(client.typed("inspect -f {{.Created}} dated").trim(), "2001-09-09T01:46:40Z");
+    assert_eq!(
+        client.typed("inspect -f {{.Created}} dated").trim(),
+        "2001-09-09T01:46:40Z"
+    );
     let bake = [
         "buildx",
         "bake",

@@ -80,11 +80,21 @@ impl Images {
     }
 
     /// Fetches the configuration of an image, without its layers. Nothing is stored.
-    pub async fn fetch_config(&self, name: &Reference, platform: Platform, auth: Option<AuthConfig>) -> Result<crate::ConfigFile> {
+    pub async fn fetch_config(
+        &self,
+        name: &Reference,
+        platform: Platform,
+        auth: Option<AuthConfig>,
+    ) -> Result<crate::ConfigFile> {
         let name = name.clone().or_latest();
-        let which = name.digest().map_or(name.tag().unwrap_or_default(), Digest::as_str);
+        let which = name
+            .digest()
+            .map_or(name.tag().unwrap_or_default(), Digest::as_str);
         let mut lease = Lease::building(&self.store);
-        match self.source(&name, which, Some(platform.clone()), auth, &mut lease).await? {
+        match self
+            .source(&name, which, Some(platform.clone()), auth, &mut lease)
+            .await?
+        {
             Source::Found(_, found) => Ok(found.image.config),
             Source::Current(digest) => {
                 let image = self.get_for(&name.with_digest(digest).to_string(), Some(&platform))?;
