@@ -4,7 +4,7 @@
 //!
 //! Each container has one actor (`containers/actor`), which asks `core/host::lifecycle` what to do and has the drivers
 //! do it. What survives is in each container's own directory; what runs is read back from the kernel and its shims at
-//! every start. The engine never decides policy, never talks HTTP, and knows nothing of a cluster.
+//! every start. The engine never decides policy or speaks HTTP. Of a cluster it knows only networks and tasks.
 //!
 //! ```text
 //!   containers/  one verb per file, actor/, record (on disk), registry (who is there)

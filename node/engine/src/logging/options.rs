@@ -239,12 +239,12 @@ mod tests {
             (
                 "awslogs",
                 &[("awslogs-region", "eu-west-1")],
-                "must specify a value for log opt 'awslogs-group'",
+                "failed to initialize logging driver: must specify a value for log opt 'awslogs-group'",
             ),
             (
                 "splunk",
                 &[("splunk-url", "https://s:8088")],
-                "splunk: splunk-token is expected",
+                "failed to initialize logging driver: splunk: splunk-token is expected",
             ),
             (
                 "nosuch",

@@ -89,7 +89,8 @@ fn an_update_to_zero_or_less_lifts_the_pids_limit() {
 #[test]
 fn running_out_of_memory_is_reported_while_the_container_runs() {
     let e = Engine::start();
-    let script = "dd if=/dev/zero of=/dev/null bs=64M count=1; sleep 1000";
+    // The fault must happen in user space: inside a system call it only fails that call.
+    let script = "x=a; while :; do x=$x$x; done";
     let limits = ["--oom-kill-disable", "-m", "16m", "--memory-swap", "16m"];
     let id = e.ok(&[&["run", "-d"], &limits[..], &[IMAGE, "sh", "-c", script]].concat());
     eventually("OOMKilled is set", Duration::from_secs(30), || {

@@ -294,6 +294,10 @@ const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "a client's file is moved to its name once it has come whole",
             ),
             (
+                "node/builder/src/sources/store.rs",
+                "a fetched directory, which is synced later and dropped after a reboot until then",
+            ),
+            (
                 "node/builder/src/cache_mounts.rs",
                 "directories of a cache, which may be lost",
             ),
