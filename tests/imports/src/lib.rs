@@ -5,8 +5,10 @@
 //! imports it.
 
 pub mod advisories;
+pub mod cycles;
 pub mod paths;
 pub mod sources;
+mod tokens;
 pub mod unused;
 
 use serde_json::Value;

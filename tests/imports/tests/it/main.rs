@@ -3,7 +3,7 @@
 
 mod licences;
 
-use shoal_tests_imports::{metadata, packages, paths, sources, unused};
+use shoal_tests_imports::{cycles, metadata, packages, paths, sources, unused};
 use std::path::{Path, PathBuf};
 
 /// Room → the rooms of ours that it may import. Read it top-down: each line only names rooms further down.
@@ -386,6 +386,17 @@ fn only_the_named_rooms_see_openraft_and_rocksdb() {
             );
         }
     }
+}
+
+#[test]
+fn modules_do_not_import_each_other() {
+    let top = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../.."));
+    let mut wrong = Vec::new();
+    for package in ["node/engine", "node/manager", "node/builder"] {
+        let found = cycles::find(&top.join(package));
+        wrong.extend(found.iter().map(|cycle| format!("{package}/src: {cycle}")));
+    }
+    assert!(wrong.is_empty(), "import cycles:\n{}", wrong.join("\n"));
 }
 
 #[test]
