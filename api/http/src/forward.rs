@@ -6,14 +6,12 @@ use crate::cut::{Format, Source};
 use crate::hijack::pump;
 use crate::reply;
 use axum::body::Body;
-use axum::response::IntoResponse;
 use axum::response::Response;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
-use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use shoal_api_backend::{ApiVersion, Duplex, Error};
+use shoal_api_outbound::Connection;
 use std::time::Duration;
 
 /// Marks a request that was passed on; for people who read traces. What counts is the connection it came on.
@@ -60,7 +58,7 @@ pub async fn ask(
         .map_err(|e| Error::system(e.to_string()))?;
     let answer = async { whole(call(duplex, request, unreachable).await?.into_body()).await };
     let answer = tokio::time::timeout(ANSWER_PATIENCE, answer).await;
-    answer.map_err(|_| unreachable("no answer in time".into()))?
+    answer.map_err(|_| unreachable("timed out".into()))?
 }
 
 /// Makes a request of this daemon's own. A refusal is an error in the other node's words; `broken` words a failure of the
@@ -80,13 +78,7 @@ pub async fn call(
 /// The body of another node's answer that is no stream.
 pub async fn whole(body: Body) -> Result<bytes::Bytes, Error> {
     let whole = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await;
-    whole.map_err(|e| Error::unavailable(format!("could not read another node's answer: {e}")))
-}
-
-/// As one part of a path, or a value in a query.
-pub fn escaped(text: &str) -> String {
-    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
-    utf8_percent_encode(text, RESERVED).to_string()
+    whole.map_err(|e| Error::unavailable(format!("could not read another node's response: {e}")))
 }
 
 pub(crate) async fn refusal(response: Response) -> Error {
@@ -95,14 +87,19 @@ pub(crate) async fn refusal(response: Response) -> Error {
     let said: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
     Error::new(
         class,
-        said["message"].as_str().unwrap_or("refused without a word"),
+        said["message"]
+            .as_str()
+            .unwrap_or("the request failed without an error message"),
     )
 }
 
 /// Replays a cluster call to a manager.
-pub(crate) async fn replay(request: Request<Body>, duplex: Box<dyn Duplex>, origin: &Origin) -> Response {
-    let relayed = relay(request, duplex, origin, None).await;
-    relayed.unwrap_or_else(|reason| reply::Failure(unreachable(reason)).into_response())
+pub(crate) async fn replay(
+    request: Request<Body>,
+    duplex: Box<dyn Duplex>,
+    origin: &Origin,
+) -> Result<Response, Error> {
+    relay(request, duplex, origin, None).await.map_err(unreachable)
 }
 
 /// Replays a client's request over `duplex` and relays the answer.
@@ -124,7 +121,7 @@ pub(crate) async fn relay(
         strip_hop_headers(response.headers_mut());
         return Ok(response);
     }
-    let client = client.ok_or("it asked for an upgrade that the client did not")?;
+    let client = client.ok_or("unexpected connection upgrade in the response")?;
     let relayed = source.map(|source| (source, Format::of(response.headers(), version)));
     origin.exchange.take_over();
     let (node, origin) = (hyper::upgrade::on(&mut response), origin.clone());
@@ -139,28 +136,8 @@ pub(crate) async fn relay(
 async fn send(mut request: Request<Body>, duplex: Box<dyn Duplex>) -> Result<Response, String> {
     let version = request.extensions().get::<ApiVersion>().copied();
     prepare(&mut request, version)?;
-    let (mut sender, connection) = http1::handshake(TokioIo::new(duplex))
-        .await
-        .map_err(|e| e.to_string())?;
-    tokio::spawn(async move {
-        if let Err(reason) = connection.with_upgrades().await {
-            tracing::debug!(%reason, "connection to another node closed early");
-        }
-    });
-    let response = sender
-        .send_request(request)
-        .await
-        .map_err(|e| match std::error::Error::source(&e) {
-            Some(source) if e.is_user() => source.to_string(),
-            _ => e.to_string(),
-        })?;
-    // The sender must live as long as the body: hyper ends the connection when it goes.
-    Ok(response.map(|body| {
-        Body::new(Keep {
-            body,
-            _sender: sender,
-        })
-    }))
+    let response = Connection::over(duplex).send_stream(request).await;
+    Ok(response.map_err(|e| e.to_string())?.map(Body::new))
 }
 
 fn prepare(request: &mut Request<Body>, version: Option<ApiVersion>) -> Result<(), String> {
@@ -208,27 +185,4 @@ fn unreachable(reason: String) -> Error {
     Error::unavailable(format!(
         "rpc error: code = Unavailable desc = could not reach a manager of the swarm: {reason}"
     ))
-}
-
-/// A relayed body that keeps the connection it comes from.
-struct Keep {
-    body: hyper::body::Incoming,
-    _sender: http1::SendRequest<Body>,
-}
-
-impl hyper::body::Body for Keep {
-    type Data = bytes::Bytes;
-    type Error = hyper::Error;
-    fn poll_frame(
-        mut self: std::pin::Pin<&mut Self>,
-        cx: &mut std::task::Context<'_>,
-    ) -> std::task::Poll<Option<Result<hyper::body::Frame<bytes::Bytes>, hyper::Error>>> {
-        std::pin::Pin::new(&mut self.body).poll_frame(cx)
-    }
-    fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
-    }
-    fn size_hint(&self) -> hyper::body::SizeHint {
-        self.body.size_hint()
-    }
 }

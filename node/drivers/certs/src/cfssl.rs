@@ -2,31 +2,25 @@
 
 use crate::root::certificates;
 use crate::{Credentials, Error, Root, ou};
-use http_body_util::{BodyExt, Limited};
-use hyper::header::{CONTENT_TYPE, HOST};
-use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
-use rustls::pki_types::ServerName;
 use serde_json::{Value, json};
+use shoal_api_outbound::{Connection, Request, Tls, Uri};
 use shoal_api_tls::{authorities, provider};
 use shoal_raft_objects::cluster::ExternalCa;
 use shoal_raft_objects::{ClusterId, NodeId, Role};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::TcpStream;
-use tokio_rustls::TlsConnector;
 
-/// For one server, from connecting to the end of its answer.
+/// For one server, from connecting to the end of its response.
 const TIMEOUT: Duration = Duration::from_secs(4);
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The servers that sign for one root. They are asked in turn.
 pub struct Cfssl {
     servers: Vec<ExternalCa>,
-    tls: TlsConnector,
+    tls: Arc<ClientConfig>,
 }
 
 impl Cfssl {
@@ -38,7 +32,7 @@ impl Cfssl {
             .dangerous()
             .with_custom_certificate_verifier(verifier)
             .with_client_cert_resolver(own.client.client_auth_cert_resolver.clone());
-        let tls = Arc::new(config).into();
+        let tls = Arc::new(config);
         Ok(Self { servers, tls })
     }
 
@@ -82,35 +76,28 @@ impl Cfssl {
                     request[member] = json!(value);
                 }
             }
-            let why = match tokio::time::timeout(TIMEOUT, self.post(&server.url, &request)).await {
+            let source = match tokio::time::timeout(TIMEOUT, self.post(&server.url, &request)).await {
                 Ok(Ok(certificate_pem)) => return Ok(certificate_pem),
-                Ok(Err(error)) => error.to_string(),
-                Err(_) => format!("no answer within {TIMEOUT:?}"),
+                Ok(Err(error)) => error,
+                Err(_) => shoal_api_outbound::Error::Timeout(TIMEOUT).into(),
             };
             let url = server.url.clone();
-            last = Error::External { url, why };
+            last = Error::External { url, source };
         }
         Err(last)
     }
 
     async fn post(&self, url: &str, request: &Value) -> Result<String, Failure> {
         let url: Uri = url.parse()?;
-        let (Some("https"), Some(authority)) = (url.scheme_str(), url.authority()) else {
+        if url.scheme_str() != Some("https") {
             return Err("the URL must begin with https://".into());
-        };
-        let host = authority.host().trim_matches(['[', ']']);
-        let name = ServerName::try_from(host.to_owned())?;
-        let tcp = TcpStream::connect((host, url.port_u16().unwrap_or(443))).await?;
-        let stream = TokioIo::new(self.tls.connect(name, tcp).await?);
-        let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await?;
-        // It ends when the sender and the answer are dropped.
-        tokio::spawn(connection);
-        let request = Request::post(url.path_and_query().map_or("/", |path| path.as_str()))
-            .header(HOST, authority.as_str())
-            .header(CONTENT_TYPE, "application/json")
-            .body(request.to_string())?;
-        let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
+        }
+        let config = self.tls.clone();
+        let connection = Connection::open(&url, Some(Tls { config, name: None }), None).await?;
+        let post = Request::post(url).header("Content-Type", "application/json");
+        let (head, response) = connection.send(post, request.to_string()).await?.into_parts();
+        let mut body = Vec::new();
+        response.read_to_end(&mut body, RESPONSE_BYTES_MAX).await?;
         let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
         let signed = answer["result"]["certificate"].as_str().unwrap_or_default();
         Root::split(signed)?.into_iter().next().ok_or_else(|| {
@@ -118,7 +105,7 @@ impl Cfssl {
             format!(
                 "{}: {}",
                 head.status,
-                why.unwrap_or("the answer holds no certificate")
+                why.unwrap_or("the response contains no certificate")
             )
             .into()
         })

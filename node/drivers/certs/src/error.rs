@@ -17,8 +17,11 @@ pub enum Error {
     Unfit(&'static str),
     #[error("nodes would refuse the certificate: {0}")]
     Refused(rustls::Error),
-    #[error("external CA {url} did not sign: {why}")]
-    External { url: String, why: String },
+    #[error("external CA {url} did not sign: {source}")]
+    External {
+        url: String,
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
     #[error("the node's keys are sealed with an unlock key")]
     Locked,
     #[error("invalid key provided")]

@@ -3,11 +3,11 @@
 use super::LogSetup;
 use super::deliver::{Deliveries, Job, Phase};
 use super::losses::{Loss, Losses};
-use crate::containers::{Record, attributes};
 use crate::events::Events;
+use crate::state::{Record, attributes};
 use shoal_node_drivers_images as images;
 use shoal_node_drivers_logs as logs;
-use shoal_node_drivers_logs::delivery::{Proxies, Proxy, ProxyKind};
+use shoal_node_drivers_logs::delivery::Proxies;
 use shoal_node_drivers_shim::{LogTarget, Shim};
 use std::collections::BTreeSet;
 use std::io;
@@ -187,16 +187,11 @@ impl Maintenance {
 
 /// Log services are reached through the same proxies as registries.
 fn for_log_drivers(proxies: images::Proxies) -> Proxies {
-    Proxies::new(move |url| {
-        let proxy = proxies.for_url(url)?;
-        Some(Proxy {
-            kind: match proxy.kind {
-                images::ProxyKind::Http => ProxyKind::Http,
-                images::ProxyKind::Https => ProxyKind::Https,
-                images::ProxyKind::Socks5 => ProxyKind::Socks5,
-            },
-            address: proxy.uri.authority()?.to_string(),
-            user: proxy.user.clone(),
-        })
-    })
+    let set = proxies.environment();
+    let get = |name| {
+        set.iter()
+            .find(|(key, _)| *key == name)
+            .map_or("", |(_, value)| value.as_str())
+    };
+    Proxies::new(get("http_proxy"), get("https_proxy"), get("no_proxy")).unwrap_or_default()
 }

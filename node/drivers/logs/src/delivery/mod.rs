@@ -11,7 +11,6 @@ mod http;
 mod journald;
 #[cfg(test)]
 mod mock;
-mod proxy;
 mod splunk;
 mod stream;
 mod syslog;
@@ -22,7 +21,7 @@ use std::io;
 use std::time::Duration;
 
 use crate::record::Entry;
-pub use proxy::{Proxies, Proxy, ProxyKind};
+pub use shoal_api_outbound::Proxies;
 
 /// For connecting, and for a write that makes no progress.
 const SEND_TIMEOUT: Duration = Duration::from_secs(5);

@@ -1,7 +1,7 @@
 //! Records on a TCP, TLS or unix stream. A successful write only means that the local kernel has the bytes, so a record counts
 //! as sent when the peer has acknowledged them and has not reset the connection.
 
-use std::io::{self, ErrorKind, Read};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
@@ -11,7 +11,6 @@ use rustix::net::sockopt::{self, Timeout};
 use rustls::{ClientConnection, StreamOwned};
 
 use super::datagram::Datagrams;
-use super::proxy::Duplex;
 use super::tls::Trust;
 use super::{SEND_TIMEOUT, Sent, dial};
 use crate::record::Entry;
@@ -20,6 +19,9 @@ use crate::record::Entry;
 const BATCH_BYTES: usize = 256 << 10;
 /// A load balancer without backends, or a TLS server that rejects our certificate, accepts a connection and ends it at once.
 const NEW_CONNECTION_WAIT: Duration = Duration::from_millis(100);
+
+trait Duplex: Read + Write {}
+impl<T: Read + Write> Duplex for T {}
 
 /// For drivers that work over both.
 pub(super) enum Transport {

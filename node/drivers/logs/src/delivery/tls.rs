@@ -30,25 +30,26 @@ impl Trust {
         address: &str,
         mut socket: S,
     ) -> io::Result<StreamOwned<ClientConnection, S>> {
-        let config = match self.config.get() {
-            Some(config) => config.clone(),
-            None => {
-                let made = Arc::new(self.read()?);
-                self.config.get_or_init(|| made).clone()
-            }
-        };
         let name = if self.name.is_empty() {
             host_of(address)
         } else {
             &self.name
         };
         let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-        let mut session = ClientConnection::new(config, name).map_err(io::Error::other)?;
+        let mut session = ClientConnection::new(self.config()?, name).map_err(io::Error::other)?;
         while session.is_handshaking() {
             let failed = |error| io::Error::other(format!("TLS handshake with {address}: {error}"));
             session.complete_io(&mut socket).map_err(failed)?;
         }
         Ok(StreamOwned::new(session, socket))
+    }
+
+    pub fn config(&self) -> io::Result<Arc<ClientConfig>> {
+        if let Some(config) = self.config.get() {
+            return Ok(config.clone());
+        }
+        let config = Arc::new(self.read()?);
+        Ok(self.config.get_or_init(|| config).clone())
     }
 
     fn read(&self) -> io::Result<ClientConfig> {
