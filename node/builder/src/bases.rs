@@ -53,8 +53,8 @@ impl Search<'_> {
 
     async fn pull(&self, name: &ImageName, tag: bool, vertex: &str) -> Result<Image> {
         let reference = Reference::parse(&name.name);
-        let reference =
-            reference.map_err(|e| Error::invalid(format!("failed to parse {:?}: {e}", name.name)))?;
+        let reference = reference
+            .map_err(|e| Error::wrap(Kind::Invalid, e).context(format!("failed to parse {:?}", name.name)))?;
         let reference = reference.or_latest();
         let login = self.client.login(reference.domain()).await?;
         let (sender, mut lines) = mpsc::channel(LINES_MAX);
@@ -74,12 +74,10 @@ impl Search<'_> {
         };
         let (pulled, ()) = tokio::join!(pulling, telling);
         pulled.map_err(|error| {
-            let error = of_images(error);
-            let message = format!(
-                "{}: failed to resolve source metadata for {reference}: {error}",
+            of_images(error).context(format_args!(
+                "{}: failed to resolve source metadata for {reference}",
                 name.name
-            );
-            Error { message, ..error }
+            ))
         })
     }
 }

@@ -1,27 +1,27 @@
-//! The handle that both doors hold.
+//! The state that all builds of a node share.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
-use shoal_node_drivers_images::{ConfigFile, Digest, Images, Platform, Sealed};
+use shoal_api_backend::BoxStream;
+use shoal_node_drivers_images::Images;
 use tokio::sync::Semaphore;
 
 use crate::cache::Cache;
-use crate::cache::peers::Peers;
+use crate::cache::peers::{Peers, StepOffer};
 use crate::cache_mounts::CacheMounts;
+use crate::client::Client;
 use crate::error::{Error, Result, of_images};
+use crate::failed_steps::FailedSteps;
 use crate::files::{Folders, Hashes};
-use crate::flights::Flights;
-use crate::job::Job;
-use crate::origin::Origin;
+use crate::flights::{Flights, Made};
 use crate::runner::Runner;
 use crate::snapshot::PREFIX;
-use crate::sources::Sources;
-use crate::space::Space;
-use crate::steps::FailedSteps;
+use crate::sources::{Fetcher, Sources};
 
 /// A cheap handle on the builder of one node.
 #[derive(Clone)]
@@ -56,6 +56,27 @@ pub struct Config {
     pub space: Option<Space>,
 }
 
+/// The disk space of the build cache, in bytes; 0 for no limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Space {
+    /// The cache may always have this much.
+    pub reserved: u64,
+    pub max_used: u64,
+    /// Of the disk.
+    pub min_free: u64,
+    /// Of each cache mount.
+    pub max_mount: u64,
+}
+
+impl Space {
+    /// The most that one cache mount may have.
+    fn of_one_mount(&self) -> Option<u64> {
+        [self.max_mount, self.max_used]
+            .into_iter()
+            .find(|bytes| *bytes > 0)
+    }
+}
+
 impl Builder {
     /// Opens the cache and removes what builds of an earlier run left behind.
     pub async fn open(
@@ -70,16 +91,17 @@ impl Builder {
             }
         }
         let below = |name: &str| config.directory.join(name);
-        let failed = |e| Error::system(format!("open {}: {e}", config.directory.display()));
+        let failed = |e| Error::io(format!("open {}", config.directory.display()), e);
         let at_once = std::thread::available_parallelism().map_or(1, usize::from);
+        let mount_bytes_max = config.space.and_then(|space| space.of_one_mount());
         let inner = Inner {
             cache: Cache::open(below("steps"), images.clone()).map_err(failed)?,
-            mounts: CacheMounts::open(below("mounts")).map_err(failed)?,
+            mounts: CacheMounts::open(below("mounts"), mount_bytes_max).map_err(failed)?,
             sources: Sources::open(below("sources")).map_err(failed)?,
             folders: Folders::open(below("contexts")).map_err(failed)?,
             failed: FailedSteps::new(runner.clone()),
             flights: Flights::default(),
-            // Many steps wait for a network rather than for a processor.
+            // Many steps wait for a network rather than for a CPU.
             slots: Semaphore::new(at_once.max(4)),
             hashes: Hashes::default(),
             sums: Mutex::default(),
@@ -100,32 +122,35 @@ impl Builder {
         self.inner.config.space
     }
 
-    /// Runs what is not in the cache. Returns when all steps are done.
-    pub async fn solve(&self, job: Job) -> Result<Solved> {
-        let prepared = tokio::select! {
-            prepared = crate::catch_panic(self.prepare(&job)) => prepared?,
-            () = job.cancel.cancelled() => return Err(Error::canceled()),
-        };
-        self.run(&job, prepared).await
+    /// Responds to another node's [`Peers::find_step`]. That counts as a use of the step.
+    pub fn offer_step(&self, key: &str) -> Option<StepOffer> {
+        let Made { layer, created } = self.inner.cache.find(key)?;
+        Some(StepOffer {
+            diff_id: layer.diff_id,
+            blob: layer.blob,
+            created,
+        })
+    }
+
+    /// Responds to another node's [`Peers::has_mount`].
+    pub fn offers_mount(&self, name: &str) -> bool {
+        self.inner.mounts.idle(name).is_some()
+    }
+
+    /// Responds to another node's [`Peers::read_mount`].
+    pub fn send_mount(&self, name: &str) -> Result<BoxStream<Result<Bytes>>> {
+        self.inner.mounts.send(name)
     }
 }
 
-/// A finished build. Its layers stay for as long as it lives.
-#[derive(Debug)]
-pub struct Solved {
-    /// One per platform, in the order in which they were asked for.
-    pub results: Vec<Built>,
-}
-
-#[derive(Debug, Clone)]
-pub struct Built {
-    pub platform: Platform,
-    /// With DiffIDs and history: the image's configuration but for what an export adds.
-    pub config: ConfigFile,
-    /// Of the last stage's base image.
-    pub base: Option<ConfigFile>,
-    /// Chain id of the topmost layer; None without layers.
-    pub top: Option<Digest>,
-    pub origin: Origin,
-    pub(crate) _layers: Option<Sealed>,
+impl Inner {
+    pub fn fetcher(&self, client: &Arc<dyn Client>, no_cache: bool) -> Fetcher {
+        Fetcher {
+            images: self.images.clone(),
+            sources: self.sources.clone(),
+            folders: self.folders.clone(),
+            client: client.clone(),
+            no_cache,
+        }
+    }
 }

@@ -232,7 +232,7 @@ impl Cache {
             }
         }
         for key in keys {
-            file::remove(&self.path(key)).map_err(|e| Error::system(format!("forget a build step: {e}")))?;
+            file::remove(&self.path(key)).map_err(|e| Error::io("remove a build cache record", e))?;
         }
         let owners: Vec<String> = keys.iter().map(|key| owner(key)).collect();
         self.images.let_go(&owners).await.map_err(crate::error::of_images)

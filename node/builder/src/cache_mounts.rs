@@ -26,8 +26,6 @@ use crate::clock::now_unix;
 use crate::error::{Error, Result};
 use crate::files::Folder;
 
-pub(crate) use peers::copy_from_peers;
-
 const ABOUT_BYTES_MAX: u64 = 64 << 10;
 const SENDS_MAX: usize = 8;
 /// Separates the id of a mount with `from=` from the source of its initial contents.
@@ -38,6 +36,8 @@ pub(crate) struct CacheMounts {
     table: Mutex<HashMap<String, Entry>>,
     /// Copies that go to other nodes at a time.
     sends: Arc<Semaphore>,
+    /// The size limit of a copy from another node.
+    bytes_max: Option<u64>,
 }
 
 #[derive(Default)]
@@ -84,7 +84,7 @@ pub(crate) struct Lease {
 }
 
 impl CacheMounts {
-    pub fn open(directory: PathBuf) -> io::Result<Arc<CacheMounts>> {
+    pub fn open(directory: PathBuf, bytes_max: Option<u64>) -> io::Result<Arc<CacheMounts>> {
         fs::create_dir_all(&directory)?;
         let mut table = HashMap::new();
         for entry in fs::read_dir(&directory)? {
@@ -107,6 +107,7 @@ impl CacheMounts {
             directory,
             table: Mutex::new(table),
             sends: Arc::new(Semaphore::new(SENDS_MAX)),
+            bytes_max,
         }))
     }
 
@@ -165,8 +166,7 @@ impl CacheMounts {
         seed: impl FnOnce(&File) -> Result<()>,
     ) -> Result<()> {
         let directory = self.directory.join(name);
-        let failed =
-            |e: io::Error| Error::system(format!("make the cache mount {}: {e}", directory.display()));
+        let failed = |e: io::Error| Error::io(format!("create the cache mount {}", directory.display()), e);
         let data = directory.join("data");
         if !data.exists() {
             fs::create_dir_all(&directory).map_err(failed)?;
@@ -296,7 +296,7 @@ mod tests {
     #[tokio::test]
     async fn sharing_decides_who_gets_which_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let mounts = CacheMounts::open(dir.path().join("mounts")).unwrap();
+        let mounts = CacheMounts::open(dir.path().join("mounts"), None).unwrap();
         let first = acquire(&mounts, Sharing::Shared).await;
         assert!(first.path().starts_with(dir.path().join("mounts")) && first.path().is_dir());
         assert_eq!(acquire(&mounts, Sharing::Shared).await.path(), first.path());
@@ -313,7 +313,7 @@ mod tests {
     #[tokio::test]
     async fn a_reset_empties_a_mount_without_disturbing_its_users() {
         let dir = tempfile::tempdir().unwrap();
-        let mounts = CacheMounts::open(dir.path().to_owned()).unwrap();
+        let mounts = CacheMounts::open(dir.path().to_owned(), None).unwrap();
         let user = acquire(&mounts, Sharing::Shared).await;
         fs::write(user.path().join("f"), "").unwrap();
         mounts.reset(&["../../etc".to_owned()].into());
@@ -332,7 +332,7 @@ mod tests {
     async fn a_mount_used_while_it_is_sent_does_not_count() {
         use futures_util::TryStreamExt;
         let dir = tempfile::tempdir().unwrap();
-        let mounts = CacheMounts::open(dir.path().to_owned()).unwrap();
+        let mounts = CacheMounts::open(dir.path().to_owned(), None).unwrap();
         let lease = acquire(&mounts, Sharing::Shared).await;
         let name = lease.name.clone();
         assert!(mounts.send(&name).is_err(), "it is in use");
@@ -347,11 +347,11 @@ mod tests {
     #[tokio::test]
     async fn cache_mounts_survive_a_restart_and_can_be_removed() {
         let dir = tempfile::tempdir().unwrap();
-        let mounts = CacheMounts::open(dir.path().to_owned()).unwrap();
+        let mounts = CacheMounts::open(dir.path().to_owned(), None).unwrap();
         let lease = acquire(&mounts, Sharing::Shared).await;
         fs::write(lease.path().join("f"), "12345").unwrap();
         drop(lease);
-        let mounts = CacheMounts::open(dir.path().to_owned()).unwrap();
+        let mounts = CacheMounts::open(dir.path().to_owned(), None).unwrap();
         let kept = mounts.kept();
         assert_eq!((kept.len(), kept[0].about.id.as_str()), (1, "../../etc"));
         assert!(kept[0].bytes >= 5 && !kept[0].in_use);

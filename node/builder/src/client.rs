@@ -90,7 +90,6 @@ pub struct Wanted {
 /// A directory of the client, copied to this host.
 pub struct Tree {
     root: PathBuf,
-    linkable: bool,
     /// What keeps the files there: dropped with the tree.
     _keeper: Option<Box<dyn Any + Send + Sync>>,
 }
@@ -100,24 +99,12 @@ impl Tree {
     pub fn new(root: impl Into<PathBuf>, keeper: impl Any + Send + Sync) -> Tree {
         Tree {
             root: root.into(),
-            linkable: false,
             _keeper: Some(Box::new(keeper)),
         }
     }
 
-    /// Its files lie on the file system of the image store and are replaced rather than written to, so a layer may share
-    /// them by hard links.
-    pub fn linkable(mut self) -> Tree {
-        self.linkable = true;
-        self
-    }
-
     pub fn root(&self) -> &Path {
         &self.root
-    }
-
-    pub fn is_linkable(&self) -> bool {
-        self.linkable
     }
 }
 

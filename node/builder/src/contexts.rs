@@ -6,7 +6,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use rustix::fs::FileType;
 use rustix::io::Errno;
-use shoal_node_core_build::{Graph, Patterns, Reads, Source};
+use shoal_node_core_build::{Graph, NoCache, Patterns, Reads, Source};
 use shoal_node_os::copy::{self, Options};
 use shoal_node_os::descriptor::{directory, kind, subdirectory};
 use shoal_node_os::listing::Listing;
@@ -15,11 +15,10 @@ use tokio::sync::OnceCell;
 
 use crate::builder::Inner;
 use crate::client::{Client, Wanted};
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::files::{Files, Folders, join, split};
-use crate::job::{Context, Job, NoCache};
-use crate::origin::Material;
-use crate::prepare::read_file;
+use crate::job::{Context, Job};
+use crate::solved::Material;
 use crate::sources::{Content, Fetched, Fetcher};
 use crate::vertices::Vertices;
 
@@ -48,11 +47,7 @@ pub(crate) struct Contexts {
 impl Contexts {
     pub fn new(inner: Arc<Inner>, job: &Job, vertices: Vertices) -> Contexts {
         Contexts {
-            fetcher: Fetcher {
-                inner: inner.clone(),
-                client: job.client.clone(),
-                no_cache: job.no_cache == NoCache::All,
-            },
+            fetcher: inner.fetcher(&job.client, job.no_cache == NoCache::All),
             inner,
             client: job.client.clone(),
             context: job.context.clone(),
@@ -117,7 +112,7 @@ impl Contexts {
             ..Wanted::default()
         };
         let files = self.open(context, &wanted).await?;
-        read_file(&files, IGNORE_FILE, IGNORE_BYTES_MAX)
+        files.read(IGNORE_FILE, IGNORE_BYTES_MAX)
     }
 
     /// Says what the steps read, before anything is fetched for them.
@@ -202,7 +197,7 @@ impl Contexts {
                 Ok(Files::directory(&path, kept.clone())?.with_identity(kept.digest().to_owned()))
             }
             Source::Empty => Files::layers(&self.inner.images, None).await,
-            Source::Step(_) => Err(Error::system("a step is no context")),
+            Source::Step(_) => Err(Error::system("a step cannot be loaded as a context")),
         }
     }
 
@@ -211,8 +206,9 @@ impl Contexts {
         if let (Context::Client(_), Source::Named(name)) = (context, source)
             && let Some(text) = self.ignore_file(context).await?
         {
-            let own = Patterns::parse(&text)
-                .map_err(|e| Error::invalid(format!("error from {IGNORE_FILE} of {name}: {e}")))?;
+            let own = Patterns::parse(&text).map_err(|e| {
+                Error::wrap(Kind::Invalid, e).context(format!("error from {IGNORE_FILE} of {name}"))
+            })?;
             wanted.exclude = own.lines().to_vec();
         }
         let files = self.vertices.within(shown, self.open(context, &wanted)).await?;
@@ -230,7 +226,7 @@ impl Contexts {
                     files
                 };
                 let removed = remove_ignored(&files, &ignore);
-                removed.map_err(|e| Error::system(format!("apply {IGNORE_FILE}: {e}")))?;
+                removed.map_err(|e| Error::io(format!("apply {IGNORE_FILE}"), e))?;
                 Ok(files)
             });
             return files.await;
@@ -252,7 +248,7 @@ fn private_copy(files: &Files, folders: &Folders) -> Result<Files> {
         ..Options::default()
     };
     let copied = copy::contents(files.root(), copy.root(), &options);
-    copied.map_err(|e| Error::system(format!("copy a git checkout: {e}")))?;
+    copied.map_err(|e| Error::io("copy a git checkout", e))?;
     Ok(copy)
 }
 

@@ -1,10 +1,13 @@
 //! Why a build failed, and where in the Dockerfile.
 
+use std::fmt::Display;
 use std::sync::Arc;
 
 use shoal_node_drivers_images as images;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+type Cause = Box<dyn std::error::Error + Send + Sync>;
 
 const MISSING: &str = "failed to compute cache key: failed to calculate checksum of ref: ";
 
@@ -34,6 +37,8 @@ pub struct Error {
     pub vertex: Option<String>,
     /// Exit code of a RUN.
     pub exit_code: Option<i32>,
+    #[source]
+    pub cause: Option<Arc<dyn std::error::Error + Send + Sync>>,
 }
 
 /// Lines of a Dockerfile, counted from 1, first and last.
@@ -52,7 +57,32 @@ impl Error {
             location: None,
             vertex: None,
             exit_code: None,
+            cause: None,
         }
+    }
+
+    /// Takes the message of its cause.
+    pub fn wrap(kind: Kind, cause: impl Into<Cause>) -> Error {
+        let cause: Cause = cause.into();
+        let mut error = Error::new(kind, cause.to_string());
+        error.cause = Some(Arc::from(cause));
+        error
+    }
+
+    /// A failure of this host: `could not ATTEMPT: CAUSE`.
+    pub fn io(attempt: impl Display, cause: impl Into<Cause>) -> Error {
+        Error::wrap(Kind::System, cause).context(format_args!("could not {attempt}"))
+    }
+
+    /// A failure of a step: `could not ATTEMPT: CAUSE`.
+    pub fn step(attempt: impl Display, cause: impl Into<Cause>) -> Error {
+        Error::wrap(Kind::Failed, cause).context(format_args!("could not {attempt}"))
+    }
+
+    /// Prepends to the message.
+    pub fn context(mut self, context: impl Display) -> Error {
+        self.message = format!("{context}: {}", self.message);
+        self
     }
 
     pub fn invalid(message: impl Into<String>) -> Error {
@@ -109,5 +139,5 @@ pub(crate) fn of_images(error: impl Into<images::Error>) -> Error {
         images::Error::Storage { .. } | images::Error::Corrupt(_) => Kind::System,
         _ => Kind::Failed,
     };
-    Error::new(kind, error.to_string())
+    Error::wrap(kind, error)
 }

@@ -3,14 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shoal_api_types::container::Ulimit;
+use shoal_node_core_build::process::Limits;
+use shoal_node_core_build::{NoCache, Sandbox};
 use shoal_node_drivers_images::{Digest, Platform};
 use tokio_util::sync::CancellationToken;
 
-use crate::builder::Solved;
 use crate::client::Client;
 use crate::progress::Progress;
-use crate::runner::{Limits, Network};
+use crate::solved::Solved;
 
 /// One build. `Job::new` has Docker's defaults for everything.
 #[derive(Clone)]
@@ -40,21 +40,14 @@ pub struct Job {
     pub cache_to: Vec<CacheExport>,
     /// Names under which the result will be pushed. Its layers go there while later steps run.
     pub push_to: Vec<String>,
-    pub network: Network,
-    /// Steps that ask for it run on the host's network. With `network` that is what all of them do.
+    pub sandbox: Sandbox,
+    /// Steps that ask for it run on the host's network. The sandbox can set that for all of them.
     pub host_network_allowed: bool,
     /// `RUN --security=insecure` may run.
     pub insecure_allowed: bool,
     /// Patterns of the devices that `RUN --device` may get. An empty pattern allows all.
     pub devices_allowed: Vec<String>,
-    /// Name, address or `host-gateway`.
-    pub hosts: Vec<(String, String)>,
-    pub hostname: String,
     pub limits: Limits,
-    pub ulimits: Vec<Ulimit>,
-    /// Bytes; 0 for the engine's default.
-    pub shm_bytes: u64,
-    pub cgroup_parent: String,
 }
 
 impl Job {
@@ -77,16 +70,11 @@ impl Job {
             cache_from: Vec::new(),
             cache_to: Vec::new(),
             push_to: Vec::new(),
-            network: Network::Default,
+            sandbox: Sandbox::default(),
             host_network_allowed: false,
             insecure_allowed: false,
             devices_allowed: Vec::new(),
-            hosts: Vec::new(),
-            hostname: String::new(),
             limits: Limits::default(),
-            ulimits: Vec::new(),
-            shm_bytes: 0,
-            cgroup_parent: String::new(),
         }
     }
 }
@@ -105,16 +93,6 @@ pub enum Context {
     Layout { store: String, digest: Digest },
     /// The result of another build.
     Solved(Arc<Solved>),
-}
-
-/// Steps that run although they are in the cache.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum NoCache {
-    #[default]
-    None,
-    All,
-    /// Those of these stages.
-    Stages(Vec<String>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

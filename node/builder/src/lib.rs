@@ -1,23 +1,23 @@
 //! Builds images from Dockerfiles: sources, cache, steps, exports, and the text of the classic `POST /build`.
 //!
 //! ```text
-//! POST /build ──┐                                             ┌─ Client    files, secrets, logins of who asked
-//! /grpc ────────┴─> Job ──> solve ──> Solved ──> export       ├─ Progress  what is told while it runs
+//! POST /build ──┐                                             ┌─ Client    files, secrets, logins of the caller
+//! /grpc ────────┴─> Job ──> solve ──> Solved ──> export       ├─ Progress  events while it runs
 //!                             │                               └─ Runner    one process over a root file system
 //!                             └─ steps ──> sealed layers, held by the build cache
 //! ```
-//! Both doors run the same solver:
+//! Both entry points run the same solver:
 //!
 //! ```text
 //! prepare   Dockerfile, .dockerignore and base images → steps (core/build decides)
 //! solve     steps side by side: key → cache, or run → layer
 //! steps/    one step: RUN, COPY, WORKDIR        files/    what steps read      flights   one step of several builds
-//! cache     keys and layers that were made      space     what may go of it    export    image, files, archives
+//! cache     keys and layers that were made      space     pruning              export    image, files, archives
 //! sources/  downloads and git checkouts, kept between builds
 //! cache/    the same on other nodes (`Peers`), in registries and in directories of the client
 //! ```
-//! A finished step is a layer of the store and its key is durable, so a build after a crash goes on from there. What is asked
-//! of the outside is asked through the traits above.
+//! A finished step is a layer of the store and its key is durable, so a build after a crash goes on from there. It reaches
+//! the outside only through the traits above.
 //!
 //! It never parses a Dockerfile (`core/build` does), never makes namespaces (the engine does), never resolves a path of a
 //! client other than by descriptor, and never writes a secret anywhere. Called by `node/daemon`.
@@ -34,19 +34,17 @@ mod definition;
 mod emulation;
 mod error;
 mod export;
+mod failed_steps;
 mod files;
 mod flights;
-mod glob;
 mod job;
-#[cfg(test)]
-mod mutated;
 mod oci_layout;
-mod origin;
 mod prepare;
 mod progress;
 mod runner;
 mod snapshot;
 mod solve;
+mod solved;
 mod sources;
 mod space;
 mod ssh_agent;
@@ -55,7 +53,7 @@ mod subrequests;
 mod transcript;
 mod vertices;
 
-pub use builder::{Builder, Built, Config, Solved};
+pub use builder::{Builder, Config, Space};
 pub use cache::peers::{Peers, StepOffer};
 pub use classic::{Builds, Sessions};
 pub use client::{BlobStore, Client, Connection, Secret, Tree, Wanted};
@@ -66,18 +64,17 @@ pub use export::{
     Output,
 };
 pub use files::FreeSpace;
-pub use job::{CacheExport, CacheImport, CacheTarget, Context, Job, NoCache};
-pub use origin::{Material, Origin};
+pub use job::{CacheExport, CacheImport, CacheTarget, Context, Job};
 pub use progress::{Event, Log, Progress, Status, Stream, Vertex, Warning};
-pub use runner::{Limits, Mount, Network, Run, Runner, Source};
-pub use space::Space;
+pub use runner::Runner;
+pub use solved::{Built, Material, Origin, Solved};
 pub use subrequests::Subrequest;
 
 /// Runs what may wait for the disk or the kernel away from the asynchronous threads.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
     match tokio::task::spawn_blocking(work).await {
         Ok(result) => result,
-        Err(error) => Err(Error::system(format!("a worker ended: {error}"))),
+        Err(error) => Err(Error::io("finish a blocking task", error)),
     }
 }
 

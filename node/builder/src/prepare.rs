@@ -1,33 +1,23 @@
 //! From a job to the steps of its build: the Dockerfile, its `.dockerignore` and its base images.
 
-use std::collections::BTreeMap;
-use std::ffi::OsStr;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::try_join_all;
 use shoal_node_core_build::{
-    self as language, ConfigFile, Device, Graph, GraphOutcome, ImageName, Op, Options, Patterns, Sandbox,
+    self as language, ConfigFile, Device, Graph, GraphOutcome, ImageName, Network, Op, ResultImage, Source,
     Step, StepId,
 };
 use shoal_node_drivers_images::{Digest, Platform, Sealed};
-use shoal_node_os::root;
 
 use crate::bases::{self, Search};
-use crate::builder::{Builder, Built};
-use crate::client::Wanted;
+use crate::builder::Builder;
 use crate::contexts::Contexts;
-use crate::definition::Definition;
+use crate::definition::{Definition, RESULT};
 use crate::error::{Error, Location, Result};
-use crate::files::Files;
-use crate::job::{Context, Job, NoCache};
+use crate::job::{Context, Job};
 use crate::oci_layout;
-use crate::origin::Material;
-use crate::runner::Network;
+use crate::solved::{Built, Material, Origin};
 use crate::vertices::Vertices;
-
-const DOCKERFILE_BYTES_MAX: u64 = 16 << 20;
-const IGNORE_BYTES_MAX: u64 = 1 << 20;
-/// Names the result of another build, or an OCI layout, where an image is expected.
-const RESULT: &str = "build-result://";
 
 /// What a build consists of.
 pub(crate) struct PreparedBuild {
@@ -42,6 +32,37 @@ impl PreparedBuild {
     /// The vertex of a step.
     pub fn vertex(&self, step: StepId) -> String {
         self.vertices.id(&format!("step {step}"))
+    }
+
+    /// Describes a result whose steps are done.
+    pub(crate) fn origin(&self, result: &ResultImage) -> Origin {
+        let mut needed: BTreeSet<_> = result.top.into_iter().collect();
+        let (mut steps, mut materials) = (Vec::new(), BTreeSet::new());
+        materials.extend(self.contexts.material(&Source::Context));
+        for step in self.graph.steps.iter().rev() {
+            if !needed.contains(&step.id) {
+                continue;
+            }
+            needed.extend(step.parent);
+            for input in &step.inputs {
+                match &input.from {
+                    Source::Step(id) => needed.extend([*id]),
+                    source => materials.extend(self.contexts.material(source)),
+                }
+            }
+            if let Op::Image { name, .. } = &step.op
+                && let Some(base) = self.bases.get(name)
+            {
+                materials.extend(base.materials.iter().cloned());
+            }
+            steps.push(step.clone());
+        }
+        steps.reverse();
+        Origin {
+            dockerfile: self.dockerfile.clone(),
+            steps,
+            materials,
+        }
     }
 }
 
@@ -222,102 +243,12 @@ fn allowed(job: &Job, step: &Step) -> Result<()> {
     let Op::Run(run) = &step.op else {
         return Ok(());
     };
-    let host_network = job.host_network_allowed || job.network == Network::Host;
+    let host_network = job.host_network_allowed || job.sandbox.network == Network::Host;
     if run.insecure && !job.insecure_allowed {
         return Err(Error::invalid("security.insecure is not allowed"));
     }
-    if run.network == language::Network::Host && !host_network {
+    if run.network == Network::Host && !host_network {
         return Err(Error::invalid("network.host is not allowed"));
     }
     Ok(())
-}
-
-/// The Dockerfile's path and text, and the `.dockerignore` that is its own.
-pub(crate) async fn read(contexts: &Contexts, job: &Job) -> Result<(String, Vec<u8>, Option<Vec<u8>>)> {
-    let name = match job.dockerfile.as_str() {
-        "" => "Dockerfile",
-        name => name,
-    };
-    let mut names = vec![name.to_owned()];
-    if name == "Dockerfile" {
-        names.push("dockerfile".to_owned());
-    }
-    let mut follow = names.clone();
-    follow.push(format!("{name}.dockerignore"));
-    let wanted = Wanted {
-        follow,
-        ..Wanted::default()
-    };
-    let files = contexts.open(&job.dockerfile_context, &wanted).await?;
-    if contexts.is_dockerfile(&job.dockerfile_context) {
-        names = vec!["Dockerfile".to_owned()];
-    }
-    for name in names {
-        if let Some(text) = read_file(&files, &name, DOCKERFILE_BYTES_MAX)? {
-            let ignore = read_file(&files, &format!("{name}.dockerignore"), IGNORE_BYTES_MAX)?;
-            return Ok((name, text, ignore));
-        }
-    }
-    Err(Error::not_found(format!(
-        "failed to read dockerfile: open {name}: no such file or directory"
-    )))
-}
-
-/// A file of a context; one that is too large is refused.
-pub(crate) fn read_file(files: &Files, path: &str, bytes_max: u64) -> Result<Option<Vec<u8>>> {
-    let text = root::read(files.root(), OsStr::new(path), bytes_max + 1);
-    let text = text.map_err(|e| Error::failed(format!("read {path}: {e}")))?;
-    match text {
-        Some(text) if text.len() as u64 > bytes_max => {
-            Err(Error::invalid(format!("{path} has more than {bytes_max} bytes")))
-        }
-        text => Ok(text),
-    }
-}
-
-pub(crate) fn options(job: &Job, ignore: Option<Patterns>) -> Options {
-    let contexts = job.contexts.iter().map(|(name, context)| {
-        let context = match context {
-            Context::Image(reference) => language::Context::Image(reference.clone()),
-            Context::Solved(_) | Context::Layout { .. } => {
-                language::Context::Image(format!("{RESULT}{name}"))
-            }
-            Context::Client(_) | Context::Remote(_) => language::Context::Files,
-        };
-        (name.clone(), context)
-    });
-    let ulimits = job.ulimits.iter().map(|limit| language::Ulimit {
-        name: limit.name.clone(),
-        soft: limit.soft,
-        hard: limit.hard,
-    });
-    Options {
-        target: job.target.clone(),
-        args: job.build_args.clone(),
-        labels: job.labels.clone(),
-        classic: job.classic,
-        source_time: None,
-        build_platform: Platform::host(),
-        platforms: job.platforms.iter().map(Platform::normalized).collect(),
-        contexts: contexts.collect(),
-        no_cache: match &job.no_cache {
-            NoCache::None => language::NoCache::Cache,
-            NoCache::All => language::NoCache::All,
-            NoCache::Stages(stages) => language::NoCache::Stages(stages.clone()),
-        },
-        sandbox: Sandbox {
-            network: match &job.network {
-                Network::Default => language::Network::Default,
-                Network::None => language::Network::None,
-                Network::Host => language::Network::Host,
-                Network::Named(name) => language::Network::Named(name.clone()),
-            },
-            hostname: job.hostname.clone(),
-            hosts: job.hosts.clone(),
-            shm_size: i64::try_from(job.shm_bytes).unwrap_or(0),
-            ulimits: ulimits.collect(),
-            cgroup_parent: job.cgroup_parent.clone(),
-        },
-        ignore,
-    }
 }

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+pub use shoal_node_core_build::process::Stream;
 
 /// Hears of one build. The build waits while `tell` does, so a slow client slows down its own build and no other.
 #[async_trait]
@@ -56,12 +57,6 @@ pub struct Log {
     pub vertex: String,
     pub stream: Stream,
     pub data: Bytes,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum Stream {
-    Out = 1,
-    Err = 2,
 }
 
 /// A finding of the lint.

@@ -1,5 +1,6 @@
 //! A writable directory over layers, gone when it is dropped.
 
+use shoal_node_core_build::process::Root;
 use shoal_node_drivers_images::{Digest, Images, Rootfs};
 
 use crate::error::{Result, of_images};
@@ -10,17 +11,17 @@ pub(crate) const PREFIX: &str = "build-";
 pub(crate) struct Snapshot {
     images: Images,
     key: String,
-    pub rootfs: Rootfs,
+    pub rootfs: Root,
 }
 
 impl Snapshot {
     pub async fn new(images: &Images, top: Option<&Digest>) -> Result<Snapshot> {
         let key = format!("{PREFIX}{:016x}", rand::random::<u64>());
-        let rootfs = images.snapshot(&key, top).await.map_err(of_images)?;
+        let Rootfs { lower, upper, work } = images.snapshot(&key, top).await.map_err(of_images)?;
         Ok(Snapshot {
             images: images.clone(),
             key,
-            rootfs,
+            rootfs: Root { lower, upper, work },
         })
     }
 

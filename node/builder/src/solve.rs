@@ -18,15 +18,16 @@ use shoal_node_drivers_images::{Digest, Sealed};
 
 use self::reuse::Reuse;
 use self::tasks::{Outcome, Tasks};
-use crate::builder::{Builder, Built, Inner, Solved};
+use crate::builder::{Builder, Inner};
 use crate::error::{Error, Kind, Location, Result};
 use crate::files::{Files, checksum};
 use crate::flights::Made;
-use crate::glob;
 use crate::job::Job;
 use crate::prepare::PreparedBuild;
 use crate::progress::{Event, Log, Vertex};
+use crate::solved::{Built, Solved};
 use crate::steps::{self, Setting};
+use shoal_api_types::glob;
 
 /// How often a step is taken over from a build that was cancelled.
 const TAKEOVERS_MAX: usize = 3;
@@ -51,6 +52,15 @@ struct Solving {
 }
 
 impl Builder {
+    /// Runs what is not in the cache. Returns when all steps are done.
+    pub async fn solve(&self, job: Job) -> Result<Solved> {
+        let prepared = tokio::select! {
+            prepared = crate::catch_panic(self.prepare(&job)) => prepared?,
+            () = job.cancel.cancelled() => return Err(Error::canceled()),
+        };
+        self.run(&job, prepared).await
+    }
+
     pub(crate) async fn run(&self, job: &Job, prepared: PreparedBuild) -> Result<Solved> {
         let vertices = prepared.vertices.clone();
         let work = async {
@@ -303,7 +313,7 @@ impl Solving {
             }
         };
         crate::blocking(move || {
-            let patterns = Patterns::new(&exclude).map_err(|e| Error::invalid(e.to_string()))?;
+            let patterns = Patterns::new(&exclude).map_err(|e| Error::wrap(Kind::Invalid, e))?;
             let sums = inputs.iter().zip(&files).map(|(input, files)| {
                 let known = files
                     .identity

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use shoal_api_backend::PruneBuildCache;
 use shoal_api_types::build::{BuildCache, BuildCachePruneReport};
-use shoal_api_types::{Filters, Timestamp};
+use shoal_api_types::{Filters, Timestamp, durations, filters};
 
 use crate::builder::Builder;
 use crate::clock::now_unix;
@@ -15,46 +15,9 @@ use crate::error::{Error, Result};
 const COLLECT_AFTER: Duration = Duration::from_secs(1);
 const STEP: &str = "regular";
 const CACHE_MOUNT: &str = "exec.cachemount";
-const FILTERS: [&str; 14] = [
-    "label",
-    "label!",
-    "until",
-    "unused-for",
-    "id",
-    "parent",
-    "parents",
-    "type",
-    "description",
-    "inuse",
-    "shared",
-    "private",
-    "mutable",
-    "immutable",
-];
 /// What took long to make is kept as if it had been used so much later, a day at most.
 const WORTH_FACTOR: i64 = 60;
 const WORTH_MAX: i64 = 24 * 3600;
-
-/// In bytes; 0 for no limit.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Space {
-    /// The cache may always have this much.
-    pub reserved: u64,
-    pub max_used: u64,
-    /// Of the disk.
-    pub min_free: u64,
-    /// Of each cache mount.
-    pub max_mount: u64,
-}
-
-impl Space {
-    /// The most that one cache mount may have.
-    pub(crate) fn of_one_mount(&self) -> Option<u64> {
-        [self.max_mount, self.max_used]
-            .into_iter()
-            .find(|bytes| *bytes > 0)
-    }
-}
 
 /// One thing that the builder keeps.
 #[derive(Debug, Clone, Default)]
@@ -253,9 +216,8 @@ struct Wanted {
 
 impl Wanted {
     fn read(filters: &Filters) -> Result<Wanted> {
-        if let Some(key) = filters.unknown_key(&FILTERS) {
-            return Err(Error::invalid(format!("invalid filter '{key}'")));
-        }
+        // Checked here, since BuildKit clients prune over gRPC.
+        filters.check(filters::BUILD_CACHE).map_err(Error::invalid)?;
         let given = filters.get("until").chain(filters.get("unused-for")).next();
         let unused = given.map(|text| {
             let invalid = || {
@@ -263,7 +225,8 @@ impl Wanted {
                     "\"until\" filter expects a duration (e.g., '24h'): {text:?}"
                 ))
             };
-            seconds(text).ok_or_else(invalid)
+            let unused = durations::parse(text.trim()).ok_or_else(invalid)?;
+            Ok::<_, Error>(signed(unused.as_secs()))
         });
         let mut flags = Vec::new();
         for key in ["inuse", "shared", "private", "mutable", "immutable"] {
@@ -300,34 +263,6 @@ impl Wanted {
                 !filters.contains(key) || cache.parents.iter().any(|parent| filters.matches(key, parent))
             })
     }
-}
-
-/// A duration as Go writes it: `1h30m`, `90s`. Fractions of a second do not count.
-pub(crate) fn seconds(text: &str) -> Option<i64> {
-    let mut rest = text.trim();
-    let mut sum = 0f64;
-    if rest == "0" {
-        return Some(0);
-    }
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-        let number: f64 = rest[..digits].parse().ok()?;
-        let unit = rest[digits..]
-            .find(|c: char| c.is_ascii_digit())
-            .unwrap_or(rest.len() - digits);
-        let factor = match &rest[digits..digits + unit] {
-            "h" => 3600.0,
-            "m" => 60.0,
-            "s" => 1.0,
-            "ms" => 1e-3,
-            "us" | "µs" => 1e-6,
-            "ns" => 1e-9,
-            _ => return None,
-        };
-        sum += number * factor;
-        rest = &rest[digits + unit..];
-    }
-    (!text.trim().is_empty()).then_some(sum as i64)
 }
 
 fn time(unix: i64) -> Timestamp {
@@ -415,15 +350,5 @@ mod tests {
         assert_eq!(ids(items(), &options), ["shared", "b"]);
         options.filters.add("nonsense", "x");
         assert!(chosen(items(), &options, 1000, 50).is_err());
-        for (text, wanted) in [
-            ("1h30m", Some(5400)),
-            ("24h", Some(86400)),
-            ("0", Some(0)),
-            ("x", None),
-            ("", None),
-            ("5", None),
-        ] {
-            assert_eq!(seconds(text), wanted, "{text}");
-        }
     }
 }

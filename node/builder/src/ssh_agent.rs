@@ -21,8 +21,7 @@ impl ForwardedAgent {
     pub fn listen(folders: &Folders, client: &Arc<dyn Client>, id: &str) -> Result<ForwardedAgent> {
         let folder = folders.make()?;
         let socket = folder.path().join("agent");
-        let listener =
-            UnixListener::bind(&socket).map_err(|e| Error::system(format!("forward the ssh agent: {e}")))?;
+        let listener = UnixListener::bind(&socket).map_err(|e| Error::io("forward the ssh agent", e))?;
         let (client, id) = (client.clone(), id.to_owned());
         let serving = tokio::spawn(async move {
             while let Ok((mut user, _)) = listener.accept().await {

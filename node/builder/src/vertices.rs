@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::progress::{Event, Log, Progress, Stream, Vertex};
 
 /// Of one build. Cheap to clone.
@@ -79,18 +79,9 @@ impl Vertices {
 
     /// Ends what was still going on when a build failed or was cancelled.
     pub async fn abandon(&self) {
-        let open = std::mem::take(&mut *self.open.lock());
-        let canceled = Error::new(Kind::Canceled, "context canceled");
-        for vertex in open.into_values() {
-            let started = vertex.started;
-            self.open.lock().insert(
-                vertex.id.clone(),
-                Vertex {
-                    started,
-                    ..vertex.clone()
-                },
-            );
-            self.complete(vertex, false, Some(&canceled)).await;
+        let open: Vec<Vertex> = self.open.lock().values().cloned().collect();
+        for vertex in open {
+            self.complete(vertex, false, Some(&Error::canceled())).await;
         }
     }
 }

@@ -3,8 +3,8 @@
 use crate::session::UPLOAD;
 use crate::status;
 use crate::warnings::Warnings;
-use shoal_api_types::container::Ulimit;
-use shoal_node_builder::{Context, Error, Job, Network, NoCache};
+use shoal_node_builder::{Context, Error, Job};
+use shoal_node_core_build::{Network, NoCache, Ulimit};
 use shoal_node_drivers_images::{Digest, Platform};
 use std::collections::{BTreeMap, BTreeSet};
 use tonic::Status;
@@ -61,7 +61,7 @@ pub(crate) fn check_frontend(frontend: &str, options: &Options) -> Result<(), St
         "dockerfile.v0" => Ok(()),
         "gateway.v0" if shoal_node_core_build::is_builtin_frontend(source) => Ok(()),
         "gateway.v0" => Err(Status::unknown(format!(
-            "the frontend {source} cannot run here: only Dockerfiles are built, without a frontend of their own"
+            "the frontend {source} is not supported: only the built-in Dockerfile frontend is; create a builder with `docker buildx create --use`"
         ))),
         other => Err(Status::unknown(format!("frontend {other:?} not found"))),
     }
@@ -94,7 +94,7 @@ pub(crate) fn apply(
 ) -> Result<(), Error> {
     for (key, value) in options {
         let invalid = |why: &str| Error::invalid(format!("invalid {key} {value:?}: {why}"));
-        let number = || value.parse().map_err(|_| invalid("it is no number"));
+        let number = || value.parse().map_err(|_| invalid("expected a number"));
         match key.as_str() {
             "filename" => job.dockerfile.clone_from(value),
             "target" => job.target.clone_from(value),
@@ -123,20 +123,21 @@ pub(crate) fn apply(
                     .or_insert(value.clone());
             }
             "add-hosts" => {
-                job.hosts = hosts(value).ok_or_else(|| invalid("it is no list of NAME=ADDRESS"))?
+                job.sandbox.hosts = hosts(value).ok_or_else(|| invalid("expected a list of NAME=ADDRESS"))?
             }
-            "force-network-mode" => job.network = network(value, given.entitlements)?,
-            "shm-size" => job.shm_bytes = value.parse().map_err(|_| invalid("it is no number"))?,
+            "force-network-mode" => job.sandbox.network = network(value, given.entitlements)?,
+            "shm-size" => job.sandbox.shm_size = i64::max(number()?, 0),
             "ulimit" => {
-                job.ulimits = ulimits(value).ok_or_else(|| invalid("it is no list of NAME=SOFT:HARD"))?
+                job.sandbox.ulimits =
+                    ulimits(value).ok_or_else(|| invalid("expected a list of NAME=SOFT:HARD"))?
             }
-            "cgroup-parent" => job.cgroup_parent.clone_from(value),
+            "cgroup-parent" => job.sandbox.cgroup_parent.clone_from(value),
             "contextsubdir" if !matches!(value.as_str(), "" | "." | "/") => {
                 return Err(invalid(
                     "name the directory in the context's URL instead, as in REPOSITORY#BRANCH:DIRECTORY",
                 ));
             }
-            "hostname" => job.hostname.clone_from(value),
+            "hostname" => job.sandbox.hostname.clone_from(value),
             "memory" => job.limits.memory = number()?,
             "memswap" => job.limits.memory_swap = number()?,
             "cpushares" => job.limits.cpu_shares = number()?,
@@ -179,7 +180,7 @@ pub(crate) fn apply(
     }
     let option = |key| options.get(key).filter(|value: &&String| !value.is_empty());
     if let Some(hostname) = option("build-arg:BUILDKIT_SANDBOX_HOSTNAME") {
-        job.hostname.clone_from(hostname);
+        job.sandbox.hostname.clone_from(hostname);
     }
     if let Some(name) = option("contextkey") {
         job.context = Context::Client(name.clone());
@@ -322,8 +323,11 @@ mod tests {
         assert_eq!((&job.dockerfile[..], job.platforms.len()), ("x/Dockerfile", 2));
         assert_eq!((&job.build_args["A"][..], &job.labels["l"][..]), ("1", "2"));
         assert_eq!(job.no_cache, NoCache::Stages(vec!["one".into(), "two".into()]));
-        assert_eq!(job.hosts[1], ("b".into(), "::1".into()));
-        assert_eq!((job.ulimits[0].soft, job.ulimits[0].hard), (100, 200));
+        assert_eq!(job.sandbox.hosts[1], ("b".into(), "::1".into()));
+        assert_eq!(
+            (job.sandbox.ulimits[0].soft, job.sandbox.ulimits[0].hard),
+            (100, 200)
+        );
         assert!(matches!(&job.contexts["base"], Context::Image(name) if name == "alpine:3"));
         assert!(matches!(&job.contexts["dep"], Context::Solved(_)));
         assert!(matches!(&job.contexts["more"], Context::Client(name) if name == "more"));
@@ -361,7 +365,7 @@ mod tests {
             "network.host is not allowed"
         );
         assert_eq!(
-            job(&host, &["network.host".into()]).expect("job").network,
+            job(&host, &["network.host".into()]).expect("job").sandbox.network,
             Network::Host
         );
         let features = |text: &str| check_features(&[("frontend.caps".into(), text.into())].into());

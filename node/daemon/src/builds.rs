@@ -1,24 +1,18 @@
 //! Joins the builder with the engine, which runs its steps and knows which images are in use.
 
 use crate::config::Config as Daemon;
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result};
 use async_trait::async_trait;
 use shoal_api_backend::Bytes;
-use shoal_node_builder::{
-    Builder, Builds, Config, Error, Limits, Network, Peers, Run, Runner, Source, Stream,
-};
+use shoal_node_builder::{Builder, Builds, Config, Error, Kind, Peers, Runner};
 use shoal_node_buildkit::{BuildKit, Settings};
-use shoal_node_core_host::ocispec::resources::Limits as Resources;
-use shoal_node_drivers_images::{InUse, Rootfs};
+use shoal_node_core_build::process::{Exit, Process, Stream};
+use shoal_node_drivers_images::InUse;
 use shoal_node_engine::Engine;
-use shoal_node_engine::steps::{self, Mount, Output, Root, Step};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-
-/// Pieces of output between the engine and the builder.
-const OUTPUT_MAX: usize = 32;
 
 /// The builder over a started engine.
 pub async fn open(engine: &Engine, daemon: &Daemon, peers: Arc<dyn Peers>) -> Result<Builder> {
@@ -33,7 +27,7 @@ pub async fn open(engine: &Engine, daemon: &Daemon, peers: Arc<dyn Peers>) -> Re
         engine: engine.clone(),
     });
     let builder = Builder::open(config, images, runner, peers).await;
-    builder.map_err(|e| anyhow!("opening the builder: {e}"))
+    builder.context("could not open the builder")
 }
 
 struct Steps {
@@ -44,29 +38,12 @@ struct Steps {
 impl Runner for Steps {
     async fn run(
         &self,
-        run: Run,
+        process: Process,
         output: mpsc::Sender<(Stream, Bytes)>,
         cancel: CancellationToken,
-    ) -> Result<i32, Error> {
-        let (sender, mut written) = mpsc::channel::<Output>(OUTPUT_MAX);
-        let telling = async {
-            while let Some(piece) = written.recv().await {
-                let stream = match piece.stream {
-                    steps::Stream::Stdout => Stream::Out,
-                    steps::Stream::Stderr => Stream::Err,
-                };
-                // The build is gone: so is the step, soon.
-                let _ = output.send((stream, piece.bytes)).await;
-            }
-        };
-        let running = self.engine.steps.run(step(run), sender, cancel);
-        let (ended, ()) = tokio::join!(running, telling);
-        let ended = ended.map_err(|e| Error::failed(e.message))?;
-        if ended.out_of_memory {
-            let text = "the kernel killed a process of this step: its memory limit was reached\n";
-            let _ = output.send((Stream::Err, text.into())).await;
-        }
-        Ok(ended.code)
+    ) -> Result<Exit, Error> {
+        let exit = self.engine.steps.run(process, output, cancel).await;
+        exit.map_err(|error| Error::wrap(Kind::Failed, error))
     }
 
     fn devices(&self) -> BTreeSet<String> {
@@ -87,96 +64,6 @@ impl Runner for Steps {
     }
 }
 
-fn step(run: Run) -> Step {
-    Step {
-        root: root(run.rootfs),
-        args: run.args,
-        env: run.env,
-        cwd: run.cwd,
-        user: run.user,
-        hostname: run.hostname,
-        extra_hosts: run
-            .hosts
-            .iter()
-            .map(|(name, address)| format!("{name}={address}"))
-            .collect(),
-        network: match run.network {
-            Network::Default => steps::Network::Default,
-            Network::None => steps::Network::None,
-            Network::Host => steps::Network::Host,
-            Network::Named(name) => steps::Network::Named(name),
-        },
-        mounts: run.mounts.into_iter().map(mount).collect(),
-        shm_bytes: i64::try_from(run.shm_bytes).unwrap_or(0),
-        ulimits: run
-            .ulimits
-            .into_iter()
-            .map(|limit| (limit.name, limit.soft, limit.hard))
-            .collect(),
-        limits: limits(run.limits),
-        cgroup_parent: run.cgroup_parent,
-        insecure: run.insecure,
-        devices: run.devices,
-        hide_hostname: run.hide_hostname,
-        ..Step::default()
-    }
-}
-
-fn root(rootfs: Rootfs) -> Root {
-    Root {
-        lower: rootfs.lower,
-        upper: rootfs.upper,
-        work: rootfs.work,
-    }
-}
-
-fn mount(mount: shoal_node_builder::Mount) -> Mount {
-    let (target, read_only) = (mount.target, mount.read_only);
-    match mount.source {
-        Source::Host(source) => Mount::Bind {
-            source,
-            target,
-            read_only,
-        },
-        Source::Layers { rootfs, path } => Mount::Layers {
-            root: root(rootfs),
-            path,
-            target,
-            read_only,
-        },
-        Source::Tmpfs { bytes } => Mount::Tmpfs {
-            target,
-            size_bytes: bytes,
-            read_only,
-        },
-        Source::Memory {
-            content,
-            mode,
-            uid,
-            gid,
-        } => Mount::Secret {
-            target,
-            data: content.to_vec(),
-            uid,
-            gid,
-            mode,
-        },
-    }
-}
-
-fn limits(limits: Limits) -> Resources {
-    Resources {
-        memory: limits.memory,
-        memory_swap: limits.memory_swap,
-        cpu_shares: limits.cpu_shares,
-        cpu_period: limits.cpu_period,
-        cpu_quota: limits.cpu_quota,
-        cpuset_cpus: limits.cpuset_cpus,
-        cpuset_mems: limits.cpuset_mems,
-        ..Resources::default()
-    }
-}
-
 /// BuildKit's protocol over the same builder.
 pub fn buildkit(builder: Builder, cache: Arc<Builds>, engine: &Engine, daemon: &Daemon) -> Result<BuildKit> {
     let networks = engine.networks.clone();
@@ -189,5 +76,5 @@ pub fn buildkit(builder: Builder, cache: Arc<Builds>, engine: &Engine, daemon: &
         history: daemon.builder.history.limits().map_err(anyhow::Error::msg)?,
         host_gateway: Box::new(move || networks.host_gateways().into_iter().next()),
     };
-    BuildKit::open(Arc::new(builder), cache, settings).context("opening the history of builds")
+    BuildKit::open(Arc::new(builder), cache, settings).context("could not open the build history")
 }

@@ -75,9 +75,7 @@ async fn write_layer(images: &Images, store: &dyn BlobStore, layer: &Sealed) -> 
         return Ok(blob);
     }
     let (blob, bytes) = images.packed_layer(layer).await.map_err(of_images)?;
-    let bytes = bytes
-        .map_err(|e| Error::system(format!("read a layer: {e}")))
-        .boxed();
+    let bytes = bytes.map_err(|e| Error::io("read a layer", e)).boxed();
     store.write(&blob, bytes).await?;
     Ok(blob)
 }
@@ -90,7 +88,6 @@ pub(crate) fn inline(config: &mut ConfigFile, steps: Vec<Finished>) -> Result<()
     for (entry, step) in entries.iter_mut().rev().zip(history) {
         entry.created = step.created.clone().unwrap_or_default();
     }
-    config.build_cache =
-        serde_json::to_value(entries).map_err(|e| Error::system(format!("describe a cache: {e}")))?;
+    config.build_cache = serde_json::to_value(entries).map_err(|e| Error::io("encode a cache index", e))?;
     Ok(())
 }

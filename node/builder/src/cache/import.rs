@@ -139,7 +139,7 @@ async fn registry(images: &Images, job: &Job, name: &str) -> Result<Option<(Inde
 async fn directory(job: &Job, path: &str, manifest: &Digest) -> Result<(Index, Origin)> {
     let store = job.client.cache_directory(path).await?;
     let config = Index::named_by(&document(&*store, manifest).await?);
-    let config = config.ok_or_else(|| Error::invalid(format!("{path} holds no build cache of Shoal")))?;
+    let config = config.ok_or_else(|| Error::invalid(format!("{path} contains no Shoal build cache")))?;
     let index = Index::parse(&document(&*store, &config.digest).await?)?;
     Ok((index, Origin::Directory(store)))
 }

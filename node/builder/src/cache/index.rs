@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use shoal_node_drivers_images::{Descriptor, Digest, IncomingLayer, Manifest, OCI_MANIFEST};
 
 use crate::clock::is_rfc3339;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 
 /// BuildKit's type, because registries that admit only known types know it. The members are ours, so each of the two builders
 /// reads the other's cache as an empty one.
@@ -52,7 +52,8 @@ impl Index {
     }
 
     pub fn parse(text: &[u8]) -> Result<Index> {
-        serde_json::from_slice(text).map_err(|e| Error::invalid(format!("read the steps of a cache: {e}")))
+        serde_json::from_slice(text)
+            .map_err(|e| Error::wrap(Kind::Invalid, e).context("could not parse a cache index"))
     }
 
     /// The layer of an entry, to be put on `parent`. None if the entry cannot be used.
@@ -82,7 +83,7 @@ impl Index {
 
 impl Document {
     fn new(media_type: &str, value: &impl Serialize) -> Result<Document> {
-        let text = serde_json::to_vec(value).map_err(|e| Error::system(format!("describe a cache: {e}")))?;
+        let text = serde_json::to_vec(value).map_err(|e| Error::io("encode a cache index", e))?;
         Ok(Document {
             descriptor: Descriptor::new(media_type, Digest::of(&text), text.len() as u64),
             text,

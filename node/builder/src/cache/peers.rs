@@ -15,13 +15,12 @@ use shoal_api_backend::BoxStream;
 use shoal_node_drivers_images::{Descriptor, Digest, Images, IncomingLayer, Transport};
 use tokio::time::{Instant, timeout};
 
-use crate::builder::Builder;
 use crate::clock::is_rfc3339;
 use crate::error::{Error, Result, of_images};
 use crate::flights::Made;
 
-/// A node has so long to say what it has. No further node is asked once a search has taken so long.
-const PATIENCE: Duration = Duration::from_secs(2);
+/// For one node's response. A search that has taken this long queries no further node.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Nodes that are asked at a time.
 const QUESTIONS_MAX: usize = 64;
 /// Holders that may fail to deliver before the search is given up.
@@ -50,18 +49,6 @@ pub struct StepOffer {
     pub created: String,
 }
 
-impl Builder {
-    /// Answers another node's [`Peers::find_step`]. That counts as a use of the step.
-    pub fn offer_step(&self, key: &str) -> Option<StepOffer> {
-        let Made { layer, created } = self.inner.cache.find(key)?;
-        Some(StepOffer {
-            diff_id: layer.diff_id,
-            blob: layer.blob,
-            created,
-        })
-    }
-}
-
 impl StepOffer {
     /// Copies the layer. It is put on the caller's own `parent`: the holder has no say in the layers below.
     pub(crate) async fn fetch(
@@ -72,7 +59,7 @@ impl StepOffer {
         parent: Option<&Digest>,
     ) -> Result<Made> {
         if !is_rfc3339(&self.created) {
-            return Err(Error::failed("the time of the step is not valid"));
+            return Err(Error::failed("the step has an invalid creation time"));
         }
         let layer = IncomingLayer {
             parent: parent.cloned(),
@@ -118,11 +105,11 @@ impl<'a, T> Holders<'a, T> {
         let begun = Instant::now();
         while self.found < HOLDERS_MAX {
             while asked.len() < QUESTIONS_MAX
-                && begun.elapsed() < PATIENCE
+                && begun.elapsed() < QUERY_TIMEOUT
                 && let Some(node) = unasked.pop()
             {
                 asked.push(async move {
-                    let answer = timeout(PATIENCE, question(peers, &node, name)).await;
+                    let answer = timeout(QUERY_TIMEOUT, question(peers, &node, name)).await;
                     (node, answer)
                 });
             }

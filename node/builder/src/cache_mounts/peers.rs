@@ -17,31 +17,18 @@ use tokio::time::timeout;
 use tokio_util::io::ReaderStream;
 
 use super::{About, CacheMounts, Owner, data, name};
-use crate::builder::{Builder, Inner};
-use crate::cache::peers::Holders;
+use crate::cache::peers::{Holders, Peers};
 use crate::error::{Error, Result};
-use crate::files::{Folder, receive_with};
+use crate::files::{Folder, Folders, receive_with};
 use crate::transcript::Transcript;
 
 const CHUNK_BYTES: usize = 256 << 10;
 /// A copy is given up when nothing moves for so long.
-const STALL: Duration = Duration::from_secs(10);
-
-impl Builder {
-    /// Answers another node's [`crate::Peers::has_mount`].
-    pub fn offers_mount(&self, name: &str) -> bool {
-        self.inner.mounts.idle(name).is_some()
-    }
-
-    /// Answers another node's [`crate::Peers::read_mount`].
-    pub fn send_mount(&self, name: &str) -> Result<BoxStream<Result<Bytes>>> {
-        self.inner.mounts.send(name)
-    }
-}
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl CacheMounts {
     /// None if there is no such mount or a step uses it. Each use changes the answer.
-    fn idle(&self, name: &str) -> Option<About> {
+    pub fn idle(&self, name: &str) -> Option<About> {
         let table = self.table.lock();
         table
             .get(name)
@@ -49,14 +36,15 @@ impl CacheMounts {
             .map(|entry| entry.about.clone())
     }
 
-    pub(super) fn send(self: &Arc<Self>, name: &str) -> Result<BoxStream<Result<Bytes>>> {
+    pub fn send(self: &Arc<Self>, name: &str) -> Result<BoxStream<Result<Bytes>>> {
         // Only a name of the table becomes a path.
         let before = self
             .idle(name)
-            .ok_or_else(|| Error::not_found("the cache mount is in use or gone"))?;
+            .ok_or_else(|| Error::not_found("the cache mount is in use or was removed"))?;
         let permit = self.sends.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| Error::failed("too many nodes copy cache mounts from this one"))?;
-        let failed = |e: io::Error| Error::system(format!("send a cache mount: {e}"));
+        let permit =
+            permit.map_err(|_| Error::failed("too many cache mounts are being copied from this node"))?;
+        let failed = |e: io::Error| Error::io("send a cache mount", e);
         let top = File::open(data(&self.directory, name)).map_err(failed)?;
         let (writer, reader) = pipe().map_err(failed)?;
         let writing = tokio::task::spawn_blocking(move || {
@@ -77,66 +65,77 @@ impl CacheMounts {
         let tar = ReaderStream::with_capacity(reader, CHUNK_BYTES).map_err(failed);
         Ok(tar.chain(stream::once(verdict)).boxed())
     }
+
+    /// The files of another node's mount with this id and owner; None if no node delivers them.
+    pub async fn copy_from(
+        &self,
+        peers: &dyn Peers,
+        folders: &Folders,
+        id: &str,
+        owner: Owner,
+        transcript: &Transcript,
+    ) -> Option<Folder> {
+        let name = name(id, owner);
+        let mut holders = Holders::new(peers, &name, |peers, node, name| {
+            peers
+                .has_mount(node, name)
+                .map_ok(|has| has.then_some(()))
+                .boxed()
+        });
+        loop {
+            let (node, ()) = holders.next().await?;
+            transcript
+                .line(&format!("copying the cache mount {id} from node {node}"))
+                .await;
+            match copy(peers, folders, &node, &name, self.bytes_max).await {
+                Ok(folder) => return Some(folder),
+                Err(error) => transcript.line(&format!("could not copy it: {error}")).await,
+            }
+        }
+    }
 }
 
 /// From a blocking writer, which a stalled reader cannot hold for ever, to an asynchronous reader.
 fn pipe() -> io::Result<(UnixStream, tokio::net::UnixStream)> {
     let (writer, reader) = UnixStream::pair()?;
-    writer.set_write_timeout(Some(STALL))?;
+    writer.set_write_timeout(Some(STALL_TIMEOUT))?;
     reader.set_nonblocking(true)?;
     Ok((writer, tokio::net::UnixStream::from_std(reader)?))
 }
 
-/// The files of another node's mount with this id and owner; None if no node delivers them.
-pub(crate) async fn copy_from_peers(
-    inner: &Inner,
-    id: &str,
-    owner: Owner,
-    transcript: &Transcript,
-) -> Option<Folder> {
-    let name = name(id, owner);
-    let mut holders = Holders::new(&*inner.peers, &name, |peers, node, name| {
-        peers
-            .has_mount(node, name)
-            .map_ok(|has| has.then_some(()))
-            .boxed()
-    });
-    loop {
-        let (node, ()) = holders.next().await?;
-        transcript
-            .line(&format!("copying the cache mount {id} from node {node}"))
-            .await;
-        match copy(inner, &node, &name).await {
-            Ok(folder) => return Some(folder),
-            Err(error) => transcript.line(&format!("could not copy it: {error}")).await,
-        }
-    }
-}
-
-async fn copy(inner: &Inner, node: &str, name: &str) -> Result<Folder> {
-    let stalled = |_| Error::failed(format!("the node sent nothing for {STALL:?}"));
-    let tar = timeout(STALL, inner.peers.read_mount(node, name))
+async fn copy(
+    peers: &dyn Peers,
+    folders: &Folders,
+    node: &str,
+    name: &str,
+    bytes_max: Option<u64>,
+) -> Result<Folder> {
+    let stalled = |_| Error::failed(format!("the node sent nothing for {STALL_TIMEOUT:?}"));
+    let tar = timeout(STALL_TIMEOUT, peers.read_mount(node, name))
         .await
         .map_err(stalled)??;
-    let room = inner.config.space.and_then(|space| space.of_one_mount());
     let bounded = stream::try_unfold(
-        (tar, room.unwrap_or(u64::MAX)),
+        (tar, bytes_max.unwrap_or(u64::MAX)),
         move |(mut tar, room)| async move {
-            let Some(chunk) = timeout(STALL, tar.next()).await.map_err(stalled)?.transpose()? else {
+            let Some(chunk) = timeout(STALL_TIMEOUT, tar.next())
+                .await
+                .map_err(stalled)?
+                .transpose()?
+            else {
                 return Ok(None);
             };
             let room = room.checked_sub(chunk.len() as u64);
             let room =
-                room.ok_or_else(|| Error::failed("it is larger than a cache mount may be on this node"))?;
+                room.ok_or_else(|| Error::failed("it exceeds this node's size limit for a cache mount"))?;
             Ok::<_, Error>(Some((chunk, (tar, room))))
         },
     );
     let bounded = bounded.map_err(io::Error::other).boxed();
-    receive_with(&inner.folders, bounded, |tar, path| {
-        let failed = |e: io::Error| Error::failed(e.to_string());
+    receive_with(folders, bounded, |tar, path| {
+        let failed = |e: io::Error| Error::step("unpack the copy", e);
         let root = File::open(path).map_err(failed)?;
         unpack(root.as_fd(), &ClientPath::new("/"), &mut *tar, Options::default())
-            .map_err(|e| Error::failed(e.to_string()))?;
+            .map_err(|e| Error::step("unpack the copy", e))?;
         // The holder's verdict comes after the end of the archive.
         io::copy(tar, &mut io::sink()).map(drop).map_err(failed)
     })

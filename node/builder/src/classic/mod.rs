@@ -1,4 +1,4 @@
-//! The classic door: `POST /build` with a context in its body, and the text that SDKs match on.
+//! The classic builder: `POST /build` with a context in its body, and the text that SDKs match on.
 
 mod errors;
 mod request;
@@ -23,12 +23,13 @@ use shoal_node_drivers_images::Reference;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use crate::builder::{Builder, Solved};
+use crate::builder::Builder;
 use crate::client::Client;
 use crate::error::{Error, Kind, of_images};
 use crate::export::{ExportResult, ImageOptions, Output};
 use crate::job::Job;
 use crate::prepare::PreparedBuild;
+use crate::solved::Solved;
 use errors::refusal;
 use script::{Entry, Script, Seen};
 use text::Text;

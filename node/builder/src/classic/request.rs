@@ -7,19 +7,18 @@ use async_trait::async_trait;
 use rustix::fs::OFlags;
 use shoal_api_backend::BuildImage;
 use shoal_api_types::auth::AuthConfig;
-use shoal_node_core_build::Patterns;
+use shoal_node_core_build::process::Limits;
+use shoal_node_core_build::{Network, NoCache, Patterns, Ulimit};
 use shoal_node_drivers_images::{Platform, Reference};
 use shoal_node_os::{root, tree};
 use tokio_util::sync::CancellationToken;
 
 use crate::builder::Builder;
 use crate::client::{Client, Connection, Secret, Tree, Wanted};
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::files::{Files, Folder, receive};
-use crate::job::{CacheExport, CacheImport, CacheTarget, Context, Job, NoCache};
-use crate::prepare::read_file;
+use crate::job::{CacheExport, CacheImport, CacheTarget, Context, Job};
 use crate::progress::Progress;
-use crate::runner::{Limits, Network};
 
 /// As `remote`: the Dockerfile and the context are directories of the session.
 const IN_SESSION: &str = "client-session";
@@ -98,13 +97,8 @@ pub(super) async fn job(
     }
     job.pull = request.pull;
     job.cache_from = request.cache_from.into_iter().map(CacheImport::Image).collect();
-    job.network = match request.network_mode.as_str() {
-        "" | "default" | "bridge" => Network::Default,
-        "none" => Network::None,
-        "host" => Network::Host,
-        name => Network::Named(name.to_owned()),
-    };
-    job.hosts = hosts(&request.extra_hosts)?;
+    job.sandbox.network = Network::parse(&request.network_mode);
+    job.sandbox.hosts = hosts(&request.extra_hosts)?;
     job.limits = Limits {
         memory: request.memory,
         memory_swap: request.memory_swap,
@@ -113,10 +107,16 @@ pub(super) async fn job(
         cpu_quota: request.cpu_quota,
         cpuset_cpus: request.cpuset_cpus,
         cpuset_mems: request.cpuset_mems,
+        ..Limits::default()
     };
-    job.ulimits = request.ulimits;
-    job.shm_bytes = u64::try_from(request.shm_size).unwrap_or(0);
-    job.cgroup_parent = request.cgroup_parent;
+    let ulimits = request.ulimits.into_iter().map(|limit| Ulimit {
+        name: limit.name,
+        soft: limit.soft,
+        hard: limit.hard,
+    });
+    job.sandbox.ulimits = ulimits.collect();
+    job.sandbox.shm_size = request.shm_size.max(0);
+    job.sandbox.cgroup_parent = request.cgroup_parent;
     Ok((job, request.tags))
 }
 
@@ -190,7 +190,7 @@ impl Client for Uploaded {
         let folder = self.folder.clone();
         let folder = folder.ok_or_else(|| Error::invalid("the request has no build context"))?;
         if !wanted.exclude.is_empty() {
-            let exclude = Patterns::new(&wanted.exclude).map_err(|e| Error::invalid(e.to_string()))?;
+            let exclude = Patterns::new(&wanted.exclude).map_err(|e| Error::wrap(Kind::Invalid, e))?;
             let (own, dockerfile) = (folder.clone(), self.dockerfile.clone());
             crate::blocking(move || hide(&own, &dockerfile, &exclude)).await?;
         }
@@ -240,12 +240,15 @@ fn hide(folder: &Folder, dockerfile: &str, exclude: &Patterns) -> Result<()> {
     let files = Files::directory(folder.path(), ())?;
     let own_list = format!("{dockerfile}.dockerignore");
     for path in [".dockerignore", "dockerfile", dockerfile, &own_list] {
-        if exclude.exclude(path) && read_file(&files, path, HIDDEN_BYTES_MAX).is_ok_and(|file| file.is_some())
+        if exclude.exclude(path)
+            && files
+                .read(path, HIDDEN_BYTES_MAX)
+                .is_ok_and(|file| file.is_some())
         {
             let (above, name) = path.rsplit_once('/').unwrap_or((".", path));
             let removed = root::open(files.root(), above, OFlags::DIRECTORY)
                 .and_then(|above| tree::remove(above, name.as_bytes()));
-            removed.map_err(|e| Error::system(format!("hide {path}: {e}")))?;
+            removed.map_err(|e| Error::io(format!("hide {path}"), e))?;
         }
     }
     Ok(())

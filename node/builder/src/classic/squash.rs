@@ -14,10 +14,10 @@ use shoal_node_os::copy::{self, Options, Wanted};
 use shoal_node_os::descriptor::{directory, kind};
 use shoal_node_os::{overlay, root, tree};
 
-use crate::builder::Built;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::files::{split, walk};
 use crate::snapshot::Snapshot;
+use crate::solved::Built;
 use crate::steps::{seal, writable};
 
 /// The history keeps its entries, and gets one for the merged layer.
@@ -42,7 +42,7 @@ pub(super) async fn squash(images: &Images, built: &mut Built) -> Result<()> {
             .take(added)
             .rev()
             .try_for_each(|layer| apply(layer, &root));
-        applied.map_err(|e| Error::system(format!("error squashing image: {e}")))
+        applied.map_err(|e| Error::wrap(Kind::System, e).context("error squashing image"))
     })
     .await?;
     let layer = seal(images, &merged, Vec::new()).await?;

@@ -16,9 +16,10 @@ use shoal_node_os::descriptor::kind;
 use shoal_node_os::{copy, root};
 use tokio::sync::mpsc;
 
-use crate::builder::{Inner, Solved};
+use crate::builder::Inner;
 use crate::error::{Error, Result};
 use crate::files::{Files, Hashes, walk};
+use crate::solved::Solved;
 
 /// Bytes of a tar that go on at a time, and pieces that may wait.
 const PIECE_BYTES: usize = 256 << 10;
@@ -58,7 +59,7 @@ impl Directory {
                 buffer: Vec::with_capacity(PIECE_BYTES),
             };
             if let Err(error) = export(self.root.as_fd(), &Shift::default(), out) {
-                let _ = sender.blocking_send(Err(Error::failed(format!("write a tar: {error}"))));
+                let _ = sender.blocking_send(Err(Error::step("write a tar", error)));
             }
             drop(self);
         });
@@ -82,7 +83,7 @@ pub(super) async fn directory(
         let files = Files::layers(&inner.images, built.top.as_ref()).await?;
         let root = files.root().try_clone_to_owned();
         return Ok(Directory::new(
-            root.map_err(|e| Error::system(format!("open the result: {e}")))?,
+            root.map_err(|e| Error::io("open the result", e))?,
             files,
         ));
     }
@@ -97,15 +98,14 @@ pub(super) async fn directory(
             let below = split.then(|| platform.replace('/', "_"));
             let added =
                 File::open(folder.path()).and_then(|top| add(files.root(), top.into(), below, attestation));
-            added.map_err(|e| Error::failed(format!("export the files for {platform}: {e}")))
+            added.map_err(|e| Error::step(format!("export the files for {platform}"), e))
         })
         .await?;
     }
     crate::blocking(move || {
-        let root = File::open(folder.path()).map_err(|e| Error::system(format!("open the result: {e}")))?;
+        let root = File::open(folder.path()).map_err(|e| Error::io("open the result", e))?;
         if let Some(seconds) = options.time {
-            set_times(&root, seconds)
-                .map_err(|e| Error::system(format!("set the times of the result: {e}")))?;
+            set_times(&root, seconds).map_err(|e| Error::io("set the times of the result", e))?;
         }
         Ok(Directory::new(root.into(), folder))
     })
@@ -151,7 +151,7 @@ fn add(
     })?;
     if let Some(path) = twice {
         return Err(io::Error::other(format!(
-            "another platform has {path} too: leave platform-split=false out"
+            "{path} exists for several platforms: remove platform-split=false"
         )));
     }
     let options = copy::Options {

@@ -11,11 +11,12 @@ use tokio::sync::mpsc;
 
 use super::ExportResult;
 use crate::bases::status;
-use crate::builder::{Inner, Solved};
+use crate::builder::Inner;
 use crate::cache::export::repository;
-use crate::error::{Error, Result, of_images};
+use crate::error::{Error, Kind, Result, of_images};
 use crate::job::Job;
 use crate::progress::{Event, Status};
+use crate::solved::Solved;
 use crate::vertices::Vertices;
 
 const LINES_MAX: usize = 64;
@@ -147,12 +148,14 @@ impl Exporting<'_> {
             Destination::RegistryOnly { tagged } => {
                 for name in &self.names {
                     let pushed = self.push_unlisted(name, &assembled, tagged).await;
-                    pushed.map_err(|error| Error::failed(format!("failed to push {name}: {error}")))?;
+                    pushed.map_err(|error| {
+                        Error::wrap(Kind::Failed, error).context(format!("failed to push {name}"))
+                    })?;
                 }
             }
             Destination::Discard => {}
             Destination::Archive => {
-                let failed = |e| Error::failed(format!("write an image archive: {e}"));
+                let failed = |e| Error::step("write an image archive", e);
                 return Ok(ExportResult::Archive(
                     Some(image),
                     Box::pin(assembled.archive().map_err(failed)),
@@ -261,7 +264,7 @@ impl Exporting<'_> {
         let (pushed, ()) = tokio::join!(pushing, telling);
         pushed
             .map(drop)
-            .map_err(|error| Error::failed(format!("failed to push {name}: {error}")))
+            .map_err(|error| Error::wrap(Kind::Failed, error).context(format!("failed to push {name}")))
     }
 
     async fn push_unlisted(&self, name: &Reference, image: &Assembled, tagged: bool) -> Result<()> {
@@ -287,8 +290,8 @@ impl Exporting<'_> {
 
 fn references(names: &[String]) -> Result<Vec<Reference>> {
     let parse = |name: &String| {
-        let reference =
-            Reference::parse(name).map_err(|e| Error::invalid(format!("invalid tag {name:?}: {e}")))?;
+        let reference = Reference::parse(name)
+            .map_err(|e| Error::wrap(Kind::Invalid, e).context(format!("invalid tag {name:?}")))?;
         match reference.digest() {
             Some(_) => Err(Error::invalid(format!(
                 "invalid tag {name:?}: a digest cannot be given"

@@ -7,9 +7,10 @@ use bytes::Bytes;
 use shoal_api_backend::BoxStream;
 use shoal_node_drivers_images::Assembled;
 
-use crate::builder::{Builder, Solved};
+use crate::builder::Builder;
 use crate::error::Result;
 use crate::job::Job;
+use crate::solved::Solved;
 
 pub use files::{Directory, FileOptions};
 pub use image::{Annotation, AnnotationLevel, Destination, Image, ImageOptions};

@@ -37,7 +37,7 @@ pub(crate) fn checksum(files: &Files, input: &Input, exclude: &Patterns, hashes:
     };
     for selected in select(files.root(), input, exclude)? {
         let shown = || String::from_utf8_lossy(&selected.path).into_owned();
-        let failed = |errno: Errno| Error::failed(format!("read /{}: {errno}", shown()));
+        let failed = |errno: Errno| Error::step(format!("read /{}", shown()), errno);
         sum.text(split(&selected.path).1);
         match resolve(files.root(), &selected.path) {
             Ok(Object::Directory(fd)) => {

@@ -10,7 +10,7 @@ use shoal_node_os::descriptor::kind;
 
 use super::select::split;
 use super::walk;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 
 pub(crate) struct Filter<'a> {
     exclude: &'a Patterns,
@@ -25,7 +25,7 @@ impl<'a> Filter<'a> {
     pub fn new(top: &OwnedFd, include: &str, exclude: &'a Patterns) -> Result<Filter<'a>> {
         let unmatched = match include {
             "" => Patterns::default(),
-            pattern => Patterns::all_but(pattern).map_err(|e| Error::invalid(e.to_string()))?,
+            pattern => Patterns::all_but(pattern).map_err(|e| Error::wrap(Kind::Invalid, e))?,
         };
         let mut filter = Filter {
             exclude,
@@ -34,7 +34,7 @@ impl<'a> Filter<'a> {
         };
         if filter.unmatched.has_exceptions() || exclude.has_exceptions() {
             let scanned = walk(top, |path, _, stat| Ok(filter.scan(path, kind(stat))));
-            scanned.map_err(|errno| Error::failed(format!("list the files to copy: {errno}")))?;
+            scanned.map_err(|errno| Error::step("list the files to copy", errno))?;
         }
         Ok(filter)
     }

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Mode, OFlags};
 use shoal_node_drivers_images::{Digest, Images};
+use shoal_node_os::root;
 
 use crate::error::{Error, Result};
 use crate::snapshot::Snapshot;
@@ -38,7 +39,7 @@ impl Files {
     pub fn directory(path: &Path, keeper: impl Any + Send + Sync) -> Result<Files> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = rustix::fs::open(path, flags, Mode::empty())
-            .map_err(|e| Error::system(format!("open {}: {e}", path.display())))?;
+            .map_err(|e| Error::io(format!("open {}", path.display()), e))?;
         Ok(Files {
             root,
             layers: vec![path.to_owned()],
@@ -53,7 +54,7 @@ impl Files {
         let layers = snapshot.rootfs.lower.clone();
         let lower = layers.clone();
         let mounted = crate::blocking(move || {
-            shoal_node_drivers_archive::lower(&lower).map_err(|e| Error::system(e.to_string()))
+            shoal_node_drivers_archive::lower(&lower).map_err(|e| Error::io("mount layers", e))
         });
         Ok(Files {
             root: mounted.await?,
@@ -61,6 +62,18 @@ impl Files {
             identity: Some(top.map_or("none", Digest::as_str).to_owned()),
             _keeper: Box::new(snapshot),
         })
+    }
+
+    /// Reads a file, and refuses one that is too large.
+    pub fn read(&self, path: &str, bytes_max: u64) -> Result<Option<Vec<u8>>> {
+        let text = root::read(self.root(), path, bytes_max + 1);
+        let text = text.map_err(|e| Error::step(format!("read {path}"), e))?;
+        match text {
+            Some(text) if text.len() as u64 > bytes_max => {
+                Err(Error::invalid(format!("{path} has more than {bytes_max} bytes")))
+            }
+            text => Ok(text),
+        }
     }
 
     pub fn with_identity(mut self, identity: String) -> Files {

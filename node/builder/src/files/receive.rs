@@ -12,12 +12,13 @@ use shoal_node_drivers_archive::{ClientPath, Options, unpack};
 use tokio::sync::mpsc;
 
 use super::FreeSpace;
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 
 /// Pieces between the client and the disk.
 const PIECES_MAX: usize = 16;
 
 /// Where contexts lie while they are used.
+#[derive(Clone)]
 pub(crate) struct Folders(PathBuf);
 
 impl Folders {
@@ -30,7 +31,7 @@ impl Folders {
 
     pub fn make(&self) -> Result<Folder> {
         let path = self.0.join(format!("{:016x}", rand::random::<u64>()));
-        fs::create_dir(&path).map_err(|e| Error::system(format!("create {}: {e}", path.display())))?;
+        fs::create_dir(&path).map_err(|e| Error::io(format!("create {}", path.display()), e))?;
         Ok(Folder(path))
     }
 }
@@ -118,13 +119,13 @@ pub(crate) async fn receive_with(
 
 /// All files belong to root, as they do in an image.
 pub(crate) fn unpacked(source: impl Read + Send, path: &Path) -> Result<()> {
-    let root = File::open(path).map_err(|e| Error::system(format!("open {}: {e}", path.display())))?;
+    let root = File::open(path).map_err(|e| Error::io(format!("open {}", path.display()), e))?;
     let options = Options {
         owner: Some((0, 0)),
         ..Options::default()
     };
     unpack(root.as_fd(), &ClientPath::new("/"), source, options)
-        .map_err(|e| Error::invalid(format!("could not read the build context: {e}")))
+        .map_err(|e| Error::wrap(Kind::Invalid, e).context("could not read the build context"))
 }
 
 struct BodyReader {

@@ -12,7 +12,7 @@ use shoal_node_os::listing::Listing;
 use shoal_node_os::root::{self, ResolveFlags};
 
 use crate::error::{Error, Result};
-use crate::glob;
+use shoal_api_types::glob;
 
 /// As the kernel has it for one path.
 const LINKS_MAX: u32 = 40;
@@ -100,7 +100,7 @@ fn expand(top: BorrowedFd<'_>, pattern: &[u8]) -> Result<Vec<Vec<u8>>> {
     for name in names(pattern) {
         let mut next = Vec::new();
         for above in &found {
-            let failed = |errno| Error::failed(format!("list /{}: {errno}", String::from_utf8_lossy(above)));
+            let failed = |errno| Error::step(format!("list /{}", String::from_utf8_lossy(above)), errno);
             let directory = match root::open(top, OsStr::from_bytes(above), flags) {
                 Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => continue,
                 directory => directory.map_err(failed)?,
@@ -145,7 +145,7 @@ fn exists(top: BorrowedFd<'_>, path: &[u8]) -> Result<bool> {
         Err(Errno::NOENT | Errno::NOTDIR) => Ok(false),
         Err(errno) => {
             let path = String::from_utf8_lossy(path);
-            Err(Error::failed(format!("open /{path}: {errno}")))
+            Err(Error::step(format!("open /{path}"), errno))
         }
     }
 }

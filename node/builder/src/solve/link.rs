@@ -108,6 +108,6 @@ fn conflict(upper: &Files, lower: &Files) -> Result<Option<String>> {
         }
         Ok(found.is_none())
     });
-    walked.map_err(|e| Error::system(format!("compare a layer with those below it: {e}")))?;
+    walked.map_err(|e| Error::io("compare a layer with those below it", e))?;
     Ok(found)
 }

@@ -8,10 +8,10 @@ use shoal_node_core_build::{Op, ResultImage, StepId};
 use shoal_node_drivers_images::{Reference, Repository, Sealed};
 
 use super::{Running, Solving};
-use crate::builder::Built;
 use crate::cache::export::{inline, repository, to_directory, to_registry};
 use crate::error::{Error, Result, of_images};
 use crate::job::{CacheExport, CacheTarget, Job};
+use crate::solved::Built;
 
 impl Solving {
     /// Awaits `build`, and meanwhile pushes each finished layer to the repositories that will need it. No tag changes. A
@@ -120,8 +120,7 @@ impl Solving {
                 .await
                 && !export.ignore_error
             {
-                let message = format!("failed to export the cache to {name}: {error}");
-                return Err(Error { message, ..error });
+                return Err(error.context(format_args!("failed to export the cache to {name}")));
             }
         }
         Ok(())

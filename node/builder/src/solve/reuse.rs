@@ -173,7 +173,7 @@ impl Solving {
         let fetched = fetch.await;
         let text = match &fetched {
             Ok(_) => format!("taken from {origin}\n"),
-            Err(error) => format!("could not take the layer from {origin}: {error}\n"),
+            Err(error) => format!("could not fetch the layer from {origin}: {error}\n"),
         };
         vertices.log(&vertex.id, text).await;
         fetched.ok()

@@ -41,7 +41,7 @@ impl Fetcher {
         };
         let options = format!("{} {} {}", git.keep_git_dir, git.skip_submodules, git.commit_time);
         let key = key(&[KIND, &remote, &git.reference, &options]);
-        let kept = self.inner.sources.find(&key).filter(|kept| {
+        let kept = self.sources.find(&key).filter(|kept| {
             let object = kept.about.version.rsplit(' ').next().unwrap_or_default();
             git.verify(kept.digest(), object).is_ok()
         });
@@ -52,10 +52,10 @@ impl Fetcher {
             return Ok(kept.clone());
         }
 
-        let folder = self.inner.folders.make()?;
+        let folder = self.folders.make()?;
         let mut cli = GitCli {
             directory: folder.path().to_owned(),
-            env: self.inner.images.registries().proxies.environment(),
+            env: self.images.registries().proxies.environment(),
             remote,
         };
         let mut _agent = None;
@@ -70,7 +70,7 @@ impl Fetcher {
                 ]);
             }
         } else if self.client.has_ssh("default").await? {
-            let agent = ForwardedAgent::listen(&self.inner.folders, &self.client, "default")?;
+            let agent = ForwardedAgent::listen(&self.folders, &self.client, "default")?;
             cli.env
                 .push(("SSH_AUTH_SOCK", agent.socket.display().to_string()));
             _agent = Some(agent);
@@ -97,7 +97,7 @@ impl Fetcher {
             version: version(&found),
             ..About::default()
         };
-        self.inner.sources.add(about, folder).await
+        self.sources.add(about, folder).await
     }
 }
 
@@ -188,7 +188,7 @@ impl GitCli {
         let (directory, keep_git_dir) = (self.directory.clone(), git.keep_git_dir);
         crate::blocking(move || {
             let finished = finish(&directory, keep_git_dir, time);
-            finished.map_err(|e| Error::system(format!("finish a git checkout: {e}")))
+            finished.map_err(|e| Error::io("finish a git checkout", e))
         })
         .await?;
         Ok(commit.to_owned())
@@ -236,10 +236,10 @@ impl GitCli {
             full = disk_full(&self.directory) => Err(full),
         };
         let done = done.map_err(|e| match e.kind() {
-            io::ErrorKind::NotFound => Error::system(
-                "a git repository can be read only where the program git is installed: install it on this host",
-            ),
-            _ => Error::system(format!("run git: {e}")),
+            io::ErrorKind::NotFound => {
+                Error::system("could not fetch a git repository: git is not installed on this host")
+            }
+            _ => Error::io("run git", e),
         })?;
         match done.status.success() {
             true => Ok(String::from_utf8_lossy(&done.stdout).into_owned()),

@@ -16,7 +16,7 @@ use shoal_node_os::decompress::Compression;
 use super::Fetcher;
 use super::credentials::Access;
 use super::store::{About, KeptSource, key};
-use crate::error::{Error, Result, of_images};
+use crate::error::{Error, Kind, Result, of_images};
 use crate::files::FreeSpace;
 
 const KIND: &str = "source.http";
@@ -33,7 +33,7 @@ impl Fetcher {
             )));
         }
         let key = key(&[KIND, &public, &url.name]);
-        let kept = self.inner.sources.find(&key);
+        let kept = self.sources.find(&key);
         let kept = match &url.checksum {
             Some(wanted) => match kept.filter(|kept| kept.digest() == wanted) {
                 Some(kept) => return Ok(reuse(kept)),
@@ -47,7 +47,7 @@ impl Fetcher {
             accepts_gzip: true,
             ..FileRequest::default()
         };
-        let images = &self.inner.images;
+        let images = &self.images;
         match &kept {
             Some(kept) if !kept.about.version.is_empty() => request.if_none_match = Some(&kept.about.version),
             // If-Modified-Since misses a file that was replaced by an older one, so it is only the fallback.
@@ -75,17 +75,17 @@ impl Fetcher {
             return Ok(reuse(kept.clone()));
         }
         let mut about = describe(key, &public, &remote);
-        let folder = self.inner.folders.make()?;
+        let folder = self.folders.make()?;
         about.digest = save(remote, &folder.path().join(&url.name))
             .await
-            .map_err(|e| Error::failed(format!("failed to load {public}: {e}")))?;
+            .map_err(|e| Error::wrap(Kind::Failed, e).context(format!("failed to load {public}")))?;
         if let Some(wanted) = url.checksum.as_ref().filter(|wanted| **wanted != about.digest) {
             return Err(Error::failed(format!(
                 "digest mismatch {}: {wanted}",
                 about.digest
             )));
         }
-        self.inner.sources.add(about, folder).await
+        self.sources.add(about, folder).await
     }
 }
 

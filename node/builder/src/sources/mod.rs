@@ -13,12 +13,12 @@ use std::sync::Arc;
 
 use shoal_node_core_build::{Remote, Url};
 use shoal_node_core_host::tarball::Tar;
+use shoal_node_drivers_images::Images;
 use shoal_node_os::decompress::decompress;
 
-use crate::builder::Inner;
 use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::files::{Folder, unpacked};
+use crate::files::{Folder, Folders, unpacked};
 
 pub(crate) use store::{KeptSource, Sources};
 
@@ -27,7 +27,9 @@ const DOWNLOADED: &str = "downloaded";
 
 /// Fetches the sources of one build.
 pub(crate) struct Fetcher {
-    pub inner: Arc<Inner>,
+    pub images: Images,
+    pub sources: Arc<Sources>,
+    pub folders: Folders,
     pub client: Arc<dyn Client>,
     /// `--no-cache`: a file without a checksum is downloaded again.
     pub no_cache: bool,
@@ -71,7 +73,7 @@ impl Fetcher {
             Some(Remote::Url(url)) => {
                 let name = DOWNLOADED.to_owned();
                 let source = self.download(&Url { name, ..url }).await?;
-                let folder = self.inner.folders.make()?;
+                let folder = self.folders.make()?;
                 crate::blocking(move || unpack_context(&source, folder)).await
             }
             None => Err(Error::invalid(format!(
@@ -82,7 +84,7 @@ impl Fetcher {
 }
 
 fn unpack_context(source: &KeptSource, folder: Folder) -> Result<Fetched> {
-    let failed = |e: std::io::Error| Error::system(format!("read a remote context: {e}"));
+    let failed = |e: std::io::Error| Error::io("read a remote context", e);
     let (path, root) = (source.data().join(DOWNLOADED), folder.path().to_owned());
     let open = || File::open(&path).map_err(failed);
     let content = if is_archive(open()?) {

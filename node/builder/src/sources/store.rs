@@ -125,7 +125,7 @@ impl Sources {
         let this = self.clone();
         let source = crate::blocking(move || {
             let stored = this.store(about, data.path());
-            stored.map_err(|e| Error::system(format!("keep a source in {}: {e}", this.directory.display())))
+            stored.map_err(|e| Error::io(format!("store a source in {}", this.directory.display()), e))
         });
         let source = source.await?;
         let weak = Arc::downgrade(&source);

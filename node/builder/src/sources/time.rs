@@ -56,7 +56,7 @@ impl Fetcher {
 
 fn modified(path: &Path) -> Result<i64> {
     let time = path.metadata().map(|found| found.mtime());
-    time.map_err(|e| Error::system(format!("read the time of {}: {e}", path.display())))
+    time.map_err(|e| Error::io(format!("read the time of {}", path.display()), e))
 }
 
 /// None for a file that is no archive.

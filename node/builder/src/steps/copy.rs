@@ -15,7 +15,7 @@ use shoal_node_os::descriptor::{entry, kind, regular_file};
 use shoal_node_os::root;
 
 use super::tree::{NewDirectory, Target, Tree};
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::files::{Files, Filter, Object, Selected, follow, join, resolve, select, split};
 use crate::sources::is_archive;
 
@@ -32,7 +32,7 @@ pub(crate) struct Origin<'a> {
 
 /// Copies into the root of a step, which is mounted. Returns warnings. Blocks.
 pub(super) fn copy(target: &Target, step: &Copy, origins: &[Origin<'_>]) -> Result<Vec<String>> {
-    let exclude = Patterns::new(&step.exclude).map_err(|e| Error::invalid(e.to_string()))?;
+    let exclude = Patterns::new(&step.exclude).map_err(|e| Error::wrap(Kind::Invalid, e))?;
     let mut sources = Vec::new();
     for origin in origins {
         let selected = select(origin.files.root(), origin.input, &exclude)?;
@@ -215,7 +215,7 @@ impl Copying<'_> {
             ..Unpacking::default()
         };
         unpack(self.tree.root, &ClientPath::new(path), archive, options)
-            .map_err(|e| Error::failed(format!("unpack into {path}: {e}")))
+            .map_err(|e| Error::step(format!("unpack into {path}"), e))
     }
 
     fn text(&mut self, text: &Text) -> Result<()> {
@@ -232,7 +232,7 @@ impl Copying<'_> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
         let mut file = File::from(openat(&into, name, flags, Mode::from_raw_mode(0o600)).map_err(failed)?);
         file.write_all(text.content.as_bytes())
-            .map_err(|e| Error::failed(format!("write {}: {e}", text.name)))?;
+            .map_err(|e| Error::step(format!("write {}", text.name), e))?;
         let (uid, gid) = self.owner.unwrap_or((0, 0));
         fchown(&file, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid))).map_err(failed)?;
         let mode = self

@@ -1,7 +1,6 @@
 //! One step: from the layers below it to a layer of its own.
 
 mod copy;
-mod failed;
 mod mounts;
 mod run;
 mod tree;
@@ -13,8 +12,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustix::fs::{Mode, OFlags};
+use shoal_node_core_build::process::Root;
 use shoal_node_core_build::{Op, Step};
-use shoal_node_drivers_images::{self as images, Digest, Images, Rootfs, Sealed};
+use shoal_node_drivers_images::{self as images, Digest, Images, Sealed};
 use shoal_node_drivers_runtime as runtime;
 use tokio_util::sync::CancellationToken;
 
@@ -27,8 +27,7 @@ use crate::flights::Made;
 use crate::snapshot::Snapshot;
 use crate::transcript::Transcript;
 
-pub(crate) use failed::FailedSteps;
-pub(crate) use run::{FAILED, Setting};
+pub(crate) use run::Setting;
 
 /// `files` has one for each input of the step.
 pub(crate) async fn make(
@@ -44,7 +43,7 @@ pub(crate) async fn make(
         slot = inner.slots.acquire() => slot,
         () = cancel.cancelled() => return Err(Error::canceled()),
     };
-    let _slot = slot.map_err(|_| Error::system("the builder is going down"))?;
+    let _slot = slot.map_err(|_| Error::system("the builder is shutting down"))?;
     let snapshot = Snapshot::new(&inner.images, parent.as_ref()).await?;
     let (mut mounted, mut warnings) = (Vec::new(), Vec::new());
     let has_layers = parent.is_some();
@@ -83,7 +82,7 @@ pub(crate) async fn make(
             };
             warnings = crate::blocking(work).await?;
         }
-        Op::Image { .. } => return Err(Error::system("a base image is no step to run")),
+        Op::Image { .. } => return Err(Error::system("a base image cannot be run as a step")),
     }
     for warning in warnings {
         transcript.line(&format!("WARNING: {warning}")).await;
@@ -98,14 +97,16 @@ pub(crate) async fn make(
 }
 
 /// The root of a step, mounted nowhere that anybody sees, for as long as the descriptor is open.
-pub(crate) fn writable(rootfs: Rootfs) -> Result<OwnedFd> {
+pub(crate) fn writable(rootfs: Root) -> Result<OwnedFd> {
     let overlay = runtime::Rootfs::Overlay {
         lower: rootfs.lower,
         upper: rootfs.upper,
         work: rootfs.work,
         partial: false,
     };
-    overlay.detached().map_err(|e| Error::system(e.to_string()))
+    overlay
+        .detached()
+        .map_err(|e| Error::io("mount the root of a step", e))
 }
 
 pub(crate) async fn seal(store: &Images, snapshot: &Snapshot, mounted: Vec<String>) -> Result<Sealed> {
@@ -125,7 +126,5 @@ fn difference(upper: &Path, out: &mut dyn Write) -> images::Result<()> {
     };
     let top = rustix::fs::open(upper, flags, Mode::empty()).map_err(|e| failed(e.into()))?;
     let written = shoal_node_drivers_archive::layer(top.as_fd(), None, out);
-    written
-        .map(drop)
-        .map_err(|e| failed(std::io::Error::other(e.to_string())))
+    written.map(drop).map_err(|e| failed(std::io::Error::other(e)))
 }

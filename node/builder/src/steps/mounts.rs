@@ -10,19 +10,18 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustix::fs::OFlags;
+use shoal_node_core_build::process::{Mount, Root, Source};
 use shoal_node_core_build::{Input, MountKind, Run, Sharing};
-use shoal_node_drivers_images::Rootfs;
 use shoal_node_os::copy::{self, Options};
 use shoal_node_os::root;
 use tokio_util::sync::CancellationToken;
 use zeroize::Zeroizing;
 
 use crate::builder::Inner;
-use crate::cache_mounts::{Owner, SEED_MARK, copy_from_peers};
+use crate::cache_mounts::{Owner, SEED_MARK};
 use crate::client::Client;
 use crate::error::{Error, Result};
 use crate::files::Files;
-use crate::runner::{Mount, Source};
 use crate::snapshot::Snapshot;
 use crate::ssh_agent::ForwardedAgent;
 use crate::transcript::Transcript;
@@ -202,21 +201,19 @@ async fn acquire_caches(
         }
         users.push(at);
     }
-    let mut paths = BTreeMap::new();
+    let (mut paths, inner) = (BTreeMap::new(), supplies.inner);
     for ((id, owner), (sharing, seed, users)) in wanted {
         let seed = move |empty: &File| seed.map_or(Ok(()), |(files, path)| seeded(&files, &path, empty));
         let copy = async {
             if supplies.no_cache {
                 return None;
             }
-            let copy = copy_from_peers(supplies.inner, &id, owner, supplies.transcript);
+            let copy = inner
+                .mounts
+                .copy_from(&*inner.peers, &inner.folders, &id, owner, supplies.transcript);
             supplies.cancel.run_until_cancelled(copy).await.flatten()
         };
-        let lease = supplies
-            .inner
-            .mounts
-            .acquire(&id, sharing, owner, copy, seed)
-            .await?;
+        let lease = inner.mounts.acquire(&id, sharing, owner, copy, seed).await?;
         paths.extend(users.into_iter().map(|at| (at, lease.path())));
         prepared.keepers.push(Box::new(lease));
     }
@@ -236,7 +233,7 @@ async fn bind(
     let path = supplies.inputs.get(input).ok_or_else(missing)?.path.clone();
     let found = root::open(files.root(), OsStr::new(&path), OFlags::PATH).map_err(|errno| match errno {
         rustix::io::Errno::NOENT => Error::missing(&path),
-        errno => Error::failed(format!("open {path}: {errno}")),
+        errno => Error::step(format!("open {path}"), errno),
     })?;
     if !writable && files.layers.len() == 1 && files.identity.is_none() {
         let name = format!("/proc/{}/fd/{}", std::process::id(), found.as_raw_fd());
@@ -244,13 +241,13 @@ async fn bind(
         return Ok(Source::Host(PathBuf::from(name)));
     }
     let scratch = Snapshot::new(&supplies.inner.images, None).await?;
-    let rootfs = Rootfs {
+    let root = Root {
         lower: files.layers.clone(),
         ..scratch.rootfs.clone()
     };
     prepared.keepers.push(Box::new((scratch, files)));
     Ok(Source::Layers {
-        rootfs,
+        root,
         path: if path == "/" { String::new() } else { path },
     })
 }
@@ -267,14 +264,14 @@ fn owner_of(files: &Files, path: &str) -> Option<Owner> {
 }
 
 fn seeded(files: &Files, path: &str, empty: &File) -> Result<()> {
-    let failed = |e: String| Error::failed(format!("copy {path} into a cache mount: {e}"));
+    let failed = |e: std::io::Error| Error::step(format!("copy {path} into a cache mount"), e);
     let directory = OFlags::RDONLY | OFlags::DIRECTORY;
-    let source = root::open(files.root(), OsStr::new(path), directory).map_err(|e| failed(e.to_string()))?;
+    let source = root::open(files.root(), OsStr::new(path), directory).map_err(|e| failed(e.into()))?;
     let options = Options {
         attributes: true,
         ..Options::default()
     };
-    copy::contents(&source, empty, &options).map_err(|e| failed(e.to_string()))
+    copy::contents(&source, empty, &options).map_err(|e| failed(e.into()))
 }
 
 /// The client's agent, as a socket that belongs to `owner`.
@@ -283,7 +280,7 @@ fn agent(supplies: &Supplies<'_>, id: &str, owner: Owner, prepared: &mut Prepare
     let path = agent.socket.clone();
     let owned = chown(&path, Some(owner.uid), Some(owner.gid))
         .and_then(|()| fs::set_permissions(&path, Permissions::from_mode(owner.mode)));
-    owned.map_err(|e| Error::system(format!("give the ssh agent to its user: {e}")))?;
+    owned.map_err(|e| Error::io("set the owner of the SSH agent socket", e))?;
     prepared.keepers.push(Box::new(agent));
     Ok(path)
 }

@@ -1,6 +1,7 @@
 //! RUN.
 
-use shoal_node_core_build::{Network as Asked, Run as Instruction, Step};
+use shoal_node_core_build::process::{Limits, Process};
+use shoal_node_core_build::{Network, Run as Instruction, Step};
 use shoal_node_drivers_images::{Composition, ConfigFile, ImageConfig};
 use shoal_node_os::tree;
 use std::fs::File;
@@ -14,11 +15,10 @@ use crate::builder::Inner;
 use crate::client::Client;
 use crate::emulation;
 use crate::error::{Error, Result};
+use crate::failed_steps::FAILED;
 use crate::files::Files;
-use crate::runner::{Limits, Network, Run};
 use crate::snapshot::Snapshot;
 use crate::transcript::Transcript;
-use shoal_api_types::container::Ulimit;
 
 const HOSTNAME: &str = "buildkitsandbox";
 /// The exit code of a first process whose program the kernel refused.
@@ -27,8 +27,6 @@ const EXEC_FAILED: i32 = 255;
 const OUTPUT_MAX: usize = 32;
 /// Of a failed step with more files than this nothing is kept.
 const FAILED_BYTES_MAX: u64 = 1 << 30;
-/// The label of images that are a failed step's files.
-pub(crate) const FAILED: &str = "io.shoal.failed-step";
 
 /// What a step needs besides its instruction.
 pub(crate) struct Setting {
@@ -62,58 +60,29 @@ pub(super) async fn run(
     let (mut mounts, _copies) =
         volumes::mount(&inner.folders, &snapshot.rootfs, &instruction.volumes).await?;
     mounts.extend(prepared.mounts);
-    let sandbox = &instruction.sandbox;
-    let (proxies, secrets) = (instruction.proxies.iter().cloned(), prepared.env);
-    let hostname = match sandbox.hostname.as_str() {
-        "" => HOSTNAME,
-        hostname => hostname,
-    };
-    let mut hosts = sandbox.hosts.clone();
-    // BuildKit maps the name to loopback on every network. The classic builder's steps are containers.
-    if !setting.classic || matches!(instruction.network, Asked::None | Asked::Host) {
-        hosts.insert(0, (hostname.to_owned(), "127.0.0.1".to_owned()));
+    let mut sandbox = instruction.sandbox.clone();
+    sandbox.network = instruction.network.clone();
+    if sandbox.hostname.is_empty() {
+        sandbox.hostname = HOSTNAME.to_owned();
     }
-    let run = Run {
-        id: snapshot.key().to_owned(),
-        rootfs: snapshot.rootfs.clone(),
+    // BuildKit maps the name to loopback on every network. The classic builder's steps are containers.
+    if !setting.classic || matches!(sandbox.network, Network::None | Network::Host) {
+        sandbox
+            .hosts
+            .insert(0, (sandbox.hostname.clone(), "127.0.0.1".to_owned()));
+    }
+    let process = Process {
+        root: snapshot.rootfs.clone(),
         args: instruction.args.clone(),
-        env: instruction
-            .env
-            .iter()
-            .cloned()
-            .chain(proxies)
-            .chain(secrets)
-            .collect(),
+        env: [&instruction.env[..], &instruction.proxies[..], &prepared.env[..]].concat(),
         cwd: instruction.cwd.clone(),
         user: instruction.user.clone(),
-        hostname: hostname.to_owned(),
-        hide_hostname: !setting.classic,
-        hosts,
-        devices: instruction
-            .devices
-            .iter()
-            .map(|device| device.name.clone())
-            .collect(),
-        network: match &instruction.network {
-            Asked::Default => Network::Default,
-            Asked::None => Network::None,
-            Asked::Host => Network::Host,
-            Asked::Named(name) => Network::Named(name.clone()),
-        },
+        sandbox,
         mounts,
         limits: setting.limits.clone(),
-        ulimits: sandbox
-            .ulimits
-            .iter()
-            .map(|limit| Ulimit {
-                name: limit.name.clone(),
-                hard: limit.hard,
-                soft: limit.soft,
-            })
-            .collect(),
-        shm_bytes: u64::try_from(sandbox.shm_size).unwrap_or(0),
-        cgroup_parent: sandbox.cgroup_parent.clone(),
         insecure: instruction.insecure,
+        devices: Vec::from_iter(instruction.devices.iter().map(|device| device.name.clone())),
+        hide_hostname: !setting.classic,
     };
     let (sender, mut output) = mpsc::channel(OUTPUT_MAX);
     let written = async {
@@ -121,12 +90,18 @@ pub(super) async fn run(
             transcript.write(stream, data).await;
         }
     };
-    let (code, ()) = tokio::join!(inner.runner.run(run, sender, cancel.clone()), written);
+    let (exit, ()) = tokio::join!(inner.runner.run(process, sender, cancel.clone()), written);
     drop(prepared.keepers);
     if cancel.is_cancelled() {
         return Err(Error::canceled());
     }
-    match code? {
+    let exit = exit?;
+    if exit.out_of_memory {
+        transcript
+            .line("the kernel killed a process of this step: its memory limit was reached")
+            .await;
+    }
+    match exit.code {
         0 => Ok(targets),
         code => {
             keep_failed(inner, instruction, snapshot, transcript).await;
@@ -153,7 +128,7 @@ async fn keep_failed(
         let upper = snapshot.rootfs.upper.clone();
         let bytes = crate::blocking(move || {
             let size = File::open(&upper).and_then(|top| Ok(tree::size(&top)?));
-            size.map_err(|e| Error::system(e.to_string()))
+            size.map_err(|e| Error::io("measure the files of a failed step", e))
         });
         if bytes.await? > FAILED_BYTES_MAX {
             return Ok(None);
@@ -196,7 +171,7 @@ async fn keep_failed(
                 .unwrap_or(&id)
                 .to_owned();
             let text = format!(
-                "The files of this step are kept for an hour. To look at them: docker run --rm -it {short}"
+                "The files of this step are kept for an hour. To inspect them: docker run --rm -it {short}"
             );
             transcript.line(&text).await;
             inner.failed.remove_later(&inner.images, id);

@@ -111,7 +111,7 @@ impl<'a> Tree<'a> {
         for (directory, old) in self.touched.values() {
             if let Some(times) = old.as_ref().or(new.as_ref()) {
                 futimens(directory, times)
-                    .map_err(|errno| Error::failed(format!("set the time of a directory: {errno}")))?;
+                    .map_err(|errno| Error::step("set the time of a directory", errno))?;
             }
         }
         Ok(())
@@ -160,7 +160,7 @@ impl Target {
         }
         let read = |path: &str| -> Result<String> {
             let bytes = root::read(&self.root, path, users::FILE_BYTES_MAX as u64);
-            let bytes = bytes.map_err(|e| Error::failed(format!("read {path}: {e}")))?;
+            let bytes = bytes.map_err(|e| Error::step(format!("read {path}"), e))?;
             Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
         };
         let files = match self.has_layers && Owner::needs_lookup(given) {

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use shoal_node_core_build::Workdir;
-use shoal_node_drivers_images::Rootfs;
+use shoal_node_core_build::process::{Mount, Root, Source};
 use shoal_node_os::copy::{self, Options};
 use shoal_node_os::root;
 
@@ -14,12 +14,11 @@ use super::tree::{self, Target};
 use super::writable;
 use crate::error::{Error, Result};
 use crate::files::{Folder, Folders};
-use crate::runner::{Mount, Source};
 
 /// Returns a mount for each volume, and the copies, which must outlive the process.
 pub(super) async fn mount(
     folders: &Folders,
-    rootfs: &Rootfs,
+    rootfs: &Root,
     volumes: &[String],
 ) -> Result<(Vec<Mount>, Vec<Folder>)> {
     if volumes.is_empty() {
@@ -50,7 +49,7 @@ pub(super) async fn mount(
 
 /// A directory that is missing is created, and stays in the step's layer.
 fn seed(target: &Target, path: &str, copy: &Folder) -> Result<()> {
-    let failed = |e: std::io::Error| Error::failed(format!("copy the volume {path}: {e}"));
+    let failed = |e: std::io::Error| Error::step(format!("copy the volume {path}"), e);
     match root::open(&target.root, path, OFlags::RDONLY | OFlags::DIRECTORY) {
         Ok(source) => {
             let options = Options {

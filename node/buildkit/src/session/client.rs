@@ -92,7 +92,7 @@ impl SessionClient {
         if let Some(id) = name.strip_prefix(UPLOAD) {
             let pull = || async { upload::pull(session, id, &self.contexts).await.map(Arc::new) };
             let lease = self.uploaded.get_or_try_init(pull).await?.clone();
-            return Ok(Tree::new(lease.root(), lease).linkable());
+            return Ok(Tree::new(lease.root(), lease));
         }
         let (out, packets) = outgoing();
         let mut request = Request::new(packets);
@@ -117,7 +117,7 @@ impl SessionClient {
         if name == "dockerfile" {
             self.show_dockerfile(lease.root(), wanted.follow.clone()).await;
         }
-        Ok(Tree::new(lease.root(), lease).linkable())
+        Ok(Tree::new(lease.root(), lease))
     }
 }
 

@@ -26,6 +26,7 @@ use shoal_api_buildkit::policy::policy_verifier_client::PolicyVerifierClient;
 use shoal_api_buildkit::secrets::secrets_client::SecretsClient;
 use shoal_api_buildkit::ssh::ssh_client::SshClient;
 use shoal_api_buildkit::upload::upload_client::UploadClient;
+use shoal_api_types::go::percent_encode;
 use std::collections::HashSet;
 use std::io;
 use std::pin::Pin;
@@ -220,7 +221,11 @@ pub(crate) fn describe<T>(request: &mut Request<T>, key: &'static str, values: &
         .all(|value| value.bytes().all(|b| (0x20..0x7f).contains(&b)));
     let metadata = request.metadata_mut();
     for value in values {
-        let value = if plain { value.clone() } else { escaped(value) };
+        let value = if plain {
+            value.clone()
+        } else {
+            percent_encode(value).replace("%20", "+")
+        };
         if let Ok(value) = value.parse() {
             metadata.append(key, value);
         }
@@ -228,21 +233,6 @@ pub(crate) fn describe<T>(request: &mut Request<T>, key: &'static str, values: &
     if !plain && let Ok(key) = format!("{key}-encoded").parse::<tonic::metadata::AsciiMetadataKey>() {
         metadata.insert(key, tonic::metadata::MetadataValue::from_static("1"));
     }
-}
-
-/// As in a URL's query.
-fn escaped(text: &str) -> String {
-    let mut escaped = String::new();
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => {
-                escaped.push(char::from(byte))
-            }
-            b' ' => escaped.push('+'),
-            _ => escaped.push_str(&format!("%{byte:02X}")),
-        }
-    }
-    escaped
 }
 
 #[cfg(test)]

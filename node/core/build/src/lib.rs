@@ -39,6 +39,7 @@ mod mutated;
 mod options;
 mod outline;
 mod owner;
+pub mod process;
 mod remote;
 mod stage_table;
 mod step;

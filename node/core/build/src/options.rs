@@ -55,11 +55,11 @@ pub enum NoCache {
 pub struct Sandbox {
     /// Of steps without `--network`.
     pub network: Network,
-    /// Empty: the runner's own.
+    /// Empty: the engine's choice.
     pub hostname: String,
-    /// `--add-host`: name and address.
+    /// `--add-host`: name, and address or `host-gateway`.
     pub hosts: Vec<(String, String)>,
-    /// Bytes; 0 is the runner's own.
+    /// Bytes; 0 is the daemon's default.
     pub shm_size: i64,
     pub ulimits: Vec<Ulimit>,
     pub cgroup_parent: String,

@@ -8,20 +8,20 @@
 mod mount_points;
 mod output;
 mod prepare;
-mod step;
 
 pub(crate) use prepare::Preparer;
-pub use step::{Dns, Ended, Mount, Network, Output, Root, Step, Stream};
 
-use crate::containers::Record;
+use crate::blocking::blocking;
 use crate::control_groups::ControlGroups;
 use crate::error::{Error, Result, system};
-use crate::launch::{self, Plug, blocking};
-use crate::networks::{Endpoint, NetworkTable};
+use crate::launch::{self, Plug};
+use crate::state::Record;
 use crate::{files, ids};
 use prepare::PARENT;
-use shoal_api_backend::Class;
+use shoal_api_backend::{Bytes, Class};
+use shoal_node_core_build::process::{Exit, Process, Stream};
 use shoal_node_drivers_shim::{Attach, Launcher, Shim};
+use shoal_node_networks::{Endpoint, NetworkTable};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -43,24 +43,24 @@ pub(crate) struct Runner {
 
 impl Steps {
     /// Runs a step to its end. A process that could not be started is an error, in Docker's words; one that fails is an
-    /// [`Ended`] with its code.
+    /// [`Exit`] with its code.
     ///
     /// Output is sent as it comes. While `output` is full the process waits, and all of it is sent before this returns; a
     /// receiver that is gone is no reason to end. Once `cancel` fires, or this future is dropped, every process of the step is
     /// killed; cancelled, it returns when they are gone.
     pub async fn run(
         &self,
-        step: Step,
-        output: mpsc::Sender<Output>,
+        step: Process,
+        output: mpsc::Sender<(Stream, Bytes)>,
         cancel: CancellationToken,
-    ) -> Result<Ended> {
+    ) -> Result<Exit> {
         // On a task of its own, which gives back what the step holds also when this future is dropped.
         let cancel = cancel.child_token();
         let _dropped = cancel.clone().drop_guard();
         let runner = self.0.clone();
         match tokio::spawn(async move { runner.run(step, output, &cancel).await }).await {
             Ok(ended) => ended,
-            Err(e) => Err(system(format!("a worker ended: {e}"))),
+            Err(e) => Err(system(format!("the task of a build step failed: {e}"))),
         }
     }
 
@@ -87,21 +87,20 @@ impl Steps {
 impl Runner {
     async fn run(
         &self,
-        mut step: Step,
-        output: mpsc::Sender<Output>,
+        mut step: Process,
+        output: mpsc::Sender<(Stream, Bytes)>,
         cancel: &CancellationToken,
-    ) -> Result<Ended> {
+    ) -> Result<Exit> {
         let id = ids::new();
         let dir = self.dir.join(&id);
-        let parent = step.cgroup_parent.clone();
-        let warnings = crate::containers::discard_unsupported(&self.groups.support, &mut step.limits);
+        let parent = step.sandbox.cgroup_parent.clone();
+        let warnings = crate::limits::discard_unsupported(&self.groups.support, &mut step.limits);
         if !warnings.is_empty() {
             let text: String = warnings
                 .iter()
                 .map(|text| format!("[Warning] {text}\n"))
                 .collect();
-            let (stream, bytes) = (Stream::Stderr, text.into());
-            let _ = output.try_send(Output { stream, bytes });
+            let _ = output.try_send((Stream::Err, text.into()));
         }
         let record = Arc::new(self.preparer.record(&id, &step));
         let mut endpoints = Vec::new();
@@ -128,7 +127,7 @@ impl Runner {
     /// The process at its gate, with its network. `endpoints` is what it holds of networks, also where this fails.
     async fn begin(
         &self,
-        step: Step,
+        step: Process,
         record: &Arc<Record>,
         dir: &Path,
         endpoints: &mut Vec<Endpoint>,
@@ -162,7 +161,11 @@ impl Runner {
 }
 
 /// Lets the process run. It is gone when this returns.
-async fn follow(shim: &Shim, output: mpsc::Sender<Output>, cancel: &CancellationToken) -> Result<Ended> {
+async fn follow(
+    shim: &Shim,
+    output: mpsc::Sender<(Stream, Bytes)>,
+    cancel: &CancellationToken,
+) -> Result<Exit> {
     let run = async {
         let wanted = Attach {
             stdin: false,
@@ -184,7 +187,7 @@ async fn follow(shim: &Shim, output: mpsc::Sender<Output>, cancel: &Cancellation
             if let Some(error) = &exit.error {
                 tracing::warn!(error, "build step ended abnormally");
             }
-            Ok(Ended {
+            Ok(Exit {
                 code: exit.code,
                 out_of_memory: exit.oom_killed,
             })

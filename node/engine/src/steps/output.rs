@@ -1,7 +1,7 @@
 //! A step's output, from its shim to whoever wants it.
 
-use super::step::{Output, Stream};
 use bytes::{Bytes, BytesMut};
+use shoal_node_core_build::process::Stream;
 use shoal_node_drivers_shim::frame::STDERR;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::mpsc;
@@ -12,13 +12,13 @@ const PIECE_BYTES_MAX: usize = 256 << 10;
 
 /// Sends all that comes in Docker's frames, until the stream ends. Nothing is read while the receiver has no room; once it is gone
 /// the rest is read and thrown away, so that the process is not held up.
-pub async fn forward(mut frames: impl AsyncRead + Unpin, output: mpsc::Sender<Output>) {
+pub async fn forward(mut frames: impl AsyncRead + Unpin, output: mpsc::Sender<(Stream, Bytes)>) {
     let mut head = [0u8; HEAD_BYTES];
     let mut wanted = true;
     while frames.read_exact(&mut head).await.is_ok() {
         let stream = match head[0] {
-            STDERR => Stream::Stderr,
-            _ => Stream::Stdout,
+            STDERR => Stream::Err,
+            _ => Stream::Out,
         };
         let mut left = u32::from_be_bytes([head[4], head[5], head[6], head[7]]) as usize;
         while left > 0 {
@@ -26,7 +26,7 @@ pub async fn forward(mut frames: impl AsyncRead + Unpin, output: mpsc::Sender<Ou
                 return;
             };
             left -= bytes.len();
-            wanted = wanted && output.send(Output { stream, bytes }).await.is_ok();
+            wanted = wanted && output.send((stream, bytes)).await.is_ok();
         }
     }
 }
@@ -60,14 +60,14 @@ mod tests {
         let (sender, mut receiver) = mpsc::channel(1);
         let forwarding = tokio::spawn(forward(frames, sender));
         let (mut all, mut streams) = (Vec::new(), Vec::new());
-        while let Some(Output { stream, bytes }) = receiver.recv().await {
+        while let Some((stream, bytes)) = receiver.recv().await {
             all.extend_from_slice(&bytes);
             streams.push(stream);
             tokio::task::yield_now().await;
         }
         forwarding.await.unwrap();
         assert!(all == printed);
-        assert!(streams.contains(&Stream::Stdout) && streams.contains(&Stream::Stderr));
+        assert!(streams.contains(&Stream::Out) && streams.contains(&Stream::Err));
     }
 
     #[tokio::test]

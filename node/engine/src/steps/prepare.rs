@@ -1,22 +1,23 @@
 //! From a step to the value that is started.
 
 use super::mount_points::{self, Point};
-use super::step::{Mount, Network, Root, Step};
 use crate::config::{Defaults, Settings};
-use crate::containers::{EXIT, Record, Registry, file_mount};
 use crate::control_groups::ControlGroups;
 use crate::error::{Result, invalid, io, system};
 use crate::launch::requests::{self, Granted};
-use crate::launch::{self, Confinement, Described, Source, Start, Stdin};
-use crate::networks::{Endpoint, NetworkTable};
+use crate::launch::{self, Confinement, Described, Source, Start, Stdin, file_mount};
 use crate::roots::Roots;
+use crate::state::{EXIT, Record, Registry};
 use crate::{files, ids};
 use shoal_api_types::container::{Config, DeviceRequest, HostConfig, Resources, Ulimit};
-use shoal_node_core_host::ocispec::{self, Input, Process, ReadOnly, Rights, Shm, resources};
+use shoal_node_core_build::Network;
+use shoal_node_core_build::process::{self, Mount, Process, Root};
+use shoal_node_core_host::ocispec::{self, Input, ReadOnly, Rights, Shm, resources};
 use shoal_node_core_host::subids::IdMap;
 use shoal_node_core_host::task::TaskFile;
 use shoal_node_core_host::{binds, env};
 use shoal_node_drivers_shim::{LogTarget, Rootfs};
+use shoal_node_networks::{Endpoint, NetworkTable};
 use shoal_node_os::layers::Layers;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -51,24 +52,26 @@ pub(crate) struct Preparer {
 
 impl Preparer {
     /// Networks, the files in `/etc` and rights are found out by a container's record. A step's is in memory only.
-    pub fn record(&self, id: &str, step: &Step) -> Record {
-        let mode = match &step.network {
+    pub fn record(&self, id: &str, step: &Process) -> Record {
+        let sandbox = &step.sandbox;
+        let mode = match &sandbox.network {
             Network::Default => "bridge",
             Network::None => "none",
             Network::Host => "host",
             Network::Named(name) => name,
         };
-        let or = |given: &[String], default: &[String]| match given.is_empty() {
-            true => default.to_vec().into(),
-            false => given.to_vec().into(),
-        };
-        let mut ulimits = step.ulimits.clone();
-        let defaults = self.defaults.ulimits.iter();
-        ulimits.extend(
-            defaults
-                .filter(|(name, ..)| !step.ulimits.iter().any(|own| own.0 == *name))
-                .cloned(),
-        );
+        let hosts = sandbox.hosts.iter().map(|(name, ip)| format!("{name}={ip}"));
+        let own = sandbox
+            .ulimits
+            .iter()
+            .map(|own| (own.name.clone(), own.soft, own.hard));
+        let is_set = |name: &str| sandbox.ulimits.iter().any(|own| own.name == name);
+        let defaults = self
+            .defaults
+            .ulimits
+            .iter()
+            .filter(|limit| !is_set(&limit.0))
+            .cloned();
         let ulimit = |(name, soft, hard)| Ulimit { name, soft, hard };
         let security: &[&str] = match self.defaults.no_new_privileges && !step.insecure {
             true => &["no-new-privileges"],
@@ -76,20 +79,20 @@ impl Preparer {
         };
         let host = HostConfig {
             network_mode: mode.to_owned(),
-            extra_hosts: step.extra_hosts.clone().into(),
-            dns: or(&step.dns.servers, &self.defaults.dns),
-            dns_search: or(&step.dns.search, &self.defaults.dns_search),
-            dns_options: or(&step.dns.options, &self.defaults.dns_options),
+            extra_hosts: Vec::from_iter(hosts).into(),
+            dns: self.defaults.dns.clone().into(),
+            dns_search: self.defaults.dns_search.clone().into(),
+            dns_options: self.defaults.dns_options.clone().into(),
             privileged: step.insecure,
             userns_mode: if step.insecure { "host" } else { "" }.into(),
             security_opt: security.iter().map(|o| o.to_string()).collect::<Vec<_>>().into(),
             resources: Resources {
-                ulimits: ulimits.into_iter().map(ulimit).collect::<Vec<_>>().into(),
+                ulimits: Vec::from_iter(own.chain(defaults).map(ulimit)).into(),
                 ..Resources::default()
             },
             ..HostConfig::default()
         };
-        let hostname = match step.hostname.as_str() {
+        let hostname = match sandbox.hostname.as_str() {
             "" => ids::short(id),
             hostname => hostname,
         };
@@ -118,14 +121,14 @@ impl Preparer {
     /// Blocks: reads the root's files, writes the step's own into `dir`.
     pub fn prepare(
         &self,
-        step: Step,
+        step: Process,
         record: &Record,
         dir: &Path,
         network: launch::Network,
         endpoints: &[Endpoint],
     ) -> Result<Described> {
         check(&step, self.confinement.host.cpus)?;
-        let cgroup_parent = self.groups.parent_for_start(&step.cgroup_parent)?;
+        let cgroup_parent = self.groups.parent_for_start(&step.sandbox.cgroup_parent)?;
         files::make_dir(dir, 0o700).map_err(io("create", dir.display()))?;
         files::overwrite(&dir.join(PARENT), cgroup_parent.as_bytes(), 0o600)
             .map_err(io("write into", dir.display()))?;
@@ -189,7 +192,7 @@ impl Preparer {
         &self,
         mut rootfs: Rootfs,
         layers: &Layers,
-        step: &Step,
+        step: &Process,
         granted: &Granted,
         id: &str,
     ) -> Result<Rootfs> {
@@ -198,7 +201,7 @@ impl Preparer {
             .into();
         points.retain(|(point, _)| !step.hide_hostname || point != HOSTNAME_FILE);
         for mount in &step.mounts {
-            points.push((mount.target().to_owned(), is_dir(mount)?));
+            points.push((mount.target.clone(), is_dir(mount)?));
         }
         for mount in &granted.mounts {
             if let ocispec::Mount::Given {
@@ -221,7 +224,7 @@ impl Preparer {
     /// All but mounts, files and ids.
     fn input(
         &self,
-        step: Step,
+        step: Process,
         record: &Record,
         network: &launch::Network,
         mut rights: Rights,
@@ -236,18 +239,18 @@ impl Preparer {
         }
         rights.user.groups.extend(granted.groups);
         Ok(Input {
-            process: Process {
+            process: ocispec::Process {
                 args: step.args,
                 env: env::merge(&variables, &granted.env),
                 cwd: step.cwd,
                 rights,
-                ..Process::default()
+                ..ocispec::Process::default()
             },
             hostname: hostname.clone(),
             privileged: step.insecure,
             namespaces: launch::namespaces(&self.registry, &self.confinement, record, network)?,
             shm: Shm::Own {
-                bytes: match step.shm_bytes {
+                bytes: match step.sandbox.shm_size {
                     0 => self.settings.get().shm_bytes,
                     bytes => bytes,
                 },
@@ -265,7 +268,7 @@ impl Preparer {
     }
 }
 
-fn check(step: &Step, cpus: u32) -> Result<()> {
+fn check(step: &Process, cpus: u32) -> Result<()> {
     if step.args.is_empty() {
         return Err(invalid("no command specified"));
     }
@@ -276,7 +279,7 @@ fn check(step: &Step, cpus: u32) -> Result<()> {
         )));
     }
     for mount in &step.mounts {
-        let target = mount.target();
+        let target = &mount.target;
         if !target.starts_with('/') || binds::clean(target) == "/" {
             return Err(invalid(format!("invalid mount target {target:?}")));
         }
@@ -303,17 +306,17 @@ fn open(rootfs: &Rootfs) -> Result<Layers> {
 }
 
 fn is_dir(mount: &Mount) -> Result<bool> {
-    match mount {
-        Mount::Tmpfs { .. } => Ok(true),
-        Mount::Secret { .. } => Ok(false),
-        Mount::Bind { source, .. } => {
+    match &mount.source {
+        process::Source::Tmpfs { .. } => Ok(true),
+        process::Source::Memory { .. } => Ok(false),
+        process::Source::Host(source) => {
             let found = std::fs::metadata(source);
-            Ok(found.map_err(io("look at", source.display()))?.is_dir())
+            Ok(found.map_err(io("stat", source.display()))?.is_dir())
         }
-        Mount::Layers { path, .. } if path.is_empty() => Ok(true),
-        Mount::Layers { root, path, .. } => {
+        process::Source::Layers { path, .. } if path.is_empty() => Ok(true),
+        process::Source::Layers { root, path } => {
             let found = open(&overlay(root))?.is_dir(path);
-            found.map_err(io("look for", path))
+            found.map_err(io("stat", path))
         }
     }
 }
@@ -333,53 +336,35 @@ fn bind(source: PathBuf, target: &str, read_only: bool) -> ocispec::Mount {
 }
 
 fn specified(mount: &Mount, ids: Option<&IdMap>) -> Result<ocispec::Mount> {
-    Ok(match mount.clone() {
-        Mount::Bind {
-            source,
-            target,
-            read_only,
-        } => bind(source, &target, read_only),
-        Mount::Layers {
-            root,
-            path,
-            target,
-            read_only,
-        } => ocispec::Mount::Image {
-            lower: root.lower,
-            upper: root.upper,
-            work: root.work,
+    let (destination, read_only) = (mount.target.clone(), mount.read_only);
+    Ok(match &mount.source {
+        process::Source::Host(source) => bind(source.clone(), &destination, read_only),
+        process::Source::Layers { root, path } => ocispec::Mount::Image {
+            lower: root.lower.clone(),
+            upper: root.upper.clone(),
+            work: root.work.clone(),
             subpath: path.trim_start_matches('/').to_owned(),
-            destination: target,
+            destination,
             read_only,
         },
-        Mount::Tmpfs {
-            target,
-            size_bytes,
-            read_only,
-        } => {
+        process::Source::Tmpfs { bytes } => {
             let mut options = vec!["nosuid".to_owned(), "nodev".to_owned()];
             options.extend(read_only.then(|| "ro".to_owned()));
-            if size_bytes > 0 {
-                options.push(format!("size={size_bytes}"));
-            }
-            ocispec::Mount::Tmpfs {
-                destination: target,
-                options,
-            }
+            options.extend((*bytes > 0).then(|| format!("size={bytes}")));
+            ocispec::Mount::Tmpfs { destination, options }
         }
-        Mount::Secret {
-            target,
-            data,
+        process::Source::Memory {
+            content,
             uid,
             gid,
             mode,
         } => {
             let file = TaskFile {
-                path: target,
-                uid,
-                gid,
-                mode,
-                data,
+                path: destination,
+                uid: *uid,
+                gid: *gid,
+                mode: *mode,
+                data: content.to_vec(),
             };
             file_mount(&file, ids)?
         }

@@ -1,10 +1,11 @@
 //! Processes without a container.
 
 use crate::setup::*;
-use shoal_api_backend::Networks as _;
+use shoal_api_backend::{Bytes, Networks as _};
 use shoal_api_types::network::NetworkCreateRequest;
+use shoal_node_core_build::process::{Exit, Mount, Process, Root, Source, Stream};
+use shoal_node_core_build::{Network, Sandbox, Ulimit};
 use shoal_node_drivers_cgroup::{Cgroup, Hierarchy};
-use shoal_node_engine::steps::{Ended, Mount, Network, Output, Root, Step, Stream};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -48,12 +49,12 @@ impl Layers {
         }
     }
 
-    fn step(&self, script: &str) -> Step {
-        Step {
+    fn step(&self, script: &str) -> Process {
+        Process {
             root: self.root(),
             args: list(&["sh", "-c", script]),
             env: list(&["PATH=/bin"]),
-            ..Step::default()
+            ..Process::default()
         }
     }
 }
@@ -75,15 +76,15 @@ fn names(dir: &Path) -> Vec<String> {
     out
 }
 
-async fn collect(mut output: mpsc::Receiver<Output>) -> [String; 2] {
+async fn collect(mut output: mpsc::Receiver<(Stream, Bytes)>) -> [String; 2] {
     let mut both = [Vec::new(), Vec::new()];
-    while let Some(Output { stream, bytes }) = output.recv().await {
-        both[usize::from(stream == Stream::Stderr)].extend_from_slice(&bytes);
+    while let Some((stream, bytes)) = output.recv().await {
+        both[usize::from(stream == Stream::Err)].extend_from_slice(&bytes);
     }
     both.map(|bytes| String::from_utf8(bytes).expect("text"))
 }
 
-fn run(lab: &Lab, step: Step) -> Result<(Ended, [String; 2])> {
+fn run(lab: &Lab, step: Process) -> Result<(Exit, [String; 2])> {
     lab.run(async |engine| {
         let (sender, receiver) = mpsc::channel(4);
         let ran = engine.steps.run(step, sender, CancellationToken::new());
@@ -93,9 +94,9 @@ fn run(lab: &Lab, step: Step) -> Result<(Ended, [String; 2])> {
 }
 
 /// What a step prints that succeeds.
-fn printed(lab: &Lab, step: Step) -> String {
+fn printed(lab: &Lab, step: Process) -> String {
     let (ended, [out, err]) = run(lab, step).expect("it runs");
-    assert_eq!((ended, err.as_str()), (Ended::default(), ""));
+    assert_eq!((ended, err.as_str()), (Exit::default(), ""));
     out
 }
 
@@ -115,19 +116,22 @@ fn assert_nothing_left(lab: &Lab) {
 fn a_step_has_its_user_environment_and_names() {
     let (lab, layers) = (Lab::new(), Layers::new());
     let script = "id -u; id -g; id -G; pwd; hostname; echo $A $HOME $HOSTNAME; grep 9.9.9.9 /etc/hosts; cat";
-    let step = Step {
+    let step = Process {
         user: "web".into(),
         cwd: "/tmp".into(),
         env: list(&["A=1", "PATH=/bin"]),
-        hostname: "builder".into(),
-        extra_hosts: list(&["nine:9.9.9.9"]),
+        sandbox: Sandbox {
+            hostname: "builder".into(),
+            hosts: vec![("nine".into(), "9.9.9.9".into())],
+            ..Sandbox::default()
+        },
         ..layers.step(script)
     };
     let expected = "101\n102\n102 29\n/tmp\nbuilder\n1 /srv builder\n9.9.9.9\tnine\n";
     assert_eq!(printed(&lab, step), expected);
     let (ended, output) = run(&lab, layers.step("echo out; echo err >&2; exit 7")).expect("it runs");
     assert_eq!((ended.code, output), (7, ["out\n", "err\n"].map(String::from)));
-    let missing = Step {
+    let missing = Process {
         args: list(&["nosuch"]),
         ..layers.step("")
     };
@@ -143,36 +147,31 @@ fn only_what_the_process_wrote_is_in_the_layer() {
     std::fs::create_dir(&shared).expect("made");
     std::fs::write(shared.join("in"), "from the host\n").expect("written");
     let other = layers.root();
-    let bind = |source: PathBuf, target: &str, read_only| Mount::Bind {
+    let mount = |source, target: &str, read_only| Mount {
         source,
         target: target.into(),
         read_only,
     };
+    let secret = Source::Memory {
+        content: b"s3cret\n".to_vec().into(),
+        uid: 0,
+        gid: 0,
+        mode: 0o400,
+    };
+    let other_layers = Source::Layers {
+        root: other.clone(),
+        path: String::new(),
+    };
     let script = "cat /cache/deep/in /one/file /run/secrets/key /other/data/seed
         echo written > /cache/deep/out; echo x > /other/new; echo x > /scratch/x; echo mine > /root/own
         echo x 2>/dev/null > /one/file || echo read-only";
-    let step = Step {
+    let step = Process {
         mounts: vec![
-            bind(shared.clone(), "/cache/deep", false),
-            bind(shared.join("in"), "/one/file", true),
-            Mount::Secret {
-                target: "/run/secrets/key".into(),
-                data: b"s3cret\n".to_vec(),
-                uid: 0,
-                gid: 0,
-                mode: 0o400,
-            },
-            Mount::Layers {
-                root: other.clone(),
-                path: String::new(),
-                target: "/other".into(),
-                read_only: false,
-            },
-            Mount::Tmpfs {
-                read_only: false,
-                target: "/scratch".into(),
-                size_bytes: 1 << 20,
-            },
+            mount(Source::Host(shared.clone()), "/cache/deep", false),
+            mount(Source::Host(shared.join("in")), "/one/file", true),
+            mount(secret, "/run/secrets/key", true),
+            mount(other_layers, "/other", false),
+            mount(Source::Tmpfs { bytes: 1 << 20 }, "/scratch", false),
         ],
         ..layers.step(script)
     };
@@ -189,16 +188,18 @@ fn only_what_the_process_wrote_is_in_the_layer() {
 fn rights_and_limits_are_those_of_containers() {
     let (lab, layers) = (Lab::new(), Layers::new());
     let status = "grep -E 'CapEff|Seccomp:' /proc/self/status; ulimit -n";
-    let limited = Step {
-        ulimits: vec![("nofile".into(), 100, 200)],
-        ..layers.step(status)
-    };
+    let mut limited = layers.step(status);
+    limited.sandbox.ulimits.push(Ulimit {
+        name: "nofile".into(),
+        soft: 100,
+        hard: 200,
+    });
     let text = printed(&lab, limited);
     assert!(
         text.contains("00000000a80425fb") && text.contains("Seccomp:\t2") && text.ends_with("100\n"),
         "{text}"
     );
-    let insecure = Step {
+    let insecure = Process {
         insecure: true,
         ..layers.step(status)
     };
@@ -218,10 +219,8 @@ fn networks_are_joined_and_left() {
     let (lab, layers) = (Lab::new(), Layers::new());
     let interfaces = "ls /sys/class/net";
     let on = |network: Network| {
-        let step = Step {
-            network,
-            ..layers.step(interfaces)
-        };
+        let mut step = layers.step(interfaces);
+        step.sandbox.network = network;
         printed(&lab, step)
     };
     assert_eq!(on(Network::Default), "eth0\nlo\n");
@@ -233,10 +232,8 @@ fn networks_are_joined_and_left() {
     };
     lab.run(async |e| e.networks.create(request).await).expect("made");
     assert_eq!(on(Network::Named("own".into())), "eth0\nlo\n");
-    let lost = Step {
-        network: Network::Named("nosuch".into()),
-        ..layers.step("true")
-    };
+    let mut lost = layers.step("true");
+    lost.sandbox.network = Network::Named("nosuch".into());
     let why = run(&lab, lost).expect_err("no such network").message;
     assert!(why.contains("network nosuch not found"), "{why}");
     assert_nothing_left(&lab);
@@ -245,7 +242,7 @@ fn networks_are_joined_and_left() {
 }
 
 /// Runs until the first output, which says that a background process is there too; then `end` is called.
-fn interrupt(lab: &Lab, step: Step, end: impl AsyncFnOnce(CancellationToken)) -> Option<String> {
+fn interrupt(lab: &Lab, step: Process, end: impl AsyncFnOnce(CancellationToken)) -> Option<String> {
     lab.run(async |engine| {
         let (sender, mut receiver) = mpsc::channel(4);
         let cancel = CancellationToken::new();

@@ -7,6 +7,8 @@ use shoal_node_drivers_images::{Images, InUse};
 use crate::runner::Runner;
 use std::sync::Arc;
 
+/// The label of images that are a failed step's files.
+pub(crate) const FAILED: &str = "io.shoal.failed-step";
 const KEPT: Duration = Duration::from_secs(3600);
 
 pub(crate) struct FailedSteps {
@@ -26,13 +28,11 @@ impl FailedSteps {
         });
     }
 
-    /// Of an earlier run of the daemon: what it had to wait for is forgotten.
+    /// Removes those of an earlier run of the daemon, whose timers are lost.
     pub fn remove_old(&self, images: &Images) {
         let old = images.list().into_iter();
         let old: Vec<String> = old
-            .filter(|image| {
-                image.config.config.labels.get(super::FAILED).is_some() && image.repo_tags.is_empty()
-            })
+            .filter(|image| image.config.config.labels.get(FAILED).is_some() && image.repo_tags.is_empty())
             .map(|image| image.id)
             .collect();
         let (images, in_use) = (images.clone(), self.runner.images_in_use());
@@ -44,7 +44,7 @@ impl FailedSteps {
     }
 }
 
-/// Unless it was given a name, or a container has it.
+/// Keeps an image that has a tag or a container.
 async fn remove(images: &Images, id: &str, in_use: &[InUse]) {
     if let Err(error) = images.remove_dangling(id, in_use).await {
         tracing::debug!(id, %error, "the files of a failed build step are already removed");
