@@ -8,7 +8,7 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use bytes::Bytes;
 use futures_util::StreamExt;
-use http::{HeaderMap, Method, header};
+use http::{HeaderMap, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use shoal_api_backend::{BoxStream, Error};
@@ -58,7 +58,7 @@ async fn read(headers: &HeaderMap, body: Body) -> Result<Bytes, Failure> {
 async fn read_any_type(body: Body) -> Result<Bytes, Failure> {
     let whole = Limited::new(body, JSON_BYTES_MAX).collect();
     let Ok(whole) = tokio::time::timeout(JSON_TIME_MAX, whole).await else {
-        return Err(Error::invalid("the request body did not come in time").into());
+        return Err(Error::invalid("timed out reading the request body").into());
     };
     match whole {
         Ok(whole) => Ok(whole.to_bytes()),
@@ -126,11 +126,6 @@ pub(crate) fn registry_auth_raw(headers: &HeaderMap) -> String {
         .and_then(|value| value.to_str().ok())
         .unwrap_or_default()
         .to_owned()
-}
-
-/// Whether a method may change something.
-pub(crate) fn writes(method: &Method) -> bool {
-    !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS)
 }
 
 #[cfg(test)]

@@ -16,10 +16,8 @@ pub(crate) fn selected(
 ) -> Result<Option<Arc<dyn Remote>>, Error> {
     let remote = remote.filter(|_| filters.0.contains_key("node"));
     let node: &[&str] = if remote.is_some() { &["node"] } else { &[] };
-    match filters.unknown_key(&[known, node].concat()) {
-        Some(key) => Err(Error::invalid(format!("invalid filter '{key}'"))),
-        None => Ok(remote),
-    }
+    filters.check(&[known, node].concat()).map_err(Error::invalid)?;
+    Ok(remote)
 }
 
 pub(crate) fn with_missing(mut response: Response, missing: &[String]) -> Response {

@@ -3,8 +3,8 @@
 use crate::backends::Backends;
 use crate::connection::Origin;
 use crate::cut::{self, CutExecs, Source};
-use crate::forward::{self, escaped};
 use crate::reply::{self, Answer};
+use crate::{escaped, forward};
 use axum::body::Body;
 use axum::extract::FromRequestParts;
 use http::request::Parts;
@@ -97,7 +97,9 @@ pub(crate) async fn replay(
     };
     let query = asked.query().map_or(String::new(), |query| format!("?{query}"));
     let target = format!("/{resource}/{}{verb}{query}", escaped(&location.reference));
-    *request.uri_mut() = target.parse::<Uri>().map_err(|e| Error::invalid(e.to_string()))?;
+    *request.uri_mut() = target
+        .parse::<Uri>()
+        .map_err(|e| Error::from_source(Class::InvalidParameter, e))?;
 
     // `docker inspect TASK` asks for a container first, and for the task only after a 404. `docker exec TASK` begins with
     // the same request. So the answer has the members of both, and is a 404 whenever the container cannot be had.
@@ -107,11 +109,9 @@ pub(crate) async fn replay(
         false => error,
     };
     let node = &location.node;
-    let broken = |why| {
-        failed(Error::unavailable(format!(
-            "could not reach node {}: {why}",
-            node.name
-        )))
+    let broken = |why: std::io::Error| {
+        let error = Error::from_source(Class::Unavailable, why);
+        failed(error.context(format!("could not reach node {}", node.name)))
     };
     if (resource, verb) == ("exec", "/json") && cut_execs.remove(&reference) {
         return Err(Error::unavailable(cut::message(&node.name)).into());
@@ -132,8 +132,7 @@ pub(crate) async fn replay(
         return Ok(response);
     }
     let body = forward::whole(response.into_body()).await.map_err(failed)?;
-    let read =
-        |json: &[u8]| serde_json::from_slice::<Map<String, Value>>(json).map_err(|e| broken(e.to_string()));
+    let read = |json: &[u8]| serde_json::from_slice::<Map<String, Value>>(json).map_err(|e| broken(e.into()));
     let mut shown = read(&body)?;
     if let Some(id) = shown.get("Id").and_then(Value::as_str) {
         remote.remember(id, node);

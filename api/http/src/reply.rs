@@ -15,14 +15,6 @@ pub(crate) struct Failure(pub Error);
 
 pub(crate) type Answer = Result<Response, Failure>;
 
-impl Failure {
-    /// The same failure, saying first what was attempted.
-    pub fn in_front(mut self, attempt: &str) -> Self {
-        self.0.message.insert_str(0, attempt);
-        self
-    }
-}
-
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Self(error)
@@ -197,55 +189,12 @@ pub(crate) async fn progress(
                 message.error = detail.message.clone();
             }
             if let (Some(detail), true) = (&message.progress_detail, message.progress.is_empty()) {
-                message.progress = bar(detail.current, detail.total);
+                message.progress = detail.bar();
             }
         }
         message
     });
     Ok(json_stream("application/json", lines))
-}
-
-/// The bar that clients before API 1.48 print as it is: `[==>   ]  1.2MB/3.4MB`.
-fn bar(current: i64, total: i64) -> String {
-    if current <= 0 && total <= 0 {
-        return String::new();
-    }
-    if total <= 0 || current > total {
-        return format!("{:>8}", human(current));
-    }
-    let full = (current as f64 / total as f64 * 50.0) as usize;
-    let head = if full < 50 { ">" } else { "" };
-    let rest = 50usize.saturating_sub(full + head.len());
-    format!(
-        "[{}{head}{}] {:>8}/{}",
-        "=".repeat(full),
-        " ".repeat(rest),
-        human(current),
-        human(total)
-    )
-}
-
-fn human(bytes: i64) -> String {
-    let mut value = bytes as f64;
-    let mut unit = "B";
-    for next in ["kB", "MB", "GB", "TB"] {
-        if value < 1000.0 {
-            break;
-        }
-        value /= 1000.0;
-        unit = next;
-    }
-    // Four significant digits without trailing zeros, as `%.4g`.
-    let digits = if value >= 1000.0 {
-        0
-    } else {
-        3 - (value.max(1.0).log10() as usize).min(3)
-    };
-    let mut text = format!("{value:.digits$}");
-    if text.contains('.') {
-        text = text.trim_end_matches('0').trim_end_matches('.').to_owned();
-    }
-    text + unit
 }
 
 /// Bytes as they come; an error breaks the connection, which is the only way left to say so.
@@ -257,16 +206,6 @@ pub(crate) fn bytes(content_type: &'static str, chunks: BoxStream<Result<Bytes, 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn bars_look_as_docker_draws_them() {
-        assert_eq!(
-            bar(20, 100),
-            format!("[==========>{}]      20B/100B", " ".repeat(39))
-        );
-        assert_eq!(bar(1_234_567, 0), " 1.235MB");
-        assert_eq!(bar(0, 0), "");
-    }
 
     #[test]
     fn html_is_escaped_in_streams_only() {

@@ -1,7 +1,64 @@
 //! `filters=` in a query: keys with one or more values each, OR within a key, AND across keys (labels are ANDed).
+//!
+//! The constants are the keys that each operation accepts. They are checked once, where a request enters the daemon.
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+
+pub const CONTAINERS: &[&str] = &[
+    "ancestor",
+    "before",
+    "exited",
+    "id",
+    "isolation",
+    "label",
+    "name",
+    "status",
+    "health",
+    "since",
+    "volume",
+    "network",
+    "is-task",
+    "publish",
+    "expose",
+];
+pub const IMAGES: &[&str] = &["dangling", "label", "before", "since", "reference", "until"];
+pub const NETWORKS: &[&str] = &["dangling", "driver", "id", "label", "name", "scope", "type"];
+pub const VOLUMES: &[&str] = &["dangling", "name", "driver", "label"];
+pub const NODES: &[&str] = &["name", "id", "label", "node.label", "role", "membership"];
+pub const SERVICES: &[&str] = &["name", "id", "label", "mode", "runtime"];
+pub const TASKS: &[&str] = &[
+    "name",
+    "id",
+    "label",
+    "service",
+    "node",
+    "desired-state",
+    "_up-to-date",
+    "runtime",
+];
+pub const SECRETS: &[&str] = &["name", "names", "id", "label"];
+pub const CONFIGS: &[&str] = &["name", "id", "label"];
+pub const PRUNE: &[&str] = &["label", "label!", "until"];
+pub const PRUNE_IMAGES: &[&str] = &["dangling", "label", "label!", "until"];
+pub const PRUNE_VOLUMES: &[&str] = &["label", "label!", "all"];
+pub const SEARCH: &[&str] = &["is-automated", "is-official", "stars"];
+pub const BUILD_CACHE: &[&str] = &[
+    "label",
+    "label!",
+    "until",
+    "unused-for",
+    "id",
+    "parent",
+    "parents",
+    "type",
+    "description",
+    "inuse",
+    "shared",
+    "private",
+    "mutable",
+    "immutable",
+];
 
 /// Filter values by key. Written as the map of lists of current clients; also read in the old form, a map of maps to
 /// booleans.
@@ -75,17 +132,18 @@ impl Filters {
     pub fn get_bool(&self, key: &str) -> Result<Option<bool>, String> {
         let mut answer = None;
         for value in self.get(key) {
-            let one = match value {
-                "1" | "true" | "True" | "TRUE" | "t" | "T" => true,
-                "0" | "false" | "False" | "FALSE" | "f" | "F" => false,
-                other => return Err(other.to_owned()),
-            };
+            let one = crate::go::parse_bool(value).ok_or(value)?;
             if answer.is_some_and(|before| before != one) {
                 return Err(value.to_owned());
             }
             answer = Some(one);
         }
         Ok(answer)
+    }
+    /// Fails with Docker's message if a key is not among `known`.
+    pub fn check(&self, known: &[&str]) -> Result<(), String> {
+        let unknown = self.0.keys().find(|key| !known.contains(&key.as_str()));
+        unknown.map_or(Ok(()), |key| Err(format!("invalid filter '{key}'")))
     }
     /// The first key that is not among `known`.
     pub fn unknown_key(&self, known: &[&str]) -> Option<&str> {
@@ -117,7 +175,7 @@ mod tests {
                 && !lists.matches("status", "dead")
                 && lists.matches("id", "x")
         );
-        assert_eq!(lists.unknown_key(&["label"]), Some("status"));
+        assert_eq!(lists.check(&["label"]).unwrap_err(), "invalid filter 'status'");
         assert!(Filters::parse("[]").is_err());
     }
 }

@@ -8,9 +8,11 @@
 pub mod auth;
 pub mod build;
 pub mod container;
+pub mod durations;
 pub mod event;
 pub mod exec;
 pub mod filters;
+pub mod glob;
 pub mod go;
 pub mod image;
 pub mod limits;
@@ -18,10 +20,13 @@ pub mod message;
 pub mod mount;
 pub mod network;
 pub mod os_error;
+pub mod plugin;
+pub mod sizes;
 pub mod swarm;
 pub mod system;
 pub mod text;
 pub mod time;
+pub mod trust;
 pub mod volume;
 
 pub use filters::Filters;

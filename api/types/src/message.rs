@@ -1,6 +1,7 @@
 //! Progress streams (pull, load, import) and the error body.
 
 use crate::go::empty;
+use crate::sizes::human_size;
 use serde::{Deserialize, Serialize};
 
 /// One line of a progress stream.
@@ -68,6 +69,26 @@ pub struct ProgressDetail {
     pub units: String,
 }
 
+impl ProgressDetail {
+    /// The text that clients before API 1.48 print: `[==>   ]    1.2MB/3.4MB`.
+    pub fn bar(&self) -> String {
+        const WIDTH: usize = 50;
+        let (current, total) = (self.current as f64, self.total as f64);
+        if current <= 0.0 && total <= 0.0 {
+            return String::new();
+        }
+        if total <= 0.0 || current > total {
+            return format!("{:>8}", human_size(current));
+        }
+        let filled = "=".repeat((current / total * WIDTH as f64) as usize) + ">";
+        format!(
+            "[{filled:WIDTH$.WIDTH$}] {:>8}/{}",
+            human_size(current),
+            human_size(total)
+        )
+    }
+}
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ErrorDetail {
@@ -92,4 +113,29 @@ pub struct ErrorResponse {
 pub struct IdResponse {
     #[serde(rename = "Id", alias = "ID")]
     pub id: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bars_fill() {
+        let at = |current, total| {
+            ProgressDetail {
+                current,
+                total,
+                ..ProgressDetail::default()
+            }
+            .bar()
+        };
+        assert_eq!(at(0, 100), format!("[>{}]       0B/100B", " ".repeat(49)));
+        assert_eq!(at(100, 100), format!("[{}]     100B/100B", "=".repeat(50)));
+        assert_eq!(
+            at(20, 100),
+            format!("[{}>{}]      20B/100B", "=".repeat(10), " ".repeat(39))
+        );
+        assert_eq!(at(1_234_567, 0), " 1.235MB");
+        assert_eq!(at(0, 0), "");
+    }
 }

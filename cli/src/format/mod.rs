@@ -5,8 +5,8 @@ mod template;
 mod units;
 
 pub use list::{Column, Listing, align_to};
+pub use shoal_api_types::sizes::{binary_size, human_size, human_size_short};
 pub use template::render;
 pub use units::{
-    ago, binary_size, bytes_of, created_at, duration_of, human_size, human_size_short, lower_title,
-    parse_time, short_id, since_now,
+    ago, bytes_of, created_at, duration_of, ellipsis, lower_title, parse_time, short_id, since_now,
 };

@@ -13,12 +13,8 @@ use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use http::{HeaderMap, StatusCode};
 use shoal_api_backend::Error;
+use shoal_api_types::go::parse_bool;
 use shoal_api_types::network::{NetworkConnectRequest, NetworkCreateRequest, NetworkDisconnectRequest};
-
-/// What Go takes for a bool.
-const GO_BOOLS: &[&str] = &[
-    "1", "t", "T", "TRUE", "true", "True", "0", "f", "F", "FALSE", "false", "False",
-];
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -59,7 +55,7 @@ async fn examine(State(api): Api, params: Params) -> Answer {
 
 async fn inspect(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
     let verbose = params.get("verbose");
-    if !verbose.is_empty() && !GO_BOOLS.contains(&verbose) {
+    if !verbose.is_empty() && parse_bool(verbose).is_none() {
         let reason = format!("strconv.ParseBool: parsing {verbose:?}: invalid syntax");
         return Err(Error::invalid(format!("invalid value for verbose: {verbose}: {reason}")).into());
     }

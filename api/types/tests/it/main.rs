@@ -2,3 +2,4 @@
 //! our types and written again: nothing may be lost, added or change between null, empty and absent.
 
 mod golden;
+mod mutated;

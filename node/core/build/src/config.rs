@@ -3,8 +3,9 @@
 use crate::dockerfile::{Kind, Pair};
 use crate::error::Error;
 use shoal_api_types::image::ImageConfig;
-use shoal_api_types::{Empty, Slice};
+use shoal_api_types::{Empty, Slice, durations};
 use shoal_node_core_host::{binds, ports, signals};
+use std::time::Duration;
 
 /// Every port of TCP, UDP and SCTP.
 const PORTS_MAX: usize = 3 << 16;
@@ -109,7 +110,14 @@ pub fn apply(
                 health.start_period,
                 health.start_interval,
             ];
-            let times = times.map(|time| format!("{:?}", duration(time))).join(" ");
+            let times = times
+                .map(|time| {
+                    format!(
+                        "{:?}",
+                        durations::format(Duration::from_nanos(time.unsigned_abs()))
+                    )
+                })
+                .join(" ");
             let text = format!(
                 "HEALTHCHECK &{{{} {times} {}}}",
                 quoted(&health.test),
@@ -201,29 +209,5 @@ fn rune(number: i64) -> String {
         Some(c) if (c as u32) < 0x20 || c as u32 == 0x7f => format!("'\\x{:02x}'", c as u32),
         Some(c) => format!("'{c}'"),
         None => r"'\ufffd'".into(),
-    }
-}
-
-/// As Go prints it: `1m30s`, `500ms`.
-fn duration(nanoseconds: i64) -> String {
-    let part = |number: f64, unit: &str| format!("{number}{unit}");
-    let seconds = nanoseconds / 1_000_000_000;
-    match nanoseconds {
-        0 => "0s".into(),
-        ns if ns < 1_000_000_000 => part(ns as f64 / 1e6, "ms"),
-        ns => {
-            let hours = if seconds >= 3600 {
-                format!("{}h", seconds / 3600)
-            } else {
-                String::new()
-            };
-            let minutes = if seconds >= 60 {
-                format!("{}m", seconds / 60 % 60)
-            } else {
-                String::new()
-            };
-            let rest = (ns % 60_000_000_000) as f64 / 1e9;
-            format!("{hours}{minutes}{}", part(rest, "s"))
-        }
     }
 }

@@ -155,11 +155,7 @@ impl Written {
 
 /// The spellings of Go's `ParseBool`.
 pub fn boolean(text: &str) -> Option<bool> {
-    match &*text.to_ascii_lowercase() {
-        "1" | "t" | "true" => Some(true),
-        "0" | "f" | "false" => Some(false),
-        _ => None,
-    }
+    shoal_api_types::go::parse_bool(&text.to_ascii_lowercase())
 }
 
 /// Fields between commas. One in double quotes may have commas itself.

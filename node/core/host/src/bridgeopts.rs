@@ -1,5 +1,6 @@
 //! The options of a bridge network (`-o com.docker.network.…`), read in Docker's words.
 
+pub use shoal_api_types::go::parse_bool as go_bool;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -184,15 +185,6 @@ pub fn check_link(name: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!("invalid interface name {name:?}"))
-}
-
-/// What Go takes for a truth value.
-pub fn go_bool(text: &str) -> Option<bool> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Some(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Some(false),
-        _ => None,
-    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
 //! What one host decides: how a container lives (`lifecycle`, `health`), what its first process gets (`ocispec`,
-//! `caps`, `seccomp`, `users`, `subids`, `env`), how Docker's little languages read (`binds`, `ports`, `devices`, `cpuset`, `cdi`, `sizes`, `durations`, `signals`), how it is
+//! `caps`, `seccomp`, `users`, `subids`, `env`), how Docker's little languages read (`binds`, `ports`, `devices`, `cpuset`, `cdi`, `signals`), how it is
 //! named and described (`names`, `status`, `ps`), how it is reached (`ipam`, `netplan`, `bridgeopts`, `dns`, `resolvconf`, `links`), what a cluster's task
 //! needs next (`taskstep`) and which container it becomes (`task`), where its image is taken from (`imagesource`), which images may go (`image_gc`), what an archive
 //! holds (`tarball`), what of a setting may be shown (`masked`), which labels are Shoal's own (`labels`), how a volume's options differ
@@ -17,7 +17,6 @@ pub mod cdi;
 pub mod cpuset;
 pub mod devices;
 pub mod dns;
-pub mod durations;
 pub mod env;
 pub mod gpus;
 pub mod health;
@@ -41,7 +40,6 @@ pub mod ps;
 pub mod resolvconf;
 pub mod seccomp;
 pub mod signals;
-pub mod sizes;
 pub mod status;
 pub mod subids;
 pub mod tarball;
@@ -50,3 +48,6 @@ pub mod taskstep;
 pub mod templates;
 pub mod users;
 pub mod volume_options;
+
+// For the drivers, which do not import the API types.
+pub use shoal_api_types::{durations, sizes};

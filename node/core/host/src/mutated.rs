@@ -77,9 +77,6 @@ fn users_devices_and_processors() {
         let _ = devices::parse_rule(&text(input));
         devices::access_is_valid(&text(input));
     });
-    mutations(&["1h30m", "500ms", "2.5h", "10us"], 3000, |input| {
-        let _ = durations::nanoseconds(&text(input));
-    });
     mutations(&["0-3,5", "0", "1-4294967295", "7,7,7"], 2000, |input| {
         let _ = cpuset::parse(&text(input));
         let _ = cpuset::check(&text(input), "0-7", "CPUs", "--cpuset-cpus");

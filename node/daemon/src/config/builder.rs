@@ -1,11 +1,11 @@
 //! `builder` of `daemon.json`: what the build cache may have of the disk, and with which nodes it is shared.
 
-use super::size;
 use serde::Deserialize;
 use serde_json::Value;
 use shoal_node_builder::Space;
 use shoal_node_buildkit::HistoryLimits;
-use shoal_node_core_host::durations;
+use shoal_node_core_host::{durations, sizes};
+use shoal_node_peers::ClusterCache;
 use std::time::Duration;
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -16,17 +16,6 @@ pub struct Builder {
     pub history: History,
     #[serde(rename = "clusterCache")]
     pub cluster_cache: ClusterCache,
-}
-
-/// Whose steps and cache mounts this node takes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum ClusterCache {
-    #[default]
-    All,
-    Managers,
-    /// Nobody's, and it offers none.
-    Off,
 }
 
 #[derive(Clone, Debug, PartialEq, Deserialize)]
@@ -66,9 +55,7 @@ impl History {
         let default = HistoryLimits::default();
         let written = |text: &str| match text.parse() {
             Ok(seconds) => Some(Duration::from_secs(seconds)),
-            Err(_) => u64::try_from(durations::nanoseconds(text)?)
-                .ok()
-                .map(Duration::from_nanos),
+            Err(_) => durations::parse(text),
         };
         let age = match &self.max_age {
             Value::Null => Some(default.age),
@@ -157,7 +144,7 @@ fn bytes(value: &Value, disk: u64) -> Option<u64> {
                 let part: u64 = part.trim().parse().ok().filter(|part| *part <= 100)?;
                 Some(disk / 100 * part)
             }
-            None => u64::try_from(size(text)?).ok(),
+            None => u64::try_from(sizes::bytes(text.trim())?).ok(),
         },
         _ => None,
     }

@@ -1,6 +1,7 @@
 //! A git URL with its fragment and query, and the ref that it selects on the server.
 
 use super::percent_decoded;
+use shoal_api_types::go::parse_bool;
 use shoal_node_core_host::binds::clean;
 use std::collections::BTreeSet;
 
@@ -161,9 +162,8 @@ pub(super) fn repository(text: &str) -> Result<Git, String> {
 
 fn apply_query(git: &mut Git, key: &str, value: String) -> Result<(), String> {
     let flag = || match value.as_str() {
-        "" | "1" | "t" | "T" | "true" | "True" | "TRUE" => Ok(true),
-        "0" | "f" | "F" | "false" | "False" | "FALSE" => Ok(false),
-        _ => Err(format!("invalid {key} value: {value:?}")),
+        "" => Ok(true),
+        text => parse_bool(text).ok_or_else(|| format!("invalid {key} value: {value:?}")),
     };
     let set = |what: &str, field: &mut String, prefix: &str| {
         let new = format!("{prefix}{}", value.strip_prefix(prefix).unwrap_or(&value));
@@ -224,6 +224,29 @@ mod tests {
         ] {
             assert!(parsed(tail).unwrap_err().contains(error), "{tail}");
         }
+    }
+
+    #[test]
+    fn an_abbreviated_checksum_is_verified_but_pins_nothing() {
+        let (commit, tag) = ("ab12".repeat(10), "cd34".repeat(10));
+        let git = |checksum: &str| parsed(&format!("?checksum={checksum}#v1")).unwrap();
+        for prefix in ["ab12ab1", "AB12", "cd34cd3"] {
+            assert_eq!(git(prefix).verify(&commit, &tag), Ok(()), "{prefix}");
+            assert_eq!(git(prefix).pinned(), None);
+        }
+        assert!(
+            git("b12ab12")
+                .verify(&commit, &tag)
+                .unwrap_err()
+                .contains("expected checksum to match")
+        );
+        assert!(
+            git("main")
+                .verify(&commit, &tag)
+                .unwrap_err()
+                .contains("invalid checksum")
+        );
+        assert!(parsed("?checksum=ab12ab1&fetch-by-commit").is_err());
     }
 
     #[test]

@@ -209,7 +209,7 @@ impl Values {
                 Some(format!("{} or {last}", others.join(", ")))
             }
             Values::Count if value.parse::<usize>().is_err() => Some("a whole number".into()),
-            Values::Duration if value != "0" && durations::nanoseconds(value).is_none() => {
+            Values::Duration if durations::parse(value).is_none() => {
                 Some("a duration such as 90s or 15m, or 0 for none".into())
             }
             _ => None,

@@ -3,7 +3,7 @@
 use crate::orchestrator::{Slot, nanos};
 use crate::task::{is_over, waits_for};
 use crate::validate::{Invalid, invalid};
-use shoal_node_core_host::{durations, health};
+use shoal_api_types::durations;
 use shoal_raft_objects::{Service, ServiceSpec, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::time::Duration;
@@ -20,9 +20,8 @@ pub(crate) fn progress_deadline(spec: &ServiceSpec) -> Result<Duration, Invalid>
             let check = container.and_then(|container| container.healthcheck.as_ref());
             Ok(DEFAULT + nanos(check.map_or(0, |check| check.start_period)))
         }
-        Some("0") => Ok(Duration::ZERO),
-        Some(value) => match durations::nanoseconds(value) {
-            Some(limit) => Ok(nanos(limit)),
+        Some(value) => match durations::parse(value) {
+            Some(limit) => Ok(limit),
             None => invalid(format!(
                 "invalid label {LABEL}={value}: it should be a duration such as 90s or 15m, or 0 for no deadline"
             )),
@@ -48,7 +47,7 @@ pub(super) fn overdue_at(service: &Service, slot: &Slot, new: &Task) -> Option<T
 }
 
 pub(super) fn explain(state: &State, service: &Service, overdue: &Task) -> String {
-    let limit = health::duration(u64::try_from(limit(service).as_millis()).unwrap_or(u64::MAX));
+    let limit = durations::format(limit(service));
     let (id, word) = (&overdue.id, overdue.status.state.name());
     format!("task {id} was {word} for {limit}: {}", waits_for(state, overdue))
 }
