@@ -17,13 +17,12 @@ pub enum Route {
 /// Decides it for every cluster call.
 #[async_trait]
 pub trait Forwarding: Send + Sync + 'static {
-    /// `write` is whether the call may change the cluster: reads may be answered by any up-to-date manager. A call that
-    /// was already forwarded once is not asked about again; it is answered where it arrived.
-    async fn route(&self, write: bool) -> Route;
+    /// Not called for a request that was already forwarded: that is handled where it arrived.
+    async fn route(&self) -> Route;
 
     /// For the log of a service or task, which may be followed for longer than a leader leads.
     async fn route_log(&self) -> Route {
-        self.route(false).await
+        self.route().await
     }
 }
 
@@ -33,7 +32,7 @@ pub struct LocalOnly;
 
 #[async_trait]
 impl Forwarding for LocalOnly {
-    async fn route(&self, _write: bool) -> Route {
+    async fn route(&self) -> Route {
         Route::Local
     }
 }

@@ -28,8 +28,6 @@ pub struct UpdateService {
     pub registry_auth_from: String,
     /// `previous` or empty.
     pub rollback: String,
-    /// The caller is too old to resolve the image's digest itself (before API 1.30).
-    pub query_registry: bool,
 }
 
 pub struct RestoreSwarm {
@@ -77,6 +75,8 @@ pub trait ClusterSettings: Send + Sync {
     /// A token that carries node labels or an expiry.
     async fn join_token(&self, request: JoinTokenRequest) -> Result<String>;
     async fn unlock_key(&self) -> Result<UnlockKeyResponse>;
+    /// Stores a validated trust policy; an empty text removes it.
+    async fn set_trust_policy(&self, policy: String) -> Result<()>;
 }
 
 #[async_trait]
@@ -92,13 +92,9 @@ pub trait Services: Send + Sync {
     /// `status` adds the counts of tasks.
     async fn services(&self, filters: Filters, status: bool) -> Result<Vec<Service>>;
     async fn service(&self, id: &str, insert_defaults: bool) -> Result<Service>;
-    /// `registry_auth` is `X-Registry-Auth` as it came; `query_registry` as in [`UpdateService`].
-    async fn create_service(
-        &self,
-        spec: ServiceSpec,
-        registry_auth: String,
-        query_registry: bool,
-    ) -> Result<ServiceCreateResponse>;
+    /// `registry_auth` is `X-Registry-Auth` as it came.
+    async fn create_service(&self, spec: ServiceSpec, registry_auth: String)
+    -> Result<ServiceCreateResponse>;
     async fn update_service(
         &self,
         id: &str,

@@ -1,11 +1,9 @@
-//! Asks the authorizer about requests and answers. It is shown what the handler gets: the body is read once,
-//! shown, and handed on, whatever the request says its type or length is. What cannot be shown whole is refused.
+//! Shows requests and responses to the authorizer. It sees exactly the body that the handler gets, whatever type or length
+//! the request declares. A body that is too large to show is refused.
 
 use crate::connection::Origin;
-use crate::reply::Failure;
 use axum::body::Body;
-use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
+use axum::response::Response;
 use http::{HeaderMap, Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, LengthLimitError, Limited};
 use hyper::body::Body as _;
@@ -15,15 +13,14 @@ use std::collections::BTreeMap;
 /// Docker's bound for what a plugin is shown of a request.
 const REQUEST_BYTES_MAX: usize = 4 << 20;
 /// Lists of a large host are longer than any request.
-const ANSWER_BYTES_MAX: usize = 16 << 20;
+const RESPONSE_BYTES_MAX: usize = 16 << 20;
 
-/// Asks about the request; the handler still gets its body.
+/// Authorizes the request, and leaves its body for the handler.
 pub(crate) async fn request(
     authorizer: &dyn Authorizer,
     request: &mut Request<Body>,
     origin: &Origin,
-) -> Result<Call, Response> {
-    let refuse = |error: Error| Failure(error).into_response();
+) -> Result<Call, Error> {
     let mut call = Call {
         method: request.method().to_string(),
         uri: request.uri().to_string(),
@@ -37,55 +34,45 @@ pub(crate) async fn request(
         !path.ends_with("/auth") && (is_json(request.headers()) || !is_upload(request.method(), path));
     if shown {
         let body = std::mem::take(request.body_mut());
-        let whole = match Limited::new(body, REQUEST_BYTES_MAX).collect().await {
-            Ok(whole) => whole.to_bytes(),
-            Err(error) if error.is::<LengthLimitError>() => {
-                return Err(refuse(Error::forbidden(format!(
-                    "request body is larger than {REQUEST_BYTES_MAX} bytes: no authorization plugin can be asked about it"
-                ))));
-            }
-            Err(error) => {
-                return Err(refuse(Error::invalid(format!(
-                    "could not read the request body: {error}"
-                ))));
-            }
-        };
+        let whole = read_body(body, "request", REQUEST_BYTES_MAX).await?;
         *request.body_mut() = Body::from(whole.clone());
         call.body = Some(whole).filter(|bytes| !bytes.is_empty());
     }
-    authorizer.may_call(&call).await.map_err(refuse)?;
+    authorizer.may_call(&call).await?;
     Ok(call)
 }
 
-/// Asks about the answer. A stream is asked about by its head; a connection that was taken over is not asked about again.
-pub(crate) async fn answer(authorizer: &dyn Authorizer, call: &Call, response: Response) -> Response {
+/// Authorizes the response: a stream by its head only, and a hijacked connection not at all.
+pub(crate) async fn response(
+    authorizer: &dyn Authorizer,
+    call: &Call,
+    response: Response,
+) -> Result<Response, Error> {
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        return response;
+        return Ok(response);
     }
-    let (head, body) = response.into_parts();
+    let (head, mut body) = response.into_parts();
     let mut shown = CallAnswer {
         status: head.status.as_u16(),
         headers: headers(&head.headers),
         body: None,
     };
-    let body = if body.size_hint().exact().is_some() {
-        let whole: Bytes = match Limited::new(body, ANSWER_BYTES_MAX).collect().await {
-            Ok(whole) => whole.to_bytes(),
-            Err(_) => {
-                let text = format!(
-                    "the answer is larger than {ANSWER_BYTES_MAX} bytes: no authorization plugin can be asked about it"
-                );
-                return Failure(Error::forbidden(text)).into_response();
-            }
-        };
+    if body.size_hint().exact().is_some() {
+        let whole = read_body(body, "response", RESPONSE_BYTES_MAX).await?;
         shown.body = Some(whole.clone()).filter(|bytes| !bytes.is_empty() && is_json(&head.headers));
-        Body::from(whole)
-    } else {
-        body
-    };
-    match authorizer.may_answer(call, &shown).await {
-        Ok(()) => Response::from_parts(head, body),
-        Err(error) => Failure(error).into_response(),
+        body = Body::from(whole);
+    }
+    authorizer.may_answer(call, &shown).await?;
+    Ok(Response::from_parts(head, body))
+}
+
+async fn read_body(body: Body, kind: &str, bytes_max: usize) -> Result<bytes::Bytes, Error> {
+    match Limited::new(body, bytes_max).collect().await {
+        Ok(whole) => Ok(whole.to_bytes()),
+        Err(error) if error.is::<LengthLimitError>() => Err(Error::forbidden(format!(
+            "{kind} body is larger than {bytes_max} bytes, the limit for authorization plugins"
+        ))),
+        Err(error) => Err(Error::invalid(format!("could not read the {kind} body: {error}"))),
     }
 }
 
@@ -99,7 +86,7 @@ fn without_version(path: &str) -> &str {
     }
 }
 
-/// Calls whose bodies are bytes and not words.
+/// Whether the body is a byte stream rather than JSON.
 fn is_upload(method: &Method, path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').filter(|part| !part.is_empty()).take(4).collect();
     match parts[..] {

@@ -10,15 +10,16 @@ use axum::response::Response;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode, Uri, header};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
-use shoal_api_backend::{ApiVersion, Duplex, Error};
+use shoal_api_backend::{ApiVersion, Class, Duplex, Error};
 use shoal_api_outbound::Connection;
+use std::io;
 use std::time::Duration;
 
 /// Marks a request that was passed on; for people who read traces. What counts is the connection it came on.
 const FORWARDED: &str = "x-shoal-forwarded";
 
-/// What a manager has to answer to [`ask`].
-const ANSWER_PATIENCE: Duration = Duration::from_secs(10);
+/// For [`ask`].
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// Whether a call is about the cluster rather than this daemon. The path has no version any more.
@@ -47,7 +48,7 @@ pub async fn ask(
     body: Option<&impl serde::Serialize>,
 ) -> Result<bytes::Bytes, Error> {
     let content = match body {
-        Some(body) => serde_json::to_vec(body).map_err(|e| Error::system(e.to_string()))?,
+        Some(body) => serde_json::to_vec(body).map_err(Error::internal)?,
         None => Vec::new(),
     };
     let request = Request::builder()
@@ -55,10 +56,10 @@ pub async fn ask(
         .uri(path)
         .header(header::CONTENT_TYPE, "application/json")
         .body(Body::from(content))
-        .map_err(|e| Error::system(e.to_string()))?;
+        .map_err(Error::internal)?;
     let answer = async { whole(call(duplex, request, unreachable).await?.into_body()).await };
-    let answer = tokio::time::timeout(ANSWER_PATIENCE, answer).await;
-    answer.map_err(|_| unreachable("timed out".into()))?
+    let answer = tokio::time::timeout(REQUEST_TIMEOUT, answer).await;
+    answer.map_err(|_| unreachable(io::ErrorKind::TimedOut.into()))?
 }
 
 /// Makes a request of this daemon's own. A refusal is an error in the other node's words; `broken` words a failure of the
@@ -66,7 +67,7 @@ pub async fn ask(
 pub async fn call(
     duplex: Box<dyn Duplex>,
     request: Request<Body>,
-    broken: impl FnOnce(String) -> Error,
+    broken: impl FnOnce(io::Error) -> Error,
 ) -> Result<Response, Error> {
     let response = send(request, duplex).await.map_err(broken)?;
     match response.status() {
@@ -78,7 +79,9 @@ pub async fn call(
 /// The body of another node's answer that is no stream.
 pub async fn whole(body: Body) -> Result<bytes::Bytes, Error> {
     let whole = axum::body::to_bytes(body, ANSWER_BYTES_MAX).await;
-    whole.map_err(|e| Error::unavailable(format!("could not read another node's response: {e}")))
+    whole.map_err(|e| {
+        Error::from_source(Class::Unavailable, e).context("could not read another node's response")
+    })
 }
 
 pub(crate) async fn refusal(response: Response) -> Error {
@@ -108,7 +111,7 @@ pub(crate) async fn relay(
     duplex: Box<dyn Duplex>,
     origin: &Origin,
     source: Option<Source>,
-) -> Result<Response, String> {
+) -> io::Result<Response> {
     let version = request
         .extensions()
         .get::<ApiVersion>()
@@ -121,7 +124,7 @@ pub(crate) async fn relay(
         strip_hop_headers(response.headers_mut());
         return Ok(response);
     }
-    let client = client.ok_or("unexpected connection upgrade in the response")?;
+    let client = client.ok_or_else(|| io::Error::other("unexpected connection upgrade in the response"))?;
     let relayed = source.map(|source| (source, Format::of(response.headers(), version)));
     origin.exchange.take_over();
     let (node, origin) = (hyper::upgrade::on(&mut response), origin.clone());
@@ -133,14 +136,14 @@ pub(crate) async fn relay(
     Ok(response.map(|_| Body::empty()))
 }
 
-async fn send(mut request: Request<Body>, duplex: Box<dyn Duplex>) -> Result<Response, String> {
+async fn send(mut request: Request<Body>, duplex: Box<dyn Duplex>) -> io::Result<Response> {
     let version = request.extensions().get::<ApiVersion>().copied();
     prepare(&mut request, version)?;
     let response = Connection::over(duplex).send_stream(request).await;
-    Ok(response.map_err(|e| e.to_string())?.map(Body::new))
+    Ok(response.map_err(io::Error::other)?.map(Body::new))
 }
 
-fn prepare(request: &mut Request<Body>, version: Option<ApiVersion>) -> Result<(), String> {
+fn prepare(request: &mut Request<Body>, version: Option<ApiVersion>) -> io::Result<()> {
     let target = request
         .uri()
         .path_and_query()
@@ -149,7 +152,7 @@ fn prepare(request: &mut Request<Body>, version: Option<ApiVersion>) -> Result<(
         Some(version) => format!("/v{version}{target}"),
         None => target.to_owned(),
     };
-    *request.uri_mut() = target.parse::<Uri>().map_err(|error| error.to_string())?;
+    *request.uri_mut() = target.parse::<Uri>().map_err(io::Error::other)?;
     let upgrade = request.headers().get(header::UPGRADE).cloned();
     let headers = request.headers_mut();
     strip_hop_headers(headers);
@@ -180,9 +183,8 @@ fn strip_hop_headers(headers: &mut HeaderMap) {
     headers.remove("proxy-connection");
 }
 
-fn unreachable(reason: String) -> Error {
-    tracing::warn!(reason, "could not forward a request to a manager");
-    Error::unavailable(format!(
-        "rpc error: code = Unavailable desc = could not reach a manager of the swarm: {reason}"
-    ))
+fn unreachable(reason: io::Error) -> Error {
+    tracing::warn!(%reason, "could not forward a request to a manager");
+    Error::from_source(Class::Unavailable, reason)
+        .context("rpc error: code = Unavailable desc = could not reach a manager of the swarm")
 }

@@ -1,7 +1,7 @@
 //! The Docker Engine API over HTTP: parsing, version gates and rendering around `api/backend`; no decisions of its own.
 //!
 //! ```text
-//! listen ─ connection ─ Router: version, headers, forwarding ─ routes::* ─ api/backend
+//! listen ─ connection ─ Router ─ layers: authorize, version, access, forwarding ─ routes::* ─ api/backend
 //! ```
 //! [`router`] makes a [`Router`] out of [`Backends`], [`serve`] answers on a [`Listener`], [`serve_duplex`] answers the calls
 //! that another node of the cluster passes on. It never touches containers, the disk (but for its own socket) or the
@@ -19,6 +19,7 @@ mod forward;
 mod gates;
 mod gojson;
 mod hijack;
+mod layers;
 mod listen;
 mod other_nodes;
 mod params;
@@ -32,6 +33,7 @@ pub use access::Access;
 pub use axum::body::Body;
 pub use backends::Backends;
 pub use connection::{Limits, Peer, serve_duplex};
-pub use forward::{ask, call, escaped, whole};
+pub use forward::{ask, call, whole};
 pub use listen::{BindError, Listener, Serving, TlsFiles, plain_tcp_is_safe, serve};
 pub use router::{Router, router};
+pub use shoal_api_types::go::percent_encode as escaped;

@@ -11,7 +11,7 @@ use shoal_api_types::{Filters, Slice};
 use shoal_node_engine::{
     NameFilter, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL, unknown_network_driver,
 };
-use shoal_node_manager::Swarm;
+use shoal_node_membership::Swarm;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl AllNetworks {
     }
 
     async fn of_cluster(&self, filters: &Filters) -> Result<Vec<Network>> {
-        match self.membership.route(false).await {
+        match self.membership.route().await {
             Route::Local => self.membership.control()?.networks(filters.clone()).await,
             Route::Remote(duplex) => {
                 let filters = serde_json::to_string(&filters.0).map_err(|e| Error::system(e.to_string()))?;
@@ -57,7 +57,7 @@ impl AllNetworks {
     }
 
     async fn one_of_cluster(&self, id: &str, verbose: bool) -> Result<Network> {
-        match self.membership.route(false).await {
+        match self.membership.route().await {
             Route::Local => self.membership.control()?.network(id, verbose).await,
             Route::Remote(duplex) => {
                 let path = format!("/swarm/networks/{}?verbose={verbose}", escaped(id));
@@ -68,7 +68,7 @@ impl AllNetworks {
     }
 
     async fn remove_of_cluster(&self, id: &str) -> Result<()> {
-        match self.membership.route(true).await {
+        match self.membership.route().await {
             Route::Local => self.membership.control()?.remove_network(id).await,
             Route::Remote(duplex) => {
                 let path = format!("/swarm/networks/{}", escaped(id));
@@ -108,7 +108,7 @@ fn taken(name: &str) -> Error {
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(body).map_err(|e| Error::system(format!("cannot read a manager's answer: {e}")))
+    serde_json::from_slice(body).map_err(|e| Error::system(format!("could not decode a manager's response: {e}")))
 }
 
 #[async_trait]
@@ -210,7 +210,7 @@ impl Networks for AllNetworks {
                 options.entry(key.clone()).or_insert_with(|| value.clone());
             }
         }
-        match self.membership.route(true).await {
+        match self.membership.route().await {
             Route::Local => self.membership.control()?.create_network(request).await,
             Route::Remote(duplex) => read(
                 &shoal_api_http::ask(duplex, Method::POST, "/swarm/networks/create", Some(&request)).await?,
@@ -258,7 +258,7 @@ impl Networks for AllNetworks {
     }
 
     async fn examine_all(&self) -> Result<Vec<Examined>> {
-        match self.membership.route(false).await {
+        match self.membership.route().await {
             Route::Local => self.membership.control()?.examine_networks().await,
             Route::Remote(duplex) => {
                 read(&shoal_api_http::ask(duplex, Method::GET, "/swarm/doctor", NOTHING).await?)

@@ -179,9 +179,4 @@ impl Task {
             format!("{}.{}.{}", self.service.name, self.node_id, self.id)
         }
     }
-
-    /// It counts against its node: wanted there and not yet over.
-    pub fn holds_resources(&self) -> bool {
-        self.desired <= TaskState::Running && !self.status.state.is_terminal()
-    }
 }

@@ -53,11 +53,7 @@ async fn create(State(api): Api, Version(version): Version, headers: HeaderMap, 
     let mut spec: ServiceSpec = body::json(&headers, body).await?;
     gates::service(&mut spec, version);
     let auth = body::registry_auth_raw(&headers);
-    let created = api
-        .swarm
-        .control()?
-        .create_service(spec, auth, !version.at_least(30))
-        .await?;
+    let created = api.swarm.control()?.create_service(spec, auth).await?;
     Ok(reply::json_with(StatusCode::CREATED, &created))
 }
 
@@ -76,7 +72,6 @@ async fn update(
         registry_auth: body::registry_auth_raw(&headers),
         registry_auth_from: params.get("registryAuthFrom").to_owned(),
         rollback: params.get("rollback").to_owned(),
-        query_registry: !version.at_least(30),
     };
     Ok(reply::json(
         &api.swarm.control()?.update_service(&id, options, spec).await?,

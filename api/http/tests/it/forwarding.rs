@@ -17,7 +17,7 @@ struct To {
 
 #[async_trait]
 impl Forwarding for To {
-    async fn route(&self, _: bool) -> Route {
+    async fn route(&self) -> Route {
         self.passed.fetch_add(1, Ordering::SeqCst);
         let (near, far) = tokio::io::duplex(1 << 14);
         tokio::spawn(serve_duplex(
@@ -36,7 +36,7 @@ impl Forwarding for To {
 struct Never;
 #[async_trait]
 impl Forwarding for Never {
-    async fn route(&self, _: bool) -> Route {
+    async fn route(&self) -> Route {
         panic!("passed on twice")
     }
 }
@@ -44,7 +44,7 @@ impl Forwarding for Never {
 struct Refuse;
 #[async_trait]
 impl Forwarding for Refuse {
-    async fn route(&self, _: bool) -> Route {
+    async fn route(&self) -> Route {
         Route::Refuse(Error::unavailable("This node is not part of a swarm"))
     }
 }
@@ -185,7 +185,7 @@ async fn a_refusal_is_told_in_its_words() {
 struct Dead;
 #[async_trait]
 impl Forwarding for Dead {
-    async fn route(&self, _: bool) -> Route {
+    async fn route(&self) -> Route {
         Route::Remote(Box::new(tokio::io::duplex(64).0))
     }
 }

@@ -56,10 +56,6 @@ impl Memory {
         self.left.insert(node.clone());
     }
 
-    pub fn last_heard(&self, node: &NodeId) -> Option<Time> {
-        self.heard.get(node).copied()
-    }
-
     /// Down unless heard of until then; none for a node that left or was removed.
     fn deadline(&self, node: &Node, grace: Duration) -> Option<Time> {
         if self.left.contains(&node.id) {

@@ -52,6 +52,9 @@ impl ClusterSettings for Fake {
     async fn join_token(&self, _: swarm::JoinTokenRequest) -> Result<String> {
         Err(no_swarm())
     }
+    async fn set_trust_policy(&self, _: String) -> Result<()> {
+        Err(no_swarm())
+    }
     async fn unlock_key(&self) -> Result<swarm::UnlockKeyResponse> {
         Err(no_swarm())
     }
@@ -85,7 +88,6 @@ impl Services for Fake {
         &self,
         spec: swarm::ServiceSpec,
         registry_auth: String,
-        _: bool,
     ) -> Result<swarm::ServiceCreateResponse> {
         // Says what arrived.
         Ok(swarm::ServiceCreateResponse {

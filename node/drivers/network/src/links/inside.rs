@@ -58,26 +58,13 @@ impl Links {
         let shown = shown.ok_or_else(|| super::missing(&route.name))?;
         let mut request = Request::new();
         used::add_default_route(&mut request, shown.index, route.gateway);
-        let what = |_| format!("add a default route over {} to {}", route.gateway, route.name);
+        let what = |_| format!("add a default route via {} to {}", route.gateway, route.name);
         socket.exchange(&mut request, what).map(drop)
     }
 
     /// Traffic of an interface that has no end on the host.
     pub fn counters_inside(netns: &Netns, name: &str) -> Result<Counters> {
         counters(&mut netns.socket().lock(), name)
-    }
-
-    /// Names of the interfaces in a namespace.
-    pub fn list_inside(netns: &Netns) -> Result<Vec<String>> {
-        let build = |request: &mut Request| {
-            request.begin(libc::RTM_GETLINK, 0, &[0; LINK_HEAD_BYTES]);
-        };
-        let messages = netns.socket().lock().dump(build, "list interfaces")?;
-        Ok(messages
-            .iter()
-            .filter_map(parse)
-            .map(|shown| shown.name)
-            .collect())
     }
 }
 
@@ -112,8 +99,8 @@ pub(super) fn set_up(netns: &Netns, inside: &Inside, index: u32) -> Result<()> {
                 inside.addresses.get(at - 2),
                 inside.gateways.get((at - 2).wrapping_sub(addresses)),
             ) {
-                (Some(address), _) => format!("give {name} the address {address}"),
-                (_, Some(gateway)) => format!("add a default route over {gateway} to {name}"),
+                (Some(address), _) => format!("add address {address} to {name}"),
+                (_, Some(gateway)) => format!("add a default route via {gateway} to {name}"),
                 _ => format!("set up {name}"),
             },
         }
