@@ -1,155 +1,119 @@
-//! Metrics of each running container from its control group and its interfaces, under cAdvisor's names, which dashboards
-//! know. Containers' labels are left out: they would make as many series as users invent.
+//! Metrics of each running container, under cAdvisor's names, which dashboards know. Container labels are left out,
+//! because users could create any number of series with them.
 
-use super::text::Text;
 use futures_util::{StreamExt, stream};
 use shoal_api_backend::Listed;
-use shoal_api_types::container::{ContainerSummary, Stats};
+use shoal_api_types::container::{NetworkStats, Stats};
 use shoal_node_engine::Engine;
+use shoal_node_metrics::{Labels, Scrape};
 use std::sync::Arc;
 
-/// Containers read at a time.
-const AT_A_TIME: usize = 8;
+const CONCURRENT_READS: usize = 8;
 
-type Value = fn(&Stats) -> f64;
+/// A name, its help text and its value.
+type Metric<T> = (&'static str, &'static str, fn(&T) -> u64);
 
-/// (name, kind, help, value)
-const METRICS: [(&str, &str, &str, Value); 10] = [
-    (
-        "container_cpu_usage_seconds_total",
-        "counter",
-        "Cumulative cpu time consumed in seconds.",
-        |s| s.cpu_stats.cpu_usage.total_usage as f64 / 1e9,
-    ),
-    (
-        "container_cpu_user_seconds_total",
-        "counter",
-        "Cumulative user cpu time consumed in seconds.",
-        |s| s.cpu_stats.cpu_usage.usage_in_usermode as f64 / 1e9,
-    ),
-    (
-        "container_cpu_system_seconds_total",
-        "counter",
-        "Cumulative system cpu time consumed in seconds.",
-        |s| s.cpu_stats.cpu_usage.usage_in_kernelmode as f64 / 1e9,
-    ),
-    (
-        "container_cpu_cfs_throttled_seconds_total",
-        "counter",
-        "Total time duration the container has been throttled.",
-        |s| s.cpu_stats.throttling_data.throttled_time as f64 / 1e9,
-    ),
-    (
-        "container_memory_usage_bytes",
-        "gauge",
-        "Current memory usage in bytes, including all memory regardless of when it was accessed.",
-        |s| s.memory_stats.usage as f64,
-    ),
-    (
-        "container_memory_working_set_bytes",
-        "gauge",
-        "Current working set in bytes.",
-        |s| s.memory_stats.usage.saturating_sub(inactive(s)) as f64,
-    ),
-    (
-        "container_spec_memory_limit_bytes",
-        "gauge",
-        "Memory limit for the container.",
-        |s| s.memory_stats.limit as f64,
-    ),
-    (
-        "container_memory_failcnt",
-        "counter",
-        "Number of memory usage hits limits.",
-        |s| s.memory_stats.failcnt as f64,
-    ),
-    (
-        "container_processes",
-        "gauge",
-        "Number of processes running inside the container.",
-        |s| s.pids_stats.current as f64,
-    ),
-    (
-        "container_fs_reads_writes_bytes_total",
-        "counter",
-        "Bytes read and written by the container.",
-        |s| {
-            let moved = s.blkio_stats.io_service_bytes_recursive.iter();
-            let counts = |op: &str| op.eq_ignore_ascii_case("read") || op.eq_ignore_ascii_case("write");
-            moved.filter(|e| counts(&e.op)).map(|e| e.value as f64).sum()
-        },
-    ),
+/// In nanoseconds.
+const CPU: [Metric<Stats>; 4] = [
+    ("container_cpu_usage_seconds", "CPU time", |s| {
+        s.cpu_stats.cpu_usage.total_usage
+    }),
+    ("container_cpu_user_seconds", "User CPU time", |s| {
+        s.cpu_stats.cpu_usage.usage_in_usermode
+    }),
+    ("container_cpu_system_seconds", "System CPU time", |s| {
+        s.cpu_stats.cpu_usage.usage_in_kernelmode
+    }),
+    ("container_cpu_cfs_throttled_seconds", "Time throttled", |s| {
+        s.cpu_stats.throttling_data.throttled_time
+    }),
 ];
 
-type Traffic = fn(&shoal_api_types::container::NetworkStats) -> u64;
+const GAUGES: [Metric<Stats>; 5] = [
+    ("container_memory_usage_bytes", "Memory with page cache", |s| {
+        s.memory_stats.usage
+    }),
+    ("container_memory_working_set_bytes", "Working set", |s| {
+        s.memory_stats.usage.saturating_sub(inactive(s))
+    }),
+    ("container_spec_memory_limit_bytes", "Memory limit", |s| {
+        s.memory_stats.limit
+    }),
+    // As a counter it would get the suffix `_total`, which cAdvisor's name lacks.
+    ("container_memory_failcnt", "Hits of the memory limit", |s| {
+        s.memory_stats.failcnt
+    }),
+    ("container_processes", "Processes", |s| s.pids_stats.current),
+];
 
-const TRAFFIC: [(&str, &str, Traffic); 4] = [
+const NETWORK: [Metric<NetworkStats>; 4] = [
+    ("container_network_receive_bytes", "Bytes received", |n| {
+        n.rx_bytes
+    }),
+    ("container_network_transmit_bytes", "Bytes sent", |n| n.tx_bytes),
     (
-        "container_network_receive_bytes_total",
-        "Cumulative count of bytes received.",
-        |n| n.rx_bytes,
-    ),
-    (
-        "container_network_transmit_bytes_total",
-        "Cumulative count of bytes transmitted.",
-        |n| n.tx_bytes,
-    ),
-    (
-        "container_network_receive_packets_dropped_total",
-        "Cumulative count of packets dropped while receiving.",
+        "container_network_receive_packets_dropped",
+        "Incoming packets dropped",
         |n| n.rx_dropped,
     ),
     (
-        "container_network_transmit_packets_dropped_total",
-        "Cumulative count of packets dropped while transmitting.",
+        "container_network_transmit_packets_dropped",
+        "Outgoing packets dropped",
         |n| n.tx_dropped,
     ),
 ];
 
-pub async fn write(out: &mut Text, engine: &Engine, running: Vec<Arc<Listed>>) {
-    let containers = &engine.containers;
+pub(super) async fn add(out: &mut Scrape, engine: &Engine, running: Vec<Arc<Listed>>) {
     let read = |one: Arc<Listed>| async move {
-        let mut samples = containers.stats(&one.id, false, true).await.ok()?;
+        let mut samples = engine.containers.stats(&one.id, false, true).await.ok()?;
         let stats = samples.next().await?.ok()?;
-        Some((one, stats))
-    };
-    let mut all: Vec<(Arc<Listed>, Stats)> = stream::iter(running)
-        .map(read)
-        .buffer_unordered(AT_A_TIME)
-        .filter_map(std::future::ready)
-        .collect()
-        .await;
-    all.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
-    if all.is_empty() {
-        return;
-    }
-    fn labels(one: &ContainerSummary) -> [(&str, &str); 3] {
         let name = one.names.first().map_or("", |name| name.trim_start_matches('/'));
-        [
-            ("id", one.id.as_str()),
-            ("image", one.image.as_str()),
-            ("name", name),
-        ]
+        let labels = vec![
+            ("id", one.id.clone()),
+            ("image", one.image.clone()),
+            ("name", name.into()),
+        ];
+        Some((labels, stats))
+    };
+    let all = stream::iter(running).map(read).buffer_unordered(CONCURRENT_READS);
+    let all: Vec<(Labels, Stats)> = all.filter_map(std::future::ready).collect().await;
+    let series = |value: fn(&Stats) -> u64, unit: f64| {
+        all.iter()
+            .map(move |(labels, stats)| (labels.clone(), value(stats) as f64 / unit))
+    };
+    for (name, help, value) in CPU {
+        out.counters(name, help, series(value, 1e9));
     }
-    for (name, kind, help, value) in METRICS {
-        out.head(name, kind, help);
-        for (one, stats) in &all {
-            out.value(name, &labels(one), value(stats));
-        }
+    for (name, help, value) in GAUGES {
+        out.gauges(name, help, series(value, 1.0));
     }
-    for (name, help, value) in TRAFFIC {
-        out.head(name, "counter", help);
-        for (one, stats) in &all {
-            for (interface, traffic) in stats.networks.iter() {
-                let [id, image, called] = labels(one);
-                let labels = [id, image, ("interface", interface.as_str()), called];
-                out.value(name, &labels, value(traffic) as f64);
-            }
-        }
+    out.counters(
+        "container_fs_reads_writes_bytes",
+        "Bytes read and written",
+        series(disk_bytes, 1.0),
+    );
+    for (name, help, value) in NETWORK {
+        let interfaces = all.iter().flat_map(|(labels, stats)| {
+            stats.networks.iter().map(move |(interface, traffic)| {
+                let mut labels = labels.clone();
+                labels.insert(2, ("interface", interface.clone()));
+                (labels, value(traffic) as f64)
+            })
+        });
+        out.counters(name, help, interfaces);
     }
 }
 
-/// Page cache that may go at once, as both versions of control groups call it.
+fn disk_bytes(stats: &Stats) -> u64 {
+    let entries = stats.blkio_stats.io_service_bytes_recursive.iter();
+    let counts = |op: &str| op.eq_ignore_ascii_case("read") || op.eq_ignore_ascii_case("write");
+    entries
+        .filter(|entry| counts(&entry.op))
+        .map(|entry| entry.value)
+        .sum()
+}
+
+/// Reclaimable page cache, under its name in cgroup v1 or v2.
 fn inactive(stats: &Stats) -> u64 {
     let detail = &stats.memory_stats.stats;
     let number = detail

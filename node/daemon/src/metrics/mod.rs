@@ -1,10 +1,10 @@
-//! Metrics for Prometheus on `--metrics-addr`, collected at each scrape.
+//! Serves `--metrics-addr`: the registry of `node/metrics`, and values that are read at each scrape.
 
 mod containers;
-mod text;
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
+use futures_util::{Stream, StreamExt, stream};
 use http::{Request, Response, StatusCode, header};
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -12,28 +12,51 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use shoal_api_backend::{ListContainers, System};
-use shoal_node_engine::{ACTIONS, BOUNDS, Engine};
+use shoal_node_engine::Engine;
+use shoal_node_metrics::{CONTENT_TYPE, Labels, Scrape};
 use std::convert::Infallible;
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use text::Text;
-use tokio::net::TcpListener;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-/// Scrapers at once, and how long one may take to say what it wants.
 const SCRAPERS_MAX: usize = 16;
 const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The kernel's unit of time in /proc, the same on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
-const KIND: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Listens when this returns; answers until `end`.
+/// Binds the address, then serves in the background until `end`.
 pub async fn serve(address: &str, engine: Engine, end: CancellationToken) -> Result<()> {
     let listener = TcpListener::bind(address)
         .await
         .with_context(|| format!("failed to start metrics server: listen tcp {address}"))?;
     tracing::info!(address, "metrics listening");
+    serve_connections(stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(socket, _)| socket).map(Some)), engine, end);
+    Ok(())
+}
+
+/// Serves metrics plugins for as long as the daemon runs. Only root can connect.
+pub fn serve_on_socket(path: &Path, engine: Engine) -> io::Result<()> {
+    shoal_node_os::file::remove(path)?;
+    let listener = UnixListener::bind(path)?;
+    std::fs::set_permissions(path, Permissions::from_mode(0o600))?;
+    let connections = stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(socket, _)| socket).map(Some));
+    serve_connections(connections, engine, CancellationToken::new());
+    Ok(())
+}
+
+fn serve_connections<S: AsyncRead + AsyncWrite + Send + Unpin + 'static>(
+    mut connections: impl Stream<Item = io::Result<S>> + Send + Unpin + 'static,
+    engine: Engine,
+    end: CancellationToken,
+) {
+    shoal_node_metrics::enable();
     tokio::spawn(async move {
         let scrapers = Arc::new(Semaphore::new(SCRAPERS_MAX));
         loop {
@@ -41,10 +64,10 @@ pub async fn serve(address: &str, engine: Engine, end: CancellationToken) -> Res
                 return;
             };
             let accepted = tokio::select! {
-                accepted = listener.accept() => accepted,
+                accepted = connections.next() => accepted,
                 () = end.cancelled() => return,
             };
-            let Ok((socket, _)) = accepted else {
+            let Some(Ok(socket)) = accepted else {
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             };
@@ -63,12 +86,11 @@ pub async fn serve(address: &str, engine: Engine, end: CancellationToken) -> Res
             });
         }
     });
-    Ok(())
 }
 
 async fn answer(request: Request<Incoming>, engine: Engine) -> Result<Response<Full<Bytes>>, Infallible> {
     let (status, kind, body) = match request.uri().path() {
-        "/metrics" => (StatusCode::OK, KIND, scrape(&engine).await),
+        "/metrics" => (StatusCode::OK, CONTENT_TYPE, scrape(&engine).await),
         _ => (
             StatusCode::NOT_FOUND,
             "text/plain; charset=utf-8",
@@ -84,159 +106,86 @@ async fn answer(request: Request<Incoming>, engine: Engine) -> Result<Response<F
 }
 
 async fn scrape(engine: &Engine) -> String {
-    let mut out = Text::default();
+    let mut out = Scrape::default();
     let info = engine.system.info().await.unwrap_or_default();
-    let read = engine.system.metrics().read();
-    let name = "engine_daemon_container_actions_seconds";
-    out.head(
-        name,
-        "histogram",
-        "The number of seconds it takes to process each container action",
-    );
-    for (action, histogram) in ACTIONS.iter().zip(&read.actions) {
-        out.histogram(
-            name,
-            &[("action", action)],
-            &BOUNDS,
-            &histogram.buckets,
-            histogram.sum,
-        );
-    }
-    let name = "engine_daemon_container_states_containers";
-    out.head(name, "gauge", "The count of containers in various states");
-    for (state, count) in [
+    let states = [
         ("paused", info.containers_paused),
         ("running", info.containers_running),
         ("stopped", info.containers_stopped),
-    ] {
-        out.value(name, &[("state", state)], count as f64);
-    }
-    let one = |out: &mut Text, name: &str, kind: &str, help: &str, value: f64| {
-        out.head(name, kind, help);
-        out.value(name, &[], value);
-    };
-    one(
-        &mut out,
-        "engine_daemon_engine_cpus_cpus",
-        "gauge",
-        "The number of cpus that the host system of the engine has",
-        info.n_cpu as f64,
-    );
-    let name = "engine_daemon_engine_info";
-    out.head(
-        name,
-        "gauge",
-        "The information related to the engine and the OS it is running on",
-    );
-    let labels = [
-        ("architecture", info.architecture.as_str()),
-        ("commit", ""),
-        ("daemon_id", &info.id),
-        ("graphdriver", &info.driver),
-        ("kernel", &info.kernel_version),
-        ("os", &info.operating_system),
-        ("os_type", &info.os_type),
-        ("os_version", &info.os_version),
-        ("version", &info.server_version),
     ];
-    out.value(name, &labels, 1.0);
-    for (name, kind, help, value) in [
-        (
-            "engine_daemon_engine_memory_bytes",
-            "gauge",
-            "The number of bytes of memory that the host system of the engine has",
-            info.mem_total as f64,
-        ),
-        (
-            "engine_daemon_events_subscribers_total",
-            "gauge",
-            "The number of current subscribers to events",
-            engine.events.listeners() as f64,
-        ),
-        (
-            "engine_daemon_events_total",
-            "counter",
-            "The number of events logged",
-            read.events as f64,
-        ),
-        (
-            "engine_daemon_health_checks_failed_total",
-            "counter",
-            "The total number of failed health checks",
-            read.health_checks_failed as f64,
-        ),
-        (
-            "engine_daemon_health_checks_total",
-            "counter",
-            "The total number of health checks",
-            read.health_checks as f64,
-        ),
-    ] {
-        one(&mut out, name, kind, help, value);
-    }
+    let states = states.map(|(state, count)| (vec![("state", state.into())], count as f64));
+    out.gauges(
+        "engine_daemon_container_states_containers",
+        "Containers by state",
+        states,
+    );
+    let labels = vec![
+        ("architecture", info.architecture),
+        ("commit", String::new()),
+        ("daemon_id", info.id),
+        ("graphdriver", info.driver),
+        ("kernel", info.kernel_version),
+        ("os", info.operating_system),
+        ("os_type", info.os_type),
+        ("os_version", info.os_version),
+        ("version", info.server_version),
+    ];
+    out.gauges(
+        "engine_daemon_engine_info",
+        "The engine and its host",
+        [(labels, 1.0)],
+    );
+    let (cpus, memory) = (info.n_cpu as f64, info.mem_total as f64);
+    out.gauge("engine_daemon_engine_cpus_cpus", "CPUs of the host", cpus);
+    out.gauge("engine_daemon_engine_memory_bytes", "Memory of the host", memory);
+    let subscribers = engine.events.listeners() as f64;
+    out.gauge(
+        "engine_daemon_events_subscribers_total",
+        "Open event streams",
+        subscribers,
+    );
     process(&mut out);
     let running = engine.containers.list(ListContainers::default()).await;
-    containers::write(&mut out, engine, running.unwrap_or_default()).await;
-    out.done()
+    containers::add(&mut out, engine, running.unwrap_or_default()).await;
+    out.encode()
 }
 
-/// The daemon itself, under the names of every Prometheus client.
-fn process(out: &mut Text) {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
+/// The daemon's own process, under the names that all Prometheus clients use.
+fn process(out: &mut Scrape) {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    let keyed = |path, key| {
+        let text = read(path);
+        let rest = text.lines().find_map(|line| line.strip_prefix(key))?;
+        rest.split_whitespace().next()?.parse::<f64>().ok()
+    };
+    let stat = read("/proc/self/stat");
+    // Numbered as in proc(5). The second field is a name in parentheses, which may contain spaces.
     let fields: Vec<&str> = stat.rsplit(") ").next().unwrap_or_default().split(' ').collect();
-    let field = |number: usize| fields.get(number - 3).and_then(|text| text.parse::<f64>().ok());
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let resident = status.lines().find_map(|line| {
-        line.strip_prefix("VmRSS:")?
-            .trim()
-            .strip_suffix(" kB")?
-            .parse::<f64>()
-            .ok()
-    });
-    let booted = std::fs::read_to_string("/proc/stat").unwrap_or_default();
-    let booted = booted
-        .lines()
-        .find_map(|line| line.strip_prefix("btime ")?.parse::<f64>().ok());
-    let descriptors = std::fs::read_dir("/proc/self/fd").map_or(0, |all| all.count());
-    for (name, kind, help, value) in [
-        (
-            "process_cpu_seconds_total",
-            "counter",
-            "Total user and system CPU time spent in seconds.",
-            field(14)
-                .zip(field(15))
-                .map(|(user, system)| (user + system) / TICKS_PER_SECOND),
-        ),
-        (
-            "process_open_fds",
-            "gauge",
-            "Number of open file descriptors.",
-            Some(descriptors as f64),
-        ),
-        (
-            "process_resident_memory_bytes",
-            "gauge",
-            "Resident memory size in bytes.",
-            resident.map(|kib| kib * 1024.0),
-        ),
-        (
-            "process_start_time_seconds",
-            "gauge",
-            "Start time of the process since unix epoch in seconds.",
-            field(22)
-                .zip(booted)
-                .map(|(start, booted)| booted + start / TICKS_PER_SECOND),
-        ),
-        (
-            "process_virtual_memory_bytes",
-            "gauge",
-            "Virtual memory size in bytes.",
-            field(23),
-        ),
-    ] {
-        if let Some(value) = value {
-            out.head(name, kind, help);
-            out.value(name, &[], value);
-        }
-    }
+    let field = |number: usize| fields.get(number - 3)?.parse::<f64>().ok();
+    let seconds = |number| Some(field(number)? / TICKS_PER_SECOND);
+    let series = |value: Option<f64>| value.map(|value| (Labels::new(), value));
+
+    let cpu = seconds(14).zip(seconds(15)).map(|(user, system)| user + system);
+    out.counters("process_cpu_seconds", "User and system CPU time", series(cpu));
+    let descriptors = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
+    out.gauge("process_open_fds", "Open file descriptors", descriptors as f64);
+    let resident = keyed("/proc/self/status", "VmRSS:").map(|kib| kib * 1024.0);
+    out.gauges(
+        "process_resident_memory_bytes",
+        "Resident memory",
+        series(resident),
+    );
+    let start = keyed("/proc/stat", "btime ")
+        .zip(seconds(22))
+        .map(|(boot, start)| boot + start);
+    out.gauges(
+        "process_start_time_seconds",
+        "Unix time of the start",
+        series(start),
+    );
+    out.gauges(
+        "process_virtual_memory_bytes",
+        "Virtual memory",
+        series(field(23)),
+    );
 }
