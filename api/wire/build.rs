@@ -15,6 +15,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     files.sort();
     let set = protox::compile(&files, [&dir])?;
-    tonic_prost_build::configure().bytes(".").compile_fds(set)?;
+    tonic_prost_build::configure()
+        .bytes(".")
+        .include_file("packages.rs")
+        .compile_fds(set)?;
     Ok(())
 }

@@ -1,11 +1,13 @@
-//! Who vouches for a server: authorities of the system's and the user's, or nobody where the user said so.
+//! Verifies a server's certificate against the system's or the user's CAs, unless the user has turned that off.
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WebPkiServerVerifier, verify_server_name};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme};
@@ -37,50 +39,55 @@ pub fn authorities(
         false => {
             let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
             let built = builder.build();
-            Some(built.map_err(|e| rustls::Error::General(e.to_string()))?)
+            Some(built.map_err(|e| rustls::OtherError(Arc::new(e)))?)
         }
     };
-    Ok(Arc::new(Authorities {
-        themselves,
-        chains,
-        signatures: Signatures(provider.clone()),
+    Ok(Arc::new(Verifier {
+        authorities: Some(Authorities { themselves, chains }),
+        algorithms: provider.signature_verification_algorithms,
     }))
 }
 
-/// Any certificate will do, but the server must prove that it has its key.
+/// Accepts any certificate, but the server must prove that it has its key.
 pub fn unverified(provider: &Arc<CryptoProvider>) -> Arc<dyn ServerCertVerifier> {
-    Arc::new(Unverified(Signatures(provider.clone())))
+    Arc::new(Verifier {
+        authorities: None,
+        algorithms: provider.signature_verification_algorithms,
+    })
+}
+
+#[derive(Debug)]
+struct Verifier {
+    /// None if the user has turned verification off.
+    authorities: Option<Authorities>,
+    algorithms: WebPkiSupportedAlgorithms,
 }
 
 #[derive(Debug)]
 struct Authorities {
-    /// Digests of all that are trusted. A server may show one of them as its own: `openssl req -x509` makes an authority
-    /// that signed itself, which is what guides have people serve with and put into `certs.d`.
+    /// Digests of all trusted certificates. A server may present one of them as its own: `openssl req -x509` makes a
+    /// self-signed CA certificate, which many guides use both on the server and in `certs.d`.
     themselves: HashSet<[u8; 32]>,
     chains: Option<Arc<WebPkiServerVerifier>>,
-    signatures: Signatures,
 }
 
-#[derive(Debug)]
-struct Unverified(Signatures);
-
-#[derive(Debug)]
-struct Signatures(Arc<CryptoProvider>);
-
-impl ServerCertVerifier for Authorities {
+impl ServerCertVerifier for Verifier {
     fn verify_server_cert(
         &self,
         server: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if self.themselves.contains(&digest(server)) {
+        let Some(Authorities { themselves, chains }) = &self.authorities else {
+            return Ok(ServerCertVerified::assertion());
+        };
+        if themselves.contains(&digest(server)) {
             return stands_for(server, name, now);
         }
-        match &self.chains {
-            Some(chains) => chains.verify_server_cert(server, between, name, ocsp, now),
+        match chains {
+            Some(chains) => chains.verify_server_cert(server, intermediates, name, ocsp, now),
             None => Err(CertificateError::UnknownIssuer.into()),
         }
     }
@@ -91,7 +98,7 @@ impl ServerCertVerifier for Authorities {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signatures.tls12(message, certificate, signature)
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn verify_tls13_signature(
@@ -100,72 +107,11 @@ impl ServerCertVerifier for Authorities {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.signatures.tls13(message, certificate, signature)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.signatures.schemes()
-    }
-}
-
-impl ServerCertVerifier for Unverified {
-    fn verify_server_cert(
-        &self,
-        _: &CertificateDer<'_>,
-        _: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
-        _: &[u8],
-        _: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.tls12(message, certificate, signature)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.0.tls13(message, certificate, signature)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.schemes()
-    }
-}
-
-impl Signatures {
-    fn tls12(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let known = &self.0.signature_verification_algorithms;
-        verify_tls12_signature(message, certificate, signature, known)
-    }
-
-    fn tls13(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        let known = &self.0.signature_verification_algorithms;
-        verify_tls13_signature(message, certificate, signature, known)
-    }
-
-    fn schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }
 

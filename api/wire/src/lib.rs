@@ -18,55 +18,15 @@ pub mod pipe;
 pub mod removed;
 pub mod tunnel;
 
-/// The generated code, in the nesting that it expects of itself; use the short names below.
-pub mod shoal {
-    pub mod ca {
-        pub mod v1 {
-            tonic::include_proto!("shoal.ca.v1");
-        }
-    }
-    pub mod dispatcher {
-        pub mod v1 {
-            tonic::include_proto!("shoal.dispatcher.v1");
-        }
-    }
-    pub mod engines {
-        pub mod v1 {
-            tonic::include_proto!("shoal.engines.v1");
-        }
-    }
-    pub mod forward {
-        pub mod v1 {
-            tonic::include_proto!("shoal.forward.v1");
-        }
-    }
-    pub mod images {
-        pub mod v1 {
-            tonic::include_proto!("shoal.images.v1");
-        }
-    }
-    pub mod logs {
-        pub mod v1 {
-            tonic::include_proto!("shoal.logs.v1");
-        }
-    }
-    pub mod membership {
-        pub mod v1 {
-            tonic::include_proto!("shoal.membership.v1");
-        }
-    }
-    pub mod raft {
-        pub mod v1 {
-            tonic::include_proto!("shoal.raft.v1");
-        }
-    }
+mod packages {
+    include!(concat!(env!("OUT_DIR"), "/packages.rs"));
 }
 
-pub use shoal::ca::v1 as ca;
-pub use shoal::dispatcher::v1 as dispatcher;
-pub use shoal::engines::v1 as engines;
-pub use shoal::forward::v1 as forward;
-pub use shoal::images::v1 as images;
-pub use shoal::logs::v1 as logs;
-pub use shoal::membership::v1 as membership;
-pub use shoal::raft::v1 as raft;
+pub use packages::shoal::ca::v1 as ca;
+pub use packages::shoal::dispatcher::v1 as dispatcher;
+pub use packages::shoal::engines::v1 as engines;
+pub use packages::shoal::forward::v1 as forward;
+pub use packages::shoal::images::v1 as images;
+pub use packages::shoal::logs::v1 as logs;
+pub use packages::shoal::membership::v1 as membership;
+pub use packages::shoal::raft::v1 as raft;
