@@ -1,5 +1,6 @@
 //! Global options, and the way from a command line to a command.
 
+use crate::commands::parse::{bare, one};
 use crate::{commands, help, settings};
 use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -95,55 +96,38 @@ pub fn command() -> Command {
         .arg_required_else_help(true)
         .subcommand_required(true)
         .arg(
-            Arg::new("host")
-                .short('H')
-                .long("host")
-                .value_name("list")
-                .help("Address of the daemon: unix://PATH, tcp://HOST:PORT or ssh://USER@HOST"),
+            one(
+                "host",
+                "list",
+                "Address of the daemon: unix://PATH, tcp://HOST:PORT or ssh://USER@HOST",
+            )
+            .short('H'),
         )
-        .arg(
-            Arg::new("config")
-                .long("config")
-                .value_name("string")
-                .help("Directory with config.json, contexts and logins (default ~/.docker)"),
-        )
-        .arg(
-            Arg::new("context")
-                .short('c')
-                .long("context")
-                .value_name("string")
-                .help("Connect through this Docker context"),
-        )
-        .arg(
-            Arg::new("tls")
-                .long("tls")
-                .action(ArgAction::SetTrue)
-                .help("Connect over TLS without verifying the daemon's certificate"),
-        )
-        .arg(
-            Arg::new("tlsverify")
-                .long("tlsverify")
-                .action(ArgAction::SetTrue)
-                .help("Connect over TLS and verify the daemon's certificate"),
-        )
-        .arg(
-            Arg::new("tlscacert")
-                .long("tlscacert")
-                .value_name("string")
-                .help("CA certificate file that the daemon's certificate is verified with"),
-        )
-        .arg(
-            Arg::new("tlscert")
-                .long("tlscert")
-                .value_name("string")
-                .help("Client certificate file"),
-        )
-        .arg(
-            Arg::new("tlskey")
-                .long("tlskey")
-                .value_name("string")
-                .help("Private key file of the client certificate"),
-        );
+        .arg(one(
+            "config",
+            "string",
+            "Directory with config.json, contexts and logins (default ~/.docker)",
+        ))
+        .arg(one("context", "string", "Connect through this Docker context").short('c'))
+        .arg(bare(
+            "tls",
+            "Connect over TLS without verifying the daemon's certificate",
+        ))
+        .arg(bare(
+            "tlsverify",
+            "Connect over TLS and verify the daemon's certificate",
+        ))
+        .arg(one(
+            "tlscacert",
+            "string",
+            "CA certificate file that the daemon's certificate is verified with",
+        ))
+        .arg(one("tlscert", "string", "Client certificate file"))
+        .arg(one(
+            "tlskey",
+            "string",
+            "Private key file of the client certificate",
+        ));
     for leaf in commands::all() {
         for path in std::iter::once(&leaf.path).chain(leaf.also) {
             root = insert(root, path, leaf);

@@ -1,5 +1,6 @@
 //! The credentials for each registry, from Docker's `config.json` or the helper that it names.
 
+use crate::json::JsonExt;
 use crate::settings::{read, write};
 use anyhow::{Context, Result, bail};
 use base64::Engine;
@@ -92,7 +93,7 @@ pub fn find(registry: &str) -> Option<Credentials> {
 
 /// Name and password are one member, or have one each; one of them is enough for a token to go with.
 fn credentials(entry: &Json) -> Option<Credentials> {
-    let text = |member: &str| entry[member].as_str().unwrap_or_default().to_owned();
+    let text = |member: &str| entry[member].text().to_owned();
     let decoded = STANDARD.decode(text("auth")).ok()?;
     let pair = String::from_utf8(decoded).ok()?;
     let (username, password) = pair.split_once(':').unwrap_or((&pair, ""));
@@ -131,12 +132,12 @@ pub fn store(registry: &str, credentials: &Credentials) -> Result<()> {
         entry.insert("identitytoken".into(), json!(credentials.identity));
     }
     let Some(members) = config.as_object_mut() else {
-        bail!("the configuration file is no JSON object");
+        bail!("the configuration file is not a JSON object");
     };
     let auths = members.entry("auths").or_insert_with(|| json!({}));
     match auths.as_object_mut() {
         Some(auths) => drop(auths.insert(registry.to_owned(), Json::Object(entry))),
-        None => bail!("\"auths\" in the configuration file is no object"),
+        None => bail!("\"auths\" in the configuration file is not an object"),
     }
     write(&config)
 }
@@ -171,7 +172,7 @@ fn helper(config: &Json, registry: &str) -> Option<String> {
 
 fn from_helper(helper: &str, registry: &str) -> Option<Credentials> {
     let answer: Json = serde_json::from_str(&ask(helper, "get", registry).ok()?).ok()?;
-    let text = |key: &str| answer[key].as_str().unwrap_or_default().to_owned();
+    let text = |key: &str| answer[key].text().to_owned();
     Some(match answer["Username"].as_str() {
         Some("<token>") => Credentials {
             identity: text("Secret"),
@@ -192,7 +193,7 @@ fn ask(helper: &str, verb: &str, input: &str) -> Result<String> {
         .stdout(Stdio::piped())
         .stderr(Stdio::inherit())
         .spawn()
-        .with_context(|| format!("running {helper}"))?;
+        .with_context(|| format!("could not run {helper}"))?;
     if let Some(mut stdin) = child.stdin.take() {
         stdin.write_all(input.as_bytes())?;
     }

@@ -8,6 +8,7 @@ mod commands;
 mod credentials;
 mod format;
 mod help;
+mod json;
 mod settings;
 mod terminal;
 

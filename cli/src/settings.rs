@@ -1,6 +1,7 @@
 //! Docker's `config.json` and environment, as far as every command minds them: written so that the stock CLI finds the file
 //! as it left it.
 
+use crate::json::JsonExt;
 use anyhow::{Context, Result};
 use http::{HeaderMap, HeaderName, HeaderValue};
 use serde_json::{Value as Json, json};
@@ -37,7 +38,7 @@ pub fn headers() -> HeaderMap {
 }
 
 fn headers_of(config: &Json) -> HeaderMap {
-    let listed = config["HttpHeaders"].as_object().into_iter().flatten();
+    let listed = config["HttpHeaders"].fields();
     listed
         .filter_map(|(name, value)| {
             let name: HeaderName = name.parse().ok()?;
@@ -97,9 +98,9 @@ pub fn read() -> Result<Json> {
     let path = path()?;
     match std::fs::read(&path).and_then(|bytes| Ok(shoal_api_types::text::decode(bytes)?)) {
         Ok(text) if text.trim().is_empty() => Ok(json!({})),
-        Ok(text) => serde_json::from_str(&text).with_context(|| format!("reading {}", path.display())),
+        Ok(text) => serde_json::from_str(&text).with_context(|| format!("could not read {}", path.display())),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(json!({})),
-        Err(error) => Err(error).with_context(|| format!("reading {}", path.display())),
+        Err(error) => Err(error).with_context(|| format!("could not read {}", path.display())),
     }
 }
 
@@ -123,7 +124,7 @@ pub fn write(config: &Json) -> Result<()> {
         draft.sync()?;
         draft.commit()
     })();
-    written.with_context(|| format!("writing {}", path.display()))
+    written.with_context(|| format!("could not write {}", path.display()))
 }
 
 #[cfg(test)]

@@ -50,7 +50,7 @@ impl LogSplitter {
         while let Some(&[stream, _, _, _, length @ ..]) = self.held.first_chunk::<HEADER_BYTES>() {
             let length = u32::from_be_bytes(length) as usize;
             if length > LINE_BYTES_MAX {
-                return Err(Error::system(format!("the log has a frame of {length} bytes")));
+                return Err(Error::system(format!("invalid log frame of {length} bytes")));
             }
             if self.held.len() < HEADER_BYTES + length {
                 break;

@@ -47,9 +47,7 @@ impl Connector {
                 let Some(config) = &self.tls else {
                     return Ok(Box::new(stream));
                 };
-                let name = ServerName::try_from(host.clone()).map_err(|e| {
-                    Error::Target(format!("{host} is not a name a certificate can have: {e}"))
-                })?;
+                let name = ServerName::try_from(host.clone()).map_err(|e| failed(io::Error::other(e)))?;
                 let connector = tokio_rustls::TlsConnector::from(config.clone());
                 Ok(Box::new(connector.connect(name, stream).await.map_err(failed)?))
             }
@@ -73,10 +71,7 @@ fn tls_config(files: &TlsFiles) -> Result<ClientConfig> {
         (true, None) => return Err(Error::Target("TLS verification needs a CA certificate".into())),
     };
     let own = files.cert.as_deref().zip(files.key.as_deref());
-    tls::client(trust, own).map_err(|error| match error {
-        tls::Error::File(error) => Error::Target(format!("reading {error}")),
-        tls::Error::Setup(error) => Error::Target(format!("setting up TLS: {error}")),
-    })
+    Ok(tls::client(trust, own)?)
 }
 
 /// `ssh HOST docker system dial-stdio`, as the docker CLI does it: the far daemon's socket on our pipe.
@@ -105,7 +100,7 @@ impl Ssh {
             .kill_on_drop(true)
             .spawn()?;
         let (Some(stdin), Some(stdout)) = (child.stdin.take(), child.stdout.take()) else {
-            return Err(io::Error::other("ssh has no pipes"));
+            return Err(io::Error::other("could not open pipes to ssh"));
         };
         Ok(Ssh {
             _child: child,

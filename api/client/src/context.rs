@@ -38,8 +38,9 @@ pub fn resolve(
     match named.as_deref() {
         None | Some("default") => Ok(DEFAULT.parse::<Target>()?.with_tls(tls)),
         Some(name) => {
-            let dir = dir
-                .ok_or_else(|| Error::Target(format!("context {name:?}: no home directory to find it in")))?;
+            let dir = dir.ok_or_else(|| {
+                Error::Target(format!("context {name:?}: neither DOCKER_CONFIG nor HOME is set"))
+            })?;
             Ok(stored(&dir, name)?.with_tls(tls))
         }
     }

@@ -10,12 +10,16 @@ pub enum Error {
     /// The daemon's own words, with the status it gave.
     #[error("Error response from daemon: {message}")]
     Daemon { status: u16, message: String },
-    #[error("talking to the daemon: {0}")]
+    #[error("connection to the daemon failed: {0}")]
     Http(#[from] hyper::Error),
-    #[error("talking to the daemon: {0}")]
+    #[error("connection to the daemon failed: {0}")]
     Io(#[from] std::io::Error),
-    #[error("the daemon's answer is not what was expected: {0}")]
+    #[error("invalid response from the daemon: {0}")]
     Json(#[from] serde_json::Error),
+    #[error("invalid request: {0}")]
+    Request(#[from] http::Error),
+    #[error("invalid TLS configuration: {0}")]
+    Tls(#[from] shoal_api_tls::Error),
     #[error("{0}")]
     Target(String),
 }

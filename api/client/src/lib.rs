@@ -13,5 +13,5 @@ mod target;
 pub use connect::Duplex;
 pub use context::resolve;
 pub use error::{Error, Result};
-pub use request::{Body, Client, query};
+pub use request::{Body, ByteStream, Client, query};
 pub use target::{Target, TlsFiles};

@@ -13,6 +13,7 @@ use hyper::body::{Frame, Incoming};
 use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use shoal_api_types::go::percent_encode;
 use tokio::io::AsyncRead;
 use tokio_util::io::ReaderStream;
 
@@ -23,6 +24,8 @@ const ERROR_BYTES_MAX: usize = 64 << 10;
 
 /// How the daemon knows us.
 const AGENT: &str = concat!("shoal/", env!("CARGO_PKG_VERSION"));
+
+pub type ByteStream = stream::BoxStream<'static, Result<Bytes>>;
 
 /// What a request carries.
 pub enum Body {
@@ -90,7 +93,7 @@ impl Client {
     /// Takes the daemon's version if it is older. Returns the headers of `_ping`.
     pub async fn negotiate(&mut self) -> Result<HeaderMap> {
         let response = self
-            .send(Method::HEAD, "/_ping", Body::Empty, HeaderMap::new(), false)
+            .send(Method::HEAD, "/_ping", Body::Empty, HeaderMap::new())
             .await?;
         if let Some(theirs) = response
             .headers()
@@ -109,6 +112,31 @@ impl Client {
 
     pub async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T> {
         self.json(Method::GET, path, Body::Empty).await
+    }
+
+    /// A POST without a body, whose response is discarded.
+    pub async fn post(&self, path: &str) -> Result<()> {
+        self.plain(Method::POST, path, Body::Empty).await
+    }
+
+    /// A POST of JSON, whose response is discarded.
+    pub async fn post_json(&self, path: &str, body: &impl Serialize) -> Result<()> {
+        self.plain(Method::POST, path, Body::json(body)?).await
+    }
+
+    /// A POST of JSON, whose response is JSON.
+    pub async fn submit<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T> {
+        self.json(Method::POST, path, Body::json(body)?).await
+    }
+
+    pub async fn delete(&self, path: &str) -> Result<()> {
+        self.plain(Method::DELETE, path, Body::Empty).await
+    }
+
+    /// A GET whose response is a stream of bytes.
+    pub async fn download(&self, path: &str) -> Result<(HeaderMap, ByteStream)> {
+        self.stream(Method::GET, path, Body::Empty, HeaderMap::new())
+            .await
     }
 
     /// A call whose answer is JSON.
@@ -142,10 +170,7 @@ impl Client {
         path: &str,
         body: Body,
         headers: HeaderMap,
-    ) -> Result<(
-        HeaderMap,
-        impl Stream<Item = Result<Bytes>> + Send + Unpin + use<>,
-    )> {
+    ) -> Result<(HeaderMap, ByteStream)> {
         let response = self.call(method, path, body, headers).await?;
         let (parts, body) = response.into_parts();
         let frames = body.into_data_stream().map_err(Error::from);
@@ -186,7 +211,7 @@ impl Client {
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(UPGRADE, HeaderValue::from_static("tcp"));
         let response = self
-            .send(Method::POST, &self.versioned(path), body, headers, true)
+            .send(Method::POST, &self.versioned(path), body, headers)
             .await?;
         if response.status() != StatusCode::SWITCHING_PROTOCOLS {
             return Err(Self::refused(response).await);
@@ -215,9 +240,7 @@ impl Client {
         body: Body,
         headers: HeaderMap,
     ) -> Result<Response<Incoming>> {
-        let response = self
-            .send(method, &self.versioned(path), body, headers, false)
-            .await?;
+        let response = self.send(method, &self.versioned(path), body, headers).await?;
         if response.status().is_success() || response.status() == StatusCode::NOT_MODIFIED {
             Ok(response)
         } else {
@@ -231,44 +254,30 @@ impl Client {
         path: &str,
         body: Body,
         headers: HeaderMap,
-        upgrades: bool,
     ) -> Result<Response<Incoming>> {
         let stream = self.connector.open().await?;
         let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
-        // The connection lives as long as its one answer; its errors surface in the answer's body.
-        if upgrades {
-            tokio::spawn(connection.with_upgrades());
-        } else {
-            tokio::spawn(connection);
-        }
+        // The connection lives as long as its one response; its errors surface in the response's body.
+        tokio::spawn(connection.with_upgrades());
         let mut request = Request::builder().method(method).uri(path).header(HOST, "docker");
         if let Some(all) = request.headers_mut() {
             all.insert(USER_AGENT, HeaderValue::from_static(AGENT));
             all.extend(self.headers.clone());
             all.extend(headers);
-            match &body {
-                Body::Json(_) => {
-                    all.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-                }
-                Body::Tar(_) => {
-                    all.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-tar"));
-                }
-                Body::Empty => {}
-            }
         }
-        let body: BoxBody<Bytes, std::io::Error> = match body {
-            Body::Empty => Full::new(Bytes::new()).map_err(|never| match never {}).boxed(),
-            Body::Json(bytes) => Full::new(Bytes::from(bytes))
-                .map_err(|never| match never {})
-                .boxed(),
-            Body::Tar(reader) => BodyExt::boxed(StreamBody::new(
-                ReaderStream::with_capacity(reader, 256 << 10).map_ok(Frame::data),
-            )),
+        let full = |bytes: Vec<u8>| Full::from(bytes).map_err(|never| match never {}).boxed();
+        let (kind, body): (_, BoxBody<Bytes, std::io::Error>) = match body {
+            Body::Empty => (None, full(Vec::new())),
+            Body::Json(bytes) => (Some("application/json"), full(bytes)),
+            Body::Tar(reader) => {
+                let frames = ReaderStream::with_capacity(reader, 256 << 10).map_ok(Frame::data);
+                (Some("application/x-tar"), BodyExt::boxed(StreamBody::new(frames)))
+            }
         };
-        let request = request
-            .body(body)
-            .map_err(|e| Error::Target(format!("request {path}: {e}")))?;
-        Ok(sender.send_request(request).await?)
+        if let (Some(kind), Some(all)) = (kind, request.headers_mut()) {
+            all.insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+        }
+        Ok(sender.send_request(request.body(body)?).await?)
     }
 
     async fn refused(response: Response<Incoming>) -> Error {
@@ -286,22 +295,12 @@ impl Client {
     }
 }
 
-/// A path with its query, values escaped; pairs with an empty value are left out.
+/// Appends escaped parameters to a path, which may have a query already. Empty values are left out.
 pub fn query(path: &str, pairs: &[(&str, &str)]) -> String {
     let mut out = path.to_owned();
-    let mut mark = '?';
-    for (key, value) in pairs.iter().filter(|(_, v)| !v.is_empty()) {
-        out.push(mark);
-        mark = '&';
-        out.push_str(key);
-        out.push('=');
-        for byte in value.bytes() {
-            if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-                out.push(char::from(byte));
-            } else {
-                out.push_str(&format!("%{byte:02X}"));
-            }
-        }
+    for (key, value) in pairs.iter().filter(|(_, value)| !value.is_empty()) {
+        let mark = if out.contains('?') { '&' } else { '?' };
+        out += &format!("{mark}{key}={}", percent_encode(value));
     }
     out
 }

@@ -43,7 +43,7 @@ impl Access {
                 path,
                 "refused a forwarded request: nodes may not forward this route"
             );
-            return Err(Error::forbidden("this call is not passed on between nodes"));
+            return Err(Error::forbidden("this request cannot be forwarded between nodes"));
         }
         Ok(())
     }

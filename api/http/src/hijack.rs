@@ -66,7 +66,7 @@ impl Takeover {
                 origin,
                 protocol: protocol.unwrap_or(HeaderValue::from_static("tcp")),
             }),
-            _ => Err(Error::invalid("this connection cannot be taken over: HTTP/1.1 is needed").into()),
+            _ => Err(Error::invalid("could not upgrade the connection: HTTP/1.1 is required").into()),
         }
     }
 

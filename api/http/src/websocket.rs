@@ -27,11 +27,11 @@ impl Handshake {
         let takeover = Takeover::of(request)
             .ok()
             .filter(|takeover| takeover.protocol().eq_ignore_ascii_case("websocket"))
-            .ok_or_else(|| bad("websocket: the request does not ask for an upgrade to a websocket"))?;
+            .ok_or_else(|| bad("websocket: the request has no websocket upgrade header"))?;
         let key = request.headers().get(header::SEC_WEBSOCKET_KEY);
         let key = key.ok_or_else(|| bad("websocket: Sec-WebSocket-Key is missing"))?;
         let accept = HeaderValue::from_str(&derive_accept_key(key.as_bytes()))
-            .map_err(|_| bad("websocket: Sec-WebSocket-Key is not to be used"))?;
+            .map_err(|_| bad("websocket: Sec-WebSocket-Key is invalid"))?;
         Ok(Self { takeover, accept })
     }
 

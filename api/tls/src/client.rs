@@ -22,7 +22,7 @@ pub enum Trust<'a> {
 pub enum Error {
     #[error(transparent)]
     File(#[from] FileError),
-    #[error("cannot set up TLS: {0}")]
+    #[error("could not set up TLS: {0}")]
     Setup(#[from] rustls::Error),
 }
 

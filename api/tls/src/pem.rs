@@ -10,12 +10,14 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 /// No honest file of certificates is larger.
 const FILE_MAX: u64 = 1 << 20;
 
+type Cause = Box<dyn std::error::Error + Send + Sync>;
+
 /// Why a file cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}: {why}", path.display())]
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", path.display())]
 pub struct FileError {
     pub path: PathBuf,
-    pub why: String,
+    pub source: Cause,
 }
 
 /// The certificates of a file; one without any is refused.
@@ -23,7 +25,7 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, FileErr
     let found = CertificateDer::pem_slice_iter(text(path)?.as_bytes()).collect::<Result<Vec<_>, _>>();
     match found {
         Ok(list) if !list.is_empty() => Ok(list),
-        Ok(_) => Err(refused(path, "there is no certificate in it")),
+        Ok(_) => Err(refused(path, "the file contains no certificate")),
         Err(error) => Err(refused(path, error)),
     }
 }
@@ -37,15 +39,15 @@ fn text(path: &Path) -> Result<String, FileError> {
     let mut bytes = Vec::new();
     let read = File::open(path).and_then(|file| file.take(FILE_MAX + 1).read_to_end(&mut bytes));
     if read.map_err(|e| refused(path, e))? as u64 > FILE_MAX {
-        return Err(refused(path, "it is too large"));
+        return Err(refused(path, "the file is larger than 1 MiB"));
     }
     shoal_api_types::text::decode(bytes).map_err(|e| refused(path, e))
 }
 
-pub(crate) fn refused(path: &Path, why: impl ToString) -> FileError {
+pub(crate) fn refused(path: &Path, source: impl Into<Cause>) -> FileError {
     FileError {
         path: path.to_owned(),
-        why: why.to_string(),
+        source: source.into(),
     }
 }
 
@@ -69,6 +71,6 @@ mod tests {
         std::fs::write(&path, own.signing_key.serialize_pem()).expect("written");
         private_key(&path).expect("a key");
         let why = certificates(&path).expect_err("no certificate").to_string();
-        assert!(why.ends_with("ca.crt: there is no certificate in it"), "{why}");
+        assert!(why.ends_with("ca.crt: the file contains no certificate"), "{why}");
     }
 }

@@ -3,9 +3,7 @@
 use crate::app::Session;
 use anyhow::Result;
 use futures_util::TryStreamExt;
-use http::{HeaderMap, Method};
 use serde::de::DeserializeOwned;
-use shoal_api_client::Body;
 
 /// Gets the list, and warns of the nodes that the daemon has left out.
 pub async fn get<T: DeserializeOwned>(s: &Session, path: &str) -> Result<T> {
@@ -15,10 +13,7 @@ pub async fn get<T: DeserializeOwned>(s: &Session, path: &str) -> Result<T> {
 }
 
 pub async fn get_with_missing<T: DeserializeOwned>(s: &Session, path: &str) -> Result<(T, Option<String>)> {
-    let (headers, body) = s
-        .client
-        .stream(Method::GET, path, Body::Empty, HeaderMap::new())
-        .await?;
+    let (headers, body) = s.client.download(path).await?;
     let body: Vec<u8> = body.map_ok(Vec::from).try_concat().await?;
     let missing = headers.get("x-shoal-missing-nodes");
     let missing = missing.map(|names| String::from_utf8_lossy(names.as_bytes()).into_owned());
@@ -28,7 +23,7 @@ pub async fn get_with_missing<T: DeserializeOwned>(s: &Session, path: &str) -> R
 pub fn warn_of(missing: Option<&str>) {
     if let Some(nodes) = missing {
         eprintln!(
-            "WARNING: these nodes are left out because they are down, closed or of an earlier build: {nodes}"
+            "WARNING: these nodes are not listed because they are down, deny cluster access or run an older version: {nodes}"
         );
     }
 }

@@ -3,12 +3,11 @@
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::credentials::{self, Credentials};
+use crate::json::JsonExt;
 use crate::terminal::hidden_line;
 use anyhow::{Context, Result, bail};
 use clap::{Arg, ArgMatches};
-use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::Body;
 use std::io::{BufRead, IsTerminal, Read, Write};
 
 pub fn leaves() -> Vec<Leaf> {
@@ -60,11 +59,8 @@ async fn login(s: &Session, m: &ArgMatches) -> Result<u8> {
     let request = json!({
         "username": given.username, "password": given.password, "identitytoken": given.identity, "serveraddress": registry,
     });
-    let answer: Json = s
-        .client
-        .json(Method::POST, "/auth", Body::json(&request)?)
-        .await?;
-    let token = answer["IdentityToken"].as_str().unwrap_or_default();
+    let answer: Json = s.client.submit("/auth", &request).await?;
+    let token = answer["IdentityToken"].text();
     let kept = Credentials {
         identity: if token.is_empty() {
             given.identity
@@ -110,7 +106,7 @@ fn asked(m: &ArgMatches, registry: &str) -> Result<Credentials> {
             std::io::stdin().take(1 << 20).read_to_string(&mut all)?;
             all.trim_end_matches(['\r', '\n']).to_owned()
         }
-        None if terminal => hidden_line("Password: ").context("reading the password")?,
+        None if terminal => hidden_line("Password: ").context("could not read the password")?,
         None => bail!("cannot perform an interactive login from a non TTY device"),
     };
     if username.is_empty() || password.is_empty() {

@@ -1,9 +1,13 @@
 //! Pieces that several commands read from a command line, and turn into the API's JSON.
 
+use crate::app::Session;
 use crate::format::bytes_of;
+use crate::json::JsonExt;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use http::Method;
 use serde_json::{Map, Value as Json, json};
+use shoal_api_client::{Body, query};
 
 /// A flag that may be repeated.
 pub fn many(name: &'static str, help: &'static str) -> Arg {
@@ -36,6 +40,21 @@ pub fn switch(name: &'static str, help: &'static str) -> Arg {
         .hide_possible_values(true)
         .value_parser(clap::builder::BoolishValueParser::new())
         .help(help)
+}
+
+/// A switch that takes no `=false`; read it with `get_flag`.
+pub fn bare(name: &'static str, help: &'static str) -> Arg {
+    Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+}
+
+/// A required positional argument.
+pub fn positional(id: &'static str, shown: &'static str) -> Arg {
+    Arg::new(id).value_name(shown).required(true)
+}
+
+/// A switch as a query value: `1`, or empty, which leaves the parameter out.
+pub fn flag(matches: &ArgMatches, name: &str) -> &'static str {
+    if on(matches, name) { "1" } else { "" }
 }
 
 pub fn on(matches: &ArgMatches, name: &str) -> bool {
@@ -77,20 +96,18 @@ pub fn names(command: Command, what: &'static str) -> Command {
 
 /// One positional argument.
 pub fn name(command: Command, what: &'static str) -> Command {
-    command.arg(Arg::new("name").value_name(what).required(true))
+    command.arg(positional("name", what))
 }
 
 /// `IMAGE [COMMAND] [ARG...]`: everything after the image belongs to the container.
 pub fn image_and_command(command: Command) -> Command {
-    command
-        .arg(Arg::new("image").value_name("IMAGE").required(true))
-        .arg(
-            Arg::new("command")
-                .value_name("COMMAND")
-                .num_args(0..)
-                .trailing_var_arg(true)
-                .allow_hyphen_values(true),
-        )
+    command.arg(positional("image", "IMAGE")).arg(
+        Arg::new("command")
+            .value_name("COMMAND")
+            .num_args(0..)
+            .trailing_var_arg(true)
+            .allow_hyphen_values(true),
+    )
 }
 
 /// `k=v` pairs; a bare key has an empty value.
@@ -118,6 +135,11 @@ pub fn environment(items: &[String]) -> Vec<String> {
 /// `--filter k=v` → the API's JSON of lists.
 pub fn filters(matches: &ArgMatches) -> Result<String> {
     filters_of(&list(matches, "filter"))
+}
+
+/// `path` with the filters `items` as its query.
+pub fn filtered(path: &str, items: &[String]) -> Result<String> {
+    Ok(query(path, &[("filters", &filters_of(items)?)]))
 }
 
 pub fn filters_of(items: &[String]) -> Result<String> {
@@ -198,11 +220,29 @@ pub fn mount(spec: &str) -> Result<Json> {
     Ok(mount)
 }
 
-/// Runs a call per name, prints each name that went well, and fails at the end if any did not.
+/// Prints the `Warnings` of a response to standard error.
+pub fn print_warnings(response: &Json, prefix: &str) {
+    for warning in response["Warnings"].texts() {
+        eprintln!("{prefix}{warning}");
+    }
+}
+
+/// Sends a request without a body for each of `NAME...`, as [`each`] does.
+pub async fn each_path(
+    s: &Session,
+    m: &ArgMatches,
+    method: Method,
+    path: impl Fn(&str) -> String,
+) -> Result<u8> {
+    let request = async |name: &str| s.client.plain(method.clone(), &path(name), Body::Empty).await;
+    each(&list(m, "names"), |name| request(name)).await
+}
+
+/// Runs a call per name, prints each name that succeeded, and fails at the end if any did not.
 pub async fn each<'a, F, Fut>(names: impl IntoIterator<Item = &'a String>, call: F) -> Result<u8>
 where
     F: Fn(&'a str) -> Fut,
-    Fut: std::future::Future<Output = shoal_api_client::Result<()>>,
+    Fut: Future<Output = shoal_api_client::Result<()>>,
 {
     let mut code = 0;
     for name in names {
@@ -215,6 +255,15 @@ where
         }
     }
     Ok(code)
+}
+
+/// Deletes each of `NAME...`. With `--force`, one that does not exist counts as deleted.
+pub async fn delete_each(s: &Session, m: &ArgMatches, path: impl Fn(&str) -> String) -> Result<u8> {
+    let delete = async |name: &str| match s.client.delete(&path(name)).await {
+        Err(e) if on(m, "force") && e.status() == Some(404) => Ok(()),
+        other => other,
+    };
+    each(&list(m, "names"), |name| delete(name)).await
 }
 
 #[cfg(test)]

@@ -3,8 +3,16 @@
 use crate::app::Exit;
 use anyhow::Result;
 use futures_util::StreamExt;
+use http::{HeaderMap, Method};
 use serde_json::Value as Json;
+use shoal_api_client::{Body, Client};
 use std::io::{IsTerminal, Write};
+
+/// Sends a POST and shows its progress.
+pub async fn follow(client: &Client, path: &str, body: Body, headers: HeaderMap, quiet: bool) -> Result<()> {
+    let lines = client.lines(Method::POST, path, body, headers).await?;
+    show(lines, quiet).await.map(drop)
+}
 
 /// Shows a progress stream to its end. An error inside it is the command's failure.
 pub async fn show(

@@ -4,13 +4,13 @@ use crate::app::{Leaf, Session};
 use crate::commands::container_shared::{inspect, ls};
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, since_now};
+use crate::json::JsonExt;
 use anyhow::{Context, Result, bail};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::{Arg, ArgMatches, Command};
 use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, query};
 use std::io::Read;
 
 /// More than managers take, so that they say what is too large.
@@ -57,13 +57,13 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["secret", "remove"]],
             about: "Delete secrets",
             args: |c| names(c, "SECRET"),
-            run: |s, m| Box::pin(remove(s, m, "/secrets")),
+            run: |s, m| Box::pin(each_path(s, m, Method::DELETE, |id| format!("/secrets/{id}"))),
         },
         Leaf {
             path: &["config", "create"],
             also: &[],
             about: "Store a file, or standard input, as a config",
-            args: |c| create_args(c, "CONFIG").arg(Arg::new("file").value_name("file|-").required(true)),
+            args: |c| create_args(c, "CONFIG").arg(positional("file", "file|-")),
             run: |s, m| Box::pin(create(s, m, "/configs/create")),
         },
         Leaf {
@@ -93,7 +93,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["config", "remove"]],
             about: "Delete configs",
             args: |c| names(c, "CONFIG"),
-            run: |s, m| Box::pin(remove(s, m, "/configs")),
+            run: |s, m| Box::pin(each_path(s, m, Method::DELETE, |id| format!("/configs/{id}"))),
         },
     ]
 }
@@ -117,12 +117,12 @@ async fn create(s: &Session, m: &ArgMatches, path: &str) -> Result<u8> {
     let driver = m.try_get_one::<String>("driver").ok().flatten();
     match (driver, text(m, "file")) {
         (Some(driver), None) => spec["Driver"] = json!({ "Name": driver }),
-        (Some(_), Some(_)) => bail!("a secret that a driver provides has no content of its own"),
+        (Some(_), Some(_)) => bail!("a file cannot be given for a secret with --driver"),
         (None, Some(source)) => spec["Data"] = BASE64_STANDARD.encode(content(source)?).into(),
         (None, None) => bail!("the secret's content is missing: name a file, or - for standard input"),
     }
-    let created: Json = s.client.json(Method::POST, path, Body::json(&spec)?).await?;
-    println!("{}", created["ID"].as_str().unwrap_or_default());
+    let created: Json = s.client.submit(path, &spec).await?;
+    println!("{}", created["ID"].text());
     Ok(0)
 }
 
@@ -133,45 +133,30 @@ fn content(source: &str) -> Result<Vec<u8>> {
         "-" => std::io::stdin()
             .take(DATA_BYTES_MAX)
             .read_to_end(&mut bytes)
-            .context("reading standard input")?,
+            .context("could not read standard input")?,
         path => std::fs::File::open(path)
             .and_then(|file| file.take(DATA_BYTES_MAX).read_to_end(&mut bytes))
-            .with_context(|| format!("reading {path}"))?,
+            .with_context(|| format!("could not read {path}"))?,
     };
     Ok(bytes)
 }
 
 async fn list_all(s: &Session, m: &ArgMatches, path: &str, columns: &[Column]) -> Result<u8> {
-    let found: Vec<Json> = s.client.get(&query(path, &[("filters", &filters(m)?)])).await?;
-    let age = |time: &Json| format!("{} ago", since_now(time.as_str().unwrap_or_default()));
+    let found: Vec<Json> = s.client.get(&filtered(path, &list(m, "filter"))?).await?;
+    let age = |time: &Json| format!("{} ago", since_now(time.text()));
     let mut rows: Vec<Json> = found
         .iter()
         .map(|one| {
             json!({
                 "ID": one["ID"], "Name": one["Spec"]["Name"],
-                "Driver": one["Spec"]["Driver"]["Name"].as_str().unwrap_or_default(),
+                "Driver": one["Spec"]["Driver"]["Name"].text(),
                 "CreatedAt": age(&one["CreatedAt"]), "UpdatedAt": age(&one["UpdatedAt"]),
                 "Labels": ls::labels(&one["Spec"]["Labels"]),
             })
         })
         .collect();
-    rows.sort_by_key(|row| row["Name"].as_str().unwrap_or_default().to_owned());
-    Listing {
-        columns,
-        id: "ID",
-        rows,
-    }
-    .print(m)?;
-    Ok(0)
-}
-
-async fn remove(s: &Session, m: &ArgMatches, path: &str) -> Result<u8> {
-    each(&list(m, "names"), |name| async move {
-        s.client
-            .plain(Method::DELETE, &format!("{path}/{name}"), Body::Empty)
-            .await
-    })
-    .await
+    rows.sort_by_key(|row| row["Name"].text().to_owned());
+    Listing::show(m, columns, "ID", rows)
 }
 
 #[cfg(test)]

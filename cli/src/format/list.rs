@@ -1,8 +1,10 @@
 //! Lists as docker prints them: a table with a header, `--format` over rows, `-q` for ids alone.
 
 use super::render;
+use crate::commands::parse::{bare, many, one};
+use crate::json::JsonExt;
 use anyhow::Result;
-use clap::{Arg, ArgAction, ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 use serde_json::{Map, Value as Json};
 
 /// A column of the default table: its header and the row's field it shows.
@@ -19,43 +21,38 @@ pub struct Listing<'a> {
 
 impl Listing<'_> {
     pub fn format_arg() -> Arg {
-        Arg::new("format")
-            .long("format")
-            .value_name("string")
-            .help("Output format: 'table', 'table TEMPLATE', 'json' or a Go template")
+        one(
+            "format",
+            "string",
+            "Output format: 'table', 'table TEMPLATE', 'json' or a Go template",
+        )
     }
 
     /// `--format`, `-q`, `--no-trunc`, `-f`: what every list takes.
     pub fn args(command: Command) -> Command {
         command
             .arg(Listing::format_arg())
+            .arg(bare("quiet", "Print IDs only").short('q'))
+            .arg(bare("no-trunc", "Print IDs and long values in full"))
             .arg(
-                Arg::new("quiet")
-                    .short('q')
-                    .long("quiet")
-                    .action(ArgAction::SetTrue)
-                    .help("Print IDs only"),
+                many(
+                    "filter",
+                    "Show only what matches KEY=VALUE, such as label=team=web",
+                )
+                .short('f')
+                .value_name("filter"),
             )
-            .arg(
-                Arg::new("no-trunc")
-                    .long("no-trunc")
-                    .action(ArgAction::SetTrue)
-                    .help("Print IDs and long values in full"),
-            )
-            .arg(
-                Arg::new("filter")
-                    .short('f')
-                    .long("filter")
-                    .action(ArgAction::Append)
-                    .value_name("filter")
-                    .help("Show only what matches KEY=VALUE, such as label=team=web"),
-            )
+    }
+
+    /// Prints the rows as the options of [`Listing::args`] ask, and returns the command's exit code.
+    pub fn show(matches: &ArgMatches, columns: &[Column], id: &'static str, rows: Vec<Json>) -> Result<u8> {
+        Listing { columns, id, rows }.print(matches).map(|()| 0)
     }
 
     pub fn print(&self, matches: &ArgMatches) -> Result<()> {
         if matches.get_flag("quiet") {
             for row in &self.rows {
-                println!("{}", row[self.id].as_str().unwrap_or_default());
+                println!("{}", row[self.id].text());
             }
             return Ok(());
         }
@@ -122,7 +119,7 @@ impl Listing<'_> {
 
 /// A row's members by name, as docker prints them.
 fn sorted(row: &Json) -> Json {
-    let mut members: Vec<_> = row.as_object().into_iter().flatten().collect();
+    let mut members: Vec<_> = row.fields().collect();
     members.sort_by(|a, b| a.0.cmp(b.0));
     Json::Object(members.into_iter().map(|(k, v)| (k.clone(), v.clone())).collect())
 }

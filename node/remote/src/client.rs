@@ -51,7 +51,7 @@ impl Client {
     }
 
     pub async fn post(&self, path: &str, value: &impl Serialize) -> Result<Body> {
-        let text = serde_json::to_vec(value).map_err(|e| Error::system(e.to_string()))?;
+        let text = serde_json::to_vec(value).map_err(Error::internal)?;
         let mut request = request(Method::POST, path, text.into())?;
         request.headers_mut().insert(
             header::CONTENT_TYPE,
@@ -66,7 +66,7 @@ impl Client {
 
     async fn send(&self, request: Request<Body>) -> Result<Body> {
         let connection = self.engines.connect(&self.node).await?;
-        let broken = |why| Error::unavailable(format!("the call broke off: {why}"));
+        let broken = |why| Error::from_source(Class::Unavailable, why).context("the connection was lost");
         match shoal_api_http::call(connection, request, broken).await {
             Ok(response) => {
                 // The body may become an upload to another node, which is not to blame.
@@ -77,14 +77,14 @@ impl Client {
                 ))
             }
             // Clients match on the beginning of Docker's texts.
-            Err(e) => Err(Error::new(e.class, format!("{e} (on node {})", self.node.name))),
+            Err(e) => Err(Error::new(e.class, format!("{e} (on node {})", self.node.name)).with_source(e)),
         }
     }
 }
 
 pub(crate) fn request(method: Method, path: &str, body: Body) -> Result<Request<Body>> {
     let request = Request::builder().method(method).uri(path).body(body);
-    request.map_err(|e| Error::invalid(format!("cannot ask a node for {path}: {e}")))
+    request.map_err(|e| Error::invalid(format!("invalid request for {path}: {e}")).with_source(e))
 }
 
 pub(crate) async fn json<T: DeserializeOwned>(body: Body) -> Result<T> {
@@ -99,8 +99,8 @@ pub(crate) fn json_lines<T: DeserializeOwned>(body: Body) -> BoxStream<Result<T>
     )
 }
 
-pub(crate) fn unreadable(why: impl std::fmt::Display) -> Error {
-    Error::unavailable(format!("could not read a node's answer: {why}"))
+pub(crate) fn unreadable(source: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::from_source(Class::Unavailable, source).context("could not read a node's response")
 }
 
 /// As a value in a query.

@@ -71,7 +71,7 @@ async fn finished(on: &Client, progress: Body) -> Result<()> {
     while let Some(message) = messages.try_next().await? {
         if let Some(error) = message.error_detail {
             return Err(Error::system(format!(
-                "could not bring the image to node {}: {}",
+                "could not copy the image to node {}: {}",
                 on.node.name, error.message
             )));
         }

@@ -3,7 +3,7 @@
 use crate::client::{request, time_value, unreadable};
 use futures_util::TryStreamExt;
 use http::{Method, header};
-use shoal_api_backend::{Duplex, Error, LogStream, Logs, Result};
+use shoal_api_backend::{Class, Duplex, Error, LogStream, Logs, Result};
 use shoal_api_http::{Body, call, escaped};
 
 /// `GET /containers/{container}/logs` of the engine at the other end of `connection`.
@@ -24,11 +24,9 @@ pub async fn read_log(connection: Box<dyn Duplex>, container: &str, options: &Lo
         time_value(options.since),
         time_value(options.until),
     );
-    let response = call(
-        connection,
-        request(Method::GET, &path, Body::empty())?,
-        Error::unavailable,
-    )
+    let response = call(connection, request(Method::GET, &path, Body::empty())?, |error| {
+        Error::from_source(Class::Unavailable, error)
+    })
     .await?;
     let kind = response.headers().get(header::CONTENT_TYPE);
     Ok(LogStream {

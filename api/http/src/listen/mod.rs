@@ -36,18 +36,20 @@ pub enum BindError {
     Group {
         path: PathBuf,
         group: String,
-        reason: String,
+        reason: std::io::Error,
     },
     #[error("listen tcp {address}: {reason}")]
     Tcp { address: String, reason: std::io::Error },
-    #[error("could not load {what} {path}: {reason}")]
+    #[error("could not load {what} {path}")]
     TlsFile {
         what: &'static str,
         path: PathBuf,
-        reason: String,
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
-    #[error("could not set up TLS: {0}")]
-    Tls(String),
+    #[error("could not set up TLS")]
+    Tls(#[from] rustls::Error),
+    #[error("could not set up TLS")]
+    ClientVerifier(#[from] rustls::server::VerifierBuilderError),
     #[error("no sockets found: systemd passed none to this process")]
     NoSystemdSockets,
     #[error("socket {index} passed by systemd: {reason}")]

@@ -21,31 +21,23 @@ pub(super) fn server_config(files: &TlsFiles) -> Result<Arc<rustls::ServerConfig
     let own = certificates(&files.certificate).map_err(failed("certificate"))?;
     let key = private_key(&files.key).map_err(failed("key"))?;
     let builder = rustls::ServerConfig::builder_with_provider(provider.clone())
-        .with_safe_default_protocol_versions()
-        .map_err(|error| BindError::Tls(error.to_string()))?;
+        .with_safe_default_protocol_versions()?;
     let builder = match &files.ca {
         None => builder.with_no_client_auth(),
         Some(path) => {
-            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(path)?), provider)
-                .build()
-                .map_err(|error| BindError::Tls(error.to_string()))?;
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(Arc::new(roots(path)?), provider).build()?;
             builder.with_client_cert_verifier(verifier)
         }
     };
-    let mut config = builder
-        .with_single_cert(own, key)
-        .map_err(|error| BindError::Tls(error.to_string()))?;
+    let mut config = builder.with_single_cert(own, key)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(Arc::new(config))
 }
 
-/// With what the file is for.
+/// Adds the purpose of the file to its error.
 fn failed(what: &'static str) -> impl Fn(FileError) -> BindError {
-    move |error| BindError::TlsFile {
-        what,
-        path: error.path,
-        reason: error.why,
-    }
+    move |FileError { path, source }| BindError::TlsFile { what, path, source }
 }
 
 fn roots(path: &Path) -> Result<RootCertStore, BindError> {
@@ -55,7 +47,7 @@ fn roots(path: &Path) -> Result<RootCertStore, BindError> {
         store.add(certificate).map_err(|error| {
             failed(FileError {
                 path: path.to_owned(),
-                why: error.to_string(),
+                source: error.into(),
             })
         })?;
     }

@@ -35,7 +35,7 @@ fn remove_stale(path: &Path) -> std::io::Result<()> {
         Err(error) => Err(error),
         Ok(there) if !there.file_type().is_socket() => Err(std::io::Error::new(
             ErrorKind::AlreadyExists,
-            "there is something else than a socket",
+            "the path exists and is not a socket",
         )),
         Ok(_) => match UnixStream::connect(path) {
             Ok(_) => Err(std::io::Error::new(
@@ -50,7 +50,7 @@ fn remove_stale(path: &Path) -> std::io::Result<()> {
 
 fn chown(path: &Path, group: Option<&str>) -> Result<(), BindError> {
     let name = group.unwrap_or("docker");
-    let failed = |reason: String| BindError::Group {
+    let failed = |reason| BindError::Group {
         path: path.to_owned(),
         group: name.to_owned(),
         reason,
@@ -58,7 +58,7 @@ fn chown(path: &Path, group: Option<&str>) -> Result<(), BindError> {
     if name.is_empty() {
         return Ok(());
     }
-    let by_name = Group::from_name(name).map_err(|error| failed(error.to_string()))?;
+    let by_name = Group::from_name(name).map_err(|error| failed(error.into()))?;
     let gid = match (by_name, name.parse::<u32>(), group) {
         (Some(found), _, _) => found.gid.as_raw(),
         (None, Ok(number), _) => number,
@@ -70,9 +70,11 @@ fn chown(path: &Path, group: Option<&str>) -> Result<(), BindError> {
             );
             return Ok(());
         }
-        (None, Err(_), Some(_)) => return Err(failed(format!("group {name} not found"))),
+        (None, Err(_), Some(_)) => {
+            return Err(failed(std::io::Error::other(format!("group {name} not found"))));
+        }
     };
-    std::os::unix::fs::chown(path, None, Some(gid)).map_err(|error| failed(error.to_string()))
+    std::os::unix::fs::chown(path, None, Some(gid)).map_err(failed)
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ async fn search(State(api): Api, params: Params, headers: HeaderMap) -> Answer {
     let filters = filters::read(&params, filters::SEARCH)?;
     let limit = params
         .int("limit")
-        .map_err(|failure| failure.in_front("invalid limit specified: "))?;
+        .map_err(|failure| failure.0.context("invalid limit specified"))?;
     let limit = usize::try_from(limit.unwrap_or(25)).unwrap_or(25);
     let auth = body::registry_auth(&headers);
     Ok(reply::json(
@@ -202,7 +202,7 @@ async fn get_one(
         Some((name, "attestations")) if version.at_least(55) => {
             let mut platforms = params.platforms_or_one()?;
             if platforms.len() > 1 {
-                return Err(Error::invalid("only one platform can be asked for").into());
+                return Err(Error::invalid("only one platform can be specified").into());
             }
             let options = ListAttestations {
                 platform: platforms.pop(),

@@ -184,7 +184,7 @@ async fn stats(State(api): Api, Version(version): Version, Path(id): Path<String
                 }
                 Ok(reply::json(&sample))
             }
-            None => Err(Error::system("the container gave no statistics").into()),
+            None => Err(Error::system("no statistics are available for the container").into()),
         };
     }
     let samples = samples.filter_map(move |sample| async move {

@@ -71,7 +71,7 @@ impl TryFrom<u8> for ChangeKind {
             0 => Ok(Self::Modified),
             1 => Ok(Self::Added),
             2 => Ok(Self::Deleted),
-            other => Err(format!("unknown kind of change {other}")),
+            other => Err(format!("unknown change kind {other}")),
         }
     }
 }

@@ -104,7 +104,7 @@ impl RunOption {
     pub fn named(name: &str) -> Result<&'static RunOption, String> {
         ALL.iter().find(|option| option.name == name).ok_or_else(|| {
             let known: Vec<&str> = ALL.iter().map(|option| option.name).collect();
-            format!("{name:?} is none of {}", known.join(", "))
+            format!("{name:?} is not one of {}", known.join(", "))
         })
     }
 

@@ -35,7 +35,7 @@ impl Context {
         let dockerfile = file.unwrap_or_default().to_owned();
         let remote = source.contains("://") || source.starts_with("git@");
         if file == Some("-") && (remote || source == "-") {
-            bail!("a Dockerfile on standard input needs a folder as its context");
+            bail!("a Dockerfile on standard input needs a directory as its context");
         }
         if remote {
             return Ok(Context::Remote {
@@ -46,32 +46,35 @@ impl Context {
         if source != "-" {
             return Context::of_folder(source, file);
         }
-        let start = read(io::stdin()).context("read standard input")?;
+        let start = read(io::stdin()).context("could not read standard input")?;
         match (is_archive(&start), file) {
             (true, _) => Ok(Context::Piped { start, dockerfile }),
             (false, None) => Ok(Context::Local {
                 folder: None,
                 dockerfile: start,
             }),
-            (false, Some(_)) => bail!("standard input and --file both give a Dockerfile"),
+            (false, Some(_)) => {
+                bail!("conflicting options: a Dockerfile is given both on standard input and with --file")
+            }
         }
     }
 
     fn of_folder(source: &str, file: Option<&str>) -> Result<Context> {
-        let path = fs::canonicalize(source).with_context(|| format!("open the context {source}"))?;
+        let path =
+            fs::canonicalize(source).with_context(|| format!("could not open the context {source}"))?;
         if !path.is_dir() {
-            bail!("the context {source} is no folder: name a Dockerfile with --file");
+            bail!("the context {source} is not a directory: use --file to specify a Dockerfile");
         }
         let mut lists = vec![path.join(".dockerignore")];
         let dockerfile = if file == Some("-") {
-            read(io::stdin()).context("read standard input")?
+            read(io::stdin()).context("could not read standard input")?
         } else {
             let names = match file {
                 Some(file) => vec![file.into()],
                 None => vec![path.join("Dockerfile"), path.join("dockerfile")],
             };
             let (name, text) =
-                first_of(&names)?.ok_or_else(|| anyhow!("there is no {}", names[0].display()))?;
+                first_of(&names)?.ok_or_else(|| anyhow!("could not find {}", names[0].display()))?;
             lists.insert(0, format!("{}.dockerignore", name.display()).into());
             text
         };

@@ -13,6 +13,7 @@ use crate::app::{Exit, Leaf, Session};
 use crate::commands::image::push;
 use crate::commands::parse::*;
 use crate::credentials;
+use crate::json::JsonExt;
 use anyhow::{Context as _, Result, bail};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -59,7 +60,7 @@ async fn build(s: &Session, m: &ArgMatches) -> Result<u8> {
         eprint!("{}", view::excerpt(name, &dockerfile, &run.failed_lines));
     })?;
     if let Some(file) = text(m, "iidfile") {
-        std::fs::write(file, &id).with_context(|| format!("write the image's id to {file}"))?;
+        std::fs::write(file, &id).with_context(|| format!("could not write the image ID to {file}"))?;
     }
     let tags = list(m, "tag");
     match on(m, "quiet") {
@@ -125,8 +126,9 @@ impl Run {
             "moby.image.id" => return Ok(aux["ID"].as_str().map(str::to_owned)),
             "shoal.dockerfile.lines" => self.failed_lines = serde_json::from_value(aux)?,
             "moby.buildkit.trace" => {
-                let bytes = BASE64_STANDARD.decode(aux.as_str().unwrap_or_default())?;
-                let status = StatusResponse::decode(&bytes[..]).context("read the build's progress")?;
+                let bytes = BASE64_STANDARD.decode(aux.text())?;
+                let status =
+                    StatusResponse::decode(&bytes[..]).context("could not read the build's progress")?;
                 for change in self.steps.apply(status, self.began.elapsed()) {
                     self.screen.tell(&self.steps, &change);
                 }

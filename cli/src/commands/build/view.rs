@@ -1,7 +1,7 @@
 //! A build as text: the rows of the display, the table of `--explain`, the closing line, and a faulty part of a Dockerfile.
 
 use super::steps::{State, Step, Steps};
-use crate::format::{align_to, human_size, short_id};
+use crate::format::{align_to, ellipsis, human_size, short_id};
 use std::time::Duration;
 
 /// Lines of output below a running step.
@@ -34,7 +34,7 @@ pub fn rows(steps: &Steps, now: Duration, width: usize, height: usize) -> Vec<Ro
         }
         rows.push(headline(step, now, width));
         let below =
-            |colour, mark, text: &str| Row(colour, fit(&format!("    {mark} {}", visible(text)), width));
+            |colour, mark, text: &str| Row(colour, ellipsis(&format!("    {mark} {}", visible(text)), width));
         rows.extend(
             step.reasons
                 .iter()
@@ -65,7 +65,7 @@ fn headline(step: &Step, now: Duration, width: usize) -> Row {
     let room = width.saturating_sub(end.len() + 4);
     Row(
         colour,
-        format!(" {mark} {:room$} {end}", fit(&visible(&step.name), room)),
+        format!(" {mark} {:room$} {end}", ellipsis(&visible(&step.name), room)),
     )
 }
 
@@ -111,7 +111,7 @@ pub fn explanation(steps: &Steps) -> String {
             _ => step.reasons.join("; "),
         };
         let (result, time) = outcome(step);
-        let name = fit(&visible(&step.name), NAME_CHARS_MAX);
+        let name = ellipsis(&visible(&step.name), NAME_CHARS_MAX);
         lines.push(format!("{name}\t{result}\t{time}\t{}", visible(&why)));
     }
     align_to(0, &lines)
@@ -155,13 +155,6 @@ fn spinner(now: Duration) -> char {
 
 fn seconds(time: Duration) -> String {
     format!("{:.1}s", time.as_secs_f64())
-}
-
-fn fit(text: &str, width: usize) -> String {
-    match text.chars().nth(width) {
-        None => text.to_owned(),
-        Some(_) => text.chars().take(width.saturating_sub(1)).chain(['…']).collect(),
-    }
 }
 
 /// What a terminal would leave of a line, without anything that moves the cursor.

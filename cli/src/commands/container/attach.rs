@@ -2,12 +2,13 @@
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
+use crate::commands::shared_args;
 use crate::terminal::{Raw, join};
 use anyhow::{Result, bail};
 use clap::ArgMatches;
 use http::Method;
 use serde_json::Value as Json;
-use shoal_api_client::{Body, query};
+use shoal_api_client::Body;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -17,11 +18,7 @@ pub fn leaf() -> Leaf {
         args: |c| {
             name(c, "CONTAINER")
                 .arg(switch("no-stdin", "Show output only, and send no input"))
-                .arg(one(
-                    "detach-keys",
-                    "string",
-                    "Keys that detach from the container (default ctrl-p,ctrl-q)",
-                ))
+                .arg(shared_args::detach_keys())
         },
         run: |s, m| Box::pin(attach(s, m)),
     }
@@ -37,17 +34,8 @@ async fn attach(s: &Session, m: &ArgMatches) -> Result<u8> {
         info["Config"]["Tty"] == true,
         info["Config"]["OpenStdin"] == true && !on(m, "no-stdin"),
     );
-    let path = query(
-        &format!("/containers/{id}/attach"),
-        &[
-            ("stream", "1"),
-            ("stdin", if stdin { "1" } else { "" }),
-            ("stdout", "1"),
-            ("stderr", "1"),
-            ("detachKeys", text(m, "detach-keys").unwrap_or_default()),
-        ],
-    );
-    let (_, stream) = s.client.hijack(&path, Body::Empty).await?;
+    let keys = text(m, "detach-keys").unwrap_or_default();
+    let stream = super::run::open_streams(&s.client, id, stdin, keys).await?;
     let raw = if tty && stdin { Raw::enter() } else { None };
     let result = join(stream, stdin, tty).await;
     drop(raw);

@@ -3,10 +3,7 @@
 use crate::app::Leaf;
 use crate::commands::parse::*;
 use crate::format::{Column, Listing};
-use clap::Arg;
-use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::Body;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -19,13 +16,8 @@ pub fn leaves() -> Vec<Leaf> {
                 Box::pin(async move {
                     let path = format!("/containers/{}/checkpoints", required(m, "name")?);
                     let found: Option<Vec<Json>> = s.client.get(&path).await?;
-                    Listing {
-                        columns: &[Column("CHECKPOINT NAME", "Name")],
-                        id: "Name",
-                        rows: found.unwrap_or_default(),
-                    }
-                    .print(m)?;
-                    Ok(0)
+                    let columns = &[Column("CHECKPOINT NAME", "Name")];
+                    Listing::show(m, columns, "Name", found.unwrap_or_default())
                 })
             },
         },
@@ -35,7 +27,7 @@ pub fn leaves() -> Vec<Leaf> {
             about: "Save the state of a container's processes",
             args: |c| {
                 name(c, "CONTAINER")
-                    .arg(Arg::new("checkpoint").value_name("CHECKPOINT").required(true))
+                    .arg(positional("checkpoint", "CHECKPOINT"))
                     .arg(switch("leave-running", "Do not stop the container afterwards"))
             },
             run: |s, m| {
@@ -43,7 +35,7 @@ pub fn leaves() -> Vec<Leaf> {
                     let checkpoint = required(m, "checkpoint")?;
                     let body = json!({"CheckpointID": checkpoint, "Exit": !on(m, "leave-running")});
                     let path = format!("/containers/{}/checkpoints", required(m, "name")?);
-                    s.client.plain(Method::POST, &path, Body::json(&body)?).await?;
+                    s.client.post_json(&path, &body).await?;
                     println!("{checkpoint}");
                     Ok(0)
                 })
@@ -53,14 +45,12 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["checkpoint", "rm"],
             also: &[&["checkpoint", "remove"]],
             about: "Delete a checkpoint",
-            args: |c| {
-                name(c, "CONTAINER").arg(Arg::new("checkpoint").value_name("CHECKPOINT").required(true))
-            },
+            args: |c| name(c, "CONTAINER").arg(positional("checkpoint", "CHECKPOINT")),
             run: |s, m| {
                 Box::pin(async move {
                     let (container, checkpoint) = (required(m, "name")?, required(m, "checkpoint")?);
                     let path = format!("/containers/{container}/checkpoints/{checkpoint}");
-                    s.client.plain(Method::DELETE, &path, Body::Empty).await?;
+                    s.client.delete(&path).await?;
                     Ok(0)
                 })
             },

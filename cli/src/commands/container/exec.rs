@@ -2,12 +2,13 @@
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
+use crate::commands::shared_args;
+use crate::json::JsonExt;
 use crate::terminal::{Raw, is_terminal, join, size};
 use anyhow::{Result, bail};
 use clap::{Arg, ArgMatches};
-use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, query};
+use shoal_api_client::Body;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -16,25 +17,15 @@ pub fn leaf() -> Leaf {
         about: "Start another process in a running container",
         args: |c| {
             c.arg(switch("detach", "Return at once, without the command's output").short('d'))
-                .arg(one(
-                    "detach-keys",
-                    "string",
-                    "Keys that detach from the container (default ctrl-p,ctrl-q)",
-                ))
-                .arg(
-                    many(
-                        "env",
-                        "Environment variable (NAME=VALUE, or NAME to copy it from this shell)",
-                    )
-                    .short('e'),
-                )
+                .arg(shared_args::detach_keys())
+                .arg(shared_args::env())
                 .arg(many("env-file", "File with one NAME=VALUE per line"))
                 .arg(switch("interactive", "Give the process an open standard input").short('i'))
                 .arg(switch("privileged", "Grant the command all capabilities"))
                 .arg(switch("tty", "Give the process a terminal").short('t'))
                 .arg(one("user", "string", "Run as USER[:GROUP], by name or number").short('u'))
                 .arg(one("workdir", "string", "Directory in which the process starts").short('w'))
-                .arg(Arg::new("name").value_name("CONTAINER").required(true))
+                .arg(positional("name", "CONTAINER"))
                 .arg(
                     Arg::new("command")
                         .value_name("COMMAND")
@@ -60,13 +51,11 @@ async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
         "User": text(m, "user").unwrap_or_default(), "WorkingDir": text(m, "workdir").unwrap_or_default(),
     });
     let path = format!("/containers/{}/exec", required(m, "name")?);
-    let created: Json = s.client.json(Method::POST, &path, Body::json(&body)?).await?;
-    let id = created["Id"].as_str().unwrap_or_default();
+    let created: Json = s.client.submit(&path, &body).await?;
+    let id = created["Id"].text();
     let mut start = json!({"Detach": detach, "Tty": tty});
     if detach {
-        s.client
-            .plain(Method::POST, &format!("/exec/{id}/start"), Body::json(&start)?)
-            .await?;
+        s.client.post_json(&format!("/exec/{id}/start"), &start).await?;
         return Ok(0);
     }
     if let (true, Some((rows, columns))) = (tty, size()) {
@@ -77,10 +66,8 @@ async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
         .hijack(&format!("/exec/{id}/start"), Body::json(&start)?)
         .await?;
     let raw = if tty && stdin { Raw::enter() } else { None };
-    if let (true, Some((rows, columns))) = (tty, size()) {
-        let (h, w) = (rows.to_string(), columns.to_string());
-        let path = query(&format!("/exec/{id}/resize"), &[("h", &h), ("w", &w)]);
-        let _ = s.client.plain(Method::POST, &path, Body::Empty).await;
+    if tty {
+        super::run::resize(&s.client, &format!("/exec/{id}")).await;
     }
     let result = join(stream, stdin, tty).await;
     drop(raw);

@@ -7,9 +7,8 @@ use crate::terminal::demultiplex;
 use anyhow::Result;
 use clap::{ArgMatches, Command};
 use futures_util::TryStreamExt;
-use http::{HeaderMap, Method};
 use serde_json::Value as Json;
-use shoal_api_client::{Body, query};
+use shoal_api_client::query;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio_util::io::StreamReader;
 
@@ -61,25 +60,21 @@ pub fn args(command: Command) -> Command {
 }
 
 pub async fn show(s: &Session, m: &ArgMatches, path: &str, tty: bool) -> Result<u8> {
-    let flag = |name: &str| if on(m, name) { "1" } else { "" };
     let (since, until) = (moment(text(m, "since")), moment(text(m, "until")));
     let path = query(
         path,
         &[
             ("stdout", "1"),
             ("stderr", "1"),
-            ("follow", flag("follow")),
-            ("timestamps", flag("timestamps")),
-            ("details", flag("details")),
+            ("follow", flag(m, "follow")),
+            ("timestamps", flag(m, "timestamps")),
+            ("details", flag(m, "details")),
             ("tail", text(m, "tail").unwrap_or("all")),
             ("since", &since),
             ("until", &until),
         ],
     );
-    let (_, stream) = s
-        .client
-        .stream(Method::GET, &path, Body::Empty, HeaderMap::new())
-        .await?;
+    let (_, stream) = s.client.download(&path).await?;
     let mut reader = StreamReader::new(stream.map_err(std::io::Error::other));
     if tty {
         tokio::io::copy(&mut reader, &mut tokio::io::stdout()).await?;

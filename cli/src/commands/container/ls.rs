@@ -3,7 +3,8 @@
 use crate::app::{Leaf, Session};
 use crate::commands::cluster_list;
 use crate::commands::parse::*;
-use crate::format::{Column, Listing, ago, created_at, human_size_short, short_id};
+use crate::format::{Column, Listing, ago, created_at, ellipsis, human_size_short, short_id};
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -26,7 +27,6 @@ pub fn leaf() -> Leaf {
 }
 
 async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let flag = |name: &str| if on(m, name) { "1" } else { "" };
     let limit = if on(m, "latest") {
         Some("1")
     } else {
@@ -36,9 +36,9 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     let all = query(
         "/containers/json",
         &[
-            ("all", flag("all")),
+            ("all", flag(m, "all")),
             ("limit", limit),
-            ("size", flag("size")),
+            ("size", flag(m, "size")),
             ("filters", &filters(m)?),
         ],
     );
@@ -56,36 +56,26 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     if on(m, "size") {
         columns.push(Column("SIZE", "Size"));
     }
-    Listing {
-        columns: &columns,
-        id: "ID",
-        rows,
-    }
-    .print(m)?;
-    Ok(0)
+    Listing::show(m, &columns, "ID", rows)
 }
 
 /// What `--format` knows of each container; `whole` is uncut, `sized` asked for the whole size too.
 pub fn rows(found: &[Json], whole: bool, sized: bool) -> Vec<Json> {
     let row = |c: &Json| {
-        let id = c["Id"].as_str().unwrap_or_default();
-        let command = c["Command"].as_str().unwrap_or_default();
-        let names = c["Names"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|n| n.as_str());
+        let id = c["Id"].text();
+        let command = c["Command"].text();
+        let names = c["Names"].texts();
         // Names that linked containers give it are shown with --no-trunc only. One of another node has only NODE/NAME.
         let names = names.map(|n| n.trim_start_matches('/'));
         let all = whole || names.clone().all(|n| n.contains('/'));
         let names = names.filter(|n| all || !n.contains('/'));
-        let mounts = || c["Mounts"].as_array().into_iter().flatten();
+        let mounts = || c["Mounts"].items();
         let sources = mounts().filter_map(|x| x["Name"].as_str().or(x["Source"].as_str()));
         let networks = c["NetworkSettings"]["Networks"].as_object();
         json!({
             "ID": if whole { id.to_owned() } else { short_id(id) },
             "Image": c["Image"],
-            "Command": format!("\"{}\"", if whole { command.to_owned() } else { cut(command, 20) }),
+            "Command": format!("\"{}\"", if whole { command.to_owned() } else { ellipsis(command, 20) }),
             "CreatedAt": created_at(c["Created"].as_i64().unwrap_or(0)),
             "RunningFor": ago(c["Created"].as_i64().unwrap_or(0)),
             "Status": c["Status"],
@@ -104,7 +94,7 @@ pub fn rows(found: &[Json], whole: bool, sized: bool) -> Vec<Json> {
 }
 
 fn size(c: &Json, asked: bool) -> String {
-    let written = c["SizeRw"].as_f64().unwrap_or(0.0);
+    let written = c["SizeRw"].number();
     match c["SizeRootFs"].as_f64() {
         Some(whole) if whole > 0.0 && asked => {
             format!(
@@ -117,29 +107,17 @@ fn size(c: &Json, asked: bool) -> String {
     }
 }
 
-fn cut(text: &str, length: usize) -> String {
-    if text.chars().count() <= length {
-        return text.to_owned();
-    }
-    text.chars()
-        .take(length - 1)
-        .chain(std::iter::once('…'))
-        .collect()
-}
-
 pub fn labels(labels: &Json) -> String {
-    let pairs = labels.as_object().into_iter().flatten();
+    let pairs = labels.fields();
     pairs
-        .map(|(k, v)| format!("{k}={}", v.as_str().unwrap_or_default()))
+        .map(|(k, v)| format!("{k}={}", v.text()))
         .collect::<Vec<_>>()
         .join(",")
 }
 
 fn ports(ports: &Json) -> String {
     let mut shown: Vec<String> = ports
-        .as_array()
-        .into_iter()
-        .flatten()
+        .items()
         .map(|p| {
             let (private, kind) = (
                 p["PrivatePort"].as_u64().unwrap_or(0),

@@ -4,8 +4,8 @@ use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::commands::progress;
 use anyhow::Result;
-use clap::{Arg, ArgMatches};
-use http::{HeaderMap, Method};
+use clap::ArgMatches;
+use http::HeaderMap;
 use shoal_api_client::{Body, query};
 
 const HELP: &str = "\
@@ -25,7 +25,7 @@ pub fn leaf() -> Leaf {
         about: "Move a container with its volumes to another node of the swarm",
         args: |c| {
             name(c, "CONTAINER")
-                .arg(Arg::new("node").value_name("NODE").required(true))
+                .arg(positional("node", "NODE"))
                 .arg(switch(
                     "keep",
                     "Keep the stopped original, its log and its volumes",
@@ -41,19 +41,14 @@ pub fn leaf() -> Leaf {
 }
 
 async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let flag = |name: &str| if on(m, name) { "1" } else { "" };
     let path = query(
         &format!("/containers/{}/move", required(m, "name")?),
         &[
             ("node", required(m, "node")?),
-            ("keep", flag("keep")),
-            ("sharedMounts", flag("shared-mounts")),
+            ("keep", flag(m, "keep")),
+            ("sharedMounts", flag(m, "shared-mounts")),
         ],
     );
-    let steps = s
-        .client
-        .lines(Method::POST, &path, Body::Empty, HeaderMap::new())
-        .await?;
-    progress::show(steps, false).await?;
+    progress::follow(&s.client, &path, Body::Empty, HeaderMap::new(), false).await?;
     Ok(0)
 }

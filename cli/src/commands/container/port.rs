@@ -2,6 +2,7 @@
 
 use crate::app::Leaf;
 use crate::commands::parse::*;
+use crate::json::JsonExt;
 use anyhow::bail;
 use clap::Arg;
 use serde_json::Value as Json;
@@ -24,15 +25,12 @@ pub fn leaf() -> Leaf {
                     }
                 });
                 let mut lines = Vec::new();
-                for (port, bindings) in info["NetworkSettings"]["Ports"].as_object().into_iter().flatten() {
+                for (port, bindings) in info["NetworkSettings"]["Ports"].fields() {
                     if wanted.as_ref().is_some_and(|w| w != port) {
                         continue;
                     }
-                    for b in bindings.as_array().into_iter().flatten() {
-                        let (ip, host) = (
-                            b["HostIp"].as_str().unwrap_or_default(),
-                            b["HostPort"].as_str().unwrap_or_default(),
-                        );
+                    for b in bindings.items() {
+                        let (ip, host) = (b["HostIp"].text(), b["HostPort"].text());
                         let to = if ip.contains(':') {
                             format!("[{ip}]:{host}")
                         } else {

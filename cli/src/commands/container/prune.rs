@@ -1,13 +1,14 @@
 //! `container prune`, and the question that every prune asks.
 
-use crate::app::Leaf;
+use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::format::human_size;
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::{ArgMatches, Command};
 use http::Method;
 use serde_json::Value as Json;
-use shoal_api_client::{Body, query};
+use shoal_api_client::Body;
 use std::io::Write;
 
 pub fn leaf() -> Leaf {
@@ -21,8 +22,7 @@ pub fn leaf() -> Leaf {
                 if !sure(m, "This will remove all stopped containers.")? {
                     return Ok(0);
                 }
-                let path = query("/containers/prune", &[("filters", &filters(m)?)]);
-                let report: Json = s.client.json(Method::POST, &path, Body::Empty).await?;
+                let report = request(s, "containers", &list(m, "filter")).await?;
                 show(&report, "ContainersDeleted", "Deleted Containers:");
                 Ok(0)
             })
@@ -39,6 +39,12 @@ pub fn args(command: Command) -> Command {
         ))
 }
 
+/// Prunes the objects of `kind` that match the filters, and returns the daemon's report.
+pub async fn request(s: &Session, kind: &str, filters: &[String]) -> Result<Json> {
+    let path = filtered(&format!("/{kind}/prune"), filters)?;
+    Ok(s.client.json(Method::POST, &path, Body::Empty).await?)
+}
+
 pub fn sure(m: &ArgMatches, warning: &str) -> Result<bool> {
     if on(m, "force") {
         return Ok(true);
@@ -51,17 +57,12 @@ pub fn sure(m: &ArgMatches, warning: &str) -> Result<bool> {
 }
 
 pub fn show(report: &Json, key: &str, title: &str) {
-    let gone: Vec<&str> = report[key]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|d| d.as_str())
-        .collect();
+    let gone: Vec<&str> = report[key].texts().collect();
     if !gone.is_empty() {
         println!("{title}\n{}\n", gone.join("\n"));
     }
     println!(
         "Total reclaimed space: {}",
-        human_size(report["SpaceReclaimed"].as_f64().unwrap_or(0.0))
+        human_size(report["SpaceReclaimed"].number())
     );
 }

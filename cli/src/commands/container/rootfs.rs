@@ -1,15 +1,14 @@
 //! `export`, `diff` and `commit`: a container's files as an archive, as a list, as an image.
 
 use crate::app::Leaf;
-use crate::commands::image::archive::file_or_stdout;
+use crate::commands::image::archive::download;
 use crate::commands::parse::*;
-use anyhow::bail;
+use crate::commands::shared_args;
 use clap::Arg;
-use http::{HeaderMap, Method};
+use http::Method;
 use shoal_api_client::{Body, query};
 use shoal_api_types::container::{ChangeKind, FilesystemChange};
 use shoal_api_types::message::IdResponse;
-use std::io::IsTerminal;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![export(), diff(), commit()]
@@ -22,21 +21,12 @@ fn export() -> Leaf {
         about: "Write a container's files to a tar archive",
         args: |c| {
             c.arg(one("output", "string", "Output file (default: standard output)").short('o'))
-                .arg(Arg::new("container").value_name("CONTAINER").required(true))
+                .arg(positional("container", "CONTAINER"))
         },
         run: |s, m| {
             Box::pin(async move {
-                let output = text(m, "output");
-                if output.is_none() && std::io::stdout().is_terminal() {
-                    bail!("cowardly refusing to save to a terminal. Use the -o flag or redirect");
-                }
                 let path = format!("/containers/{}/export", required(m, "container")?);
-                let (_, tar) = s
-                    .client
-                    .stream(Method::GET, &path, Body::Empty, HeaderMap::new())
-                    .await?;
-                file_or_stdout(output, tar).await?;
-                Ok(0)
+                download(s, &path, text(m, "output")).await
             })
         },
     }
@@ -47,7 +37,7 @@ fn diff() -> Leaf {
         path: &["container", "diff"],
         also: &[&["diff"]],
         about: "List the files that a container has added, changed or deleted",
-        args: |c| c.arg(Arg::new("container").value_name("CONTAINER").required(true)),
+        args: |c| c.arg(positional("container", "CONTAINER")),
         run: |s, m| {
             Box::pin(async move {
                 let path = format!("/containers/{}/changes", required(m, "container")?);
@@ -73,13 +63,7 @@ fn commit() -> Leaf {
         about: "Save a container's current files as an image",
         args: |c| {
             c.arg(one("author", "string", "Author to record in the image (NAME <EMAIL>)").short('a'))
-                .arg(
-                    many(
-                        "change",
-                        "Change the image's configuration with a Dockerfile line, such as 'ENV A=1'",
-                    )
-                    .short('c'),
-                )
+                .arg(shared_args::change())
                 .arg(one("message", "string", "Comment to record in the image's history").short('m'))
                 .arg(
                     Arg::new("pause")
@@ -91,7 +75,7 @@ fn commit() -> Leaf {
                         .default_missing_value("true")
                         .help("Freeze the container while its files are read"),
                 )
-                .arg(Arg::new("container").value_name("CONTAINER").required(true))
+                .arg(positional("container", "CONTAINER"))
                 .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
         },
         run: |s, m| {
@@ -115,8 +99,7 @@ fn commit() -> Leaf {
                     ],
                 );
                 for change in list(m, "change") {
-                    path.push('&');
-                    path.push_str(query("", &[("changes", &change)]).trim_start_matches('?'));
+                    path = query(&path, &[("changes", &change)]);
                 }
                 let made: IdResponse = s.client.json(Method::POST, &path, Body::Empty).await?;
                 println!("{}", made.id);

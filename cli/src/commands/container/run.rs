@@ -3,7 +3,9 @@
 use super::options;
 use crate::app::{Exit, Leaf, Session, said};
 use crate::commands::parse::*;
+use crate::commands::shared_args;
 use crate::commands::{image, progress};
+use crate::json::JsonExt;
 use crate::settings;
 use crate::terminal::{Raw, is_terminal, join, size};
 use anyhow::{Result, bail};
@@ -11,7 +13,7 @@ use clap::{ArgMatches, Command};
 use futures_util::StreamExt;
 use http::{HeaderMap, Method};
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, Client, query};
+use shoal_api_client::{Body, Client, Duplex, query};
 
 pub fn create() -> Leaf {
     Leaf {
@@ -41,11 +43,7 @@ pub fn run() -> Leaf {
                         switch("sig-proxy", "Relay signals such as Ctrl-C to the container")
                             .default_value("true"),
                     )
-                    .arg(one(
-                        "detach-keys",
-                        "string",
-                        "Keys that detach from the container (default ctrl-p,ctrl-q)",
-                    )),
+                    .arg(shared_args::detach_keys()),
             )
         },
         run: |s, m| Box::pin(foreground(s, m)),
@@ -61,11 +59,7 @@ pub fn start() -> Leaf {
             names(c, "CONTAINER")
                 .arg(switch("attach", "Show the container's output and relay signals to it").short('a'))
                 .arg(switch("interactive", "Connect standard input to the container").short('i'))
-                .arg(one(
-                    "detach-keys",
-                    "string",
-                    "Keys that detach from the container (default ctrl-p,ctrl-q)",
-                ))
+                .arg(shared_args::detach_keys())
         },
         run: |s, m| {
             Box::pin(async move {
@@ -85,12 +79,7 @@ pub fn start() -> Leaf {
                     };
                     return attached(&s.client, session).await;
                 }
-                each(&ids, |id| async move {
-                    s.client
-                        .plain(Method::POST, &format!("/containers/{id}/start"), Body::Empty)
-                        .await
-                })
-                .await
+                each_path(s, m, Method::POST, |id| format!("/containers/{id}/start")).await
             })
         },
     }
@@ -127,24 +116,19 @@ async fn make(s: &Session, m: &ArgMatches, attach: bool) -> Result<String> {
             ("platform", platform),
         ],
     );
-    let first: shoal_api_client::Result<Json> = client.json(Method::POST, &path, Body::json(&body)?).await;
+    let first: shoal_api_client::Result<Json> = client.submit(&path, &body).await;
     let created = match first {
         Err(e) if e.status() == Some(404) && pull == "missing" => {
             eprintln!("Unable to find image '{}' locally", image::with_tag(image));
             fetch(client, image, platform, on(m, "quiet"))
                 .await
                 .map_err(refused)?;
-            client
-                .json(Method::POST, &path, Body::json(&body)?)
-                .await
-                .map_err(|e| refused(e.into()))?
+            client.submit(&path, &body).await.map_err(|e| refused(e.into()))?
         }
         other => other.map_err(|e| refused(e.into()))?,
     };
-    for warning in created["Warnings"].as_array().into_iter().flatten() {
-        eprintln!("WARNING: {}", warning.as_str().unwrap_or_default());
-    }
-    let id = created["Id"].as_str().unwrap_or_default().to_owned();
+    print_warnings(&created, "WARNING: ");
+    let id = created["Id"].text().to_owned();
     if let Some(file) = text(m, "cidfile") {
         std::fs::write(file, &id)?;
     }
@@ -156,11 +140,7 @@ async fn fetch(client: &Client, image: &str, platform: &str, quiet: bool) -> Res
         "/images/create",
         &[("fromImage", &image::with_tag(image)), ("platform", platform)],
     );
-    let lines = client
-        .lines::<Json>(Method::POST, &path, Body::Empty, image::auth(image))
-        .await?;
-    progress::show(lines, quiet).await?;
-    Ok(())
+    progress::follow(client, &path, Body::Empty, image::auth(image), quiet).await
 }
 
 async fn foreground(s: &Session, m: &ArgMatches) -> Result<u8> {
@@ -168,7 +148,7 @@ async fn foreground(s: &Session, m: &ArgMatches) -> Result<u8> {
     let id = make(s, m, !detach).await?;
     if detach {
         s.client
-            .plain(Method::POST, &format!("/containers/{id}/start"), Body::Empty)
+            .post(&format!("/containers/{id}/start"))
             .await
             .map_err(|e| Exit(start_code(&e.to_string()), format!("shoal: {e}")))?;
         println!("{id}");
@@ -209,26 +189,13 @@ async fn attached(client: &Client, session: Foreground<'_>) -> Result<u8> {
         removed,
         detach_keys,
     } = session;
-    let stdin_flag = if stdin { "1" } else { "" };
-    let path = query(
-        &format!("/containers/{id}/attach"),
-        &[
-            ("stream", "1"),
-            ("stdin", stdin_flag),
-            ("stdout", "1"),
-            ("stderr", "1"),
-            ("detachKeys", detach_keys),
-        ],
-    );
-    let (_, stream) = client.hijack(&path, Body::Empty).await?;
+    let stream = open_streams(client, id, stdin, detach_keys).await?;
     let condition = if removed { "removed" } else { "next-exit" };
     let wait = query(&format!("/containers/{id}/wait"), &[("condition", condition)]);
     let (_, mut end) = client
         .stream(Method::POST, &wait, Body::Empty, HeaderMap::new())
         .await?;
-    let started = client
-        .plain(Method::POST, &format!("/containers/{id}/start"), Body::Empty)
-        .await;
+    let started = client.post(&format!("/containers/{id}/start")).await;
     if let Err(e) = started {
         let text = e.to_string();
         return Err(Exit(start_code(&text), format!("shoal: {text}")).into());
@@ -274,6 +241,28 @@ fn start_code(message: &str) -> u8 {
     }
 }
 
+/// Gives the terminal of the container or exec at `path` the size of ours. A failure only means that it has ended.
+pub(super) async fn resize(client: &Client, path: &str) {
+    if let Some((rows, columns)) = size() {
+        let _ = client.post(&format!("{path}/resize?h={rows}&w={columns}")).await;
+    }
+}
+
+/// Opens the standard streams of a container.
+pub(super) async fn open_streams(
+    client: &Client,
+    id: &str,
+    stdin: bool,
+    keys: &str,
+) -> Result<Box<dyn Duplex>> {
+    let path = format!("/containers/{id}/attach?stream=1&stdout=1&stderr=1");
+    let path = query(
+        &path,
+        &[("stdin", if stdin { "1" } else { "" }), ("detachKeys", keys)],
+    );
+    Ok(client.hijack(&path, Body::Empty).await?.1)
+}
+
 /// Our signals become the container's; with a terminal, its size follows ours.
 async fn forward_signals(client: Client, id: String, tty: bool) {
     use tokio::signal::unix::{SignalKind, signal};
@@ -290,10 +279,8 @@ async fn forward_signals(client: Client, id: String, tty: bool) {
         return;
     };
     loop {
-        if tty && let Some((rows, columns)) = size() {
-            let (h, w) = (rows.to_string(), columns.to_string());
-            let path = query(&format!("/containers/{id}/resize"), &[("h", &h), ("w", &w)]);
-            let _ = client.plain(Method::POST, &path, Body::Empty).await;
+        if tty {
+            resize(&client, &format!("/containers/{id}")).await;
         }
         let name = tokio::select! {
             _ = winch.recv() => continue,
@@ -302,6 +289,6 @@ async fn forward_signals(client: Client, id: String, tty: bool) {
             _ = hup.recv() => "HUP",
         };
         let path = query(&format!("/containers/{id}/kill"), &[("signal", name)]);
-        let _ = client.plain(Method::POST, &path, Body::Empty).await;
+        let _ = client.post(&path).await;
     }
 }

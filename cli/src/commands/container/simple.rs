@@ -2,7 +2,7 @@
 
 use crate::app::Leaf;
 use crate::commands::parse::*;
-use clap::Arg;
+use clap::Command;
 use http::Method;
 use serde_json::Value as Json;
 use shoal_api_client::{Body, query};
@@ -36,26 +36,7 @@ fn stop() -> Leaf {
         path: &["container", "stop"],
         also: &[&["stop"]],
         about: "Stop containers: send the stop signal, then SIGKILL after a timeout",
-        args: |c| {
-            names(c, "CONTAINER")
-                .arg(
-                    one(
-                        "signal",
-                        "string",
-                        "Signal by name or number, such as SIGHUP or 1",
-                    )
-                    .short('s'),
-                )
-                .arg(
-                    one(
-                        "timeout",
-                        "int",
-                        "Seconds until SIGKILL follows the stop signal (-1 waits forever)",
-                    )
-                    .short('t')
-                    .visible_alias("time"),
-                )
-        },
+        args: stop_args,
         run: |s, m| Box::pin(timed(s, m, "stop")),
     }
 }
@@ -65,28 +46,19 @@ fn restart() -> Leaf {
         path: &["container", "restart"],
         also: &[&["restart"]],
         about: "Stop containers and start them again",
-        args: |c| {
-            names(c, "CONTAINER")
-                .arg(
-                    one(
-                        "signal",
-                        "string",
-                        "Signal by name or number, such as SIGHUP or 1",
-                    )
-                    .short('s'),
-                )
-                .arg(
-                    one(
-                        "timeout",
-                        "int",
-                        "Seconds until SIGKILL follows the stop signal (-1 waits forever)",
-                    )
-                    .short('t')
-                    .visible_alias("time"),
-                )
-        },
+        args: stop_args,
         run: |s, m| Box::pin(timed(s, m, "restart")),
     }
+}
+
+fn signal_args(command: Command) -> Command {
+    let help = "Signal by name or number, such as SIGHUP or 1";
+    names(command, "CONTAINER").arg(one("signal", "string", help).short('s'))
+}
+
+fn stop_args(command: Command) -> Command {
+    let help = "Seconds until SIGKILL follows the stop signal (-1 waits forever)";
+    signal_args(command).arg(one("timeout", "int", help).short('t').visible_alias("time"))
 }
 
 async fn timed(s: &crate::app::Session, m: &clap::ArgMatches, verb: &str) -> anyhow::Result<u8> {
@@ -98,7 +70,7 @@ async fn timed(s: &crate::app::Session, m: &clap::ArgMatches, verb: &str) -> any
     // All at once: each may take its whole grace period.
     let calls = ids.iter().map(|id| async move {
         let path = query(&format!("/containers/{id}/{verb}"), &pairs);
-        (id, s.client.plain(Method::POST, &path, Body::Empty).await)
+        (id, s.client.post(&path).await)
     });
     let mut code = 0;
     for (id, result) in futures_util::future::join_all(calls).await {
@@ -118,25 +90,11 @@ fn kill() -> Leaf {
         path: &["container", "kill"],
         also: &[&["kill"]],
         about: "Send a signal to containers (SIGKILL by default)",
-        args: |c| {
-            names(c, "CONTAINER").arg(
-                one(
-                    "signal",
-                    "string",
-                    "Signal by name or number, such as SIGHUP or 1",
-                )
-                .short('s'),
-            )
-        },
+        args: signal_args,
         run: |s, m| {
-            Box::pin(async move {
-                let signal = text(m, "signal").unwrap_or("KILL");
-                each(&list(m, "names"), |id| async move {
-                    let path = query(&format!("/containers/{id}/kill"), &[("signal", signal)]);
-                    s.client.plain(Method::POST, &path, Body::Empty).await
-                })
-                .await
-            })
+            let signal = [("signal", text(m, "signal").unwrap_or("KILL"))];
+            let path = move |id: &str| query(&format!("/containers/{id}/kill"), &signal);
+            Box::pin(each_path(s, m, Method::POST, path))
         },
     }
 }
@@ -174,24 +132,14 @@ fn rm() -> Leaf {
                 .arg(switch("link", "Delete the link CONTAINER/ALIAS instead of a container").short('l'))
         },
         run: |s, m| {
-            Box::pin(async move {
-                let flag = |name: &str| if on(m, name) { "1" } else { "" };
-                let pairs = [
-                    ("force", flag("force")),
-                    ("v", flag("volumes")),
-                    ("link", flag("link")),
-                ];
-                let force = on(m, "force");
-                each(&list(m, "names"), |id| async move {
-                    let path = query(&format!("/containers/{id}"), &pairs);
-                    match s.client.plain(Method::DELETE, &path, Body::Empty).await {
-                        // As docker does: what is gone already is not a failure of a forced removal.
-                        Err(e) if force && e.status() == Some(404) => Ok(()),
-                        other => other,
-                    }
-                })
-                .await
-            })
+            let pairs = [
+                ("force", flag(m, "force")),
+                ("v", flag(m, "volumes")),
+                ("link", flag(m, "link")),
+            ];
+            Box::pin(delete_each(s, m, move |id| {
+                query(&format!("/containers/{id}"), &pairs)
+            }))
         },
     }
 }
@@ -201,16 +149,12 @@ fn rename() -> Leaf {
         path: &["container", "rename"],
         also: &[&["rename"]],
         about: "Change a container's name",
-        args: |c| name(c, "CONTAINER").arg(Arg::new("new").value_name("NEW_NAME").required(true)),
+        args: |c| name(c, "CONTAINER").arg(positional("new", "NEW_NAME")),
         run: |s, m| {
             Box::pin(async move {
                 let path = format!("/containers/{}/rename", required(m, "name")?);
                 s.client
-                    .plain(
-                        Method::POST,
-                        &query(&path, &[("name", required(m, "new")?)]),
-                        Body::Empty,
-                    )
+                    .post(&query(&path, &[("name", required(m, "new")?)]))
                     .await?;
                 Ok(0)
             })
@@ -225,14 +169,9 @@ fn pause() -> Leaf {
         about: "Freeze the processes of containers",
         args: |c| names(c, "CONTAINER"),
         run: |s, m| {
-            Box::pin(async move {
-                each(&list(m, "names"), |id| async move {
-                    s.client
-                        .plain(Method::POST, &format!("/containers/{id}/pause"), Body::Empty)
-                        .await
-                })
-                .await
-            })
+            Box::pin(each_path(s, m, Method::POST, |id| {
+                format!("/containers/{id}/pause")
+            }))
         },
     }
 }
@@ -244,14 +183,9 @@ fn unpause() -> Leaf {
         about: "Resume paused containers",
         args: |c| names(c, "CONTAINER"),
         run: |s, m| {
-            Box::pin(async move {
-                each(&list(m, "names"), |id| async move {
-                    s.client
-                        .plain(Method::POST, &format!("/containers/{id}/unpause"), Body::Empty)
-                        .await
-                })
-                .await
-            })
+            Box::pin(each_path(s, m, Method::POST, |id| {
+                format!("/containers/{id}/unpause")
+            }))
         },
     }
 }

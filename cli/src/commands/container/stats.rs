@@ -4,6 +4,7 @@ use crate::app::{Leaf, Session};
 use crate::commands::cluster_list;
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, binary_size, human_size_short, short_id};
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::{Arg, ArgMatches};
 use futures_util::future::join_all;
@@ -40,7 +41,7 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
         // A name that is not there ends the command before the first line.
         s.client.get::<Json>(&format!("/containers/{name}/json")).await?;
     }
-    let all = if on(m, "all") { "1" } else { "" };
+    let all = flag(m, "all");
     let listing = query("/containers/json", &[("all", all), ("filters", &filters(m)?)]);
     loop {
         let (found, missing): (Vec<Json>, _) = match named.is_empty() {
@@ -49,7 +50,7 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
         };
         // Each sample takes a second of measuring: side by side.
         let rows = join_all(found.iter().map(|container| async move {
-            let reference = container["Id"].as_str().unwrap_or_default();
+            let reference = container["Id"].text();
             let path = query(&format!("/containers/{reference}/stats"), &[("stream", "0")]);
             let mut sample: Json = s.client.get(&path).await.unwrap_or_default();
             // A list across nodes has the one name `/NODE/NAME`.
@@ -93,8 +94,8 @@ async fn stats(s: &Session, m: &ArgMatches) -> Result<u8> {
 }
 
 fn row(asked: &str, s: &Json, whole: bool) -> Json {
-    let id = s["id"].as_str().unwrap_or_default();
-    let name = s["name"].as_str().unwrap_or_default().trim_start_matches('/');
+    let id = s["id"].text();
+    let name = s["name"].text().trim_start_matches('/');
     if id.is_empty() {
         let none = |n: usize| ["--"; 2][..n].join(" / ");
         return json!({
@@ -102,28 +103,23 @@ fn row(asked: &str, s: &Json, whole: bool) -> Json {
             "MemUsage": none(2), "Name": "--", "NetIO": none(2), "PIDs": none(1),
         });
     }
-    let number = |v: &Json| v.as_f64().unwrap_or(0.0);
     let memory = &s["memory_stats"];
     let cache = ["total_inactive_file", "inactive_file"]
         .iter()
         .find_map(|key| memory["stats"][key].as_f64())
         .unwrap_or(0.0);
-    let used = (number(&memory["usage"]) - cache).max(0.0);
-    let limit = number(&memory["limit"]);
+    let used = (memory["usage"].number() - cache).max(0.0);
+    let limit = memory["limit"].number();
     let (mut received, mut sent) = (0.0, 0.0);
-    for network in s["networks"].as_object().into_iter().flatten() {
-        received += number(&network.1["rx_bytes"]);
-        sent += number(&network.1["tx_bytes"]);
+    for network in s["networks"].fields() {
+        received += network.1["rx_bytes"].number();
+        sent += network.1["tx_bytes"].number();
     }
     let (mut read, mut written) = (0.0, 0.0);
-    for entry in s["blkio_stats"]["io_service_bytes_recursive"]
-        .as_array()
-        .into_iter()
-        .flatten()
-    {
+    for entry in s["blkio_stats"]["io_service_bytes_recursive"].items() {
         match entry["op"].as_str().map(str::to_lowercase).as_deref() {
-            Some("read") => read += number(&entry["value"]),
-            Some("write") => written += number(&entry["value"]),
+            Some("read") => read += entry["value"].number(),
+            Some("write") => written += entry["value"].number(),
             _ => {}
         }
     }
@@ -137,17 +133,16 @@ fn row(asked: &str, s: &Json, whole: bool) -> Json {
         "MemUsage": format!("{} / {}", binary_size(used), binary_size(limit)),
         "Name": name,
         "NetIO": format!("{} / {}", human_size_short(received), human_size_short(sent)),
-        "PIDs": number(&s["pids_stats"]["current"]).to_string(),
+        "PIDs": s["pids_stats"]["current"].number().to_string(),
     })
 }
 
 /// Of one CPU, so more than 100 where several were busy.
 fn cpu(s: &Json) -> f64 {
-    let number = |v: &Json| v.as_f64().unwrap_or(0.0);
     let (now, before) = (&s["cpu_stats"], &s["precpu_stats"]);
-    let used = number(&now["cpu_usage"]["total_usage"]) - number(&before["cpu_usage"]["total_usage"]);
-    let passed = number(&now["system_cpu_usage"]) - number(&before["system_cpu_usage"]);
-    let cpus = match number(&now["online_cpus"]) {
+    let used = now["cpu_usage"]["total_usage"].number() - before["cpu_usage"]["total_usage"].number();
+    let passed = now["system_cpu_usage"].number() - before["system_cpu_usage"].number();
+    let cpus = match now["online_cpus"].number() {
         0.0 => now["cpu_usage"]["percpu_usage"].as_array().map_or(1, Vec::len) as f64,
         cpus => cpus,
     };

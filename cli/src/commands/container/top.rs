@@ -3,6 +3,7 @@
 use crate::app::Leaf;
 use crate::commands::parse::*;
 use crate::format::align_to;
+use crate::json::JsonExt;
 use clap::Arg;
 use serde_json::Value as Json;
 use shoal_api_client::query;
@@ -28,14 +29,11 @@ pub fn leaf() -> Leaf {
                     .get(&query(&path, &[("ps_args", &list(m, "options").join(" "))]))
                     .await?;
                 let row = |r: &Json| -> String {
-                    let cells = r.as_array().into_iter().flatten();
-                    cells
-                        .map(|c| c.as_str().unwrap_or_default())
-                        .collect::<Vec<_>>()
-                        .join("\t")
+                    let cells = r.items();
+                    cells.map(|c| c.text()).collect::<Vec<_>>().join("\t")
                 };
                 let mut rows = vec![row(&top["Titles"])];
-                rows.extend(top["Processes"].as_array().into_iter().flatten().map(row));
+                rows.extend(top["Processes"].items().map(row));
                 print!("{}", align_to(20, &rows));
                 Ok(0)
             })

@@ -4,9 +4,7 @@ use super::options::restart;
 use crate::app::Leaf;
 use crate::commands::options::{Opt, Takes::*, apply, args, opt};
 use crate::commands::parse::*;
-use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::Body;
 
 #[rustfmt::skip]
 const OPTIONS: &[Opt] = &[
@@ -45,10 +43,8 @@ pub fn leaf() -> Leaf {
                 let body = &body;
                 each(&list(m, "names"), |id| async move {
                     let path = format!("/containers/{id}/update");
-                    let answer: Json = s.client.json(Method::POST, &path, Body::json(body)?).await?;
-                    for warning in answer["Warnings"].as_array().into_iter().flatten() {
-                        eprintln!("{}", warning.as_str().unwrap_or_default());
-                    }
+                    let answer: Json = s.client.submit(&path, body).await?;
+                    print_warnings(&answer, "");
                     Ok(())
                 })
                 .await

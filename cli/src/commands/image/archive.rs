@@ -1,15 +1,14 @@
 //! `load`, `save` and `import`.
 
 use super::{platform_arg, platforms, with_query};
-use crate::app::Leaf;
+use crate::app::{Leaf, Session};
+use crate::commands::shared_args;
 use crate::commands::{parse::*, progress};
 use anyhow::{Context, Result, bail};
-use bytes::Bytes;
 use clap::Arg;
-use futures_util::{Stream, StreamExt};
-use http::{HeaderMap, Method};
-use serde_json::Value as Json;
-use shoal_api_client::{Body, query};
+use futures_util::StreamExt;
+use http::HeaderMap;
+use shoal_api_client::{Body, ByteStream, query};
 use std::io::IsTerminal;
 use tokio::io::AsyncWriteExt;
 
@@ -26,16 +25,12 @@ pub fn load() -> Leaf {
         run: |s, m| {
             Box::pin(async move {
                 let body = source(text(m, "input").unwrap_or("-")).await?;
-                let quiet = if on(m, "quiet") { "1" } else { "" };
+                let quiet = flag(m, "quiet");
                 let path = with_query(
                     &query("/images/load", &[("quiet", quiet)]),
                     &platforms(m, "platform")?,
                 );
-                let lines = s
-                    .client
-                    .lines::<Json>(Method::POST, &path, body, HeaderMap::new())
-                    .await?;
-                progress::show(lines, false).await?;
+                progress::follow(&s.client, &path, body, HeaderMap::new(), false).await?;
                 Ok(0)
             })
         },
@@ -54,21 +49,12 @@ pub fn save() -> Leaf {
         },
         run: |s, m| {
             Box::pin(async move {
-                let output = text(m, "output");
-                if output.is_none() && std::io::stdout().is_terminal() {
-                    bail!("cowardly refusing to save to a terminal. Use the -o flag or redirect");
-                }
                 let names = list(m, "names")
                     .into_iter()
                     .map(|name| ("names".to_owned(), name));
                 let wanted: Vec<_> = names.chain(platforms(m, "platform")?).collect();
                 let path = with_query("/images/get", &wanted);
-                let (_, tar) = s
-                    .client
-                    .stream(Method::GET, &path, Body::Empty, HeaderMap::new())
-                    .await?;
-                file_or_stdout(output, tar).await?;
-                Ok(0)
+                download(s, &path, text(m, "output")).await
             })
         },
     }
@@ -80,21 +66,15 @@ pub fn import() -> Leaf {
         also: &[&["import"]],
         about: "Make a one-layer image from a tar archive of files",
         args: |c| {
-            c.arg(
-                many(
-                    "change",
-                    "Change the image's configuration with a Dockerfile line, such as 'ENV A=1'",
-                )
-                .short('c'),
-            )
-            .arg(one("message", "string", "Comment to record in the image's history").short('m'))
-            .arg(one(
-                "platform",
-                "string",
-                "Platform of the image, such as linux/arm64",
-            ))
-            .arg(Arg::new("source").value_name("file|URL|-").required(true))
-            .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
+            c.arg(shared_args::change())
+                .arg(one("message", "string", "Comment to record in the image's history").short('m'))
+                .arg(one(
+                    "platform",
+                    "string",
+                    "Platform of the image, such as linux/arm64",
+                ))
+                .arg(positional("source", "file|URL|-"))
+                .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
         },
         run: |s, m| {
             Box::pin(async move {
@@ -112,24 +92,25 @@ pub fn import() -> Leaf {
                     ],
                 );
                 for change in list(m, "change") {
-                    path.push('&');
-                    path.push_str(query("", &[("changes", &change)]).trim_start_matches('?'));
+                    path = query(&path, &[("changes", &change)]);
                 }
-                let lines = s
-                    .client
-                    .lines::<Json>(Method::POST, &path, body, HeaderMap::new())
-                    .await?;
-                progress::show(lines, false).await?;
+                progress::follow(&s.client, &path, body, HeaderMap::new(), false).await?;
                 Ok(0)
             })
         },
     }
 }
 
-pub async fn file_or_stdout(
-    file: Option<&str>,
-    mut bytes: impl Stream<Item = shoal_api_client::Result<Bytes>> + Unpin,
-) -> Result<()> {
+/// Writes the archive at the API path to a file, or to standard output unless that is a terminal.
+pub async fn download(s: &Session, path: &str, output: Option<&str>) -> Result<u8> {
+    if output.is_none() && std::io::stdout().is_terminal() {
+        bail!("cowardly refusing to save to a terminal. Use the -o flag or redirect");
+    }
+    let (_, tar) = s.client.download(path).await?;
+    file_or_stdout(output, tar).await.map(|()| 0)
+}
+
+pub async fn file_or_stdout(file: Option<&str>, mut bytes: ByteStream) -> Result<()> {
     if let Some(file) = file {
         return whole_file(file, bytes).await;
     }
@@ -141,22 +122,19 @@ pub async fn file_or_stdout(
 }
 
 /// Writes a stream to a file, whole or not at all: an interrupted one leaves no half file under the name.
-async fn whole_file(
-    file: &str,
-    mut tar: impl Stream<Item = shoal_api_client::Result<Bytes>> + Unpin,
-) -> Result<()> {
+async fn whole_file(file: &str, mut tar: ByteStream) -> Result<()> {
     let part = format!("{file}.part");
     let result: Result<()> = async {
         let mut out = tokio::fs::File::create(&part)
             .await
-            .with_context(|| format!("creating {part}"))?;
+            .with_context(|| format!("could not create {part}"))?;
         while let Some(chunk) = tar.next().await {
             out.write_all(&chunk?).await?;
         }
         out.sync_all().await?;
         tokio::fs::rename(&part, file)
             .await
-            .with_context(|| format!("writing {file}"))
+            .with_context(|| format!("could not write {file}"))
     }
     .await;
     if result.is_err() {

@@ -4,6 +4,7 @@ use crate::app::{Leaf, Session};
 use crate::commands::cluster_list;
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, ago, created_at, human_size, human_size_short, short_id};
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::{Arg, ArgMatches};
 use serde_json::{Value as Json, json};
@@ -30,7 +31,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     if let Some(repository) = text(m, "repository") {
         wanted.push(format!("reference={repository}"));
     }
-    let all = if on(m, "all") { "1" } else { "" };
+    let all = flag(m, "all");
     let tree = on(m, "tree");
     let path = query(
         "/images/json",
@@ -48,13 +49,8 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     let mut rows = Vec::new();
     for image in &found {
-        let id = image["Id"].as_str().unwrap_or_default();
-        let mut tags: Vec<&str> = image["RepoTags"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|t| t.as_str())
-            .collect();
+        let id = image["Id"].text();
+        let mut tags: Vec<&str> = image["RepoTags"].texts().collect();
         if tags.is_empty() {
             tags.push("<none>:<none>");
         }
@@ -71,8 +67,8 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
                 "CreatedSince": ago(image["Created"].as_i64().unwrap_or(0)),
                 "CreatedAt": created_at(image["Created"].as_i64().unwrap_or(0)),
                 "Containers": "N/A", "SharedSize": "N/A", "UniqueSize": "N/A",
-                "VirtualSize": human_size(image["Size"].as_f64().unwrap_or(0.0)),
-                "Size": human_size_short(image["Size"].as_f64().unwrap_or(0.0)),
+                "VirtualSize": human_size(image["Size"].number()),
+                "Size": human_size_short(image["Size"].number()),
             });
             if let Some(node) = image.get("Node") {
                 row["Node"] = node.clone();
@@ -80,30 +76,18 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             rows.push(row);
         }
     }
-    let plain: &[Column] = &[
+    let mut columns = vec![
         Column("REPOSITORY", "Repository"),
         Column("TAG", "Tag"),
         Column("IMAGE ID", "ID"),
         Column("CREATED", "CreatedSince"),
         Column("SIZE", "Size"),
     ];
-    let digests: &[Column] = &[
-        Column("REPOSITORY", "Repository"),
-        Column("TAG", "Tag"),
-        Column("DIGEST", "Digest"),
-        Column("IMAGE ID", "ID"),
-        Column("CREATED", "CreatedSince"),
-        Column("SIZE", "Size"),
-    ];
-    let mut columns = if on(m, "digests") { digests } else { plain }.to_vec();
+    if on(m, "digests") {
+        columns.insert(2, Column("DIGEST", "Digest"));
+    }
     if found.iter().any(|image| image.get("Node").is_some()) {
         columns.push(Column("NODE", "Node"));
     }
-    Listing {
-        columns: &columns,
-        id: "ID",
-        rows,
-    }
-    .print(m)?;
-    Ok(0)
+    Listing::show(m, &columns, "ID", rows)
 }

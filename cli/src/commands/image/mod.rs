@@ -46,7 +46,7 @@ pub fn platform(text: &str) -> Result<String> {
     let (os, architecture, variant) = match parts[..] {
         [os, architecture] => (os, architecture, ""),
         [os, architecture, variant] => (os, architecture, variant),
-        _ => bail!("{text:?} is no platform: os/architecture[/variant]"),
+        _ => bail!("{text:?} is not a valid platform: expected os/architecture[/variant]"),
     };
     let mut value = serde_json::json!({"os": os, "architecture": architecture});
     if !variant.is_empty() {
@@ -67,17 +67,10 @@ pub fn platform_arg(help: &'static str) -> Arg {
     many("platform", help).value_name("stringSlice")
 }
 
-/// A path with more to its query.
+/// Appends parameters whose keys may repeat.
 pub fn with_query(path: &str, more: &[(String, String)]) -> String {
-    let pairs: Vec<_> = more
-        .iter()
-        .map(|(key, value)| (key.as_str(), value.as_str()))
-        .collect();
-    let own = query("", &pairs);
-    match path.contains('?') {
-        true => format!("{path}{}", own.replacen('?', "&", 1)),
-        false => format!("{path}{own}"),
-    }
+    let append = |path: String, (key, value): &(String, String)| query(&path, &[(key, value)]);
+    more.iter().fold(path.to_owned(), append)
 }
 
 /// `X-Registry-Auth` for an image's registry.

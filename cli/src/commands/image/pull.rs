@@ -4,8 +4,6 @@ use super::{auth, with_tag};
 use crate::app::Leaf;
 use crate::commands::{parse::*, progress};
 use crate::settings;
-use http::Method;
-use serde_json::Value as Json;
 use shoal_api_client::{Body, query};
 
 pub fn leaf() -> Leaf {
@@ -36,11 +34,7 @@ pub fn leaf() -> Leaf {
                         ("platform", &settings::platform(text(m, "platform"))),
                     ],
                 );
-                let lines = s
-                    .client
-                    .lines::<Json>(Method::POST, &path, Body::Empty, auth(image))
-                    .await?;
-                progress::show(lines, on(m, "quiet")).await?;
+                progress::follow(&s.client, &path, Body::Empty, auth(image), on(m, "quiet")).await?;
                 println!("{full}");
                 Ok(0)
             })

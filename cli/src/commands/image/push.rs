@@ -3,10 +3,7 @@
 use super::{platform, with_tag};
 use crate::app::{Leaf, Session};
 use crate::commands::{parse::*, progress};
-use crate::credentials;
 use anyhow::{Result, bail};
-use http::Method;
-use serde_json::Value as Json;
 use shoal_api_client::{Body, query};
 
 pub fn leaf() -> Leaf {
@@ -54,7 +51,5 @@ pub async fn send(s: &Session, image: &str, all_tags: bool, platform: &str, quie
         &format!("/images/{repository}/push"),
         &[("tag", if all_tags { "" } else { tag }), ("platform", platform)],
     );
-    let headers = credentials::header(&credentials::registry_of(image));
-    let lines = s.client.lines::<Json>(Method::POST, &path, Body::Empty, headers);
-    progress::show(lines.await?, quiet).await.map(drop)
+    progress::follow(&s.client, &path, Body::Empty, super::auth(image), quiet).await
 }

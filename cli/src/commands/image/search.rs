@@ -2,9 +2,8 @@
 
 use crate::app::Leaf;
 use crate::commands::parse::*;
-use crate::credentials;
-use crate::format::{Column, Listing};
-use clap::Arg;
+use crate::format::{Column, Listing, ellipsis};
+use crate::json::JsonExt;
 use http::Method;
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, query};
@@ -17,7 +16,7 @@ pub fn leaf() -> Leaf {
         args: |c| {
             Listing::args(c)
                 .arg(one("limit", "int", "Show at most this many results"))
-                .arg(Arg::new("term").value_name("TERM").required(true))
+                .arg(positional("term", "TERM"))
         },
         run: |s, m| {
             Box::pin(async move {
@@ -27,41 +26,32 @@ pub fn leaf() -> Leaf {
                     &[
                         ("term", term),
                         ("limit", text(m, "limit").unwrap_or_default()),
-                        ("filters", &filters_of(&list(m, "filter"))?),
+                        ("filters", &filters(m)?),
                     ],
                 );
-                let headers = credentials::header(&credentials::registry_of(term));
+                let headers = super::auth(term);
                 let found: Vec<Json> = s
                     .client
                     .json_with(Method::GET, &path, Body::Empty, headers)
                     .await?;
                 let whole = m.get_flag("no-trunc");
                 let rows = found.iter().map(|hit| {
-                    let description = hit["description"]
-                        .as_str()
-                        .unwrap_or_default()
-                        .replace(['\n', '\r'], " ");
-                    let short: String = description.chars().take(44).collect();
-                    let cut = !whole && description.chars().count() > 45;
+                    let description = hit["description"].text().replace(['\n', '\r'], " ");
+
                     json!({
                         "Name": hit["name"],
-                        "Description": if cut { format!("{short}…") } else { description },
+                        "Description": if whole { description } else { ellipsis(&description, 45) },
                         "StarCount": hit["star_count"].to_string(),
                         "IsOfficial": if hit["is_official"] == true { "[OK]" } else { "" },
                     })
                 });
-                Listing {
-                    columns: &[
-                        Column("NAME", "Name"),
-                        Column("DESCRIPTION", "Description"),
-                        Column("STARS", "StarCount"),
-                        Column("OFFICIAL", "IsOfficial"),
-                    ],
-                    id: "Name",
-                    rows: rows.collect(),
-                }
-                .print(m)?;
-                Ok(0)
+                let columns = &[
+                    Column("NAME", "Name"),
+                    Column("DESCRIPTION", "Description"),
+                    Column("STARS", "StarCount"),
+                    Column("OFFICIAL", "IsOfficial"),
+                ];
+                Listing::show(m, columns, "Name", rows.collect())
             })
         },
     }

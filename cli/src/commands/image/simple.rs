@@ -4,8 +4,9 @@ use crate::app::{Leaf, Session};
 use crate::commands::container_shared::{inspect, prune};
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, ago, created_at, human_size, human_size_short, short_id};
+use crate::json::JsonExt;
 use anyhow::Result;
-use clap::{Arg, ArgMatches};
+use clap::ArgMatches;
 use http::Method;
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, query};
@@ -17,8 +18,8 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["tag"]],
             about: "Give an image another name",
             args: |c| {
-                c.arg(Arg::new("source").value_name("SOURCE_IMAGE[:TAG]").required(true))
-                    .arg(Arg::new("target").value_name("TARGET_IMAGE[:TAG]").required(true))
+                c.arg(positional("source", "SOURCE_IMAGE[:TAG]"))
+                    .arg(positional("target", "TARGET_IMAGE[:TAG]"))
             },
             run: |s, m| {
                 Box::pin(async move {
@@ -26,11 +27,7 @@ pub fn leaves() -> Vec<Leaf> {
                     let (repo, tag) = target.rsplit_once(':').unwrap_or((&target, "latest"));
                     let path = format!("/images/{}/tag", required(m, "source")?);
                     s.client
-                        .plain(
-                            Method::POST,
-                            &query(&path, &[("repo", repo), ("tag", tag)]),
-                            Body::Empty,
-                        )
+                        .post(&query(&path, &[("repo", repo), ("tag", tag)]))
                         .await?;
                     Ok(0)
                 })
@@ -89,14 +86,13 @@ pub fn leaves() -> Vec<Leaf> {
                     }
                     let mut wanted = list(m, "filter");
                     wanted.push(format!("dangling={}", !on(m, "all")));
-                    let path = query("/images/prune", &[("filters", &filters_of(&wanted)?)]);
-                    let report: Json = s.client.json(Method::POST, &path, Body::Empty).await?;
-                    for item in report["ImagesDeleted"].as_array().into_iter().flatten() {
+                    let report = prune::request(s, "images", &wanted).await?;
+                    for item in report["ImagesDeleted"].items() {
                         show(item);
                     }
                     println!(
                         "Total reclaimed space: {}",
-                        human_size(report["SpaceReclaimed"].as_f64().unwrap_or(0.0))
+                        human_size(report["SpaceReclaimed"].number())
                     );
                     Ok(0)
                 })
@@ -115,12 +111,12 @@ fn show(item: &Json) {
 
 async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
     let mut code = 0;
-    let flag = |name: &str| if on(m, name) { "1" } else { "" };
+
     let platforms = super::platforms(m, "platforms")?;
     for image in list(m, "names") {
         let path = query(
             &format!("/images/{image}"),
-            &[("force", flag("force")), ("noprune", flag("no-prune"))],
+            &[("force", flag(m, "force")), ("noprune", flag(m, "no-prune"))],
         );
         let path = super::with_query(&path, &platforms);
         match s
@@ -146,13 +142,13 @@ async fn history(s: &Session, m: &ArgMatches) -> Result<u8> {
     let rows = layers
         .iter()
         .map(|l| {
-            let id = l["Id"].as_str().unwrap_or_default();
+            let id = l["Id"].text();
             json!({
                 "ID": if whole || !id.starts_with("sha256:") { id.to_owned() } else { short_id(id) },
                 "CreatedAt": created_at(l["Created"].as_i64().unwrap_or(0)),
                 "CreatedSince": ago(l["Created"].as_i64().unwrap_or(0)),
-                "CreatedBy": l["CreatedBy"].as_str().unwrap_or_default().chars().take(if whole { usize::MAX } else { 45 }).collect::<String>(),
-                "Size": human_size_short(l["Size"].as_f64().unwrap_or(0.0)),
+                "CreatedBy": l["CreatedBy"].text().chars().take(if whole { usize::MAX } else { 45 }).collect::<String>(),
+                "Size": human_size_short(l["Size"].number()),
                 "Comment": l["Comment"],
             })
         })
@@ -164,11 +160,5 @@ async fn history(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("SIZE", "Size"),
         Column("COMMENT", "Comment"),
     ];
-    Listing {
-        columns,
-        id: "ID",
-        rows,
-    }
-    .print(m)?;
-    Ok(0)
+    Listing::show(m, columns, "ID", rows)
 }

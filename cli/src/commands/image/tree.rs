@@ -1,6 +1,7 @@
 //! `image ls --tree`: each image, and below it one line for each platform that is here.
 
 use crate::format::{human_size_short, short_id};
+use crate::json::JsonExt;
 use serde_json::Value as Json;
 
 pub fn print(images: &[Json], whole: bool) {
@@ -22,19 +23,14 @@ pub fn print(images: &[Json], whole: bool) {
                 .is_some_and(|c| !c.is_empty())
         };
         let sum = |key: &str| own.iter().filter_map(|m| m["Size"][key].as_f64()).sum::<f64>();
-        let mut names: Vec<&str> = image["RepoTags"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(Json::as_str)
-            .collect();
+        let mut names: Vec<&str> = image["RepoTags"].items().filter_map(Json::as_str).collect();
         if names.is_empty() {
             names.push("<untagged>");
         }
         for name in names {
             lines.push([
                 name.to_owned(),
-                id(image["Id"].as_str().unwrap_or_default()),
+                id(image["Id"].text()),
                 human_size_short(sum("Total")),
                 human_size_short(sum("Content")),
                 mark(own.iter().any(|m| used(&m))),
@@ -43,9 +39,9 @@ pub fn print(images: &[Json], whole: bool) {
                 let branch = if at + 1 == own.len() { "└─" } else { "├─" };
                 lines.push([
                     format!("{branch} {}", platform(&one["ImageData"]["Platform"])),
-                    id(one["ID"].as_str().unwrap_or_default()),
-                    human_size_short(one["Size"]["Total"].as_f64().unwrap_or(0.0)),
-                    human_size_short(one["Size"]["Content"].as_f64().unwrap_or(0.0)),
+                    id(one["ID"].text()),
+                    human_size_short(one["Size"]["Total"].number()),
+                    human_size_short(one["Size"]["Content"].number()),
                     mark(used(&one)),
                 ]);
             }
@@ -74,7 +70,7 @@ fn mark(used: bool) -> String {
 
 /// `linux/arm64/v8`.
 fn platform(value: &Json) -> String {
-    let parts = ["os", "architecture", "variant"].map(|key| value[key].as_str().unwrap_or_default());
+    let parts = ["os", "architecture", "variant"].map(|key| value[key].text());
     let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     parts.join("/")
 }

@@ -1,7 +1,9 @@
 //! `network doctor`: checks each node's kernel against the cluster's networks, and the paths between nodes.
 
 use crate::app::Leaf;
-use clap::{Arg, ArgAction, Command};
+use crate::commands::parse::bare;
+use crate::json::JsonExt;
+use clap::Command;
 use serde_json::Value as Json;
 
 pub fn leaf() -> Leaf {
@@ -10,12 +12,10 @@ pub fn leaf() -> Leaf {
         also: &[],
         about: "Check the cluster's networks on every node and send probes between the nodes",
         args: |command: Command| {
-            command.arg(
-                Arg::new("here")
-                    .long("here")
-                    .action(ArgAction::SetTrue)
-                    .help("Check only this host's kernel, without the cluster and without probes"),
-            )
+            command.arg(bare(
+                "here",
+                "Check only this host's kernel, without the cluster and without probes",
+            ))
         },
         run: |s, matches| {
             Box::pin(async move {
@@ -40,7 +40,7 @@ pub fn leaf() -> Leaf {
 
 /// 0 where all is well, 1 where it is not or cannot be known.
 fn say(host: &str, found: &Json) -> u8 {
-    let error = found["Error"].as_str().unwrap_or_default();
+    let error = found["Error"].text();
     let differences = found["Differences"].as_array().cloned().unwrap_or_default();
     if error.is_empty() && differences.is_empty() {
         println!("{host}: the kernel is as the cluster decided");

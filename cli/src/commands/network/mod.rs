@@ -8,10 +8,8 @@ use crate::commands::container_shared::{inspect, prune};
 use crate::commands::options::{Opt, Takes::*, apply, args, opt};
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, short_id};
-use clap::Arg;
-use http::Method;
+use crate::json::JsonExt;
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, query};
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -22,36 +20,27 @@ pub fn leaves() -> Vec<Leaf> {
             args: Listing::args,
             run: |s, m| {
                 Box::pin(async move {
-                    let found: Vec<Json> = s
-                        .client
-                        .get(&query("/networks", &[("filters", &filters(m)?)]))
-                        .await?;
+                    let found: Vec<Json> = s.client.get(&filtered("/networks", &list(m, "filter"))?).await?;
                     let whole = m.get_flag("no-trunc");
                     let mut rows: Vec<Json> = found
                         .iter()
                         .map(|n| {
-                            let id = n["Id"].as_str().unwrap_or_default();
+                            let id = n["Id"].text();
                             json!({
                                 "ID": if whole { id.to_owned() } else { short_id(id) }, "Name": n["Name"], "Driver": n["Driver"],
-                                "Scope": n["Scope"], "Internal": n["Internal"].to_string(), "IPv4": n["EnableIPv4"].to_string(), "IPv6": n["EnableIPv6"].to_string(), "CreatedAt": n["Created"].as_str().unwrap_or_default().replace('T', " ").replace('Z', " +0000 UTC"),
+                                "Scope": n["Scope"], "Internal": n["Internal"].to_string(), "IPv4": n["EnableIPv4"].to_string(), "IPv6": n["EnableIPv6"].to_string(), "CreatedAt": n["Created"].text().replace('T', " ").replace('Z', " +0000 UTC"),
                                 "Labels": crate::commands::container_shared::ls::labels(&n["Labels"]),
                             })
                         })
                         .collect();
-                    rows.sort_by_key(|r| r["Name"].as_str().unwrap_or_default().to_owned());
+                    rows.sort_by_key(|r| r["Name"].text().to_owned());
                     let columns = &[
                         Column("NETWORK ID", "ID"),
                         Column("NAME", "Name"),
                         Column("DRIVER", "Driver"),
                         Column("SCOPE", "Scope"),
                     ];
-                    Listing {
-                        columns,
-                        id: "ID",
-                        rows,
-                    }
-                    .print(m)?;
-                    Ok(0)
+                    Listing::show(m, columns, "ID", rows)
                 })
             },
         },
@@ -162,11 +151,8 @@ pub fn leaves() -> Vec<Leaf> {
                     if on(m, "ipv6") {
                         body["EnableIPv6"] = json!(true);
                     }
-                    let made: Json = s
-                        .client
-                        .json(Method::POST, "/networks/create", Body::json(&body)?)
-                        .await?;
-                    println!("{}", made["Id"].as_str().unwrap_or_default());
+                    let made: Json = s.client.submit("/networks/create", &body).await?;
+                    println!("{}", made["Id"].text());
                     Ok(0)
                 })
             },
@@ -178,16 +164,7 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 names(c, "NETWORK").arg(switch("force", "Succeed also when a network is missing").short('f'))
             },
-            run: |s, m| {
-                Box::pin(async move {
-                    each(&list(m, "names"), |id| async move {
-                        s.client
-                            .plain(Method::DELETE, &format!("/networks/{id}"), Body::Empty)
-                            .await
-                    })
-                    .await
-                })
-            },
+            run: |s, m| Box::pin(delete_each(s, m, |id| format!("/networks/{id}"))),
         },
         connect(),
         disconnect(),
@@ -206,13 +183,8 @@ pub fn leaves() -> Vec<Leaf> {
                     )? {
                         return Ok(0);
                     }
-                    let path = query("/networks/prune", &[("filters", &filters(m)?)]);
-                    let report: Json = s.client.json(Method::POST, &path, Body::Empty).await?;
-                    let gone = report["NetworksDeleted"]
-                        .as_array()
-                        .into_iter()
-                        .flatten()
-                        .filter_map(|n| n.as_str());
+                    let report = prune::request(s, "networks", &list(m, "filter")).await?;
+                    let gone = report["NetworksDeleted"].texts();
                     gone.for_each(|n| println!("{n}"));
                     Ok(0)
                 })
@@ -239,7 +211,7 @@ fn connect() -> Leaf {
         about: "Add a container to another network",
         args: |c| {
             args(
-                name(c, "NETWORK").arg(Arg::new("container").value_name("CONTAINER").required(true)),
+                name(c, "NETWORK").arg(positional("container", "CONTAINER")),
                 ENDPOINT,
             )
         },
@@ -253,7 +225,7 @@ fn connect() -> Leaf {
                 }
                 let body = json!({"Container": required(m, "container")?, "EndpointConfig": endpoint});
                 let path = format!("/networks/{}/connect", required(m, "name")?);
-                s.client.plain(Method::POST, &path, Body::json(&body)?).await?;
+                s.client.post_json(&path, &body).await?;
                 Ok(0)
             })
         },
@@ -267,14 +239,14 @@ fn disconnect() -> Leaf {
         about: "Take a container off a network",
         args: |c| {
             name(c, "NETWORK")
-                .arg(Arg::new("container").value_name("CONTAINER").required(true))
+                .arg(positional("container", "CONTAINER"))
                 .arg(switch("force", "Disconnect also a container that no longer exists").short('f'))
         },
         run: |s, m| {
             Box::pin(async move {
                 let body = json!({"Container": required(m, "container")?, "Force": on(m, "force")});
                 let path = format!("/networks/{}/disconnect", required(m, "name")?);
-                s.client.plain(Method::POST, &path, Body::json(&body)?).await?;
+                s.client.post_json(&path, &body).await?;
                 Ok(0)
             })
         },

@@ -2,6 +2,7 @@
 
 use crate::app::Leaf;
 use crate::format::{Column, Listing};
+use crate::json::JsonExt;
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
@@ -26,7 +27,7 @@ pub fn leaf() -> Leaf {
                 if info["Swarm"]["LocalNodeState"] == "active" {
                     match s.client.get::<Vec<Json>>("/services").await {
                         Ok(services) => rows.extend(services.iter().flat_map(service_rows)),
-                        Err(error) => eprintln!("WARNING: the ports of services are left out: {error}"),
+                        Err(error) => eprintln!("WARNING: could not list the ports of services: {error}"),
                     }
                 }
                 rows.sort_by_key(|row| (row["Container"].to_string(), row["Port"].to_string()));
@@ -43,7 +44,7 @@ pub fn leaf() -> Leaf {
                     rows,
                 }
                 .print(m)?;
-                for warning in info["Warnings"].as_array().into_iter().flatten() {
+                for warning in info["Warnings"].items() {
                     // A firewall of the host that has the last word is part of the answer.
                     if let Some(text) = warning.as_str().filter(|w| w.contains("forward")) {
                         eprintln!("{text}");
@@ -57,7 +58,7 @@ pub fn leaf() -> Leaf {
 
 /// The ports that every node answers for a service. Those in host mode belong to a task's container.
 fn service_rows(service: &Json) -> impl Iterator<Item = Json> {
-    let ports = service["Endpoint"]["Ports"].as_array().into_iter().flatten();
+    let ports = service["Endpoint"]["Ports"].items();
     let ingress = ports.filter(|port| port["PublishMode"] != "host" && port["PublishedPort"].is_u64());
     ingress.map(|port| {
         json!({
@@ -72,10 +73,7 @@ fn service_rows(service: &Json) -> impl Iterator<Item = Json> {
 
 /// One for each way in.
 fn rows(container: &Json, networks: &BTreeMap<&str, &Json>) -> Vec<Json> {
-    let name = container["Names"][0]
-        .as_str()
-        .unwrap_or_default()
-        .trim_start_matches('/');
+    let name = container["Names"][0].text().trim_start_matches('/');
     let row = |port: &str, at: &str, by: String, why: String| json!({"Container": name, "Port": port, "At": at, "By": by, "Why": why});
     let on = container["NetworkSettings"]["Networks"].as_object();
     let has_v6 = on.into_iter().flatten().any(|(_, endpoint)| {
@@ -83,8 +81,8 @@ fn rows(container: &Json, networks: &BTreeMap<&str, &Json>) -> Vec<Json> {
         address.is_some_and(|address| !address.is_empty())
     });
     let mut out = Vec::new();
-    for port in container["Ports"].as_array().into_iter().flatten() {
-        let (ip, public) = (port["IP"].as_str().unwrap_or_default(), &port["PublicPort"]);
+    for port in container["Ports"].items() {
+        let (ip, public) = (port["IP"].text(), &port["PublicPort"]);
         let Some(public) = public.as_u64().filter(|p| *p > 0) else {
             continue;
         };
@@ -127,7 +125,7 @@ fn rows(container: &Json, networks: &BTreeMap<&str, &Json>) -> Vec<Json> {
                 .as_str()
                 .unwrap_or("nat");
             let whoever = format!("whoever has a route to {address}");
-            match (network["Driver"].as_str().unwrap_or_default(), mode) {
+            match (network["Driver"].text(), mode) {
                 ("bridge", "nat-unprotected") if !internal => {
                     out.push(row(
                         "all",

@@ -4,12 +4,14 @@ use crate::app::{Leaf, Session};
 use crate::commands::container_shared::inspect;
 use crate::commands::parse::*;
 use crate::commands::service::tasks;
+use crate::commands::shared_args;
 use crate::format::{Column, Listing, lower_title};
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::{Arg, ArgMatches};
 use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, query};
+use shoal_api_client::query;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -46,13 +48,11 @@ pub fn leaves() -> Vec<Leaf> {
                     for node in nodes {
                         let id = if node == "self" {
                             s.client.get::<Json>("/info").await?["Swarm"]["NodeID"]
-                                .as_str()
-                                .unwrap_or_default()
+                                .text()
                                 .to_owned()
                         } else {
                             s.client.get::<Json>(&format!("/nodes/{node}")).await?["ID"]
-                                .as_str()
-                                .unwrap_or_default()
+                                .text()
                                 .to_owned()
                         };
                         wanted.push(format!("node={id}"));
@@ -67,11 +67,7 @@ pub fn leaves() -> Vec<Leaf> {
             about: "Change a node's role, availability or labels",
             args: |c| {
                 name(c, "NODE")
-                    .arg(one(
-                        "availability",
-                        "string",
-                        "Whether the node takes tasks: active, pause (no new ones) or drain (none)",
-                    ))
+                    .arg(shared_args::availability())
                     .arg(one("role", "string", "New role: worker or manager"))
                     .arg(many("label-add", "Set a label (KEY=VALUE)"))
                     .arg(many("label-rm", "Remove the label with this key"))
@@ -115,19 +111,8 @@ pub fn leaves() -> Vec<Leaf> {
                 names(c, "NODE").arg(switch("force", "Delete a node even if it is not down").short('f'))
             },
             run: |s, m| {
-                Box::pin(async move {
-                    let force = if on(m, "force") { "1" } else { "" };
-                    each(&list(m, "names"), |id| async move {
-                        s.client
-                            .plain(
-                                Method::DELETE,
-                                &query(&format!("/nodes/{id}"), &[("force", force)]),
-                                Body::Empty,
-                            )
-                            .await
-                    })
-                    .await
-                })
+                let path = |id: &str| query(&format!("/nodes/{id}"), &[("force", flag(m, "force"))]);
+                Box::pin(each_path(s, m, Method::DELETE, path))
             },
         },
     ]
@@ -166,28 +151,21 @@ async fn change(s: &Session, id: &str, edit: impl Fn(&mut Json)) -> Result<()> {
     edit(&mut node["Spec"]);
     let path = format!("/nodes/{}/update", node["ID"].as_str().unwrap_or(id));
     Ok(s.client
-        .plain(
-            Method::POST,
-            &query(&path, &[("version", &version)]),
-            Body::json(&node["Spec"])?,
-        )
+        .post_json(&query(&path, &[("version", &version)]), &node["Spec"])
         .await?)
 }
 
 async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let nodes: Vec<Json> = s
-        .client
-        .get(&query("/nodes", &[("filters", &filters(m)?)]))
-        .await?;
+    let nodes: Vec<Json> = s.client.get(&filtered("/nodes", &list(m, "filter"))?).await?;
     let info: Json = s.client.get("/info").await?;
-    let mine = info["Swarm"]["NodeID"].as_str().unwrap_or_default();
+    let mine = info["Swarm"]["NodeID"].text();
     let mut rows: Vec<Json> = nodes
         .iter()
         .map(|n| {
-            let id = n["ID"].as_str().unwrap_or_default();
+            let id = n["ID"].text();
             let leader = n["ManagerStatus"]["Leader"] == true;
-            let reachability = n["ManagerStatus"]["Reachability"].as_str().unwrap_or_default();
-            let title = |v: &Json| lower_title(v.as_str().unwrap_or_default());
+            let reachability = n["ManagerStatus"]["Reachability"].text();
+            let title = |v: &Json| lower_title(v.text());
             json!({
                 "ID": id, "Self": id == mine, "Star": if id == mine { format!("{id} *") } else { format!("{id}  ") },
                 "Hostname": n["Description"]["Hostname"], "Status": title(&n["Status"]["State"]),
@@ -197,7 +175,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             })
         })
         .collect();
-    rows.sort_by_key(|r| r["Hostname"].as_str().unwrap_or_default().to_owned());
+    rows.sort_by_key(|r| r["Hostname"].text().to_owned());
     let columns = &[
         Column("ID", "Star"),
         Column("HOSTNAME", "Hostname"),
@@ -206,11 +184,5 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("MANAGER STATUS", "ManagerStatus"),
         Column("ENGINE VERSION", "EngineVersion"),
     ];
-    Listing {
-        columns,
-        id: "ID",
-        rows,
-    }
-    .print(m)?;
-    Ok(0)
+    Listing::show(m, columns, "ID", rows)
 }

@@ -2,6 +2,7 @@
 //! update watches it. A job is done when all of its tasks are complete.
 
 use crate::app::Session;
+use crate::json::JsonExt;
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value as Json, json};
 use shoal_api_client::query;
@@ -89,8 +90,8 @@ fn count(service: &Json, tasks: &[Json]) -> (u64, u64) {
 
 fn judge(service: &Json, done: u64, wanted: u64, rollback: bool) -> Verdict {
     let update = &service["UpdateStatus"];
-    let message = update["Message"].as_str().unwrap_or_default();
-    match update["State"].as_str().unwrap_or_default() {
+    let message = update["Message"].text();
+    match update["State"].text() {
         "paused" => Verdict::Failed(format!("service update paused: {message}")),
         "rollback_paused" => Verdict::Failed(format!("service rollback paused: {message}")),
         "rollback_completed" if !rollback => Verdict::Failed(format!("service rolled back: {message}")),

@@ -1,5 +1,6 @@
 //! Replicas that have ended and that their restart policy does not replace: waiting for them would never end.
 
+use crate::json::JsonExt;
 use serde_json::Value as Json;
 use std::collections::BTreeMap;
 
@@ -61,7 +62,7 @@ pub fn failure(service: &Json, tasks: &[Json], done: u64, wanted: u64) -> Option
 }
 
 fn state(task: &Json) -> &str {
-    task["Status"]["State"].as_str().unwrap_or_default()
+    task["Status"]["State"].text()
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, short_id};
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -42,30 +43,19 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             let status = &x["ServiceStatus"];
             let count = |key: &str| status[key].as_u64().unwrap_or(0);
             let ports: Vec<String> = x["Endpoint"]["Ports"]
-                .as_array()
-                .into_iter()
-                .flatten()
+                .items()
                 .filter(|p| p["PublishMode"] != "host")
-                .map(|p| {
-                    format!(
-                        "*:{}->{}/{}",
-                        p["PublishedPort"],
-                        p["TargetPort"],
-                        p["Protocol"].as_str().unwrap_or("tcp")
-                    )
-                })
+                .map(super::tasks::published_port)
                 .collect();
-            let image = x["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"]
-                .as_str()
-                .unwrap_or_default();
+            let image = x["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].text();
             json!({
-                "ID": short_id(x["ID"].as_str().unwrap_or_default()), "Name": x["Spec"]["Name"], "Mode": kind,
+                "ID": short_id(x["ID"].text()), "Name": x["Spec"]["Name"], "Mode": kind,
                 "Replicas": format!("{}/{}", count("RunningTasks"), count("DesiredTasks")),
                 "Image": image.split('@').next().unwrap_or_default(), "Ports": ports.join(","),
             })
         })
         .collect();
-    rows.sort_by_key(|r| r["Name"].as_str().unwrap_or_default().to_owned());
+    rows.sort_by_key(|r| r["Name"].text().to_owned());
     let columns = &[
         Column("ID", "ID"),
         Column("NAME", "Name"),
@@ -74,11 +64,5 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("IMAGE", "Image"),
         Column("PORTS", "Ports"),
     ];
-    Listing {
-        columns,
-        id: "ID",
-        rows,
-    }
-    .print(m)?;
-    Ok(0)
+    Listing::show(m, columns, "ID", rows)
 }

@@ -15,9 +15,9 @@ use crate::app::Leaf;
 use crate::commands::container_shared::{inspect, logs};
 use crate::commands::parse::*;
 use crate::format::Listing;
+use crate::json::JsonExt;
 use http::Method;
 use serde_json::Value as Json;
-use shoal_api_client::Body;
 
 pub fn leaves() -> Vec<Leaf> {
     let mut all = write::leaves();
@@ -43,7 +43,7 @@ pub fn leaves() -> Vec<Leaf> {
                     let mut wanted = list(m, "filter");
                     for name in list(m, "names") {
                         let service: Json = s.client.get(&format!("/services/{name}")).await?;
-                        wanted.push(format!("service={}", service["ID"].as_str().unwrap_or_default()));
+                        wanted.push(format!("service={}", service["ID"].text()));
                     }
                     tasks::print(s, m, &wanted).await
                 })
@@ -54,16 +54,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["service", "remove"]],
             about: "Delete services and stop their tasks",
             args: |c| names(c, "SERVICE"),
-            run: |s, m| {
-                Box::pin(async move {
-                    each(&list(m, "names"), |id| async move {
-                        s.client
-                            .plain(Method::DELETE, &format!("/services/{id}"), Body::Empty)
-                            .await
-                    })
-                    .await
-                })
-            },
+            run: |s, m| Box::pin(each_path(s, m, Method::DELETE, |id| format!("/services/{id}"))),
         },
         Leaf {
             path: &["service", "logs"],

@@ -78,7 +78,7 @@ fn file(given: &str) -> Result<(&str, Json)> {
             ("uid", id) => file["UID"] = id.into(),
             ("gid", id) => file["GID"] = id.into(),
             ("mode", octal) => file["Mode"] = u32::from_str_radix(octal, 8).context("mode")?.into(),
-            (key, _) => bail!("{key} is none of source, target, uid, gid, mode"),
+            (key, _) => bail!("{key} is not one of source, target, uid, gid, mode"),
         }
     }
     if source.is_empty() {

@@ -1,37 +1,21 @@
 //! Tasks as `service ps` and `node ps` list them.
 
 use crate::app::Session;
-use crate::commands::parse::filters_of;
-use crate::format::{Column, Listing, lower_title, short_id, since_now};
+use crate::commands::parse::{filtered, on};
+use crate::format::{Column, Listing, ellipsis, lower_title, short_id, since_now};
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
-use shoal_api_client::query;
 use std::collections::HashMap;
 
 pub async fn print(s: &Session, m: &ArgMatches, wanted: &[String]) -> Result<u8> {
-    let mut tasks: Vec<Json> = s
-        .client
-        .get(&query("/tasks", &[("filters", &filters_of(wanted)?)]))
-        .await?;
-    let names = |objects: Vec<Json>, name: &dyn Fn(&Json) -> String| -> HashMap<String, String> {
-        objects
-            .iter()
-            .map(|o| (o["ID"].as_str().unwrap_or_default().to_owned(), name(o)))
-            .collect()
-    };
-    let nodes = names(s.client.get("/nodes").await?, &|n| {
-        n["Description"]["Hostname"]
-            .as_str()
-            .unwrap_or_default()
-            .to_owned()
-    });
-    let services = names(s.client.get("/services").await?, &|x| {
-        x["Spec"]["Name"].as_str().unwrap_or_default().to_owned()
-    });
+    let mut tasks: Vec<Json> = s.client.get(&filtered("/tasks", wanted)?).await?;
+    let nodes = names_by_id(s, m, "/nodes", "/Description/Hostname").await?;
+    let services = names_by_id(s, m, "/services", "/Spec/Name").await?;
     let whole = m.get_flag("no-trunc");
     let named = |t: &Json| {
-        let field = |key: &str| t[key].as_str().unwrap_or_default().to_owned();
+        let field = |key: &str| t[key].text().to_owned();
         let service = services
             .get(&field("ServiceID"))
             .cloned()
@@ -47,7 +31,7 @@ pub async fn print(s: &Session, m: &ArgMatches, wanted: &[String]) -> Result<u8>
     let mut rows = Vec::new();
     for t in &tasks {
         let name = named(t);
-        let id = t["ID"].as_str().unwrap_or_default();
+        let id = t["ID"].text();
         let status = &t["Status"];
         let shown = if name == last {
             format!(" \\_ {name}")
@@ -55,33 +39,20 @@ pub async fn print(s: &Session, m: &ArgMatches, wanted: &[String]) -> Result<u8>
             name.clone()
         };
         last = name;
-        let error = status["Err"].as_str().unwrap_or_default();
-        let error = if whole || error.chars().count() <= 30 {
-            error.to_owned()
-        } else {
-            format!("{}…", error.chars().take(29).collect::<String>())
-        };
-        let node = t["NodeID"].as_str().unwrap_or_default();
+        let error = status["Err"].text();
+        let error = ellipsis(error, if whole { usize::MAX } else { 30 });
+        let node = t["NodeID"].text();
         let ports: Vec<String> = status["PortStatus"]["Ports"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .map(|p| {
-                format!(
-                    "*:{}->{}/{}",
-                    p["PublishedPort"],
-                    p["TargetPort"],
-                    p["Protocol"].as_str().unwrap_or("tcp")
-                )
-            })
+            .items()
+            .map(published_port)
             .collect();
         rows.push(json!({
             "ID": if whole { id.to_owned() } else { short_id(id) }, "Name": shown,
-            "Image": t["Spec"]["ContainerSpec"]["Image"].as_str().unwrap_or_default().split('@').next().unwrap_or_default(),
+            "Image": t["Spec"]["ContainerSpec"]["Image"].text().split('@').next().unwrap_or_default(),
             "ResolvedImage": super::image_origin::of_task(t, whole),
             "Node": nodes.get(node).map_or(node, String::as_str),
-            "DesiredState": lower_title(t["DesiredState"].as_str().unwrap_or_default()),
-            "CurrentState": format!("{} {} ago", lower_title(status["State"].as_str().unwrap_or_default()), since_now(status["Timestamp"].as_str().unwrap_or_default()).to_lowercase()),
+            "DesiredState": lower_title(t["DesiredState"].text()),
+            "CurrentState": format!("{} {} ago", lower_title(status["State"].text()), since_now(status["Timestamp"].text()).to_lowercase()),
             "Error": if error.is_empty() { String::new() } else { format!("\"{error}\"") },
             "Ports": ports.join(","),
         }));
@@ -97,11 +68,20 @@ pub async fn print(s: &Session, m: &ArgMatches, wanted: &[String]) -> Result<u8>
         Column("PORTS", "Ports"),
         Column("RESOLVED IMAGE", "ResolvedImage"),
     ];
-    Listing {
-        columns,
-        id: "ID",
-        rows,
+    Listing::show(m, columns, "ID", rows)
+}
+
+pub fn published_port(port: &Json) -> String {
+    let protocol = port["Protocol"].as_str().unwrap_or("tcp");
+    format!("*:{}->{}/{protocol}", port["PublishedPort"], port["TargetPort"])
+}
+
+/// The names at the JSON pointer `name` of the objects that `path` lists; none with `--no-resolve`.
+async fn names_by_id(s: &Session, m: &ArgMatches, path: &str, name: &str) -> Result<HashMap<String, String>> {
+    if on(m, "no-resolve") {
+        return Ok(HashMap::new());
     }
-    .print(m)?;
-    Ok(0)
+    let objects: Vec<Json> = s.client.get(path).await?;
+    let entry = |object: &Json| Some((object["ID"].text().into(), object.pointer(name)?.text().into()));
+    Ok(objects.iter().filter_map(entry).collect())
 }

@@ -5,6 +5,8 @@ use super::options::{apply, common, publish};
 use super::references;
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
+use crate::commands::shared_args;
+use crate::json::JsonExt;
 use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use http::{HeaderMap, Method};
@@ -29,13 +31,7 @@ pub fn leaves() -> Vec<Leaf> {
                             )
                             .default_value("replicated"),
                         )
-                        .arg(
-                            many(
-                                "env",
-                                "Environment variable (NAME=VALUE, or NAME to copy it from this shell)",
-                            )
-                            .short('e'),
-                        )
+                        .arg(shared_args::env())
                         .arg(many("label", "Label of the service (KEY=VALUE)").short('l'))
                         .arg(many("container-label", "Label of each container (KEY=VALUE)"))
                         .arg(many(
@@ -119,17 +115,7 @@ pub fn leaves() -> Vec<Leaf> {
                     .arg(switch("detach", "Return without waiting for the tasks").short('d'))
                     .arg(switch("quiet", "Do not show progress").short('q'))
             },
-            run: |s, m| {
-                Box::pin(async move {
-                    let service: Json = s
-                        .client
-                        .get(&format!("/services/{}", required(m, "name")?))
-                        .await?;
-                    send(s, &service, &service["Spec"], "previous", HeaderMap::new()).await?;
-                    println!("{}", required(m, "name")?);
-                    await_convergence(s, m, service["ID"].as_str().unwrap_or_default(), true).await
-                })
-            },
+            run: |s, m| Box::pin(roll_back(s, m)),
         },
     ]
 }
@@ -208,10 +194,8 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
         .client
         .json_with(Method::POST, "/services/create", Body::json(&spec)?, headers)
         .await?;
-    for warning in made["Warnings"].as_array().into_iter().flatten() {
-        eprintln!("{}", warning.as_str().unwrap_or_default());
-    }
-    let id = made["ID"].as_str().unwrap_or_default();
+    print_warnings(&made, "");
+    let id = made["ID"].text();
     println!("{id}");
     await_convergence(s, m, id, false).await
 }
@@ -225,13 +209,11 @@ fn prune_nulls(value: &mut Json) {
 }
 
 async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
+    if on(m, "rollback") {
+        return roll_back(s, m).await;
+    }
     let name = required(m, "name")?;
     let service: Json = s.client.get(&format!("/services/{name}")).await?;
-    if on(m, "rollback") {
-        send(s, &service, &service["Spec"], "previous", HeaderMap::new()).await?;
-        println!("{name}");
-        return await_convergence(s, m, service["ID"].as_str().unwrap_or_default(), true).await;
-    }
     let mut spec = service["Spec"].clone();
     apply(m, &mut spec)?;
     let template = &mut spec["TaskTemplate"];
@@ -255,10 +237,7 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     let (added, removed) = (environment(&list(m, "env-add")), list(m, "env-rm"));
     if !added.is_empty() || !removed.is_empty() {
         let mut env: Vec<String> = template["ContainerSpec"]["Env"]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .filter_map(|e| e.as_str())
+            .texts()
             .map(str::to_owned)
             .collect();
         env.retain(|e| !removed.contains(&key_of(e)) && !added.iter().any(|a| key_of(a) == key_of(e)));
@@ -306,20 +285,22 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     prune_nulls(&mut spec);
     send(s, &service, &spec, "", references::registry_auth(m, &spec)).await?;
     println!("{name}");
-    await_convergence(s, m, service["ID"].as_str().unwrap_or_default(), false).await
+    await_convergence(s, m, service["ID"].text(), false).await
+}
+
+async fn roll_back(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let name = required(m, "name")?;
+    let service: Json = s.client.get(&format!("/services/{name}")).await?;
+    send(s, &service, &service["Spec"], "previous", HeaderMap::new()).await?;
+    println!("{name}");
+    await_convergence(s, m, service["ID"].text(), true).await
 }
 
 fn edit_list(value: &mut Json, add: Vec<String>, remove: &[String]) {
     if add.is_empty() && remove.is_empty() {
         return;
     }
-    let mut all: Vec<String> = value
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|v| v.as_str())
-        .map(str::to_owned)
-        .collect();
+    let mut all: Vec<String> = value.texts().map(str::to_owned).collect();
     all.retain(|item| !remove.contains(item) && !add.contains(item));
     all.extend(add);
     *value = json!(all);
@@ -346,7 +327,7 @@ async fn scale(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
         send(s, &service, &spec, "", HeaderMap::new()).await?;
         println!("{name} scaled to {count}");
-        ids.push(service["ID"].as_str().unwrap_or_default().to_owned());
+        ids.push(service["ID"].text().to_owned());
     }
     if !on(m, "detach") {
         for id in ids {
@@ -357,16 +338,14 @@ async fn scale(s: &Session, m: &ArgMatches) -> Result<u8> {
 }
 
 async fn send(s: &Session, service: &Json, spec: &Json, rollback: &str, headers: HeaderMap) -> Result<()> {
-    let path = format!("/services/{}/update", service["ID"].as_str().unwrap_or_default());
+    let path = format!("/services/{}/update", service["ID"].text());
     let version = service["Version"]["Index"].to_string();
     let path = query(&path, &[("version", &version), ("rollback", rollback)]);
     let answer: Json = s
         .client
         .json_with(Method::POST, &path, Body::json(spec)?, headers)
         .await?;
-    for warning in answer["Warnings"].as_array().into_iter().flatten() {
-        eprintln!("{}", warning.as_str().unwrap_or_default());
-    }
+    print_warnings(&answer, "");
     Ok(())
 }
 

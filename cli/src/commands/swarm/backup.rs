@@ -4,6 +4,8 @@ use super::{addresses, advise, join_token, lock};
 use crate::app::{Leaf, Session};
 use crate::commands::image::archive::{file_or_stdout, source};
 use crate::commands::parse::*;
+use crate::commands::shared_args;
+use crate::json::JsonExt;
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -55,7 +57,7 @@ pub fn restore() -> Leaf {
             addresses(c)
                 .arg(one("key-file", "string", "File with the backup's key").required(true))
                 .arg(one("input", "string", "Backup file (default: standard input)").short('i'))
-                .arg(one("availability", "string", "Whether the node takes tasks: active, pause (no new ones) or drain (none)"))
+                .arg(shared_args::availability())
                 .after_help(
                     "Run it on a host that is in no swarm, then let other hosts join. Services start at once,\n\
                      unless the availability is pause or drain.\n\n  \
@@ -73,21 +75,18 @@ async fn save(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     let new_key = match Path::new(key_file).try_exists()? {
         true => None,
-        false => Some(generate_key().context("generating a key")?),
+        false => Some(generate_key().context("could not generate a key")?),
     };
     let header = match &new_key {
         Some(key) => header_of(key.as_bytes())?,
         None => key_header(key_file)?,
     };
-    let path = query(
-        "/shoal/swarm/backup",
-        &[("stale", if on(m, "stale") { "1" } else { "" })],
-    );
+    let path = query("/shoal/swarm/backup", &[("stale", flag(m, "stale"))]);
     let (_, bytes) = s.client.stream(Method::POST, &path, Body::Empty, header).await?;
     // The key is written once the daemon has agreed, and before the backup that needs it.
     if let Some(key) = &new_key {
         let created = file::create(&std::path::absolute(key_file)?, key.as_bytes(), 0o600);
-        created.with_context(|| format!("creating {key_file}"))?;
+        created.with_context(|| format!("could not create {key_file}"))?;
     }
     let resolved = |name| std::fs::canonicalize(name).ok();
     let saved = match output.and_then(resolved) {
@@ -119,7 +118,7 @@ async fn load(s: &Session, m: &ArgMatches) -> Result<u8> {
         .json_with(Method::POST, &path, body, key)
         .await
         .map_err(advise)?;
-    let id = restored["NodeID"].as_str().unwrap_or_default();
+    let id = restored["NodeID"].text();
     println!("Swarm restored: current node ({id}) is now a manager.\n");
     let swarm: Json = s.client.get("/swarm").await?;
     for role in ["worker", "manager"] {
@@ -128,8 +127,8 @@ async fn load(s: &Session, m: &ArgMatches) -> Result<u8> {
     if swarm["Spec"]["EncryptionConfig"]["AutoLockManagers"] == true {
         lock::how_to_unlock(s).await?;
     }
-    for warning in restored["Warnings"].as_array().into_iter().flatten() {
-        eprintln!("WARNING: {}", warning.as_str().unwrap_or_default());
+    for warning in restored["Warnings"].items() {
+        eprintln!("WARNING: {}", warning.text());
     }
     Ok(0)
 }
@@ -143,10 +142,10 @@ fn generate_key() -> std::io::Result<String> {
 
 /// A header, because URLs end up in logs.
 fn key_header(name: &str) -> Result<HeaderMap> {
-    let key =
-        file::read(Path::new(name), KEY_FILE_BYTES_MAX).with_context(|| format!("reading the key {name}"))?;
-    let key = key.with_context(|| format!("reading the key {name}: no such file"))?;
-    header_of(&key).with_context(|| format!("{name} holds no backup key"))
+    let key = file::read(Path::new(name), KEY_FILE_BYTES_MAX)
+        .with_context(|| format!("could not read the key {name}"))?;
+    let key = key.with_context(|| format!("could not read the key {name}: no such file"))?;
+    header_of(&key).with_context(|| format!("{name} does not contain a backup key"))
 }
 
 fn header_of(key: &[u8]) -> Result<HeaderMap> {

@@ -80,7 +80,7 @@ fn external_ca(fields: &str, root: &Json) -> Result<Json> {
 }
 
 fn read(path: &str) -> Result<Json> {
-    let pem = std::fs::read_to_string(path).with_context(|| format!("cannot read {path}"))?;
+    let pem = std::fs::read_to_string(path).with_context(|| format!("could not read {path}"))?;
     ensure!(pem.contains("-----BEGIN"), "{path} is not in PEM format");
     Ok(pem.into())
 }

@@ -4,6 +4,7 @@ use super::update;
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::format::duration_of;
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::{Arg, ArgMatches};
 use http::Method;
@@ -67,9 +68,7 @@ async fn join_token(s: &Session, m: &ArgMatches) -> Result<u8> {
 
 pub async fn how_to_join(s: &Session, role: &str, token: &str) -> Result<()> {
     let info: Json = s.client.get("/info").await?;
-    let remote = info["Swarm"]["RemoteManagers"][0]["Addr"]
-        .as_str()
-        .unwrap_or_default();
+    let remote = info["Swarm"]["RemoteManagers"][0]["Addr"].text();
     println!(
         "To add a {role} to this swarm, run the following command:\n\n    shoal swarm join --token {token} {remote}\n"
     );
@@ -79,5 +78,5 @@ pub async fn how_to_join(s: &Session, role: &str, token: &str) -> Result<()> {
 /// The token of `role` in an answer to `GET /swarm`.
 pub fn of<'a>(swarm: &'a Json, role: &str) -> &'a str {
     let key = if role == "manager" { "Manager" } else { "Worker" };
-    swarm["JoinTokens"][key].as_str().unwrap_or_default()
+    swarm["JoinTokens"][key].text()
 }

@@ -9,11 +9,11 @@ mod update;
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
+use crate::commands::shared_args;
 use anyhow::{Result, bail};
-use clap::{Arg, ArgMatches, Command};
-use http::Method;
+use clap::{ArgMatches, Command};
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, Error, query};
+use shoal_api_client::{Error, query};
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -33,14 +33,7 @@ pub fn leaves() -> Vec<Leaf> {
                         "default-addr-pool",
                         "Range from which overlay networks get their subnets (10.0.0.0/8)",
                     ))
-                    .arg(
-                        one(
-                            "availability",
-                            "string",
-                            "Whether the node takes tasks: active, pause (no new ones) or drain (none)",
-                        )
-                        .default_value("active"),
-                    )
+                    .arg(shared_args::availability().default_value("active"))
             },
             run: |s, m| Box::pin(init(s, m)),
         },
@@ -58,15 +51,8 @@ pub fn leaves() -> Vec<Leaf> {
                         )
                         .required(true),
                     )
-                    .arg(
-                        one(
-                            "availability",
-                            "string",
-                            "Whether the node takes tasks: active, pause (no new ones) or drain (none)",
-                        )
-                        .default_value("active"),
-                    )
-                    .arg(Arg::new("remote").value_name("HOST:PORT").required(true))
+                    .arg(shared_args::availability().default_value("active"))
+                    .arg(positional("remote", "HOST:PORT"))
             },
             run: |s, m| Box::pin(join(s, m)),
         },
@@ -85,14 +71,8 @@ pub fn leaves() -> Vec<Leaf> {
             },
             run: |s, m| {
                 Box::pin(async move {
-                    let force = if on(m, "force") { "1" } else { "" };
-                    s.client
-                        .plain(
-                            Method::POST,
-                            &query("/swarm/leave", &[("force", force)]),
-                            Body::Empty,
-                        )
-                        .await?;
+                    let force = flag(m, "force");
+                    s.client.post(&query("/swarm/leave", &[("force", force)])).await?;
                     println!("Node left the swarm.");
                     Ok(0)
                 })
@@ -144,7 +124,7 @@ async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
             "--worker-forwarding cannot be used with --force-new-cluster; run `shoal swarm update` afterwards"
         );
     }
-    let begun = s.client.json(Method::POST, "/swarm/init", Body::json(&body)?);
+    let begun = s.client.submit("/swarm/init", &body);
     let id: String = begun.await.map_err(advise)?;
     println!("Swarm initialized: current node ({id}) is now a manager.\n");
     let swarm: Json = s.client.get("/swarm").await?;
@@ -179,9 +159,7 @@ async fn join(s: &Session, m: &ArgMatches) -> Result<u8> {
         "DataPathAddr": text(m, "data-path-addr").unwrap_or_default(), "RemoteAddrs": [required(m, "remote")?],
         "JoinToken": required(m, "token")?, "Availability": text(m, "availability"),
     });
-    s.client
-        .plain(Method::POST, "/swarm/join", Body::json(&body)?)
-        .await?;
+    s.client.post_json("/swarm/join", &body).await?;
     let manager = role::is_manager(s, &s.client.get("/info").await?).await?;
     println!(
         "This node joined a swarm as a {}.",

@@ -5,9 +5,7 @@ use crate::commands::parse::{on, switch};
 use anyhow::Result;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
-use http::{HeaderMap, Method};
 use serde_json::{Value as Json, json};
-use shoal_api_client::Body;
 
 const FORWARDING_FLAG: &str = "worker-forwarding";
 const FORWARDING_LABEL: &str = "io.shoal.worker-forwarding";
@@ -28,10 +26,7 @@ pub fn apply_forwarding(m: &ArgMatches, spec: &mut Json) {
 
 /// Asks `_ping`, since `ControlAvailable` in `info` is also true on a worker that forwards. Only an old dockerd lacks the header.
 pub async fn is_manager(s: &Session, info: &Json) -> Result<bool> {
-    let (headers, _) = s
-        .client
-        .stream(Method::GET, "/_ping", Body::Empty, HeaderMap::new())
-        .await?;
+    let (headers, _) = s.client.download("/_ping").await?;
     Ok(match headers.get("swarm") {
         Some(state) => state == "active/manager",
         None => info["Swarm"]["ControlAvailable"] == true,

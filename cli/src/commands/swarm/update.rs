@@ -7,9 +7,8 @@ use crate::format::duration_of;
 use anyhow::Result;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
-use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, query};
+use shoal_api_client::query;
 
 const MANAGERS_LABEL: &str = "io.shoal.managers";
 const FULL_MESH_LABEL: &str = "io.shoal.full-mesh-nodes";
@@ -87,8 +86,6 @@ pub async fn send(s: &Session, swarm: &Json, rotate: Option<&str>) -> Result<()>
     let mut parameters = vec![("version", version.as_str())];
     parameters.extend(rotate.map(|flag| (flag, "true")));
     let path = query("/swarm/update", &parameters);
-    s.client
-        .plain(Method::POST, &path, Body::json(&swarm["Spec"])?)
-        .await?;
+    s.client.post_json(&path, &swarm["Spec"]).await?;
     Ok(())
 }

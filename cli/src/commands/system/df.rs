@@ -4,6 +4,7 @@ use crate::app::{Leaf, Session};
 use crate::commands::container_shared::ls;
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, ago, created_at, human_size, human_size_short, render, short_id};
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -32,11 +33,11 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     let (images, containers, volumes) = (list_of("Images"), list_of("Containers"), list_of("Volumes"));
     let image_used = |i: &Json| i["Containers"].as_i64().unwrap_or(0) > 0;
-    let image_size = |i: &Json| i["Size"].as_f64().unwrap_or(0.0);
+    let image_size = |i: &Json| i["Size"].number();
     let running = |c: &Json| c["State"] == "running";
-    let written = |c: &Json| c["SizeRw"].as_f64().unwrap_or(0.0);
+    let written = |c: &Json| c["SizeRw"].number();
     let in_use = |v: &Json| v["UsageData"]["RefCount"].as_i64().unwrap_or(0) > 0;
-    let volume_size = |v: &Json| v["UsageData"]["Size"].as_f64().unwrap_or(0.0).max(0.0);
+    let volume_size = |v: &Json| v["UsageData"]["Size"].number().max(0.0);
     let row = |kind: &str, total: usize, active: usize, size: f64, free: f64| json!({"Type": kind, "TotalCount": total.to_string(), "Active": active.to_string(), "Size": human_size(size), "Reclaimable": if size > 0.0 { format!("{} ({}%)", human_size(free), (free * 100.0 / size) as i64) } else { human_size(free) }});
     let unused = |items: &[Json], used: &dyn Fn(&Json) -> bool, size: &dyn Fn(&Json) -> f64| {
         items.iter().filter(|i| !used(i)).map(size).sum::<f64>()
@@ -45,11 +46,11 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
     // What images have too is counted with them.
     let cache_size = |c: &Json| match c["Shared"] == true {
         true => 0.0,
-        false => c["Size"].as_f64().unwrap_or(0.0),
+        false => c["Size"].number(),
     };
     let layers = usage["LayersSize"].as_f64().unwrap_or(sum(&images, &image_size));
     // What is shared goes with the last image that has it.
-    let own = |i: &Json| image_size(i) - i["SharedSize"].as_f64().unwrap_or(0.0).max(0.0);
+    let own = |i: &Json| image_size(i) - i["SharedSize"].number().max(0.0);
     let needed: f64 = images.iter().filter(|i| image_used(i)).map(own).sum();
     let rows = vec![
         row(
@@ -98,7 +99,7 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
         let info: Json = s.client.get("/info").await?;
         let status = info["DriverStatus"].as_array().cloned().unwrap_or_default();
         let row = |key: &str| status.iter().find(|row| row[0] == key).map(|row| row[1].clone());
-        let said = |value: &Json| value.as_str().unwrap_or_default().to_owned();
+        let said = |value: &Json| value.text().to_owned();
         if let Some(when) = row("Unused Images Removed") {
             println!("\nUnused images are removed {}.", said(&when));
         }
@@ -122,7 +123,7 @@ fn verbose(usage: &Json, format: Option<&str>) -> Result<u8> {
     let mut caches = list_of("BuildCache");
     caches.sort_by_key(|cache| (seconds(&cache["LastUsedAt"]), cache["ID"].to_string()));
     let own = caches.iter().filter(|cache| cache["Shared"] != true);
-    let own: f64 = own.map(|cache| cache["Size"].as_f64().unwrap_or(0.0)).sum();
+    let own: f64 = own.map(|cache| cache["Size"].number()).sum();
     let caches: Vec<Json> = caches.iter().map(|cache| cache_row(cache, whole)).collect();
     if let Some(format) = format {
         let all =
@@ -183,12 +184,9 @@ fn verbose(usage: &Json, format: Option<&str>) -> Result<u8> {
 /// By its first name, as docker has it here.
 fn image_row(image: &Json, whole: bool) -> Json {
     let name = image["RepoTags"][0].as_str().unwrap_or("<none>:<none>");
-    let id = image["Id"].as_str().unwrap_or_default();
+    let id = image["Id"].text();
     let created = image["Created"].as_i64().unwrap_or(0);
-    let (size, shared) = (
-        image["Size"].as_f64().unwrap_or(0.0),
-        image["SharedSize"].as_f64().unwrap_or(0.0).max(0.0),
-    );
+    let (size, shared) = (image["Size"].number(), image["SharedSize"].number().max(0.0));
     let (repository, tag) = name.rsplit_once(':').unwrap_or((name, "<none>"));
     json!({
         "Repository": repository, "Tag": tag, "Digest": "",
@@ -201,13 +199,13 @@ fn image_row(image: &Json, whole: bool) -> Json {
 }
 
 fn cache_row(cache: &Json, whole: bool) -> Json {
-    let id = cache["ID"].as_str().unwrap_or_default();
+    let id = cache["ID"].text();
     let used = if cache["InUse"] == true { "*" } else { "" };
     let since = |key: &str| seconds(&cache[key]).map(ago).unwrap_or_default();
     json!({
         "ID": if whole { id.to_owned() } else { short_id(id) } + used,
         "Parent": cache[" Parents"][0], "CacheType": cache["Type"], "Description": cache["Description"],
-        "Size": human_size_short(cache["Size"].as_f64().unwrap_or(0.0)),
+        "Size": human_size_short(cache["Size"].number()),
         "CreatedSince": since("CreatedAt"), "LastUsedSince": since("LastUsedAt"),
         "CreatedAt": cache["CreatedAt"], "LastUsedAt": cache["LastUsedAt"],
         "UsageCount": cache["UsageCount"].to_string(),
@@ -227,6 +225,6 @@ fn volume_row(volume: &Json) -> Json {
         "Name": volume["Name"], "Driver": volume["Driver"], "Scope": volume["Scope"], "Mountpoint": volume["Mountpoint"],
         "Labels": ls::labels(&volume["Labels"]), "Availability": "N/A", "Group": "N/A", "Status": "N/A",
         "Links": used["RefCount"].as_i64().unwrap_or(0).max(0).to_string(),
-        "Size": human_size(used["Size"].as_f64().unwrap_or(0.0).max(0.0)),
+        "Size": human_size(used["Size"].number().max(0.0)),
     })
 }

@@ -4,6 +4,7 @@ use crate::app::{Leaf, Session};
 use crate::commands::container_shared::logs::moment;
 use crate::commands::parse::*;
 use crate::format::render;
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::ArgMatches;
 use futures_util::StreamExt;
@@ -66,13 +67,11 @@ async fn events(s: &Session, m: &ArgMatches) -> Result<u8> {
             .and_then(|t| t.format(&Rfc3339).ok())
             .unwrap_or_default();
         let mut attributes: Vec<String> = event["Actor"]["Attributes"]
-            .as_object()
-            .into_iter()
-            .flatten()
-            .map(|(k, v)| format!("{k}={}", v.as_str().unwrap_or_default()))
+            .fields()
+            .map(|(k, v)| format!("{k}={}", v.text()))
             .collect();
         attributes.sort();
-        let field = |v: &Json| v.as_str().unwrap_or_default().to_owned();
+        let field = |v: &Json| v.text().to_owned();
         let attributes = if attributes.is_empty() {
             String::new()
         } else {

@@ -3,6 +3,7 @@
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::format::{binary_size, lower_title, render};
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::Value as Json;
@@ -44,7 +45,7 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         show("ServerVersion"),
         show("Driver")
     );
-    for pair in info["DriverStatus"].as_array().into_iter().flatten() {
+    for pair in info["DriverStatus"].items() {
         println!(
             "  {}: {}",
             pair[0].as_str().unwrap_or(""),
@@ -58,7 +59,7 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         show("CgroupVersion")
     );
     let words = |list: &Json| -> Vec<String> {
-        let items = list.as_array().into_iter().flatten();
+        let items = list.items();
         items.filter_map(|i| i.as_str().map(str::to_owned)).collect()
     };
     println!(" Plugins:");
@@ -98,16 +99,11 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
         println!("  Node Address: {}", swarm["NodeAddr"].as_str().unwrap_or(""));
         println!("  Manager Addresses:");
-        for manager in swarm["RemoteManagers"].as_array().into_iter().flatten() {
+        for manager in swarm["RemoteManagers"].items() {
             println!("   {}", manager["Addr"].as_str().unwrap_or(""));
         }
     }
-    let runtimes: Vec<&str> = info["Runtimes"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(name, _)| name.as_str())
-        .collect();
+    let runtimes: Vec<&str> = info["Runtimes"].fields().map(|(name, _)| name.as_str()).collect();
     println!(
         " Runtimes: {}\n Default Runtime: {}\n Init Binary: {}",
         runtimes.join(" "),
@@ -137,10 +133,7 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         show("OSType")
     );
     println!(" Architecture: {}\n CPUs: {}", show("Architecture"), show("NCPU"));
-    println!(
-        " Total Memory: {}",
-        binary_size(info["MemTotal"].as_f64().unwrap_or(0.0))
-    );
+    println!(" Total Memory: {}", binary_size(info["MemTotal"].number()));
     println!(
         " Name: {}\n ID: {}\n Docker Root Dir: {}",
         show("Name"),
@@ -175,9 +168,7 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
     println!(" Experimental: {}", show("ExperimentalBuild"));
     let registry = &info["RegistryConfig"];
     let named: Vec<String> = registry["IndexConfigs"]
-        .as_object()
-        .into_iter()
-        .flatten()
+        .fields()
         .filter(|(_, index)| index["Secure"] == false)
         .map(|(name, _)| name.clone())
         .collect();
@@ -209,8 +200,8 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
     }
     println!();
-    for warning in info["Warnings"].as_array().into_iter().flatten() {
-        eprintln!("{}", warning.as_str().unwrap_or_default());
+    for warning in info["Warnings"].items() {
+        eprintln!("{}", warning.text());
     }
     Ok(0)
 }

@@ -9,6 +9,7 @@ mod shell;
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::format::render;
+use crate::json::JsonExt;
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
@@ -63,7 +64,7 @@ async fn version(s: &Session, m: &ArgMatches) -> Result<u8> {
             ours["Arch"].as_str().unwrap_or("")
         );
         if let Ok(server) = &server {
-            let field = |key: &str| server[key].as_str().unwrap_or_default().to_owned();
+            let field = |key: &str| server[key].text().to_owned();
             println!(
                 "\nServer: {}",
                 server["Platform"]["Name"].as_str().unwrap_or("Shoal")

@@ -1,14 +1,15 @@
 //! `system prune`: containers, networks, volumes where asked for, images, build cache.
 
 use crate::app::{Leaf, Session};
-use crate::commands::container_shared::prune::sure;
+use crate::commands::container_shared::prune::{request, sure};
 use crate::commands::parse::*;
 use crate::format::human_size;
+use crate::json::JsonExt;
 use anyhow::{Result, bail};
 use clap::ArgMatches;
 use http::Method;
 use serde_json::Value as Json;
-use shoal_api_client::{Body, query};
+use shoal_api_client::Body;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -45,41 +46,26 @@ async fn prune(s: &Session, m: &ArgMatches) -> Result<u8> {
         kinds.push(("volumes", "VolumesDeleted", "Deleted Volumes:"));
     }
     kinds.push(("images", "ImagesDeleted", "Deleted Images:"));
+    kinds.push(("build", "CachesDeleted", "Deleted build cache objects:"));
     let mut space = 0.0;
     for (kind, key, title) in kinds {
         let mut wanted = given.clone();
         if kind == "images" {
             wanted.push(format!("dangling={}", !on(m, "all")));
         }
-        let path = query(&format!("/{kind}/prune"), &[("filters", &filters_of(&wanted)?)]);
-        let report: Json = s.client.json(Method::POST, &path, Body::Empty).await?;
-        let lines: Vec<String> = report[key]
-            .as_array()
-            .into_iter()
-            .flatten()
-            .flat_map(words)
-            .collect();
+        let report = match kind {
+            "build" => {
+                let path = filtered(&format!("/build/prune?all={}", on(m, "all")), &wanted)?;
+                s.client.json(Method::POST, &path, Body::Empty).await?
+            }
+            _ => request(s, kind, &wanted).await?,
+        };
+        let lines: Vec<String> = report[key].items().flat_map(words).collect();
         if !lines.is_empty() {
             println!("{title}\n{}\n", lines.join("\n"));
         }
-        space += report["SpaceReclaimed"].as_f64().unwrap_or(0.0);
+        space += report["SpaceReclaimed"].number();
     }
-    let all = on(m, "all").to_string();
-    let path = query(
-        "/build/prune",
-        &[("all", &all), ("filters", &filters_of(&given)?)],
-    );
-    let report: Json = s.client.json(Method::POST, &path, Body::Empty).await?;
-    let gone: Vec<String> = report["CachesDeleted"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .flat_map(words)
-        .collect();
-    if !gone.is_empty() {
-        println!("Deleted build cache objects:\n{}\n", gone.join("\n"));
-    }
-    space += report["SpaceReclaimed"].as_f64().unwrap_or(0.0);
     println!("Total reclaimed space: {}", human_size(space));
     Ok(0)
 }

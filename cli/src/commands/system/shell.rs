@@ -51,13 +51,14 @@ pub fn man() -> Leaf {
         path: &["man"],
         also: &[],
         about: "Write the manual pages, one for each command, into a folder",
-        args: |c| c.hide(true).arg(Arg::new("dir").value_name("DIR").required(true)),
+        args: |c| c.hide(true).arg(positional("dir", "DIR")),
         run: |_, m| {
             Box::pin(async move {
                 let dir = Path::new(required(m, "dir")?);
-                std::fs::create_dir_all(dir).with_context(|| format!("creating {}", dir.display()))?;
+                std::fs::create_dir_all(dir)
+                    .with_context(|| format!("could not create {}", dir.display()))?;
                 clap_mangen::generate_to(crate::app::command(), dir)
-                    .with_context(|| format!("writing manual pages into {}", dir.display()))?;
+                    .with_context(|| format!("could not write manual pages to {}", dir.display()))?;
                 Ok(0)
             })
         },

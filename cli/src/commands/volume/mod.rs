@@ -5,10 +5,11 @@ use crate::commands::cluster_list;
 use crate::commands::container_shared::{inspect, ls, prune};
 use crate::commands::parse::*;
 use crate::format::{Column, Listing};
+use crate::json::JsonExt;
 use clap::Arg;
 use http::Method;
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, query};
+use shoal_api_client::query;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -32,11 +33,8 @@ pub fn leaves() -> Vec<Leaf> {
                         "Name": text(m, "name").unwrap_or_default(), "Driver": text(m, "driver"),
                         "Labels": pairs(&list(m, "label")), "DriverOpts": pairs(&list(m, "opt")),
                     });
-                    let made: Json = s
-                        .client
-                        .json(Method::POST, "/volumes/create", Body::json(&body)?)
-                        .await?;
-                    println!("{}", made["Name"].as_str().unwrap_or_default());
+                    let made: Json = s.client.submit("/volumes/create", &body).await?;
+                    println!("{}", made["Name"].text());
                     Ok(0)
                 })
             },
@@ -49,11 +47,9 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| {
                 Box::pin(async move {
                     let found: Json =
-                        cluster_list::get(s, &query("/volumes", &[("filters", &filters(m)?)])).await?;
+                        cluster_list::get(s, &filtered("/volumes", &list(m, "filter"))?).await?;
                     let rows = found["Volumes"]
-                        .as_array()
-                        .into_iter()
-                        .flatten()
+                        .items()
                         .map(|v| {
                             json!({
                                 "Name": v["Name"], "Driver": v["Driver"], "Scope": v["Scope"], "Mountpoint": v["Mountpoint"],
@@ -62,13 +58,7 @@ pub fn leaves() -> Vec<Leaf> {
                         })
                         .collect();
                     let columns = &[Column("DRIVER", "Driver"), Column("VOLUME NAME", "Name")];
-                    Listing {
-                        columns,
-                        id: "Name",
-                        rows,
-                    }
-                    .print(m)?;
-                    Ok(0)
+                    Listing::show(m, columns, "Name", rows)
                 })
             },
         },
@@ -87,19 +77,8 @@ pub fn leaves() -> Vec<Leaf> {
                 names(c, "VOLUME").arg(switch("force", "Succeed also when a volume is missing").short('f'))
             },
             run: |s, m| {
-                Box::pin(async move {
-                    let force = if on(m, "force") { "1" } else { "" };
-                    each(&list(m, "names"), |name| async move {
-                        s.client
-                            .plain(
-                                Method::DELETE,
-                                &query(&format!("/volumes/{name}"), &[("force", force)]),
-                                Body::Empty,
-                            )
-                            .await
-                    })
-                    .await
-                })
+                let path = |name: &str| query(&format!("/volumes/{name}"), &[("force", flag(m, "force"))]);
+                Box::pin(each_path(s, m, Method::DELETE, path))
             },
         },
         Leaf {
@@ -122,8 +101,7 @@ pub fn leaves() -> Vec<Leaf> {
                     if on(m, "all") {
                         wanted.push("all=true".into());
                     }
-                    let path = query("/volumes/prune", &[("filters", &filters_of(&wanted)?)]);
-                    let report: Json = s.client.json(Method::POST, &path, Body::Empty).await?;
+                    let report = prune::request(s, "volumes", &wanted).await?;
                     prune::show(&report, "VolumesDeleted", "Deleted Volumes:");
                     Ok(0)
                 })

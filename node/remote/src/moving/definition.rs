@@ -25,7 +25,7 @@ pub(super) fn obstacle(container: &ContainerInspect) -> Option<&'static str> {
         (!host.links.is_empty(), "it has legacy links to other containers"),
         (
             !host.volumes_from.is_empty(),
-            "it has the volumes of another container",
+            "it uses the volumes of another container",
         ),
     ];
     obstacles

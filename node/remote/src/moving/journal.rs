@@ -119,7 +119,9 @@ impl Journal {
             return Err(Error::system(format!("invalid container ID {id:?}")));
         }
         if !self.claimed.lock().insert(id.to_owned()) {
-            return Err(Error::conflict("an earlier move of it has not ended yet"));
+            return Err(Error::conflict(
+                "an earlier move of this container is still in progress",
+            ));
         }
         Ok(Entry {
             journal: self.clone(),

@@ -135,7 +135,11 @@ pub(crate) async fn begin(
             moving.settle_eventually().await;
         }
     });
-    let last = async { outcome.await.map_err(|_| Error::system("the move ended early"))? };
+    let last = async {
+        outcome
+            .await
+            .map_err(|_| Error::system("the move was interrupted"))?
+    };
     Ok(Box::pin(
         ReceiverStream::new(told).map(Ok).chain(stream::once(last)),
     ))
@@ -213,22 +217,23 @@ impl Move {
         let mut error = match (self.failure.take(), pending) {
             (Some(failure), _) => failure,
             (None, Some(why)) if self.record.phase != Phase::Started => {
-                let text =
-                    format!("{why}; {original} stays stopped, and {copy} takes over when its node answers");
+                let text = format!(
+                    "{why}; {original} stays stopped, and {copy} takes over when its node is reachable"
+                );
                 return Err(Error::new(why.class, text));
             }
             (None, pending) => {
                 if let Some(why) = pending {
-                    self.tell(format!("WARNING: {original} is cleaned up later: {why}"));
+                    self.tell(format!("WARNING: {original} will be removed later: {why}"));
                 }
                 return Ok(JsonMessage::status(copy));
             }
         };
         if self.record.phase == Phase::Restored && self.record.was_running {
-            error.message += &format!("; {original} runs again");
+            error.message += &format!("; {original} was restarted");
         }
         if let Some(why) = pending {
-            error.message += &format!("; the move is undone as soon as that is possible: {why}");
+            error.message += &format!("; the move will be undone as soon as possible: {why}");
         }
         Err(error)
     }

@@ -76,7 +76,7 @@ impl Move {
         let original = find(&self.source, &self.record.original).await?;
         if original.is_some_and(|original| self.was_restarted(&original)) {
             // `remove_original` spares it.
-            self.failure = Some(Error::conflict("it was started while it was moved"));
+            self.failure = Some(Error::conflict("it was started during the move"));
             return Ok(if has_run { Phase::Started } else { Phase::Refused });
         }
         match self.activate(&copy).await {

@@ -8,6 +8,7 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_http::escaped;
 use shoal_api_types::Filters;
 use shoal_api_types::container::{ContainerInspect, ContainerSummary};
+use shoal_api_types::mount::MountType;
 use shoal_api_types::volume::Volume;
 use std::collections::BTreeMap;
 
@@ -39,7 +40,7 @@ impl Survey {
             return Err(Error::conflict(why));
         }
         if source.node.id == target.node.id {
-            return Err(Error::conflict("it is there already"));
+            return Err(Error::conflict("it is already on that node"));
         }
         if !image::same_architecture(source, target).await? {
             return Err(Error::conflict("the two nodes have different architectures"));
@@ -56,7 +57,7 @@ impl Survey {
     async fn check_target(&self, target: &Client) -> Result<()> {
         let node = &target.node.name;
         if has_container(target, self.name()).await? {
-            return Err(Error::conflict("a container there has its name"));
+            return Err(Error::conflict("a container on that node has the same name"));
         }
         let interim = interim_name(self.name());
         if has_container(target, &interim).await? {
@@ -70,7 +71,9 @@ impl Survey {
                 .await?
                 .is_none()
             {
-                return Err(Error::conflict(format!("network {network} does not exist there")));
+                return Err(Error::conflict(format!(
+                    "network {network} does not exist on that node"
+                )));
             }
         }
         Ok(())
@@ -80,14 +83,14 @@ impl Survey {
         for mount in self.container.mounts.iter() {
             let not_copied = || {
                 Error::conflict(format!(
-                    "the data mounted at {} lies outside the engine and is not copied; \
-                     use --shared-mounts if both nodes see the same there",
+                    "the data mounted at {} is not managed by the engine and is not copied; \
+                     use --shared-mounts if both nodes have the same data at that path",
                     mount.destination
                 ))
             };
-            match mount.kind.as_str() {
-                "bind" if !shared_mounts => return Err(not_copied()),
-                "volume" => {}
+            match mount.kind {
+                MountType::Bind if !shared_mounts => return Err(not_copied()),
+                MountType::Volume => {}
                 _ => continue,
             }
             let (name, path) = (&mount.name, format!("/volumes/{}", escaped(&mount.name)));
@@ -114,7 +117,7 @@ impl Survey {
                     if named && (definition::holds_data(&volume) || definition::holds_data(&there)) =>
                 {
                     return Err(Error::conflict(format!(
-                        "volume {name} exists there, and a move overwrites nothing"
+                        "volume {name} already exists on that node"
                     )));
                 }
                 _ => {}

@@ -24,7 +24,7 @@ impl Move {
         self.tell("Copying the container's own layer".into());
         self.copy_data(&copy, "/").await?;
         if self.was_restarted(&inspect(&self.source, &self.record.original).await?) {
-            return Err(Error::conflict("it was started while it was copied"));
+            return Err(Error::conflict("it was started during the copy"));
         }
         self.enter(Phase::Copied).await
     }

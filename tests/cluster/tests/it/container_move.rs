@@ -87,14 +87,14 @@ fn a_failed_move_leaves_the_original_running() {
     sh(from, "exec db", "echo kept > /data/file");
 
     ok(to, "volume create data");
-    has(&failure(), "volume data exists there");
+    has(&failure(), "volume data already exists on that node");
     ok(to, "volume rm data");
 
     // The last step fails.
     ok(to, &format!("run -d --name port -p 8080:80 {IMAGE} sleep 1000"));
     let said = failure();
     has(&said, "8080");
-    has(&said, "runs again");
+    has(&said, "was restarted");
     assert_eq!(ok(to, "ps -aq -f name=db") + &ok(to, "volume ls -q"), "");
     assert_eq!(
         from.api("PUT", "/containers/db/data?mount=/data", None).status,
@@ -116,7 +116,7 @@ fn a_failed_move_leaves_the_original_running() {
     std::fs::remove_file(data.join("hold")).unwrap();
     has(
         &String::from_utf8_lossy(&command.wait_with_output().unwrap().stderr),
-        "runs again",
+        "was restarted",
     );
     assert_eq!(ok(&c.hosts[0], "exec db cat /data/file"), "kept");
 }

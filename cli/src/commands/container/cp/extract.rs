@@ -113,7 +113,7 @@ fn one(
             let target = entry.link_name_bytes().unwrap_or_default();
             let target = target_path(top, &destination.name(&String::from_utf8_lossy(&target)))?;
             if fs::symlink_metadata(&target)?.is_symlink() {
-                bail!("a hard link to a symbolic one");
+                bail!("hard link to a symbolic link");
             }
             fs::hard_link(target, path)?;
             return Ok(None);

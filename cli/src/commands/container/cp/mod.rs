@@ -11,7 +11,7 @@ use crate::format;
 use anyhow::{Context, Result, anyhow, bail};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use clap::{Arg, ArgMatches};
+use clap::ArgMatches;
 use futures_util::StreamExt;
 use http::{HeaderMap, Method};
 use rename::{CopyPath, base, clean, directory, prepare};
@@ -36,16 +36,8 @@ pub fn leaf() -> Leaf {
             c.arg(switch("archive", "Keep the owner and group of each file").short('a'))
                 .arg(switch("follow-link", "If the source is a symbolic link, copy its target").short('L'))
                 .arg(switch("quiet", "Do not show progress (it is shown only on a terminal)").short('q'))
-                .arg(
-                    Arg::new("source")
-                        .value_name("CONTAINER:SRC_PATH|SRC_PATH|-")
-                        .required(true),
-                )
-                .arg(
-                    Arg::new("target")
-                        .value_name("DEST_PATH|-|CONTAINER:DEST_PATH")
-                        .required(true),
-                )
+                .arg(positional("source", "CONTAINER:SRC_PATH|SRC_PATH|-"))
+                .arg(positional("target", "DEST_PATH|-|CONTAINER:DEST_PATH"))
         },
         run: |s, m| Box::pin(run(s, m)),
     }
@@ -81,7 +73,7 @@ async fn stat(s: &Session, container: &str, path: &str) -> Result<PathStat> {
 
 fn decode(headers: &HeaderMap) -> Result<PathStat> {
     let text = headers.get("x-docker-container-path-stat");
-    let text = text.ok_or_else(|| anyhow!("the daemon did not say what the path is"))?;
+    let text = text.ok_or_else(|| anyhow!("the daemon's response has no file information for the path"))?;
     Ok(serde_json::from_slice(&BASE64_STANDARD.decode(text.as_bytes())?)?)
 }
 
@@ -106,10 +98,7 @@ async fn from(s: &Session, m: &ArgMatches, container: &str, path: &str, target: 
         path = target;
     }
     let url = query(&format!("/containers/{container}/archive"), &[("path", &path)]);
-    let (headers, mut tar) = s
-        .client
-        .stream(Method::GET, &url, Body::Empty, HeaderMap::new())
-        .await?;
+    let (headers, mut tar) = s.client.download(&url).await?;
     if target == "-" {
         let mut out = tokio::io::stdout();
         while let Some(chunk) = tar.next().await {

@@ -112,7 +112,7 @@ pub fn with_files(m: &ArgMatches, files: &str, flag: &str) -> Result<Vec<String>
 fn absolute_bind(spec: &str) -> Result<String> {
     if spec.starts_with("./") || spec.starts_with("../") || spec.starts_with(".:") {
         let (source, rest) = spec.split_once(':').unwrap_or((spec, ""));
-        let full = std::path::absolute(source).with_context(|| format!("resolving {source}"))?;
+        let full = std::path::absolute(source).with_context(|| format!("could not resolve {source}"))?;
         return Ok(format!("{}:{rest}", full.display()));
     }
     Ok(spec.to_owned())

@@ -1,0 +1,24 @@
+//! Options that several commands have.
+
+use super::parse::{many, one};
+use clap::Arg;
+
+pub fn availability() -> Arg {
+    let help = "Whether the node takes tasks: active, pause (no new ones) or drain (none)";
+    one("availability", "string", help)
+}
+
+pub fn change() -> Arg {
+    let help = "Change the image's configuration with a Dockerfile line, such as 'ENV A=1'";
+    many("change", help).short('c')
+}
+
+pub fn detach_keys() -> Arg {
+    let help = "Keys that detach from the container (default ctrl-p,ctrl-q)";
+    one("detach-keys", "string", help)
+}
+
+pub fn env() -> Arg {
+    let help = "Environment variable (NAME=VALUE, or NAME to copy it from this shell)";
+    many("env", help).short('e')
+}
