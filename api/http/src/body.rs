@@ -103,20 +103,18 @@ const STANDARD: GeneralPurpose = GeneralPurpose::new(
 /// `X-Registry-Auth`; None when there are no credentials in it. What cannot be read counts as none, as Docker has it: the
 /// header was once required, and clients go on sending something.
 pub(crate) fn registry_auth(headers: &HeaderMap) -> Option<AuthConfig> {
-    let text = headers.get("x-registry-auth")?.as_bytes().trim_ascii();
-    let json = URL_SAFE.decode(text).or_else(|_| STANDARD.decode(text)).ok()?;
-    let auth: AuthConfig = shoal_api_types::decode(&json).ok()?;
-    (auth != AuthConfig::default()).then_some(auth)
+    json_header(headers, "x-registry-auth").filter(|auth| *auth != AuthConfig::default())
 }
 
 /// `X-Registry-Config`: credentials by registry. What cannot be read counts as none, as in Docker.
 pub(crate) fn registry_config(headers: &HeaderMap) -> BTreeMap<String, AuthConfig> {
-    let read = || {
-        let text = headers.get("x-registry-config")?.as_bytes().trim_ascii();
-        let json = URL_SAFE.decode(text).or_else(|_| STANDARD.decode(text)).ok()?;
-        shoal_api_types::decode(&json).ok()
-    };
-    read().unwrap_or_default()
+    json_header(headers, "x-registry-config").unwrap_or_default()
+}
+
+fn json_header<T: DeserializeOwned>(headers: &HeaderMap, name: &str) -> Option<T> {
+    let text = headers.get(name)?.as_bytes().trim_ascii();
+    let json = URL_SAFE.decode(text).or_else(|_| STANDARD.decode(text)).ok()?;
+    shoal_api_types::decode(&json).ok()
 }
 
 /// `X-Registry-Auth` as it came, for the service spec.

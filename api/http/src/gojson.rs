@@ -8,6 +8,20 @@ use shoal_api_types::go::{Json, decode_value};
 /// How many fields or items of one value are tried in the search for the one with the wrong type.
 const PROBES_MAX: usize = 1_000;
 
+/// The start of serde's message, and Go's description of the same position.
+const CONTEXTS: [(&str, &str); 7] = [
+    (
+        "key must be a string",
+        "looking for beginning of object key string",
+    ),
+    ("expected `:`", "after object key"),
+    ("expected `,` or `}`", "after object key:value pair"),
+    ("expected `,` or `]`", "after array element"),
+    ("control character", "in string literal"),
+    ("invalid escape", "in string escape code"),
+    ("invalid number", "in numeric literal"),
+];
+
 /// Reads exactly one value.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     let value = parse(bytes)?;
@@ -70,25 +84,8 @@ fn syntax(bytes: &[u8], error: &serde_json::Error) -> String {
         let found = quoted(bytes[at]);
         return format!("invalid character {found} in literal {literal} (expecting '{wanted}')");
     }
-    let context = if message.starts_with("key must be a string") {
-        "looking for beginning of object key string"
-    } else if message.starts_with("expected `:`") {
-        "after object key"
-    } else if message.starts_with("expected `,` or `}`") {
-        "after object key:value pair"
-    } else if message.starts_with("expected `,` or `]`") {
-        "after array element"
-    } else if message.starts_with("control character") {
-        "in string literal"
-    } else if message.starts_with("invalid escape") {
-        "in string escape code"
-    } else if message.starts_with("trailing comma") {
-        "looking for beginning of value"
-    } else if message.starts_with("invalid number") {
-        "in numeric literal"
-    } else {
-        "looking for beginning of value"
-    };
+    let known = CONTEXTS.iter().find(|(start, _)| message.starts_with(start));
+    let context = known.map_or("looking for beginning of value", |(_, context)| context);
     format!("invalid character {} {context}", quoted(bytes[at]))
 }
 

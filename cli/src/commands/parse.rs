@@ -121,6 +121,22 @@ pub fn pairs(items: &[String]) -> Map<String, Json> {
         .collect()
 }
 
+/// Applies `--label-add` and `--label-rm` to a spec.
+pub fn edit_labels(matches: &ArgMatches, spec: &mut Json) {
+    for (key, value) in pairs(&list(matches, "label-add")) {
+        spec["Labels"][key] = value;
+    }
+    if let Some(Json::Object(labels)) = spec.get_mut("Labels") {
+        let removed = list(matches, "label-rm");
+        labels.retain(|key, _| !removed.contains(key));
+    }
+}
+
+/// Parses each value of a repeated option.
+pub fn parsed(matches: &ArgMatches, name: &str, parse: fn(&str) -> Result<Json>) -> Result<Vec<Json>> {
+    list(matches, name).iter().map(|value| parse(value)).collect()
+}
+
 /// Environment: a bare name takes the value of our own environment, and is left out where we have none.
 pub fn environment(items: &[String]) -> Vec<String> {
     items

@@ -243,25 +243,15 @@ async fn resize(State(api): Api, Path(id): Path<String>, params: Params) -> Answ
 pub(super) fn size(params: &Params) -> Result<TerminalSize, Failure> {
     let read = |key: &str, name: &str| {
         let text = params.get(key);
-        match text.parse::<u32>() {
-            Ok(number) => u16::try_from(number).map_err(|_| {
-                Failure(Error::invalid(format!(
-                    "invalid resize {name} \"{text}\": value out of range"
-                )))
-            }),
-            Err(_) => {
-                let digits = text.strip_prefix('-').unwrap_or(text);
-                let number = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
-                let why = if number {
-                    "value out of range"
-                } else {
-                    "invalid syntax"
-                };
-                Err(Failure(Error::invalid(format!(
-                    "invalid resize {name} \"{text}\": {why}"
-                ))))
-            }
-        }
+        let digits = text.strip_prefix('-').unwrap_or(text);
+        let is_number = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
+        let why = if is_number {
+            "value out of range"
+        } else {
+            "invalid syntax"
+        };
+        text.parse()
+            .map_err(|_| Error::invalid(format!("invalid resize {name} \"{text}\": {why}")))
     };
     Ok(TerminalSize {
         height: read("h", "height")?,

@@ -13,7 +13,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryStreamExt};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use shoal_api_backend::{Attach, Error, LogStream, Logs, PutArchive, WaitCondition};
 use shoal_api_types::container::{PathStat, WaitExitError, WaitResponse};
@@ -126,6 +126,17 @@ fn copies(headers: &HeaderMap) -> bool {
         .any(|name| agent.starts_with(name))
 }
 
+fn attach_options(params: &Params, all_streams: bool) -> Attach {
+    Attach {
+        logs: params.flag("logs"),
+        stream: params.flag("stream"),
+        stdin: all_streams || params.flag("stdin"),
+        stdout: all_streams || params.flag("stdout"),
+        stderr: all_streams || params.flag("stderr"),
+        detach_keys: params.text("detachKeys"),
+    }
+}
+
 async fn attach(
     State(api): Api,
     Version(version): Version,
@@ -133,14 +144,7 @@ async fn attach(
     params: Params,
     mut request: Request,
 ) -> Answer {
-    let options = Attach {
-        logs: params.flag("logs"),
-        stream: params.flag("stream"),
-        stdin: params.flag("stdin"),
-        stdout: params.flag("stdout"),
-        stderr: params.flag("stderr"),
-        detach_keys: params.text("detachKeys"),
-    };
+    let options = attach_options(&params, false);
     let takeover = Takeover::of(&mut request)?;
     let attached = api.containers.attach(&id, options).await?;
     takeover.join(attached, version)
@@ -154,15 +158,7 @@ async fn attach_websocket(
     mut request: Request,
 ) -> Answer {
     // Which streams are wanted could not be said before 1.42.
-    let wants = |key: &str| !version.at_least(42) || params.flag(key);
-    let options = Attach {
-        logs: params.flag("logs"),
-        stream: params.flag("stream"),
-        stdin: wants("stdin"),
-        stdout: wants("stdout"),
-        stderr: wants("stderr"),
-        detach_keys: params.text("detachKeys"),
-    };
+    let options = attach_options(&params, !version.at_least(42));
     let handshake = Handshake::of(&mut request)?;
     let attached = api.containers.attach(&id, options).await?;
     handshake.join(attached, version.at_least(28))
@@ -174,27 +170,19 @@ async fn stats(State(api): Api, Version(version): Version, Path(id): Path<String
     if stream && one_shot {
         return Err(Error::invalid("cannot have stream=true and one-shot=true").into());
     }
-    let mut samples = api.containers.stats(&id, stream, one_shot).await?;
-    if !stream {
-        return match samples.next().await {
-            Some(sample) => {
-                let mut sample = sample?;
-                if !version.at_least(52) {
-                    sample.os_type.clear();
-                }
-                Ok(reply::json(&sample))
-            }
-            None => Err(Error::system("no statistics are available for the container").into()),
-        };
-    }
-    let samples = samples.filter_map(move |sample| async move {
-        let mut sample = sample.ok()?;
+    let samples = api.containers.stats(&id, stream, one_shot).await?;
+    let mut samples = samples.map_ok(move |mut sample| {
         if !version.at_least(52) {
             sample.os_type.clear();
         }
-        Some(sample)
+        sample
     });
-    Ok(reply::json_stream("application/json", samples))
+    if stream {
+        let samples = samples.filter_map(|sample| std::future::ready(sample.ok()));
+        return Ok(reply::json_stream("application/json", samples));
+    }
+    let missing = || Error::system("no statistics are available for the container");
+    Ok(reply::json(&samples.try_next().await?.ok_or_else(missing)?))
 }
 
 async fn export(State(api): Api, Path(id): Path<String>) -> Answer {

@@ -154,19 +154,14 @@ fn event_type(headers: &HeaderMap, version: shoal_api_backend::ApiVersion) -> &'
 }
 
 async fn usage(State(api): Api, Version(version): Version, params: Params) -> Answer {
+    let all = !(version.at_least(42) && params.has("type"));
     let mut what = MeasureUsage {
-        containers: true,
-        images: true,
-        volumes: true,
-        build_cache: true,
+        containers: all,
+        images: all,
+        volumes: all,
+        build_cache: all,
     };
-    if version.at_least(42) && params.has("type") {
-        what = MeasureUsage {
-            containers: false,
-            images: false,
-            volumes: false,
-            build_cache: false,
-        };
+    if !all {
         for kind in params.all("type") {
             match kind {
                 "container" => what.containers = true,

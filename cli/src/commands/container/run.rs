@@ -266,16 +266,13 @@ pub(super) async fn open_streams(
 /// Our signals become the container's; with a terminal, its size follows ours.
 async fn forward_signals(client: Client, id: String, tty: bool) {
     use tokio::signal::unix::{SignalKind, signal};
-    let Ok(mut winch) = signal(SignalKind::window_change()) else {
-        return;
-    };
-    let Ok(mut int) = signal(SignalKind::interrupt()) else {
-        return;
-    };
-    let Ok(mut term) = signal(SignalKind::terminate()) else {
-        return;
-    };
-    let Ok(mut hup) = signal(SignalKind::hangup()) else {
+    let kinds = [
+        SignalKind::window_change(),
+        SignalKind::interrupt(),
+        SignalKind::terminate(),
+        SignalKind::hangup(),
+    ];
+    let [Ok(mut winch), Ok(mut int), Ok(mut term), Ok(mut hup)] = kinds.map(signal) else {
         return;
     };
     loop {

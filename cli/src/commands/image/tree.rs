@@ -23,7 +23,7 @@ pub fn print(images: &[Json], whole: bool) {
                 .is_some_and(|c| !c.is_empty())
         };
         let sum = |key: &str| own.iter().filter_map(|m| m["Size"][key].as_f64()).sum::<f64>();
-        let mut names: Vec<&str> = image["RepoTags"].items().filter_map(Json::as_str).collect();
+        let mut names: Vec<&str> = image["RepoTags"].texts().collect();
         if names.is_empty() {
             names.push("<untagged>");
         }

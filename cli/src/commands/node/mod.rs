@@ -46,16 +46,11 @@ pub fn leaves() -> Vec<Leaf> {
                     }
                     let mut wanted = list(m, "filter");
                     for node in nodes {
-                        let id = if node == "self" {
-                            s.client.get::<Json>("/info").await?["Swarm"]["NodeID"]
-                                .text()
-                                .to_owned()
-                        } else {
-                            s.client.get::<Json>(&format!("/nodes/{node}")).await?["ID"]
-                                .text()
-                                .to_owned()
+                        let id = match node.as_str() {
+                            "self" => s.client.get::<Json>("/info").await?["Swarm"]["NodeID"].take(),
+                            _ => s.client.get::<Json>(&format!("/nodes/{node}")).await?["ID"].take(),
                         };
-                        wanted.push(format!("node={id}"));
+                        wanted.push(format!("node={}", id.text()));
                     }
                     tasks::print(s, m, &wanted).await
                 })
@@ -82,14 +77,7 @@ pub fn leaves() -> Vec<Leaf> {
                         if let Some(role) = text(m, "role") {
                             spec["Role"] = json!(role);
                         }
-                        for (key, value) in pairs(&list(m, "label-add")) {
-                            spec["Labels"][key] = value;
-                        }
-                        for key in list(m, "label-rm") {
-                            if let Some(labels) = spec["Labels"].as_object_mut() {
-                                labels.remove(&key);
-                            }
-                        }
+                        edit_labels(m, spec);
                     })
                     .await?;
                     println!("{id}");

@@ -137,10 +137,7 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
     };
     put("Args", json!(list(m, "command")));
     put("Env", json!(environment(&list(m, "env"))));
-    put(
-        "Mounts",
-        Json::Array(list(m, "mount").iter().map(|x| mount(x)).collect::<Result<_>>()?),
-    );
+    put("Mounts", parsed(m, "mount", mount)?.into());
     put("CapabilityAdd", json!(list(m, "cap-add")));
     put("CapabilityDrop", json!(list(m, "cap-drop")));
     put("Groups", json!(list(m, "group")));
@@ -180,10 +177,7 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
     if !networks.is_empty() {
         spec["TaskTemplate"]["Networks"] = networks.iter().map(|n| json!({"Target": n})).collect();
     }
-    let ports: Vec<Json> = list(m, "publish")
-        .iter()
-        .map(|p| publish(p))
-        .collect::<Result<_>>()?;
+    let ports = parsed(m, "publish", publish)?;
     if !ports.is_empty() {
         spec["EndpointSpec"] = json!({"Ports": ports});
     }
@@ -249,10 +243,7 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
         list(m, "constraint-add"),
         &list(m, "constraint-rm"),
     );
-    let mounts: Vec<Json> = list(m, "mount-add")
-        .iter()
-        .map(|x| mount(x))
-        .collect::<Result<_>>()?;
+    let mounts = parsed(m, "mount-add", mount)?;
     if !mounts.is_empty() {
         let mut all = template["ContainerSpec"]["Mounts"]
             .as_array()
@@ -262,18 +253,8 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
         all.extend(mounts);
         template["ContainerSpec"]["Mounts"] = Json::Array(all);
     }
-    for (key, value) in pairs(&list(m, "label-add")) {
-        spec["Labels"][key] = value;
-    }
-    for key in list(m, "label-rm") {
-        if let Some(labels) = spec["Labels"].as_object_mut() {
-            labels.remove(&key);
-        }
-    }
-    let ports: Vec<Json> = list(m, "publish-add")
-        .iter()
-        .map(|p| publish(p))
-        .collect::<Result<_>>()?;
+    edit_labels(m, &mut spec);
+    let ports = parsed(m, "publish-add", publish)?;
     if !ports.is_empty() {
         let mut all = spec["EndpointSpec"]["Ports"]
             .as_array()

@@ -24,61 +24,43 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         println!("{}", render(format, &info)?);
         return Ok(0);
     }
-    let show = |key: &str| match &info[key] {
-        Json::String(text) => text.clone(),
-        other => other.to_string(),
+    let show = |fields: &[(&str, &str)]| {
+        for (title, key) in fields {
+            match &info[key] {
+                Json::String(text) => println!(" {title}: {text}"),
+                other => println!(" {title}: {other}"),
+            }
+        }
     };
     println!(
         "Client:\n Version:    {}\n Debug Mode: false\n\nServer:",
         env!("CARGO_PKG_VERSION")
     );
-    println!(" Containers: {}", show("Containers"));
-    println!(
-        "  Running: {}\n  Paused: {}\n  Stopped: {}",
-        show("ContainersRunning"),
-        show("ContainersPaused"),
-        show("ContainersStopped")
-    );
-    println!(
-        " Images: {}\n Server Version: {}\n Storage Driver: {}",
-        show("Images"),
-        show("ServerVersion"),
-        show("Driver")
-    );
+    show(&[
+        ("Containers", "Containers"),
+        (" Running", "ContainersRunning"),
+        (" Paused", "ContainersPaused"),
+        (" Stopped", "ContainersStopped"),
+        ("Images", "Images"),
+        ("Server Version", "ServerVersion"),
+        ("Storage Driver", "Driver"),
+    ]);
     for pair in info["DriverStatus"].items() {
-        println!(
-            "  {}: {}",
-            pair[0].as_str().unwrap_or(""),
-            pair[1].as_str().unwrap_or("")
-        );
+        println!("  {}: {}", pair[0].text(), pair[1].text());
     }
-    println!(
-        " Logging Driver: {}\n Cgroup Driver: {}\n Cgroup Version: {}",
-        show("LoggingDriver"),
-        show("CgroupDriver"),
-        show("CgroupVersion")
-    );
-    let words = |list: &Json| -> Vec<String> {
-        let items = list.items();
-        items.filter_map(|i| i.as_str().map(str::to_owned)).collect()
-    };
+    show(&[
+        ("Logging Driver", "LoggingDriver"),
+        ("Cgroup Driver", "CgroupDriver"),
+        ("Cgroup Version", "CgroupVersion"),
+    ]);
     println!(" Plugins:");
-    for (title, key) in [
-        ("Volume", "Volume"),
-        ("Network", "Network"),
-        ("Authorization", "Authorization"),
-        ("Log", "Log"),
-    ] {
-        let names = words(&info["Plugins"][key]);
+    for key in ["Volume", "Network", "Authorization", "Log"] {
+        let names: Vec<_> = info["Plugins"][key].texts().collect();
         if !names.is_empty() || key != "Authorization" {
-            println!("  {title}: {}", names.join(" "));
+            println!("  {key}: {}", names.join(" "));
         }
     }
-    let dirs = words(&info["CDISpecDirs"]);
-    if !dirs.is_empty() {
-        println!(" CDI spec directories:");
-        dirs.iter().for_each(|dir| println!("  {dir}"));
-    }
+    print_list("CDI spec directories", info["CDISpecDirs"].texts());
     let swarm = &info["Swarm"];
     println!(
         " Swarm: {}",
@@ -86,7 +68,7 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
     );
     if swarm["LocalNodeState"] == "active" {
         let manager = crate::commands::swarm::role::is_manager(s, &info).await?;
-        println!("  NodeID: {}", swarm["NodeID"].as_str().unwrap_or(""));
+        println!("  NodeID: {}", swarm["NodeID"].text());
         println!("  Is Manager: {manager}");
         if !manager {
             println!("  Forwards To Managers: {}", swarm["ControlAvailable"] == true);
@@ -97,59 +79,55 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         if swarm["ControlAvailable"] == true {
             println!("  Managers: {}\n  Nodes: {}", swarm["Managers"], swarm["Nodes"]);
         }
-        println!("  Node Address: {}", swarm["NodeAddr"].as_str().unwrap_or(""));
+        println!("  Node Address: {}", swarm["NodeAddr"].text());
         println!("  Manager Addresses:");
         for manager in swarm["RemoteManagers"].items() {
-            println!("   {}", manager["Addr"].as_str().unwrap_or(""));
+            println!("   {}", manager["Addr"].text());
         }
     }
     let runtimes: Vec<&str> = info["Runtimes"].fields().map(|(name, _)| name.as_str()).collect();
-    println!(
-        " Runtimes: {}\n Default Runtime: {}\n Init Binary: {}",
-        runtimes.join(" "),
-        show("DefaultRuntime"),
-        show("InitBinary")
-    );
+    println!(" Runtimes: {}", runtimes.join(" "));
+    show(&[
+        ("Default Runtime", "DefaultRuntime"),
+        ("Init Binary", "InitBinary"),
+    ]);
     for (title, key) in [
         ("containerd", "ContainerdCommit"),
         ("runc", "RuncCommit"),
         ("init", "InitCommit"),
     ] {
-        println!(" {title} version: {}", info[key]["ID"].as_str().unwrap_or(""));
+        println!(" {title} version: {}", info[key]["ID"].text());
     }
-    let options = words(&info["SecurityOptions"]);
+    let options = Vec::from_iter(info["SecurityOptions"].texts());
     if !options.is_empty() {
         println!(" Security Options:");
     }
-    for option in &options {
+    for option in options {
         let mut fields = option.split(',').filter_map(|f| f.split_once('='));
-        println!("  {}", fields.next().map_or(option.as_str(), |(_, name)| name));
+        println!("  {}", fields.next().map_or(option, |(_, name)| name));
         fields.for_each(|(key, value)| println!("   {}: {value}", lower_title(key)));
     }
-    println!(
-        " Kernel Version: {}\n Operating System: {}\n OSType: {}",
-        show("KernelVersion"),
-        show("OperatingSystem"),
-        show("OSType")
-    );
-    println!(" Architecture: {}\n CPUs: {}", show("Architecture"), show("NCPU"));
+    show(&[
+        ("Kernel Version", "KernelVersion"),
+        ("Operating System", "OperatingSystem"),
+        ("OSType", "OSType"),
+        ("Architecture", "Architecture"),
+        ("CPUs", "NCPU"),
+    ]);
     println!(" Total Memory: {}", binary_size(info["MemTotal"].number()));
-    println!(
-        " Name: {}\n ID: {}\n Docker Root Dir: {}",
-        show("Name"),
-        show("ID"),
-        show("DockerRootDir")
-    );
-    println!(" Debug Mode: {}", show("Debug"));
+    show(&[
+        ("Name", "Name"),
+        ("ID", "ID"),
+        ("Docker Root Dir", "DockerRootDir"),
+        ("Debug Mode", "Debug"),
+    ]);
     if info["Debug"] == true {
-        for (title, key) in [
-            ("File Descriptors", "NFd"),
-            ("Goroutines", "NGoroutines"),
-            ("System Time", "SystemTime"),
-            ("EventsListeners", "NEventsListener"),
-        ] {
-            println!("  {title}: {}", show(key));
-        }
+        show(&[
+            (" File Descriptors", "NFd"),
+            (" Goroutines", "NGoroutines"),
+            (" System Time", "SystemTime"),
+            (" EventsListeners", "NEventsListener"),
+        ]);
     }
     for (title, key) in [
         ("HTTP Proxy", "HttpProxy"),
@@ -157,51 +135,41 @@ async fn info(s: &Session, m: &ArgMatches) -> Result<u8> {
         ("No Proxy", "NoProxy"),
     ] {
         if info[key].as_str().is_some_and(|value| !value.is_empty()) {
-            println!(" {title}: {}", show(key));
+            show(&[(title, key)]);
         }
     }
-    let labels = words(&info["Labels"]);
-    if !labels.is_empty() {
-        println!(" Labels:");
-        labels.iter().for_each(|label| println!("  {label}"));
-    }
-    println!(" Experimental: {}", show("ExperimentalBuild"));
+    print_list("Labels", info["Labels"].texts());
+    show(&[("Experimental", "ExperimentalBuild")]);
     let registry = &info["RegistryConfig"];
-    let named: Vec<String> = registry["IndexConfigs"]
+    let insecure = registry["IndexConfigs"]
         .fields()
-        .filter(|(_, index)| index["Secure"] == false)
-        .map(|(name, _)| name.clone())
-        .collect();
-    let insecure: Vec<String> = named
-        .into_iter()
-        .chain(words(&registry["InsecureRegistryCIDRs"]))
-        .collect();
-    if !insecure.is_empty() {
-        println!(" Insecure Registries:");
-        insecure.iter().for_each(|name| println!("  {name}"));
-    }
-    let mirrors = words(&registry["Mirrors"]);
-    if !mirrors.is_empty() {
-        println!(" Registry Mirrors:");
-        mirrors.iter().for_each(|mirror| println!("  {mirror}"));
-    }
-    println!(" Live Restore Enabled: {}", show("LiveRestoreEnabled"));
+        .filter(|(_, index)| index["Secure"] == false);
+    let ranges = registry["InsecureRegistryCIDRs"].texts();
+    print_list(
+        "Insecure Registries",
+        insecure.map(|(name, _)| name.as_str()).chain(ranges),
+    );
+    print_list("Registry Mirrors", registry["Mirrors"].texts());
+    show(&[("Live Restore Enabled", "LiveRestoreEnabled")]);
     if let Some(driver) = info["FirewallBackend"]["Driver"].as_str() {
         println!(" Firewall Backend: {driver}");
     }
-    if let Some(pools) = info["DefaultAddressPools"].as_array().filter(|p| !p.is_empty()) {
-        println!(" Default Address Pools:");
-        for pool in pools {
-            println!(
-                "   Base: {}, Size: {}",
-                pool["Base"].as_str().unwrap_or(""),
-                pool["Size"]
-            );
-        }
-    }
+    let pool = |pool: &Json| format!(" Base: {}, Size: {}", pool["Base"].text(), pool["Size"]);
+    print_list(
+        "Default Address Pools",
+        info["DefaultAddressPools"].items().map(pool),
+    );
     println!();
-    for warning in info["Warnings"].items() {
-        eprintln!("{}", warning.text());
-    }
+    print_warnings(&info, "");
     Ok(0)
+}
+
+/// Prints nothing for an empty list.
+fn print_list(title: &str, items: impl Iterator<Item = impl std::fmt::Display>) {
+    for (index, item) in items.enumerate() {
+        if index == 0 {
+            println!(" {title}:");
+        }
+        println!("  {item}");
+    }
 }

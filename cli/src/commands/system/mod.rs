@@ -60,8 +60,8 @@ async fn version(s: &Session, m: &ArgMatches) -> Result<u8> {
         println!(" API version:       {}", client.version());
         println!(
             " OS/Arch:           {}/{}",
-            ours["Os"].as_str().unwrap_or(""),
-            ours["Arch"].as_str().unwrap_or("")
+            ours["Os"].text(),
+            ours["Arch"].text()
         );
         if let Ok(server) = &server {
             let field = |key: &str| server[key].text().to_owned();
