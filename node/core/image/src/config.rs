@@ -79,7 +79,7 @@ pub struct History {
 impl ConfigFile {
     /// Reads the file. A `null` means the same as nothing, as in Go.
     pub fn parse(bytes: &[u8]) -> Result<ConfigFile> {
-        let invalid = Error::Config;
+        let invalid = |why: String| Error::Corrupt(format!("invalid image configuration: {why}"));
         let mut value: Value = serde_json::from_slice(bytes).map_err(|e| invalid(e.to_string()))?;
         drop_nulls(&mut value);
         let config: ConfigFile = serde_json::from_value(value).map_err(|e| invalid(e.to_string()))?;
@@ -120,6 +120,19 @@ impl ConfigFile {
 /// Unix seconds of an RFC 3339 time; 0 for none.
 pub fn unix(text: Option<&str>) -> i64 {
     text.and_then(time_of).map_or(0, |time| time.unix_timestamp())
+}
+
+/// Unix nanoseconds of an RFC 3339 time; 0 for none.
+pub fn unix_nanos(text: &str) -> i64 {
+    let nanos = time_of(text).and_then(|time| i64::try_from(time.unix_timestamp_nanos()).ok());
+    nanos.unwrap_or(0)
+}
+
+/// Formats Unix nanoseconds as RFC 3339.
+pub fn at(unix_nanos: i64) -> String {
+    let time = time::OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_nanos)).ok();
+    time.and_then(|time| time.format(&time::format_description::well_known::Rfc3339).ok())
+        .unwrap_or_default()
 }
 
 fn time_of(text: &str) -> Option<time::OffsetDateTime> {

@@ -18,7 +18,7 @@ impl Digest {
         let valid = hex.len() == 64 && hex.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
         match valid {
             true => Ok(Digest(text.to_owned())),
-            false => Err(Error::Digest(text.to_owned())),
+            false => Err(Error::Corrupt(format!("invalid or unsupported digest {text:?}"))),
         }
     }
 

@@ -64,7 +64,9 @@ impl Platform {
             _ => ("", "", ""),
         };
         if !valid(os) || !valid(architecture) {
-            return Err(Error::Platform(text.to_owned()));
+            return Err(Error::InvalidParameter(format!(
+                "{text:?} is an invalid platform specifier"
+            )));
         }
         let (architecture, variant) =
             normal(&architecture.to_ascii_lowercase(), &variant.to_ascii_lowercase());

@@ -5,6 +5,7 @@ use std::io::{self, BufRead, Read, Write};
 
 use bytes::{Buf, Bytes};
 use futures_util::{Stream, StreamExt};
+use shoal_node_drivers_store::read_filled;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 /// Bytes that are written at a time.
@@ -63,15 +64,6 @@ pub(crate) struct BridgeReader {
     source: Receiver<io::Result<VecDeque<Bytes>>>,
     batch: VecDeque<Bytes>,
     current: Bytes,
-}
-
-/// `read` for whoever has a buffer of its own: copies from that.
-pub(crate) fn read_filled(reader: &mut impl BufRead, buffer: &mut [u8]) -> io::Result<usize> {
-    let there = reader.fill_buf()?;
-    let count = buffer.len().min(there.len());
-    buffer[..count].copy_from_slice(&there[..count]);
-    reader.consume(count);
-    Ok(count)
 }
 
 impl Read for BridgeReader {
@@ -161,7 +153,9 @@ impl Write for BridgeWriter {
             pending if pending.is_empty() => Ok(()),
             pending => {
                 let sent = self.to.blocking_send(Ok(Bytes::from(pending)));
-                sent.map_err(|_| io::Error::new(io::ErrorKind::BrokenPipe, "nobody reads any more"))
+                sent.map_err(|_| {
+                    io::Error::new(io::ErrorKind::BrokenPipe, "the reader has closed the stream")
+                })
             }
         }
     }

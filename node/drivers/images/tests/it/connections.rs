@@ -371,7 +371,7 @@ async fn only_what_needs_no_secret_and_no_trust_goes_on_without_tls() {
         (
             redirecting(by_tag.clone(), by_tag),
             None,
-            "without TLS and without a digest",
+            "has no digest to verify",
         ),
         (asking(""), None, ""),
         (asking("me:pw"), me(), "names a token server without TLS"),

@@ -87,10 +87,10 @@ async fn answers_without_end() {
         (
             "a manifest",
             "/v2/a/manifests/latest".to_owned(),
-            "answer is larger than",
+            "response is larger than",
         ),
-        ("a configuration", config_path(&served()), "answer is larger than"),
-        ("a layer", layer_path(), "is larger than promised"),
+        ("a configuration", config_path(&served()), "response is larger than"),
+        ("a layer", layer_path(), "is larger than its declared size"),
     ] {
         let mut registry = served();
         registry.endless.push(path);
@@ -101,7 +101,7 @@ async fn answers_without_end() {
     registry.token_for = Some(String::new());
     registry.endless.push("/token".into());
     let error = refused(registry, "a token").await;
-    assert!(error.contains("answer is larger than"), "{error}");
+    assert!(error.contains("response is larger than"), "{error}");
 }
 
 #[tokio::test]

@@ -363,7 +363,7 @@ async fn what_does_not_match_its_digest_is_refused() {
             }),
         ),
         (
-            "is larger than promised",
+            "is larger than its declared size",
             Box::new(|r| r.content.get_mut(&blob(&layers[0])).expect("blob").1.push(0)),
         ),
         (

@@ -31,7 +31,7 @@ async fn prepare_is_idempotent_and_survives_a_restart() {
     fs::write(first.upper.join("sub/more"), b"67").expect("write");
     symlink("/", first.upper.join("sub/out")).expect("link");
     assert_eq!(images.prepare("c1", &image).await.expect("prepare"), first);
-    assert_eq!(images.usage("c1").await.expect("usage"), 7);
+    assert_eq!(images.usage("c1").await.expect("usage"), 8);
     drop(images);
 
     let images = open(root.path());

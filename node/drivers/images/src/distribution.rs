@@ -1,0 +1,60 @@
+//! What a registry has under a name, without pulling it.
+
+use shoal_api_types::auth::AuthConfig;
+use shoal_node_core_image::manifest::{CONFIG_MAX, Descriptor, Document};
+use shoal_node_core_image::{ConfigFile, Digest, Error, Platform, Reference, Result};
+use shoal_node_drivers_registry::{Access, Session};
+
+use crate::images::Images;
+
+/// Where a name leads, and for which platforms there is something.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Distribution {
+    pub descriptor: Descriptor,
+    pub platforms: Vec<Platform>,
+}
+
+impl Images {
+    /// The digest of what a pull of the tag would fetch now. Like a pull, it tries the mirrors first.
+    pub async fn current_digest(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<Digest> {
+        let name = name.clone().or_latest();
+        let tag = name.tag().unwrap_or_default();
+        let (registries, endpoints) = self.endpoints();
+        for mirror in registries.mirrors.iter().filter(|_| name.domain() == "docker.io") {
+            if let Ok(session) = Session::mirror(&name, mirror, &registries, &endpoints).await
+                && let Ok((text, _)) = session.manifest(tag).await
+            {
+                return Ok(Digest::of(&text));
+            }
+        }
+        let session = Session::open(&name, Access::Pull, auth, &registries, &endpoints).await?;
+        Ok(Digest::of(&session.manifest(tag).await?.0))
+    }
+
+    /// Asks the registry itself, not its mirrors: the answer pins services.
+    pub async fn distribution(&self, name: &Reference, auth: Option<AuthConfig>) -> Result<Distribution> {
+        let name = name.clone().or_latest();
+        let which = name.tag_or_digest();
+        let (registries, endpoints) = self.endpoints();
+        let session = Session::open(&name, Access::Inspect, auth, &registries, &endpoints).await?;
+        let (text, kind) = session.manifest(which).await?;
+        let digest = Digest::of(&text);
+        if name.digest().is_some_and(|promised| *promised != digest) {
+            return Err(Error::manifest_mismatch(which));
+        }
+        let kind = kind.split(';').next().unwrap_or_default().trim();
+        let descriptor = Descriptor::new(kind, digest, text.len() as u64);
+        let platforms = match Document::parse(&text, kind)? {
+            Document::Index(index) => index.manifests.into_iter().filter_map(|m| m.platform).collect(),
+            Document::Manifest(manifest) => {
+                let raw = session.small_blob(&manifest.config, CONFIG_MAX).await?;
+                let config = ConfigFile::parse(&raw)?;
+                vec![config.platform()]
+            }
+        };
+        Ok(Distribution {
+            descriptor,
+            platforms,
+        })
+    }
+}
