@@ -1,15 +1,60 @@
 //! Mounts as asked for (`HostConfig.Mounts`, service specs) and as they are (`Mounts` in inspect and list).
 
-use crate::go::{Dict, Empty, Slice, empty};
+use crate::go::{Dict, Empty, OmitEmpty, Slice, empty};
 use serde::{Deserialize, Serialize};
+
+/// The `Type` of a mount. Every string decodes and encodes unchanged, so that validation can name an unknown one.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
+#[serde(from = "String")]
+pub enum MountType {
+    #[default]
+    Unset,
+    Bind,
+    Volume,
+    Tmpfs,
+    Image,
+    Other(String),
+}
+
+impl MountType {
+    pub fn as_str(&self) -> &str {
+        match self {
+            Self::Unset => "",
+            Self::Bind => "bind",
+            Self::Volume => "volume",
+            Self::Tmpfs => "tmpfs",
+            Self::Image => "image",
+            Self::Other(name) => name,
+        }
+    }
+}
+
+impl<T: AsRef<str>> From<T> for MountType {
+    fn from(name: T) -> Self {
+        let known = [Self::Unset, Self::Bind, Self::Volume, Self::Tmpfs, Self::Image];
+        let found = known.into_iter().find(|kind| kind.as_str() == name.as_ref());
+        found.unwrap_or_else(|| Self::Other(name.as_ref().to_owned()))
+    }
+}
+
+impl Serialize for MountType {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+impl OmitEmpty for MountType {
+    fn omit(&self) -> bool {
+        *self == Self::Unset
+    }
+}
 
 /// A mount as asked for.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Mount {
-    /// `bind`, `volume`, `tmpfs`, `image`, `npipe` or `cluster`.
     #[serde(rename = "Type", skip_serializing_if = "empty")]
-    pub kind: String,
+    pub kind: MountType,
     #[serde(skip_serializing_if = "empty")]
     pub source: String,
     #[serde(skip_serializing_if = "empty")]
@@ -93,7 +138,7 @@ pub struct Driver {
 #[serde(rename_all = "PascalCase", default)]
 pub struct MountPoint {
     #[serde(rename = "Type", skip_serializing_if = "empty")]
-    pub kind: String,
+    pub kind: MountType,
     /// The volume's name.
     #[serde(skip_serializing_if = "empty")]
     pub name: String,

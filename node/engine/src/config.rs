@@ -1,11 +1,9 @@
 //! How an engine is set up. The daemon fills it from its flags and its configuration file.
 
-use crate::networks::Cluster;
-use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use parking_lot::RwLock;
 use shoal_node_core_host::image_gc::Policy;
+use shoal_node_networks::{Bridge, Cluster};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,6 +32,8 @@ pub struct Config {
     pub cdi_dirs: Vec<PathBuf>,
     /// Where networks of the cluster are asked for.
     pub cluster: Option<Cluster>,
+    /// Shared with the daemon's other users of plugins.
+    pub plugins: shoal_node_drivers_plugins::Plugins,
 }
 
 /// What may change while the daemon runs.
@@ -136,49 +136,6 @@ impl Default for Live {
     }
 }
 
-/// Docker's name for the bridge that is made when it is not there.
-pub const DEFAULT_BRIDGE: &str = "docker0";
-
-/// The default bridge network.
-#[derive(Clone, Debug)]
-pub struct Bridge {
-    /// `docker0`; `none` makes no default bridge.
-    pub name: String,
-    /// It is one that the user makes: it has to be there.
-    pub of_user: bool,
-    /// The bridge's own address; none picks a free subnet of Docker's pools.
-    pub address: Option<Ipv4Net>,
-    /// Addresses of containers come from here.
-    pub fixed_cidr: Option<Ipv4Net>,
-    /// IPv6, too: with this address, else on this subnet, else on a free one of the pools.
-    pub ipv6: bool,
-    pub address_v6: Option<Ipv6Net>,
-    pub fixed_cidr_v6: Option<Ipv6Net>,
-    /// Where ports are published when nobody says where; none is every address.
-    pub host_binding: Option<IpAddr>,
-    pub mtu: u32,
-    pub icc: bool,
-    pub masquerade: bool,
-    /// Whether the host may be told to forward.
-    pub forward: bool,
-    /// Whether the host goes on being no router between its other interfaces when it is told to.
-    pub drop_between_others: bool,
-    /// Whether the host's firewall (iptables and firewalld; ip6tables) may be told to pass containers' traffic.
-    pub iptables: bool,
-    pub ip6tables: bool,
-    /// Whom containers are led out by, where that is not the bridge itself.
-    pub gateway: Option<Ipv4Addr>,
-    pub gateway_v6: Option<Ipv6Addr>,
-    /// What `host-gateway` stands for; none is the bridge's own addresses.
-    pub host_gateways: Vec<IpAddr>,
-    /// Options of networks that users make, by driver, where these do not say otherwise.
-    pub network_options: BTreeMap<String, BTreeMap<String, String>>,
-    /// Whether the daemon itself passes on what comes to a published port by a way on which no packet rule leads on.
-    pub pass_on: bool,
-    /// Where subnets come from when nobody names one: (base, prefix length of each). Empty is Docker's.
-    pub pools: Vec<(IpNet, u8)>,
-}
-
 /// What containers get when they do not ask.
 #[derive(Clone, Debug)]
 pub struct Defaults {
@@ -211,34 +168,6 @@ pub struct Proxies {
     pub http: String,
     pub https: String,
     pub no: String,
-}
-
-impl Default for Bridge {
-    fn default() -> Self {
-        Bridge {
-            name: DEFAULT_BRIDGE.into(),
-            of_user: false,
-            address: None,
-            fixed_cidr: None,
-            ipv6: false,
-            address_v6: None,
-            fixed_cidr_v6: None,
-            host_binding: None,
-            mtu: 1500,
-            icc: true,
-            masquerade: true,
-            forward: true,
-            drop_between_others: true,
-            iptables: true,
-            ip6tables: true,
-            gateway: None,
-            gateway_v6: None,
-            host_gateways: Vec::new(),
-            network_options: BTreeMap::new(),
-            pass_on: true,
-            pools: Vec::new(),
-        }
-    }
 }
 
 impl Default for Defaults {
@@ -280,6 +209,7 @@ impl Config {
                 .map(PathBuf::from)
                 .to_vec(),
             cluster: None,
+            plugins: Default::default(),
             cdi_dirs: ["/etc/cdi", "/var/run/cdi"].map(PathBuf::from).to_vec(),
         }
     }

@@ -3,8 +3,9 @@
 //! A parent is a path, or under systemd a slice. In a slice the cgroups are below a delegated scope of this daemon. A daemon
 //! that runs as a systemd service on cgroup v2 uses `system.slice` by default.
 
-use crate::containers::{Record, with_devices};
-use crate::error::{Result, invalid, system};
+use crate::error::{Result, internal, rejected};
+use crate::limits::with_devices;
+use crate::state::Record;
 use oci_spec::runtime::LinuxResources;
 use parking_lot::Mutex;
 use shoal_node_core_host::limit_support::Support;
@@ -75,7 +76,7 @@ impl ControlGroups {
     pub fn slice(&self, asked: &str) -> Result<Option<Slice>> {
         match self.effective(asked) {
             "" => Ok(self.system_slice.then(Slice::system)),
-            parent if self.systemd => Slice::of_parent(parent).map_err(|e| invalid(e.to_string())),
+            parent if self.systemd => Slice::of_parent(parent).map_err(rejected),
             _ => Ok(None),
         }
     }
@@ -98,7 +99,7 @@ impl ControlGroups {
                 scopes.default_failed = true;
                 Ok(self.own_parent.clone())
             }
-            Err(error) => Err(system(error.to_string())),
+            Err(error) => Err(internal(error)),
         }
     }
 
@@ -134,7 +135,7 @@ impl ControlGroups {
     /// Of a running container.
     pub fn of(&self, record: &Record) -> Result<Cgroup> {
         let opened = self.open(&record.host.resources.cgroup_parent, &record.id);
-        opened.map_err(|e| system(e.to_string()))
+        opened.map_err(internal)
     }
 
     /// The limits of a record that this host can enforce. It may have lost a controller since the container was created.
@@ -149,14 +150,14 @@ impl ControlGroups {
     /// Applies a record's limits to its running container.
     pub fn limit(&self, record: &Record) -> Result<()> {
         let limited = self.of(record)?.update(&self.hierarchy, &self.resources(record)?);
-        limited.map_err(|e| system(e.to_string()))
+        limited.map_err(internal)
     }
 
     /// Creates the default parent. A scope is started in the background: only the first container has to wait for it.
     pub fn prepare(&self) -> Result<()> {
         if self.slice("")?.is_none() {
             let prepared = self.hierarchy.prepare_parent(&self.path(""));
-            return prepared.map_err(|e| system(e.to_string()));
+            return prepared.map_err(internal);
         }
         let groups = self.clone();
         tokio::task::spawn_blocking(move || {
@@ -170,7 +171,7 @@ impl ControlGroups {
     /// Removes the daemon's own parent, unless something runs there. One that `--cgroup-parent` names is the user's.
     pub fn release(&self) -> Result<()> {
         let released = self.hierarchy.release_parent(&self.own_parent);
-        released.map(drop).map_err(|e| system(e.to_string()))
+        released.map(drop).map_err(internal)
     }
 
     /// Kills what is left in a group whose shim is gone, and removes it. One that is not there is fine.

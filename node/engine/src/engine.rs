@@ -1,30 +1,35 @@
 //! The whole of it: opened, handed out as small services, shut down. Starting is recovering; there is no other way up.
 
 use crate::backing_fs::BackingFs;
+use crate::blocking::blocking;
 use crate::config::{Config, Live, Settings};
-use crate::containers::{Checks, Containers, Creator, Describer, Directories, Registry, Services};
+use crate::containers::{Checks, Containers, Creator, Describer, Directories, Services};
 use crate::control_groups::ControlGroups;
-use crate::error::{Result, io, system};
+use crate::error::{Result, internal, io};
 use crate::events::Events;
 use crate::execs::{self, Execs};
 use crate::files;
 use crate::home::Home;
 use crate::host::Host;
 use crate::images::{Collecting, ImagesService};
-use crate::launch::{Confinement, Init, Preparer, Profiles, Starter, blocking};
+use crate::launch::{Confinement, Init, Preparer, Profiles, Starter};
 use crate::logging::Maintenance;
-use crate::networks::{self, Networks, OverlayNetworks};
-use crate::rootfs::{Files, Views};
+use crate::networks::Networks;
+use crate::processes::Processes;
+use crate::rootfs::Files;
 use crate::roots::Roots;
+use crate::state::Registry;
 use crate::steps::{self, Steps};
 use crate::subids::Subids;
 use crate::system::{Answers, System};
+use crate::views::Views;
 use crate::volumes::{Foreign, VolumeTable, Volumes};
 use shoal_node_drivers_cgroup::Hierarchy;
 use shoal_node_drivers_images::Images;
 use shoal_node_drivers_runtime::quota::Quotas;
 use shoal_node_drivers_shim::Launcher;
 use shoal_node_drivers_volumes::Quota;
+use shoal_node_networks::OverlayNetworks;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -40,6 +45,8 @@ pub struct Engine {
     pub volumes: Volumes,
     /// Processes without a container, for builds.
     pub steps: Steps,
+    /// Long-lived processes without a container, for managed plugins.
+    pub processes: Processes,
     pub system: System,
     pub events: Events,
     home: Arc<Home>,
@@ -47,22 +54,27 @@ pub struct Engine {
 }
 
 impl Engine {
-    /// Opens the data root and takes over what is there. When this returns every container is known and in its true
-    /// state; restart policies work from then on.
-    pub async fn start(mut config: Config) -> Result<Engine> {
+    /// Locks and opens the data root. Only `processes` and `events` may be used before [`Engine::recover`].
+    pub async fn open(mut config: Config) -> Result<Engine> {
         // Shims and specifications are read elsewhere than where we were started.
         for path in [&mut config.shim_bin, &mut config.data_root, &mut config.exec_root] {
             *path = std::path::absolute(&*path).map_err(io("find", path.display()))?;
         }
         let config = Arc::new(config);
-        let mut engine = blocking(move || assemble(&config)).await?;
+        blocking(move || assemble(&config)).await
+    }
+
+    /// Takes over what is there. When this returns every container is known and in its true state; restart policies work
+    /// from then on.
+    pub async fn recover(self) -> Result<Engine> {
+        let mut engine = self;
         engine.containers.recover().await?;
         engine.steps.recover().await;
         let services = engine.containers.actors.clone();
         services.volumes().sweep().await;
         blocking(move || {
-            networks::finish_recovery(services.networks())?;
-            networks::tend(services.networks())?;
+            shoal_node_networks::finish_recovery(services.networks())?;
+            shoal_node_networks::watch(services.networks())?;
             // Last of what can fail: a start that is refused leaves no control group behind.
             services.groups.prepare()
         })
@@ -87,13 +99,19 @@ impl Engine {
         }
     }
 
+    /// Completes the calls to plugins that stopped containers still need: unmounts and log delivery.
+    pub async fn finish_plugin_calls(&self) {
+        let services = &self.containers.actors;
+        tokio::join!(services.volumes().wait_for_unmounts(), services.logs.flush());
+    }
+
     /// The last thing a daemon does: unless containers run on, it gives back what they need of the kernel, its control
     /// group, nftables rules and bridges. A group that `--cgroup-parent` names is the user's.
     pub async fn release(&self) {
         self.containers.actors.logs.flush().await;
         let services = self.containers.actors.clone();
         let released = blocking(move || {
-            let live = |handle: &crate::containers::Handle| handle.view().phase().is_live();
+            let live = |handle: &crate::state::Handle| handle.view().phase().is_live();
             if services.registry().all().iter().any(live) {
                 return Ok(());
             }
@@ -127,7 +145,7 @@ impl Engine {
 /// Volumes, held to a size where the file system can do that.
 fn volumes(config: &Config, quotas: Option<Arc<Quotas>>) -> Result<shoal_node_drivers_volumes::Volumes> {
     let dir = config.data_root.join("volumes");
-    let volumes = shoal_node_drivers_volumes::Volumes::open(&dir).map_err(|e| system(e.to_string()))?;
+    let volumes = shoal_node_drivers_volumes::Volumes::open(&dir).map_err(internal)?;
     Ok(volumes.with_quota(
         quotas.map(|quotas| Quota(Arc::new(move |dir: &Path, bytes| quotas.limit(&[dir], bytes)))),
     ))
@@ -135,8 +153,8 @@ fn volumes(config: &Config, quotas: Option<Arc<Quotas>>) -> Result<shoal_node_dr
 
 /// Opens the data root, the kernel and the stores, and gives each service what it uses. Blocks.
 fn assemble(config: &Arc<Config>) -> Result<Engine> {
-    let home = Home::open(&config.data_root).map_err(|e| system(e.to_string()))?;
-    let hierarchy = Hierarchy::detect().map_err(|e| system(e.to_string()))?;
+    let home = Home::open(&config.data_root).map_err(internal)?;
+    let hierarchy = Hierarchy::detect().map_err(internal)?;
     let hierarchy = hierarchy.only_delegated();
     files::make_dir(&config.exec_root, 0o711).map_err(io("create", config.exec_root.display()))?;
     let host = Host::read(&hierarchy, &config.exec_root)?;
@@ -151,17 +169,14 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
     for (dir, mode) in [(&directories.runs, 0o700), (&step_dir, 0o700), (&profiles, 0o700)] {
         files::make_dir(dir, mode).map_err(io("create", dir.display()))?;
     }
-    let launcher = Launcher::open(&config.shim_bin).map_err(|e| system(e.to_string()))?;
+    let launcher = Launcher::open(&config.shim_bin).map_err(internal)?;
     let groups = ControlGroups::new(hierarchy, &config.cgroup_parent, home.sid());
     let registries = crate::images::registries(config)?;
     let proxies = registries.proxies.clone();
     let images = Images::open(&config.data_root, registries).map_err(crate::images::error)?;
     let homes = ["snapshots", "volumes"].map(|name| config.data_root.join(name));
     let quotas = Quotas::open(&config.data_root, &homes).map(Arc::new);
-    let foreign = Foreign::open(
-        &config.data_root.join("volumes"),
-        shoal_node_drivers_plugins::Plugins::default(),
-    )?;
+    let foreign = Foreign::open(&config.data_root.join("volumes"), config.plugins.clone())?;
     let (events, registry) = (Events::default(), Registry::default());
     let volumes = VolumeTable::new(
         volumes(config, quotas.clone())?,
@@ -169,11 +184,10 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         registry.clone(),
         events.clone(),
     );
-    let networks = networks::open(
+    let networks = shoal_node_networks::open(
         home.sid(),
         &config.data_root,
         &config.bridge,
-        events.clone(),
         registry.clone(),
         config.cluster.clone(),
     )?;
@@ -206,6 +220,11 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
             default: config.defaults.init,
         },
     };
+    let processes = Processes {
+        launcher: launcher.clone(),
+        groups: groups.clone(),
+        confinement: confinement.clone(),
+    };
     let steps = Steps(Arc::new(steps::Runner {
         launcher: launcher.clone(),
         networks: networks.clone(),
@@ -229,12 +248,13 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
             networks: networks.clone(),
             volumes: volumes.clone(),
             views: views.clone(),
+            events: events.clone(),
             preparer: Arc::new(preparer),
         },
         groups: groups.clone(),
         execs: execs.clone(),
         images: images.clone(),
-        logs: Maintenance::new(events.clone(), proxies, &config.data_root),
+        logs: Maintenance::new(events.clone(), proxies, config.plugins.clone(), &config.data_root),
         events: events.clone(),
         directories,
     });
@@ -299,10 +319,11 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         containers,
         execs,
         images,
-        networks: Networks::new(networks.clone(), registry),
+        networks: Networks::new(networks.clone(), registry, events.clone()),
         overlays: OverlayNetworks(networks),
         volumes,
         steps,
+        processes,
         system,
         events,
         home: Arc::new(home),

@@ -42,8 +42,26 @@ pub fn plain(e: &std::io::Error) -> String {
     shoal_api_types::os_error::reword(&e.to_string()).into_owned()
 }
 
-/// An input or output error on something of ours.
+/// A failure of the disk, the kernel or a driver, with its own text.
+pub fn internal(source: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::internal(source)
+}
+
+/// The same, after what was attempted.
+pub fn failed(
+    attempt: impl std::fmt::Display,
+    source: impl std::error::Error + Send + Sync + 'static,
+) -> Error {
+    Error::internal(source).context(attempt)
+}
+
+/// An invalid request, with the text of the check that refused it.
+pub fn rejected(source: impl std::error::Error + Send + Sync + 'static) -> Error {
+    Error::from_source(Class::InvalidParameter, source)
+}
+
+/// An I/O error of an operation on an object.
 pub fn io(what: &str, on: impl std::fmt::Display) -> impl FnOnce(std::io::Error) -> Error {
-    let text = format!("{what} {on}");
-    move |e| system(format!("{text}: {e}"))
+    let attempt = format!("{what} {on}");
+    move |e| failed(attempt, e)
 }

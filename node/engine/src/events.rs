@@ -2,7 +2,7 @@
 //! falls too far behind is told so and cut off, never fed a silent gap.
 
 use crate::clock;
-use crate::metrics::Metrics;
+use crate::metrics::METRICS;
 use parking_lot::Mutex;
 use shoal_api_types::event::{EventActor, EventMessage};
 use shoal_api_types::{Dict, Filters};
@@ -20,17 +20,17 @@ pub struct Events {
 }
 
 struct Inner {
-    metrics: Metrics,
     ring: Mutex<VecDeque<Arc<EventMessage>>>,
     live: broadcast::Sender<Arc<EventMessage>>,
 }
 
 impl Default for Events {
     fn default() -> Self {
+        // Registers the metrics, so that they are reported before the first event.
+        std::sync::LazyLock::force(&METRICS);
         let (live, _) = broadcast::channel(BEHIND_MAX);
         Events {
             inner: Arc::new(Inner {
-                metrics: Metrics::default(),
                 ring: Mutex::new(VecDeque::with_capacity(RING_MAX)),
                 live,
             }),
@@ -75,7 +75,7 @@ impl Events {
             time_nano: now.0,
         };
         let event = Arc::new(event);
-        self.inner.metrics.event();
+        METRICS.events.inc();
         let mut ring = self.inner.ring.lock();
         if ring.len() == RING_MAX {
             ring.pop_front();
@@ -83,6 +83,17 @@ impl Events {
         ring.push_back(event.clone());
         // Sent under the lock, so that a new reader sees each event once: in the ring or live.
         let _ = self.inner.live.send(event);
+    }
+
+    /// A container was connected to a network, or disconnected from it.
+    pub(crate) fn endpoint(&self, action: &str, endpoint: &shoal_node_networks::Endpoint, container: &str) {
+        let attributes = [
+            ("container", container),
+            ("name", &endpoint.network),
+            ("type", endpoint.driver.as_str()),
+        ];
+        let attributes = attributes.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        self.publish("network", action, &endpoint.network_id, attributes.into());
     }
 
     /// What a prune of things of this kind gave back; Docker says it without an id.
@@ -103,11 +114,6 @@ impl Events {
             },
             receiver,
         )
-    }
-
-    /// Counted beside the events: whoever has the one has the other.
-    pub fn metrics(&self) -> &Metrics {
-        &self.inner.metrics
     }
 
     pub fn listeners(&self) -> usize {

@@ -4,7 +4,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shoal_node_os::file::{self, Draft};
 pub use shoal_node_os::file::{
-    remove as remove_file, remove_directory as remove_tree, sync_directory as sync_dir,
+    read_text as host_text, remove as remove_file, remove_directory as remove_tree,
+    sync_directory as sync_dir,
 };
 use std::fs::{DirBuilder, OpenOptions};
 use std::io::{self, Write};
@@ -16,13 +17,6 @@ const MODE: u32 = 0o600;
 
 /// The most that is read of a file of ours; a larger one is not ours.
 const BYTES_MAX: u64 = 16 << 20;
-
-/// A text file of the host. A letter in a comment that is no UTF-8 must not take the rest away.
-pub fn host_text(path: impl AsRef<Path>) -> io::Result<String> {
-    let bytes = std::fs::read(path)?;
-    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
-    Ok(String::from_utf8_lossy(text).into_owned())
-}
 
 /// How much of a promise a write is.
 #[derive(Clone, Copy, PartialEq, Eq)]

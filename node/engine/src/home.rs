@@ -18,7 +18,9 @@ pub enum Error {
     Foreign(PathBuf),
     #[error("{path} has the format {found:?}, this shoald reads {FORMAT:?}; it is left untouched")]
     Format { path: PathBuf, found: String },
-    #[error("{0} holds folders but no shoald data; it is left untouched, choose another with --data-root")]
+    #[error(
+        "{0} contains directories but no shoald data; it is left untouched, choose another with --data-root"
+    )]
     NotOurs(PathBuf),
     #[error("{0} is in use by another shoald")]
     InUse(PathBuf),

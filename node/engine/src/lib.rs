@@ -7,14 +7,20 @@
 //! every start. The engine never decides policy or speaks HTTP. Of a cluster it knows only networks and tasks.
 //!
 //! ```text
-//!   containers/  one verb per file, actor/, record (on disk), registry (who is there)
-//!   launch/      one start: identity, mounts, files, rights, specification, the order of things
+//!   system/      info, version, events, disk usage
+//!   containers/  one operation per file, and actor/
+//!   execs/       processes in running containers
 //!   steps/       one process without a container, for builds
-//!   rootfs/      a container's files as clients see them: cp, export, diff, commit
-//!   execs/ images/ networks/ volumes/ system/   events   home (the data root)
+//!   rootfs/      a container's files as clients see them
+//!   launch/      one start: identity, mounts, files, rights, specification
+//!   images/ volumes/ logging/ networks
+//!   state/       records on disk, handles to the actors, the registry
+//!   events, home (the data root), config
 //! ```
+//! A module imports only modules that are listed below it; `tests/imports` refuses cycles.
 
 mod backing_fs;
+mod blocking;
 mod clock;
 mod config;
 mod containers;
@@ -24,40 +30,47 @@ mod error;
 mod events;
 mod execs;
 mod files;
+mod filters;
 mod flight;
 mod home;
 mod host;
 mod ids;
 mod images;
 mod launch;
+mod limits;
 mod logging;
 mod metrics;
 #[cfg(test)]
 mod mutated;
 mod networks;
-mod patterns;
+mod processes;
 mod rootfs;
 mod roots;
 mod runtimes;
+mod state;
 pub mod steps;
 mod subids;
 mod system;
+mod version;
+mod views;
 mod volumes;
 
-pub use config::{
-    Bridge, Config, DEFAULT_BRIDGE, Defaults, ImageGc, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault,
-};
-pub use containers::{Containers, Handle, Supplied, TaskFiles, View, stop_without_daemon};
+pub use config::{Config, Defaults, ImageGc, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault};
+pub use containers::{Containers, stop_without_daemon};
 pub use engine::Engine;
 pub use events::Events;
 pub use execs::Execs;
 pub use home::{Error as HomeError, Home};
 pub use images::{Exchange, ImagesService, ServiceImages};
+pub use launch::{Supplied, TaskFiles};
 pub use logging::check as check_log_options;
-pub use metrics::{ACTIONS, BOUNDS, Histogram, Metrics, Reading};
-pub use networks::{
-    AttachRequest, Attached, Cluster, ClusterNetworks, Found, GATEWAY_BRIDGE, Grant, NameFilter, Networks,
-    OverlayNetwork, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL, unknown_network_driver,
+pub use networks::{NameFilter, Networks, PruneFilter};
+pub use processes::{NewProcess, Processes};
+pub use shoal_node_networks::{
+    AttachRequest, Attached, Bridge, Cluster, ClusterNetworks, DEFAULT_BRIDGE, Found, GATEWAY_BRIDGE, Grant,
+    OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, unknown_network_driver,
 };
-pub use system::{SERVER_VERSION, System};
+pub use state::{Handle, View};
+pub use system::System;
+pub use version::SERVER_VERSION;
 pub use volumes::Volumes;

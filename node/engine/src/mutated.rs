@@ -1,6 +1,7 @@
 //! Words of clients made wrong, for the parsers that only the engine has: they answer, and never panic.
 
-use crate::containers::{Keys, Record};
+use crate::execs::Keys;
+use crate::state::Record;
 use crate::{images, logging};
 use shoal_api_types::image::ImageConfig;
 use shoal_node_core_host::signals;

@@ -1,7 +1,7 @@
 //! Where the layers of each container's root file system are.
 
-use crate::containers::Record;
-use crate::error::{Result, system};
+use crate::error::{Result, failed};
+use crate::state::Record;
 use shoal_node_drivers_images::{self as images, Images};
 use shoal_node_drivers_runtime::skeleton;
 use shoal_node_drivers_shim::Rootfs;
@@ -51,7 +51,7 @@ impl Roots {
     pub fn with_mount_points(&self, mut rootfs: Rootfs) -> Result<Rootfs> {
         if let Rootfs::Overlay { lower, .. } = &mut rootfs {
             let layer = &self.skeleton;
-            skeleton::ensure(layer).map_err(|e| system(format!("make {}: {e}", layer.display())))?;
+            skeleton::ensure(layer).map_err(|e| failed(format!("make {}", layer.display()), e))?;
             lower.push(layer.clone());
         }
         Ok(rootfs)

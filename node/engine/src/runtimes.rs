@@ -15,7 +15,7 @@ pub fn find(live: &Live, name: &str) -> Result<Option<Runtime>> {
     match (known.path.as_str(), known.kind.as_str()) {
         ("", kind) if OWN_RUNTIMES.contains(&kind) => Ok(None),
         ("", kind) => Err(invalid(format!(
-            "unknown or invalid runtime name: {name}: {kind} is a shim of containerd's; a runtime here is the path of an OCI runtime's program"
+            "unknown or invalid runtime name: {name}: {kind} is a containerd shim; configure the path of an OCI runtime instead"
         ))),
         (path, _) => Ok(Some(Runtime {
             path: path.into(),

@@ -1,8 +1,8 @@
 //! User namespaces of containers: whose subordinate ids they get.
 
-use crate::containers::Record;
-use crate::error::{Result, invalid, io, system};
+use crate::error::{Result, failed, io, rejected};
 use crate::host::{self, Host};
+use crate::state::Record;
 use parking_lot::Mutex;
 use shoal_node_core_host::subids::{self, Files, IdMap};
 use shoal_node_os::file;
@@ -79,7 +79,7 @@ fn resolve(remap: &str) -> Result<IdMap> {
         subuid: &subuid,
         subgid: &subgid,
     };
-    subids::resolve(remap, files).map_err(|e| invalid(e.to_string()))
+    subids::resolve(remap, files).map_err(rejected)
 }
 
 /// Ids for `default` are written down where others look before they take some. No user is made for them: the kernel
@@ -97,5 +97,5 @@ fn set_aside(path: &str) -> Result<()> {
         std::io::ErrorKind::NotFound => file::create(file, line, 0o644),
         _ => Err(e),
     });
-    written.map_err(|e| system(format!("set ids aside in {path}: {e}")))
+    written.map_err(|e| failed(format!("reserve subordinate ids in {path}"), e))
 }

@@ -53,6 +53,13 @@ pub fn rename(from: &Path, to: &Path) -> io::Result<()> {
     sync_directory(parent(to))
 }
 
+/// Reads a text file of the host. Skips a byte order mark and replaces invalid UTF-8, which a comment may contain.
+pub fn read_text(path: impl AsRef<Path>) -> io::Result<String> {
+    let bytes = std::fs::read(path)?;
+    let text = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&bytes);
+    Ok(String::from_utf8_lossy(text).into_owned())
+}
+
 /// The whole file; `None` if there is none. One with more than `bytes_max` is refused.
 pub fn read(path: &Path, bytes_max: u64) -> io::Result<Option<Vec<u8>>> {
     let file = match File::open(path) {
@@ -136,7 +143,7 @@ pub fn is_draft(name: &OsStr) -> bool {
 /// The next version of a file, under a name of its own until it is committed. It is removed if it is dropped before. It may
 /// be written and synced while something else decides whether it will be needed.
 #[derive(Debug)]
-#[must_use = "the file stays as it was"]
+#[must_use = "the file is unchanged until the draft is committed"]
 pub struct Draft {
     file: File,
     path: PathBuf,

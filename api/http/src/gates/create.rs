@@ -2,7 +2,7 @@
 
 use shoal_api_backend::{ApiVersion, Error};
 use shoal_api_types::container::{CreateRequest, HostConfig};
-use shoal_api_types::mount::Mount;
+use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::network::EndpointSettings;
 
 const ENDPOINT_SYSCTLS: &str = "com.docker.network.endpoint.sysctls";
@@ -50,10 +50,13 @@ fn mount(mount: &mut Mount, version: ApiVersion) -> Result<(), Error> {
         bind.non_recursive &= version.at_least(40);
         bind.create_mountpoint &= version.at_least(42);
     }
-    if !version.at_least(42) && mount.kind != "tmpfs" {
+    if !version.at_least(42) && mount.kind != MountType::Tmpfs {
         mount.tmpfs_options = None;
     }
-    if !version.at_least(44) && mount.kind == "bind" && (mount.read_only || mount.bind_options.is_some()) {
+    if !version.at_least(44)
+        && mount.kind == MountType::Bind
+        && (mount.read_only || mount.bind_options.is_some())
+    {
         let bind = mount.bind_options.get_or_insert_default();
         if bind.read_only_force_recursive {
             return Err(Error::invalid(
@@ -71,7 +74,7 @@ fn mount(mount: &mut Mount, version: ApiVersion) -> Result<(), Error> {
     {
         return Err(Error::invalid("VolumeOptions.Subpath needs API v1.45 or newer"));
     }
-    if !version.at_least(48) && mount.kind == "image" {
+    if !version.at_least(48) && mount.kind == MountType::Image {
         return Err(Error::invalid("Mount type \"Image\" needs API v1.48 or newer"));
     }
     Ok(())
@@ -107,7 +110,7 @@ fn unused_volume_driver(host: &HostConfig, version: ApiVersion) -> Option<String
             .volume_options
             .as_ref()
             .and_then(|o| o.driver_config.as_ref());
-        mount.kind == "volume" && driver.is_none_or(|driver| driver.name.is_empty())
+        mount.kind == MountType::Volume && driver.is_none_or(|driver| driver.name.is_empty())
     };
     let is_unused =
         version.at_least(48) && !host.volume_driver.is_empty() && host.mounts.iter().any(has_no_driver);

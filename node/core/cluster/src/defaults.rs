@@ -2,6 +2,7 @@
 //! a mode with its counts, and on words where there is a choice. Specs that were stored without are completed when they are
 //! read.
 
+use shoal_api_types::mount::MountType;
 use shoal_raft_objects::service::{ReplicatedJob, ReplicatedMode};
 use shoal_raft_objects::{PortConfig, ServiceMode, ServiceSpec, TaskSpec, UpdateConfig};
 
@@ -23,7 +24,9 @@ pub fn complete_task(spec: &mut TaskSpec) {
         .iter_mut()
         .flat_map(|container| &mut container.mounts)
     {
-        fill(&mut mount.kind, "bind");
+        if mount.kind == MountType::Unset {
+            mount.kind = MountType::Bind;
+        }
     }
     if let Some(policy) = &mut spec.restart_policy {
         fill(&mut policy.condition, "any");

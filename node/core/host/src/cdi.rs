@@ -154,7 +154,7 @@ impl Devices {
             .find(|hook| !HOOKS.contains(&hook.hook_name.as_str()))
         {
             return Err(fail(format!(
-                "the specification of {} asks for a {:?} hook, and this engine runs {} hooks only",
+                "the specification of {} requires a {:?} hook, but only {} hooks are supported",
                 names.join(", "),
                 hook.hook_name,
                 HOOKS.join(", ")
@@ -166,7 +166,7 @@ impl Devices {
         ] {
             if there {
                 return Err(fail(format!(
-                    "the specification of {} asks for {what}, which this engine does not have",
+                    "the specification of {} requires {what}, which is not supported",
                     names.join(", ")
                 )));
             }

@@ -126,6 +126,11 @@ pub fn check(name: &str) -> Result<&str, String> {
     ))
 }
 
+/// The first twelve digits of an id, as users see it.
+pub fn short_id(id: &str) -> &str {
+    id.get(..12).unwrap_or(id)
+}
+
 /// What a reference that is neither a full id nor a name may be: the start of an id.
 pub fn is_id_prefix(text: &str) -> bool {
     !text.is_empty()

@@ -9,10 +9,10 @@ use ipnet::IpNet;
 use sha2::{Digest, Sha256};
 
 pub mod announce;
+mod default_route;
 pub mod other_engines;
-mod way_out;
 
-pub use way_out::{Candidate, way_out};
+pub use default_route::{Candidate, default_routes};
 
 /// Longest interface name that Linux takes.
 pub const LINK_NAME_BYTES_MAX: usize = 15;
@@ -225,7 +225,7 @@ pub struct BridgePlan {
 pub enum Error {
     #[error("Bind for {ip}:{port} failed: port is already allocated")]
     PortTaken { ip: IpAddr, port: u16 },
-    #[error("endpoint {link} is on bridge {bridge}, which no network has")]
+    #[error("endpoint {link} is on bridge {bridge}, which belongs to no network")]
     NoBridge { link: String, bridge: String },
 }
 

@@ -90,7 +90,7 @@ fn mounts(task: &TaskSpec) -> impl Iterator<Item = &Mount> {
 }
 
 fn is_named(mount: &Mount) -> bool {
-    mount.kind.eq_ignore_ascii_case("volume") && !mount.source.is_empty()
+    mount.kind.as_str().eq_ignore_ascii_case("volume") && !mount.source.is_empty()
 }
 
 fn name(driver: &Driver) -> &str {

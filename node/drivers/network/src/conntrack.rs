@@ -205,7 +205,7 @@ fn forget_of(socket: &mut Socket, family: u8, meant: impl Fn(&Connection) -> boo
                 }
             }
         }
-        match socket.exchange(&mut request, |_| "forget a tracked connection".into()) {
+        match socket.exchange(&mut request, |_| "delete a conntrack entry".into()) {
             // One that ended by itself meanwhile.
             Err(e) if e.is_not_found() => {}
             other => drop(other?),

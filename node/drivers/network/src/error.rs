@@ -17,12 +17,15 @@ pub enum Error {
     /// A system call failed before the kernel's network code saw a request.
     #[error("{what}: {source}")]
     Io { what: String, source: io::Error },
-    #[error("{what}: no answer from the kernel within {waited_ms} ms")]
+    #[error("{what}: no response from the kernel within {waited_ms} ms")]
     Timeout { what: String, waited_ms: u64 },
-    #[error("{what}: the kernel's answer cannot be read")]
+    #[error("{what}: malformed response from the kernel")]
     Malformed { what: String },
     #[error("{0}")]
     Invalid(String),
+    /// The kernel lacks a feature.
+    #[error("{0}")]
+    Unsupported(String),
     /// Another container of this daemon has the port.
     #[error("Bind for {0} failed: port is already allocated")]
     PortTaken(SocketAddr),

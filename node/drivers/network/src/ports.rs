@@ -227,9 +227,7 @@ impl PortGuard {
             By::Socket(socket) if target.is_some() => {
                 let address = self.address;
                 let passing = UserlandProxy::start(socket, self.protocol);
-                By::UserlandProxy(
-                    passing.map_err(|e| Error::io(format!("pass on what comes to {address}"), e))?,
-                )
+                By::UserlandProxy(passing.map_err(|e| Error::io(format!("proxy port {address}"), e))?)
             }
             other => other,
         };

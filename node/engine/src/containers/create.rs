@@ -2,23 +2,22 @@
 
 use super::actor::{Services, Stored, spawn};
 use super::modes::{HOST_AND_LINKS, known_container};
-use super::record::{MountRecord, Record, Run};
-use super::registry::Registry;
 use super::validate::Checks;
-use super::{Containers, attributes, image_config, mounts};
-use crate::clock;
+use super::{Containers, image_config, mounts};
+use crate::blocking::blocking;
 use crate::error::{Error, Result, invalid, io};
-use crate::files;
-use crate::ids;
-use crate::networks::NetworkTable;
 use crate::roots::Roots;
+use crate::state::{MountRecord, Record, Registry, Run, attributes};
 use crate::volumes::{Fill, VolumeTable};
+use crate::{clock, files, ids};
 use shoal_api_backend::CreateContainer;
 use shoal_api_types::container::{CreateRequest, CreateResponse, HostConfig};
+use shoal_api_types::mount::MountType;
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::{binds, labels, names, signals};
 use shoal_node_drivers_images::{Image, Images};
 use shoal_node_drivers_runtime::quota::Quotas;
+use shoal_node_networks::NetworkTable;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -73,6 +72,10 @@ impl Creator {
         } = request;
         let mut warnings = self.checks.check(&config, &mut host_config)?;
         self.checks.complete(&mut host_config);
+        self.actors
+            .logs
+            .check_driver(&host_config.log_config.kind)
+            .await?;
         if config.image.is_empty() {
             return Err(invalid("config cannot be empty in order to create a container"));
         }
@@ -81,7 +84,7 @@ impl Creator {
         if platform.is_none() {
             warnings.extend(crate::images::foreign(&image));
         }
-        if host_config.mounts.iter().any(|m| m.kind == "image") {
+        if host_config.mounts.iter().any(|m| m.kind == MountType::Image) {
             warnings.push("Image mount is an experimental feature".into());
         }
         let own_hostname = config.hostname.clone();
@@ -174,7 +177,7 @@ impl Creator {
             if link.matches(':').count() > 1 {
                 return Err(invalid(format!("bad format for links: {link}")));
             }
-            let (name, alias) = crate::networks::split_link(link);
+            let (name, alias) = shoal_node_networks::split_link(link);
             let other = match self.registry.get(name) {
                 Ok(other) => other,
                 // The resolver looks for the name whenever it is asked: that container may come later.
@@ -219,10 +222,10 @@ impl Creator {
     ) -> Result<BTreeMap<String, EndpointSettings>> {
         let mut out = BTreeMap::new();
         for (name, asked) in asked {
-            let asked = crate::networks::requested_endpoint(asked.unwrap_or_default());
+            let asked = shoal_node_networks::requested_endpoint(asked.unwrap_or_default());
             // One that is not there yet may be when the container starts.
             let network = self.networks.find_any(&name).await.ok();
-            crate::networks::check_endpoint(&asked, network.as_ref()).map_err(|e| {
+            shoal_node_networks::check_endpoint(&asked, network.as_ref()).map_err(|e| {
                 let text = format!("invalid config for network {name}: {}", e.message);
                 Error::new(e.class, text)
             })?;
@@ -235,7 +238,7 @@ impl Creator {
     async fn make(&self, record: &Record, image: &Image, dir: &Path, fill: &[Fill]) -> Result<()> {
         let written = {
             let (record, dir) = (record.clone(), dir.to_owned());
-            crate::launch::blocking(move || write(&record, &dir))
+            blocking(move || write(&record, &dir))
         };
         let layer = async {
             let made = self.images.prepare(&record.id, image).await;

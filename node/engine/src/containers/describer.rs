@@ -1,12 +1,12 @@
 //! What is looked up to show a container: in lists, inspections and statistics.
 
-use super::registry::Registry;
 use crate::control_groups::ControlGroups;
 use crate::execs::Table;
 use crate::launch::Confinement;
-use crate::networks::NetworkTable;
 use crate::roots::Roots;
+use crate::state::Registry;
 use shoal_node_drivers_images::Images;
+use shoal_node_networks::NetworkTable;
 use std::sync::Arc;
 
 pub struct Describer {

@@ -1,11 +1,10 @@
 //! Stopping containers because the host shuts down, by a running daemon or without one.
 
-use super::actor::Input;
-use super::record::{EXIT, Record};
 use super::stop::timeout_ms;
 use super::{Containers, signal_readiness};
-use crate::error::{Result, io, system};
+use crate::error::{Result, internal, io, system};
 use crate::home::Home;
+use crate::state::{EXIT, Input, Record};
 use futures_util::future::join_all;
 use shoal_node_core_host::lifecycle::Then;
 use shoal_node_drivers_cgroup::{Cgroup, Hierarchy};
@@ -59,7 +58,7 @@ impl Containers {
 /// Stops the containers that a stopped daemon left running, through their shims. Their stored state is not changed: the next
 /// daemon reads the exits that the shims record, and applies the restart policies. Fails if a daemon uses the data root.
 pub async fn stop_without_daemon(data_root: &Path, exec_root: &Path) -> Result<()> {
-    let home = Home::open(data_root).map_err(|e| system(e.to_string()))?;
+    let home = Home::open(data_root).map_err(internal)?;
     let (containers, runs) = (&home.containers(), exec_root.join("c"));
     let entries = std::fs::read_dir(&runs).map_err(io("list", runs.display()))?;
     let stops = entries.flatten().map(|run| async move {
@@ -80,7 +79,7 @@ async fn stop_by_shim(dir: &Path, run_dir: &Path) -> Result<()> {
     let limit = stop_timeout(&record);
     let stop = async {
         let found = Shim::adopt(run_dir, &dir.join(EXIT)).await;
-        let Found::Running { shim, running, .. } = found.map_err(|e| system(e.to_string()))? else {
+        let Found::Running { shim, running, .. } = found.map_err(internal)? else {
             return Ok(());
         };
         // The calls below fail if the process has just exited, which `exited` then reports.

@@ -1,6 +1,6 @@
 //! A container's configuration merged with its image's, as `docker create` does it.
 
-use crate::error::{Result, invalid};
+use crate::error::{Result, invalid, rejected};
 use shoal_api_types::Empty;
 use shoal_api_types::container::Config;
 use shoal_api_types::image::ImageConfig;
@@ -93,7 +93,7 @@ pub fn expand_port_ranges(config: &mut Config) -> Result<()> {
             continue;
         };
         count += range.len();
-        EXPOSED_PORTS.check(count).map_err(|e| invalid(e.to_string()))?;
+        EXPOSED_PORTS.check(count).map_err(rejected)?;
         exposed.remove(&key);
         exposed.extend(range.map(|port| (format!("{port}/{protocol}"), Empty)));
     }

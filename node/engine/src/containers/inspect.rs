@@ -1,10 +1,10 @@
 //! `docker inspect`.
 
-use super::{Containers, Describer, Handle, Record, View};
+use super::{Containers, Describer};
 use crate::clock;
 use crate::error::Result;
 use crate::launch::{HOSTNAME, HOSTS, RESOLV_CONF};
-use crate::networks::{Endpoint, endpoint_names, port_map, shows};
+use crate::state::{Handle, Record, View};
 use shoal_api_types::container::{
     Config, ContainerInspect, DefaultNetworkSettings, DriverData, Health, NetworkSettings, State,
 };
@@ -12,6 +12,7 @@ use shoal_api_types::network::EndpointSettings;
 use shoal_api_types::{Dict, Slice};
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_core_host::ocispec;
+use shoal_node_networks::{Driver, Endpoint, endpoint_names, port_map};
 use std::path::Path;
 
 impl Containers {
@@ -82,7 +83,7 @@ impl Describer {
             log_path,
             name: format!("/{}", record.name),
             restart_count: i64::try_from(view.state.restart_count).unwrap_or(i64::MAX),
-            driver: crate::system::STORAGE_DRIVER.into(),
+            driver: crate::version::STORAGE_DRIVER.into(),
             platform: "linux".into(),
             exec_ids: if execs.is_empty() {
                 Slice::nil()
@@ -128,7 +129,7 @@ impl Describer {
         }
         DriverData {
             data,
-            name: crate::system::STORAGE_DRIVER.into(),
+            name: crate::version::STORAGE_DRIVER.into(),
         }
     }
 
@@ -140,7 +141,7 @@ impl Describer {
             return out;
         }
         let shown = view.record.networks.iter();
-        for (name, asked) in shown.filter(|(name, _)| shows(&view.record, name)) {
+        for (name, asked) in shown.filter(|(name, _)| view.record.is_shown_on(name)) {
             let held: Option<&Endpoint> = view
                 .endpoints
                 .iter()
@@ -154,7 +155,7 @@ impl Describer {
                         let _ = self.networks.look(name, |network| {
                             settings.network_id.clone_from(&network.id);
                             if !network.is_predefined() {
-                                settings.dns_names = endpoint_names(&view.record, asked);
+                                settings.dns_names = endpoint_names(view.record.endpoint_request(), asked);
                             }
                         });
                     }
@@ -178,7 +179,7 @@ impl Describer {
         let reached = view
             .endpoints
             .iter()
-            .any(|e| !matches!(e.driver.as_str(), "host" | "null"));
+            .any(|e| !matches!(e.driver, Driver::Host | Driver::Null));
         let exposed: Vec<String> = if live && reached {
             exposed.collect()
         } else {

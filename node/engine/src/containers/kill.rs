@@ -1,16 +1,13 @@
 //! `docker kill`.
 
 use super::Containers;
-use super::actor::Input;
 use crate::error::{Result, conflict, invalid};
+use crate::state::Input;
 use shoal_node_core_host::signals;
 
 impl Containers {
     pub async fn kill(&self, reference: &str, signal: &str) -> Result<()> {
-        let told = |e: crate::error::Error| crate::error::Error {
-            message: format!("cannot kill container: {reference}: {}", e.message),
-            ..e
-        };
+        let told = |e: crate::error::Error| e.context(format!("cannot kill container: {reference}"));
         let handle = self.registry.get(reference).map_err(told)?;
         let signal = if signal.is_empty() {
             9

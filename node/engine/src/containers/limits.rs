@@ -1,93 +1,11 @@
-//! Limits as the API writes them, for the pure half.
+//! Checks the limits of a create or update request.
 
 use super::validate::Checks;
-use crate::error::{Result, invalid, system};
-use shoal_api_types::container::{Resources, ThrottleDevice};
-use shoal_node_core_host::limit_support::Support;
-use shoal_node_core_host::ocispec::resources::{DeviceLimit, DeviceLimits, Limits};
-use shoal_node_core_host::{cpuset, ocispec::resources};
-use std::os::unix::fs::MetadataExt;
-
-pub fn limits(r: &Resources) -> Limits {
-    Limits {
-        memory: r.memory,
-        memory_reservation: r.memory_reservation,
-        memory_swap: r.memory_swap,
-        memory_swappiness: r.memory_swappiness.filter(|v| *v >= 0),
-        oom_kill_disable: r.oom_kill_disable.unwrap_or(false),
-        nano_cpus: r.nano_cpus,
-        cpu_shares: r.cpu_shares,
-        cpu_period: r.cpu_period,
-        cpu_quota: r.cpu_quota,
-        cpu_realtime_period: r.cpu_realtime_period,
-        cpu_realtime_runtime: r.cpu_realtime_runtime,
-        cpuset_cpus: r.cpuset_cpus.clone(),
-        cpuset_mems: r.cpuset_mems.clone(),
-        pids: r.pids_limit,
-        blkio_weight: r.blkio_weight,
-        devices: DeviceLimits::default(),
-    }
-}
-
-/// Discards those limits of a build step that the host cannot enforce, and returns the warnings.
-pub fn discard_unsupported(support: &Support, step: &mut Limits) -> Vec<String> {
-    let mut asked = Resources {
-        memory: step.memory,
-        memory_reservation: step.memory_reservation,
-        memory_swap: step.memory_swap,
-        memory_swappiness: step.memory_swappiness,
-        oom_kill_disable: Some(step.oom_kill_disable),
-        nano_cpus: step.nano_cpus,
-        cpu_shares: step.cpu_shares,
-        cpu_period: step.cpu_period,
-        cpu_quota: step.cpu_quota,
-        cpu_realtime_period: step.cpu_realtime_period,
-        cpu_realtime_runtime: step.cpu_realtime_runtime,
-        cpuset_cpus: step.cpuset_cpus.clone(),
-        cpuset_mems: step.cpuset_mems.clone(),
-        pids_limit: step.pids,
-        blkio_weight: step.blkio_weight,
-        ..Resources::default()
-    };
-    let warnings = support.discard(&mut asked);
-    *step = Limits {
-        devices: std::mem::take(&mut step.devices),
-        ..limits(&asked)
-    };
-    warnings
-}
-
-/// With the devices that are named, looked up on this host.
-pub fn with_devices(r: &Resources) -> Result<Limits> {
-    let weights = r.blkio_weight_device.iter();
-    let rates = |list: &[ThrottleDevice]| {
-        list.iter()
-            .map(|d| device(&d.path, d.rate))
-            .collect::<Result<Vec<_>>>()
-    };
-    Ok(Limits {
-        devices: DeviceLimits {
-            weight: weights
-                .map(|d| device(&d.path, d.weight.into()))
-                .collect::<Result<_>>()?,
-            read_bps: rates(&r.blkio_device_read_bps)?,
-            write_bps: rates(&r.blkio_device_write_bps)?,
-            read_iops: rates(&r.blkio_device_read_iops)?,
-            write_iops: rates(&r.blkio_device_write_iops)?,
-        },
-        ..limits(r)
-    })
-}
-
-fn device(path: &str, value: u64) -> Result<DeviceLimit> {
-    let metadata =
-        std::fs::metadata(path).map_err(|e| system(format!("stat {path}: {}", crate::error::plain(&e))))?;
-    Ok(DeviceLimit {
-        major: rustix::fs::major(metadata.rdev()).into(),
-        minor: rustix::fs::minor(metadata.rdev()).into(),
-        value,
-    })
-}
+use crate::error::{Result, invalid};
+use crate::limits::limits;
+use shoal_api_types::container::Resources;
+use shoal_node_core_host::cpuset;
+use shoal_node_core_host::ocispec::resources::{self, Limits};
 
 impl Checks {
     /// What create and update refuse alike, and what they leave out with a warning because this kernel cannot do it.

@@ -1,37 +1,19 @@
 //! `docker ps`.
 
-use super::{Containers, Describer, Handle, View};
+use super::{Containers, Describer};
 use crate::clock;
 use crate::error::{Result, invalid};
-use crate::networks::Endpoint;
-use crate::patterns::Patterns;
+use crate::filters::Patterns;
+use crate::state::{Handle, View};
 use shoal_api_backend::{ListContainers, Listed};
 use shoal_api_types::Filters;
 use shoal_api_types::mount::MountPoint;
 use shoal_node_core_host::lifecycle::{Phase, Time};
 use shoal_node_core_host::ports;
+use shoal_node_networks::Endpoint;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-const FILTERS: [&str; 17] = [
-    "ancestor",
-    "before",
-    "exited",
-    "expose",
-    "health",
-    "id",
-    "is-task",
-    "isolation",
-    "label",
-    "name",
-    "network",
-    "publish",
-    "since",
-    "status",
-    "volume",
-    "label!",
-    "until",
-];
 const STATES: [&str; 7] = [
     "created",
     "running",
@@ -109,9 +91,6 @@ struct Filter<'a> {
 impl<'a> Filter<'a> {
     fn new(describer: &Describer, options: &'a ListContainers) -> Result<Filter<'a>> {
         let filters = &options.filters;
-        if let Some(key) = filters.unknown_key(&FILTERS) {
-            return Err(invalid(format!("invalid filter '{key}'")));
-        }
         for state in filters.get("status") {
             if !STATES.contains(&state) {
                 return Err(invalid(format!(

@@ -1,13 +1,18 @@
 //! `docker logs`.
 
-use super::{Containers, Handle, View};
-use crate::error::{Error, Result, conflict, invalid, not_implemented, system};
-use futures_util::stream::unfold;
+use super::Containers;
+use crate::error::{Error, Result, conflict, failed, internal, invalid, not_implemented, system};
+use crate::logging::Records;
+use crate::state::{Handle, View};
+use futures_util::FutureExt;
+use futures_util::stream::{try_unfold, unfold};
 use shoal_api_backend::{BoxStream, Bytes, LogStream, Logs};
+use shoal_api_types::go::percent_encode;
 use shoal_node_core_host::lifecycle::Phase;
-use shoal_node_drivers_logs::{Line, ReadOptions, Stop, Stream, read};
+use shoal_node_drivers_logs::{Line, ReadOptions, Stop, Stream, Time, read};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
@@ -17,6 +22,8 @@ const PIECES_MAX: usize = 4;
 const PIECE_BYTES: usize = 64 * 1024;
 /// Lines that share a frame do so up to this length, the size of Docker's own frames of an attach.
 const FRAME_BYTES: usize = 32 * 1024;
+/// A follower of a plugin ends this long after the later of the exit and the last record.
+const PLUGIN_END_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Containers {
     pub async fn logs(&self, reference: &str, options: Logs) -> Result<LogStream> {
@@ -30,9 +37,20 @@ impl Containers {
                 "can not get logs from container which is dead or marked for removal",
             ));
         }
+        // Opened first, so that a follower misses nothing while the plugin fails to respond.
+        let local = stream(&handle, &options);
+        let logs = &self.actors.logs;
+        let is_running = matches!(view.phase(), Phase::Running | Phase::Paused);
+        let frames = match logs
+            .read_plugin(&view.record, handle.dir(), is_running, read_options(&options))
+            .await?
+        {
+            Some(records) => plugin_stream(&handle, options, records),
+            None => local?,
+        };
         Ok(LogStream {
             tty: view.record.config.tty,
-            frames: stream(&handle, &options)?,
+            frames,
         })
     }
 }
@@ -55,17 +73,9 @@ impl Drop for Guard {
 /// The log as bytes for a client.
 pub(super) fn stream(handle: &Handle, options: &Logs) -> Result<BoxStream<Result<Bytes>>> {
     let view = handle.view();
-    let (path, format) = view
-        .record
-        .readable_log(handle.dir())
+    let (path, format) = crate::logging::readable(&view.record, handle.dir())
         .ok_or_else(|| not_implemented("configured logging driver does not support reading"))?;
-    let wanted = ReadOptions {
-        since: options.since.and_then(|t| t.system_time()),
-        until: options.until.and_then(|t| t.system_time()),
-        tail: options.tail,
-        follow: options.follow,
-    };
-    let mut reader = read(&path, format, wanted).map_err(|e| system(e.to_string()))?;
+    let mut reader = read(&path, format, read_options(options)).map_err(internal)?;
     let stop = reader.stopper();
     let guard = Guard {
         watch: options.follow.then(|| stop_with(handle, stop.clone())),
@@ -84,7 +94,7 @@ pub(super) fn stream(handle: &Handle, options: &Logs) -> Result<BoxStream<Result
             let more = match reader.step(|line| shape.put(line, &mut piece)) {
                 Ok(more) => more,
                 Err(e) => {
-                    let _ = sender.blocking_send(Err(system(e.to_string())));
+                    let _ = sender.blocking_send(Err(internal(e)));
                     return;
                 }
             };
@@ -97,7 +107,7 @@ pub(super) fn stream(handle: &Handle, options: &Logs) -> Result<BoxStream<Result
         .name("logs".into())
         .stack_size(256 << 10)
         .spawn(work)
-        .map_err(|e| system(format!("start a thread to read the log: {e}")))?;
+        .map_err(|e| failed("start a thread to read the log", e))?;
     let state = (receiver, guard);
     Ok(Box::pin(unfold(state, |(mut receiver, guard)| async move {
         let first: Result<Bytes, Error> = receiver.recv().await?;
@@ -121,17 +131,76 @@ pub(super) fn stream(handle: &Handle, options: &Logs) -> Result<BoxStream<Result
     })))
 }
 
+fn read_options(options: &Logs) -> ReadOptions {
+    ReadOptions {
+        since: options.since.and_then(|t| t.system_time()),
+        until: options.until.and_then(|t| t.system_time()),
+        tail: options.tail,
+        follow: options.follow,
+    }
+}
+
+fn plugin_stream(handle: &Handle, options: Logs, records: Records) -> BoxStream<Result<Bytes>> {
+    let (follow, tty) = (options.follow, handle.view().record.config.tty);
+    let state = (
+        records,
+        Shape {
+            options,
+            tty,
+            open: None,
+        },
+        run_ended(handle).shared(),
+    );
+    Box::pin(try_unfold(
+        state,
+        move |(mut records, mut shape, ended)| async move {
+            let mut piece = Vec::new();
+            shape.open = None;
+            while piece.is_empty() {
+                let next = tokio::select! {
+                    next = records.next() => next,
+                    () = ended.clone().then(|()| tokio::time::sleep(PLUGIN_END_TIMEOUT)), if follow => Ok(None),
+                };
+                let Some(entries) =
+                    next.map_err(|error| system(format!("read the log from its plugin: {error}")))?
+                else {
+                    return Ok(None);
+                };
+                for entry in entries {
+                    let nanos = entry
+                        .time
+                        .duration_since(UNIX_EPOCH)
+                        .unwrap_or_default()
+                        .as_nanos() as u64;
+                    let line = Line {
+                        stream: entry.stream,
+                        time: Time::Nanos(nanos),
+                        text: &entry.line,
+                        attrs: &[],
+                        piece: None,
+                        number: 0,
+                    };
+                    shape.put(&line, &mut piece);
+                }
+            }
+            Ok::<_, Error>(Some((Bytes::from(piece), (records, shape, ended))))
+        },
+    ))
+}
+
 /// A follower reads to the end of the log once the present run is over, as with Docker: Compose follows each run anew, and would
 /// show the lines of the next one twice.
 fn stop_with(handle: &Handle, stop: Stop) -> AbortHandle {
+    tokio::spawn(run_ended(handle).map(move |()| stop.stop())).abort_handle()
+}
+
+fn run_ended(handle: &Handle) -> impl Future<Output = ()> + Send + use<> {
     let mut watch = handle.watch();
     let exits = watch.borrow().state.exits;
-    let followed = tokio::spawn(async move {
+    async move {
         let over = |view: &Arc<View>| view.gone || !view.phase().is_live() || view.state.exits > exits;
         let _ = watch.wait_for(over).await.map(drop);
-        stop.stop();
-    });
-    followed.abort_handle()
+    }
 }
 
 struct Shape {
@@ -186,24 +255,11 @@ fn details(attrs: &[u8], out: &mut Vec<u8>) {
         return;
     }
     let attrs: BTreeMap<String, String> = serde_json::from_slice(attrs).unwrap_or_default();
-    for (n, (key, value)) in attrs.iter().enumerate() {
-        if n > 0 {
-            out.push(b',');
-        }
-        query_escape(key, out);
-        out.push(b'=');
-        query_escape(value, out);
-    }
-}
-
-fn query_escape(text: &str, out: &mut Vec<u8>) {
-    for byte in text.bytes() {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => out.push(byte),
-            b' ' => out.push(b'+'),
-            _ => out.extend_from_slice(format!("%{byte:02X}").as_bytes()),
-        }
-    }
+    let escape = |text: &str| percent_encode(text).replace("%20", "+");
+    let pairs = attrs
+        .iter()
+        .map(|(key, value)| format!("{}={}", escape(key), escape(value)));
+    out.extend(pairs.collect::<Vec<_>>().join(",").bytes());
 }
 
 #[cfg(test)]

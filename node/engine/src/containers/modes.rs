@@ -1,7 +1,7 @@
 //! Whose namespaces a container asks for: which modes there are, and which options exclude each other.
 
-use super::registry::Registry;
 use crate::error::{Result, invalid};
+use crate::state::Registry;
 use shoal_api_types::container::{Config, HostConfig};
 
 pub const HOST_AND_LINKS: &str = "conflicting options: host type networking can't be used with links. This would result in undefined behavior";

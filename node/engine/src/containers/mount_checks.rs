@@ -1,25 +1,29 @@
 //! What Docker refuses of a `--mount`, and the options that a tmpfs gets from one.
 
 use crate::error::{Error, Result, invalid};
-use shoal_api_types::mount::Mount;
+use shoal_api_types::mount::{Mount, MountType};
 use shoal_node_core_host::binds;
 
 pub fn bad(mount: &Mount, why: impl std::fmt::Display) -> Error {
-    invalid(format!("invalid mount config for type {:?}: {why}", mount.kind))
+    invalid(format!(
+        "invalid mount config for type {:?}: {why}",
+        mount.kind.as_str()
+    ))
 }
 
 /// In Docker's words and its order.
 pub fn check(mount: &Mount) -> Result<()> {
-    let kind = mount.kind.as_str();
+    let kind = &mount.kind;
     let extra = |field: &str| bad(mount, format!("field {field} must not be specified"));
     for (there, field, of) in [
-        (mount.bind_options.is_some(), "BindOptions", "bind"),
-        (mount.volume_options.is_some(), "VolumeOptions", "volume"),
-        (mount.tmpfs_options.is_some(), "TmpfsOptions", "tmpfs"),
+        (mount.bind_options.is_some(), "BindOptions", MountType::Bind),
+        (mount.volume_options.is_some(), "VolumeOptions", MountType::Volume),
+        (mount.tmpfs_options.is_some(), "TmpfsOptions", MountType::Tmpfs),
     ] {
-        if there && kind != of && matches!(kind, "bind" | "volume" | "tmpfs" | "image") {
+        if there && *kind != of && !matches!(kind, MountType::Unset | MountType::Other(_)) {
             return Err(invalid(format!(
-                "{field} must not be specified on mount type {kind:?}"
+                "{field} must not be specified on mount type {:?}",
+                kind.as_str()
             )));
         }
     }
@@ -37,7 +41,7 @@ pub fn check(mount: &Mount) -> Result<()> {
         return Err(bad(mount, "invalid specification: destination can't be '/'"));
     }
     absolute(&mount.target)?;
-    if mount.image_options.is_some() && kind != "image" {
+    if mount.image_options.is_some() && *kind != MountType::Image {
         return Err(extra("ImageOptions"));
     }
     let inside = |subpath: &str| match is_local(subpath) {
@@ -45,7 +49,7 @@ pub fn check(mount: &Mount) -> Result<()> {
         false => Err(bad(mount, "subpath must be a relative path within the volume")),
     };
     match kind {
-        "bind" => {
+        MountType::Bind => {
             if mount.source.is_empty() {
                 return Err(bad(mount, "field Source must not be empty"));
             }
@@ -55,7 +59,7 @@ pub fn check(mount: &Mount) -> Result<()> {
             }
             absolute(&mount.source)
         }
-        "volume" => {
+        MountType::Volume => {
             let subpath = mount.volume_options.as_ref().map_or("", |o| &o.subpath);
             if mount.source.is_empty() && !subpath.is_empty() {
                 return Err(bad(mount, "must not set Subpath when using anonymous volumes"));
@@ -68,8 +72,8 @@ pub fn check(mount: &Mount) -> Result<()> {
             }
             inside(subpath)
         }
-        "tmpfs" if !mount.source.is_empty() => Err(extra("Source")),
-        "tmpfs" => {
+        MountType::Tmpfs if !mount.source.is_empty() => Err(extra("Source")),
+        MountType::Tmpfs => {
             let options = mount.tmpfs_options.iter().flat_map(|o| o.options.iter());
             for option in options {
                 match option.as_slice() {
@@ -80,8 +84,8 @@ pub fn check(mount: &Mount) -> Result<()> {
             }
             Ok(())
         }
-        "image" if mount.source.is_empty() => Err(bad(mount, "field Source must not be empty")),
-        "image" => inside(mount.image_options.as_ref().map_or("", |o| &o.subpath)),
+        MountType::Image if mount.source.is_empty() => Err(bad(mount, "field Source must not be empty")),
+        MountType::Image => inside(mount.image_options.as_ref().map_or("", |o| &o.subpath)),
         _ => Err(bad(mount, "mount type unknown")),
     }
 }

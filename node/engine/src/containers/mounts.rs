@@ -3,13 +3,12 @@
 
 use super::create::Creator;
 use super::mount_checks::{bad, check, typed_tmpfs};
-use super::record::{MountRecord, Record};
-use super::registry::Registry;
-use crate::error::{Result, conflict, invalid};
+use crate::error::{Result, invalid};
 use crate::ids;
+use crate::state::MountRecord;
 use crate::volumes::{Fill, LOCAL, VolumeRequest, VolumeTable};
 use shoal_api_types::container::{Config, HostConfig};
-use shoal_api_types::mount::{Mount, MountPoint};
+use shoal_api_types::mount::{Mount, MountPoint, MountType};
 use shoal_node_core_host::binds::{self, Bind};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -167,7 +166,7 @@ impl Resolver<'_> {
         self.claim(&bind.destination)?;
         self.out.mounts.push(MountRecord {
             point: MountPoint {
-                kind: "bind".into(),
+                kind: MountType::Bind,
                 source: bind.source,
                 destination: bind.destination,
                 mode: bind.mode,
@@ -213,7 +212,7 @@ impl Resolver<'_> {
         }
         self.out.mounts.push(MountRecord {
             point: MountPoint {
-                kind: "volume".into(),
+                kind: MountType::Volume,
                 name,
                 source: volume.mountpoint,
                 destination: bind.destination,
@@ -235,16 +234,16 @@ impl Resolver<'_> {
 
     async fn mount(&mut self, mount: &Mount) -> Result<()> {
         let destination = binds::clean(&mount.target);
-        match mount.kind.as_str() {
-            "bind" => self.typed_bind(mount, destination),
-            "volume" => self.typed_volume(mount, destination).await,
-            "image" => self.image(mount, destination),
+        match mount.kind {
+            MountType::Bind => self.typed_bind(mount, destination),
+            MountType::Volume => self.typed_volume(mount, destination).await,
+            MountType::Image => self.image(mount, destination),
             _ => {
                 self.claim(&destination)?;
                 let tmpfs = typed_tmpfs(mount);
                 self.out.mounts.push(MountRecord {
                     point: MountPoint {
-                        kind: "tmpfs".into(),
+                        kind: MountType::Tmpfs,
                         destination,
                         rw: !mount.read_only,
                         ..MountPoint::default()
@@ -270,7 +269,7 @@ impl Resolver<'_> {
         let layer = self.layer();
         self.out.mounts.push(MountRecord {
             point: MountPoint {
-                kind: "image".into(),
+                kind: MountType::Image,
                 name: mount.source.clone(),
                 destination,
                 rw: false,
@@ -296,7 +295,7 @@ impl Resolver<'_> {
         self.claim(&destination)?;
         self.out.mounts.push(MountRecord {
             point: MountPoint {
-                kind: "bind".into(),
+                kind: MountType::Bind,
                 source,
                 destination,
                 rw: !mount.read_only,
@@ -335,22 +334,4 @@ impl Resolver<'_> {
 /// A mount point used twice.
 fn duplicate(destination: &str) -> crate::error::Error {
     invalid(format!("Duplicate mount point: {destination}"))
-}
-
-/// The containers that use a volume, but for one.
-pub fn volume_in_use(registry: &Registry, name: &str, except: &str) -> Vec<String> {
-    let uses = |record: &Record| {
-        let mut mounts = record.mounts.iter();
-        mounts.any(|m| m.point.kind == "volume" && m.point.name == name)
-    };
-    let users = registry.all().into_iter().filter(|handle| {
-        let view = handle.view();
-        handle.id() != except && !view.gone && uses(&view.record)
-    });
-    users.map(|handle| handle.id().to_string()).collect()
-}
-
-/// The refusal for a volume that a container uses.
-pub fn in_use(name: &str, users: &str) -> crate::error::Error {
-    conflict(format!("remove {name}: volume is in use - [{users}]"))
 }

@@ -1,8 +1,8 @@
 //! `docker pause` and `docker unpause`.
 
 use super::Containers;
-use super::actor::Input;
 use crate::error::{Result, conflict, system};
+use crate::state::Input;
 use shoal_node_core_host::lifecycle::Refusal;
 
 impl Containers {

@@ -1,9 +1,10 @@
 //! The containers of a starting daemon.
 
-use super::actor::{Input, Stored, spawn};
-use super::record::{Record, Run};
-use super::{Containers, Handle};
+use super::Containers;
+use super::actor::{Stored, spawn};
+use crate::blocking::blocking;
 use crate::error::{Result, io};
+use crate::state::{Handle, Input, Record, Run};
 use crate::{files, launch};
 use shoal_api_types::network::EndpointSettings;
 use std::path::Path;
@@ -19,7 +20,7 @@ impl Containers {
         let all = {
             let directories = &actors.directories;
             let (root, tmp) = (directories.containers.clone(), directories.tmp.clone());
-            launch::blocking(move || read(&root, &tmp)).await?
+            blocking(move || read(&root, &tmp)).await?
         };
         let mut handles = Vec::new();
         for mut stored in all {
@@ -59,7 +60,7 @@ impl Containers {
             if !view.phase().is_live() {
                 continue;
             }
-            for network in self.actors.networks().left_behind(&view.endpoints) {
+            for network in self.actors.networks().moved_networks(&view.endpoints) {
                 let asked = view.record.networks.get(&network).cloned();
                 if let Err(error) = reconnect(&handle, &network, asked.unwrap_or_default()).await {
                     tracing::warn!(id = handle.id(), network, %error, "a container's address is no longer in its network; restart the container");

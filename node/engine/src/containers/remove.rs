@@ -1,10 +1,8 @@
 //! `docker rm`.
 
 use super::Containers;
-use super::Handle;
-use super::actor::Input;
-use super::registry::split_linked;
 use crate::error::{Result, conflict};
+use crate::state::{Handle, Input, split_linked};
 use shoal_api_backend::RemoveContainer;
 use shoal_node_core_host::lifecycle::{Phase, Refusal};
 

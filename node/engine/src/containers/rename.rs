@@ -1,8 +1,8 @@
 //! `docker rename`.
 
 use super::Containers;
-use super::actor::Input;
 use crate::error::{Result, invalid};
+use crate::state::Input;
 use shoal_node_core_host::names;
 
 impl Containers {

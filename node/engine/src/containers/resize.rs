@@ -1,7 +1,7 @@
 //! The size of a container's terminal.
 
 use super::Containers;
-use crate::error::{Result, conflict, system};
+use crate::error::{Result, conflict, failed};
 use shoal_api_backend::TerminalSize;
 
 impl Containers {
@@ -14,9 +14,9 @@ impl Containers {
         // Clients also resize containers that have no terminal, and Docker accepts that.
         if view.record.config.tty {
             let resized = shim.resize(size.width, size.height).await;
-            resized.map_err(|e| system(format!("cannot resize the terminal: {e}")))?;
+            resized.map_err(|e| failed("cannot resize the terminal", e))?;
         }
-        let mut attributes = super::attributes(&view.record);
+        let mut attributes = crate::state::attributes(&view.record);
         attributes.insert("height".into(), size.height.to_string());
         attributes.insert("width".into(), size.width.to_string());
         self.events

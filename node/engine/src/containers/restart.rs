@@ -1,9 +1,9 @@
 //! `docker restart`.
 
 use super::Containers;
-use super::actor::Input;
 use super::stop::{parse, timeout_ms};
 use crate::error::{Result, conflict};
+use crate::state::Input;
 use shoal_api_backend::StopContainer;
 use shoal_node_core_host::lifecycle::{Refusal, Then};
 
@@ -30,10 +30,10 @@ impl Containers {
             then,
             reply,
         };
-        let verdict = handle.ask(stop).await.map_err(|e| crate::error::Error {
-            message: format!("Cannot restart container {reference}: {}", e.message),
-            ..e
-        })?;
+        let verdict = handle
+            .ask(stop)
+            .await
+            .map_err(|e| e.context(format!("Cannot restart container {reference}")))?;
         match verdict {
             Ok(()) => Ok(()),
             Err(Refusal::Removing) => Err(conflict(format!(

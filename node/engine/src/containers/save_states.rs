@@ -1,7 +1,7 @@
 //! The last attempt, at shutdown, to write the states that a full or failing disk has refused.
 
 use super::Containers;
-use super::actor::Input;
+use crate::state::Input;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Containers {
     pub(crate) async fn save_states(&self) {
-        let unsaved = |handle: &super::Handle| handle.inner.unsaved.load(Ordering::Relaxed);
+        let unsaved = |handle: &crate::state::Handle| handle.inner.unsaved.load(Ordering::Relaxed);
         let saves = self
             .registry
             .all()

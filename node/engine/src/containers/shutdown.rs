@@ -1,8 +1,8 @@
 //! The containers of a daemon that goes down.
 
 use super::Containers;
-use super::actor::Input;
 use super::stop::timeout_ms;
+use crate::state::Input;
 use shoal_node_core_host::lifecycle::Then;
 
 impl Containers {

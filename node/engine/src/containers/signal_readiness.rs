@@ -3,8 +3,8 @@
 //! The kernel drops what reaches the init of a pid namespace before it has a handler (pid_namespaces(7)). A container that
 //! is stopped right after its start would then sit its whole timeout out and be killed.
 
-use super::Handle;
 use crate::clock;
+use crate::state::Handle;
 use std::time::Duration;
 
 /// A process that has no handler this long after its start is taken not to want one.

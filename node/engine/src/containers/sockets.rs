@@ -1,9 +1,11 @@
 //! The daemon's own sockets in containers that outlived it. It listens on new files of the old names now; what Traefik,
 //! Portainer and monitors have mounted is the old one.
 
-use super::{Containers, Handle};
+use super::Containers;
+use crate::blocking::blocking;
 use crate::error::{Result, system};
-use crate::launch::blocking;
+use crate::state::Handle;
+use shoal_api_types::mount::MountType;
 use shoal_node_drivers_runtime::renew;
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
@@ -19,7 +21,7 @@ impl Containers {
                 continue;
             }
             let mut mounts = handle.view().record.mounts.clone();
-            mounts.retain(|mount| mount.point.kind == "bind");
+            mounts.retain(|mount| mount.point.kind == MountType::Bind);
             for mount in mounts {
                 let Some(source) = real(Path::new(&mount.point.source)).filter(|s| sockets.contains(s))
                 else {

@@ -1,8 +1,8 @@
 //! `docker start`.
 
-use super::actor::Input;
-use super::{Containers, Record};
+use super::Containers;
 use crate::error::{Result, conflict, not_modified};
+use crate::state::{Input, Record};
 use shoal_node_core_host::lifecycle::{Refusal, State};
 
 impl Containers {

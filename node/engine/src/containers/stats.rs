@@ -1,8 +1,9 @@
 //! `docker stats`.
 
-use super::{Containers, Describer, Handle};
+use super::{Containers, Describer};
 use crate::clock;
-use crate::error::Result;
+use crate::error::{Result, internal};
+use crate::state::Handle;
 use shoal_api_backend::BoxStream;
 use shoal_api_types::container::{
     BlkioEntry, BlkioStats, CpuStats, CpuUsage, MemoryStats, NetworkStats, PidsStats, Stats, ThrottlingData,
@@ -86,7 +87,7 @@ fn sample(describer: &Describer, handle: &Handle) -> Stats {
     let Ok(usage) = describer
         .groups
         .of(&view.record)
-        .and_then(|c| c.stats().map_err(|e| crate::error::system(e.to_string())))
+        .and_then(|c| c.stats().map_err(internal))
     else {
         return out;
     };

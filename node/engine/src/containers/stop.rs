@@ -1,9 +1,8 @@
 //! `docker stop`.
 
-use super::actor::Input;
-use super::record::Record;
-use super::{Containers, Handle, signal_readiness};
+use super::{Containers, signal_readiness};
 use crate::error::{Error, Result, invalid, not_modified};
+use crate::state::{Handle, Input, Record};
 use shoal_api_backend::{Class, StopContainer};
 use shoal_node_core_host::lifecycle::Then;
 use shoal_node_core_host::signals;

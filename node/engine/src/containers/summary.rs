@@ -1,22 +1,14 @@
 //! A container as lists show it, made anew only when something has changed.
 
-use super::{Describer, Handle, Record, View};
+use super::Describer;
+use crate::state::{Handle, Record, Shown, View};
 use shoal_api_backend::Listed;
 use shoal_api_types::container::{
     ContainerSummary, HealthSummary, Port, SummaryHostConfig, SummaryNetworkSettings,
 };
 use shoal_node_core_host::lifecycle::Time;
 use shoal_node_core_host::{ports, status};
-use std::sync::{Arc, Weak};
-
-/// What a list showed of a container last, and what that was made from.
-pub(super) struct Shown {
-    /// Weak: nothing that ended is held by it, and nothing else can have its place meanwhile.
-    view: Weak<View>,
-    /// [`crate::networks::NetworkTable::changes`] of that time.
-    networks: u64,
-    listed: Arc<Listed>,
-}
+use std::sync::Arc;
 
 impl Describer {
     /// The container as it is now; the last one again if that says the same. `image` is the name that it is shown with.

@@ -1,7 +1,8 @@
 //! `docker top`: the container's processes read from /proc; `core/host` says what `ps` would show of them.
 
 use super::Containers;
-use crate::error::{Result, conflict, invalid, system};
+use crate::blocking::blocking;
+use crate::error::{Result, conflict, internal, invalid};
 use shoal_api_types::container::TopResponse;
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_core_host::ps::{self, Host, Process};
@@ -26,13 +27,8 @@ impl Containers {
             _ => return Err(conflict(format!("container {} is not running", handle.id()))),
         }
         let columns = ps::columns(ps_args).map_err(invalid)?;
-        let pids = self
-            .actors
-            .groups
-            .of(&view.record)?
-            .pids()
-            .map_err(|e| system(e.to_string()))?;
-        let answer = crate::launch::blocking(move || {
+        let pids = self.actors.groups.of(&view.record)?.pids().map_err(internal)?;
+        let answer = blocking(move || {
             let host = host();
             let processes = pids.into_iter().filter_map(read);
             let processes = processes
@@ -42,7 +38,7 @@ impl Containers {
             Ok(TopResponse { titles, processes })
         })
         .await?;
-        let attributes = super::attributes(&view.record);
+        let attributes = crate::state::attributes(&view.record);
         self.events.publish("container", "top", handle.id(), attributes);
         Ok(answer)
     }

@@ -1,8 +1,8 @@
 //! `docker update`: limits and the restart policy of an existing container.
 
 use super::Containers;
-use super::record::Record;
 use crate::error::{Result, conflict, invalid};
+use crate::state::Record;
 use shoal_api_types::container::{UpdateConfig, UpdateResponse};
 use shoal_api_types::go::empty;
 use shoal_node_core_host::lifecycle::Policy;
@@ -19,7 +19,7 @@ impl Containers {
         }
         self.registry
             .get(reference)?
-            .ask(|reply| super::actor::Input::Update {
+            .ask(|reply| crate::state::Input::Update {
                 update: Box::new(update),
                 reply,
             })

@@ -40,7 +40,7 @@ impl Checks {
             return Err(invalid(format!("invalid signal: {}", config.stop_signal)));
         }
         if !config.mac_address.is_empty() {
-            crate::networks::parse_mac(&config.mac_address)?;
+            shoal_node_networks::parse_mac(&config.mac_address)?;
         }
         health(config)?;
         for port in config.exposed_ports.keys() {

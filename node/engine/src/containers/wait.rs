@@ -1,7 +1,8 @@
 //! `docker wait`: registered before it answers, so that nothing that happens after is missed.
 
-use super::{Containers, View};
+use super::Containers;
 use crate::error::Result;
+use crate::state::View;
 use shoal_api_backend::{BoxStream, WaitCondition};
 use shoal_api_types::container::{WaitExitError, WaitResponse};
 use shoal_node_core_host::lifecycle::State;

@@ -1,20 +1,23 @@
 //! Commands in running containers.
 
+mod detach;
 mod ending;
 mod framing;
 mod reading;
 mod session;
 mod table;
 
+pub use detach::{Detachable, Keys};
 pub(crate) use ending::ending_after;
 pub use session::kill as kill_session;
 pub use table::{Entry, State, Table};
 
-use crate::containers::{Detachable, Keys, Record, Registry, View, attributes};
-use crate::error::{Result, conflict, invalid, not_found, system};
+use crate::blocking::blocking;
+use crate::error::{Result, conflict, failed, internal, invalid, not_found, system};
 use crate::events::Events;
 use crate::ids;
 use crate::launch::{self, Confinement, ExecRequest};
+use crate::state::{Record, Registry, View, attributes};
 use async_trait::async_trait;
 use framing::reframed;
 use shoal_api_backend as api;
@@ -118,7 +121,7 @@ impl Execs {
         let process = {
             let (confinement, registry) = (self.confinement.clone(), self.registry.clone());
             let (view, request) = (view.clone(), request.clone());
-            launch::blocking(move || {
+            blocking(move || {
                 let request = ExecRequest {
                     user: &request.user,
                     privileged: request.privileged,
@@ -170,7 +173,7 @@ impl Execs {
                 126,
                 conflict(format!("container {} is not running", view.record.id)),
             ),
-            other => (126, system(other.to_string())),
+            other => (126, internal(other)),
         })
     }
 
@@ -250,8 +253,7 @@ impl api::Execs for Execs {
         if !request.user.bytes().all(|b| b.is_ascii_digit()) || request.user.len() > NUMBER_MAX {
             let (confinement, view) = (self.confinement.clone(), view.clone());
             let user = request.user.clone();
-            launch::blocking(move || launch::exec_user(&confinement, &view.record, view.state.pid, &user))
-                .await?;
+            blocking(move || launch::exec_user(&confinement, &view.record, view.state.pid, &user)).await?;
         }
         if request.user.is_empty() {
             request.user.clone_from(&view.record.config.user);
@@ -322,7 +324,7 @@ impl api::Execs for Execs {
             Ok(Some(State::Running(exec))) => exec
                 .resize(size.width, size.height)
                 .await
-                .map_err(|e| system(format!("cannot resize the terminal: {e}"))),
+                .map_err(|e| failed("cannot resize the terminal", e)),
             Ok(Some(_)) => Err(system("cannot resize a stopped container")),
             Ok(None) => Err(no_exec(id)),
             Err(_) => Err(system("timeout waiting for exec session ready")),

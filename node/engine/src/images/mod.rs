@@ -29,7 +29,7 @@ pub use services::ServiceImages;
 #[derive(Clone)]
 pub struct ImagesService {
     store: Store,
-    registry: crate::containers::Registry,
+    registry: crate::state::Registry,
     events: Events,
     exchange: Arc<Exchange>,
     releases: Arc<image_gc::Releases>,
@@ -39,7 +39,7 @@ pub struct ImagesService {
 impl ImagesService {
     pub(crate) fn new(
         store: Store,
-        registry: crate::containers::Registry,
+        registry: crate::state::Registry,
         events: Events,
         data_root: &std::path::Path,
     ) -> Self {
@@ -143,7 +143,8 @@ pub fn registries(config: &crate::config::Config) -> Result<driver::RegistryConf
     let proxies = &config.proxies;
     let fixed = driver::RegistryConfig {
         certificates: config.registry_certificates.clone(),
-        proxies: driver::Proxies::new(&proxies.http, &proxies.https, &proxies.no).map_err(error)?,
+        proxies: driver::Proxies::new(&proxies.http, &proxies.https, &proxies.no)
+            .map_err(|e| crate::error::invalid(e.to_string()))?,
         ..driver::RegistryConfig::default()
     };
     Ok(with_live(fixed, &config.live))

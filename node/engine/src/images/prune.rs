@@ -9,12 +9,9 @@ use shoal_node_drivers_images::{Image, InUse};
 
 impl ImagesService {
     pub(super) async fn clear(&self, filters: &Filters) -> Result<ImagePruneReport> {
-        if let Some(key) = filters.unknown_key(&["dangling", "label", "label!", "until"]) {
-            return Err(invalid(format!("invalid filter '{key}'")));
-        }
         let bad = |v: String| invalid(format!("invalid filter 'dangling=[{v}]'"));
         let only_untagged = filters.get_bool("dangling").map_err(bad)?.unwrap_or(true);
-        let until = crate::containers::until(filters)?.map(|time| i128::from(time.0));
+        let until = crate::filters::until(filters)?.map(|time| i128::from(time.0));
         let mut items: Vec<ImageDeleteItem> = Vec::new();
         let before = self.store.layers_size();
         let mut needed = None;

@@ -3,8 +3,8 @@
 use super::filters::{by_reference, excluded};
 use super::manifests::target;
 use super::{ImagesService, error, find_for};
-use crate::containers::View;
 use crate::error::{Result, invalid};
+use crate::state::View;
 use async_trait::async_trait;
 use shoal_api_backend as api;
 use shoal_api_backend::{BoxStream, Bytes, ImportImage, ListImages, PullImage, RemoveImage};
@@ -15,16 +15,6 @@ use shoal_api_types::message::JsonMessage;
 use shoal_api_types::{Dict, Filters, Slice, Timestamp};
 use shoal_node_drivers_images::{Deleted, Image, InUse};
 use std::path::Path;
-
-const FILTERS: [&str; 7] = [
-    "before",
-    "dangling",
-    "label",
-    "label!",
-    "reference",
-    "since",
-    "until",
-];
 
 impl ImagesService {
     /// Which containers use which images.
@@ -53,9 +43,6 @@ impl ImagesService {
 
     pub(crate) fn summaries(&self, options: &ListImages) -> Result<Vec<ImageSummary>> {
         let (filters, shared, manifests) = (&options.filters, options.shared_size, options.manifests);
-        if let Some(key) = filters.unknown_key(&FILTERS) {
-            return Err(invalid(format!("invalid filter '{key}'")));
-        }
         let bad = |v: String| invalid(format!("invalid filter 'dangling=[{v}]'"));
         let dangling = filters.get_bool("dangling").map_err(bad)?;
         let created = |key: &str| -> Result<Option<i128>> {
@@ -65,7 +52,7 @@ impl ImagesService {
                 .transpose()
         };
         let (before, since) = (created("before")?, created("since")?);
-        let until = crate::containers::until(filters)?.map(|t| i128::from(t.0));
+        let until = crate::filters::until(filters)?.map(|t| i128::from(t.0));
         let in_use = self.in_use();
         let parents = self.store.parents();
         let mut out = Vec::new();
@@ -169,7 +156,7 @@ fn describe(image: &Image) -> ImageInspect {
         virtual_size: signed(image.size),
         graph_driver: Some(DriverData {
             data,
-            name: crate::system::STORAGE_DRIVER.into(),
+            name: crate::version::STORAGE_DRIVER.into(),
         }),
         root_fs: RootFs {
             kind: "layers".into(),

@@ -1,18 +1,19 @@
 //! One start of a container.
 
-use super::blocking;
 use super::network::{self, Plug};
 use super::prepare::Preparer;
 use super::start::{self, Failure, Started};
 use super::{links, namespaces};
+use crate::blocking::blocking;
 use crate::clock;
-use crate::containers::{EXIT, Record, Run, Waiting};
 use crate::error::io;
-use crate::networks::{NetworkTable, is_shown};
-use crate::rootfs::Views;
+use crate::events::Events;
+use crate::state::{EXIT, Record, Run, Waiting};
+use crate::views::Views;
 use crate::volumes::VolumeTable;
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_drivers_shim::Launcher;
+use shoal_node_networks::NetworkTable;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -21,6 +22,7 @@ pub struct Starter {
     pub networks: NetworkTable,
     pub volumes: VolumeTable,
     pub views: Views,
+    pub events: Events,
     pub preparer: Arc<Preparer>,
 }
 
@@ -75,8 +77,8 @@ impl Starter {
         waiting.connect(&started.shim).await;
         start::open_gate(&started.shim).await?;
         self.volumes.told(true, record);
-        for endpoint in run.endpoints.iter().filter(|e| is_shown(record, e)) {
-            self.networks.emit("connect", endpoint, &record.id);
+        for endpoint in run.endpoints.iter().filter(|e| record.is_shown_on(&e.network)) {
+            self.events.endpoint("connect", endpoint, &record.id);
         }
         if registry.any_linked() {
             let (registry, record) = (registry.clone(), record.clone());

@@ -3,8 +3,8 @@
 use super::identity::Source;
 use super::links;
 use super::rights::Confinement;
-use crate::containers::{Record, Registry};
-use crate::error::{Result, invalid};
+use crate::error::{Result, rejected};
+use crate::state::{Record, Registry};
 use oci_spec::runtime::Process as OciProcess;
 use shoal_node_core_host::env;
 use shoal_node_core_host::ocispec::{self, Process};
@@ -55,7 +55,7 @@ pub fn exec_process(
         console_size: None,
         rights,
     };
-    ocispec::process(&process).map_err(|e| invalid(e.to_string()))
+    ocispec::process(&process).map_err(rejected)
 }
 
 /// Whether the user of an exec is one: the files of the running container say.

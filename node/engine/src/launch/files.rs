@@ -1,11 +1,11 @@
 //! The three files of a container that the engine writes: who it is, who its neighbours are, who resolves names.
 
 use super::namespaces::Network;
-use crate::containers::{Record, Registry};
 use crate::error::{Result, io};
 use crate::files;
-use crate::networks::{Endpoint, HOST_FILE, NetworkTable, dns_overrides, has_ipv6_loopback, is_shown};
+use crate::state::{Record, Registry};
 use shoal_node_core_host::resolvconf::{self, Namespace};
+use shoal_node_networks::{Endpoint, HOST_FILE, NetworkTable, dns_overrides, has_ipv6_loopback};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -73,7 +73,7 @@ fn hosts(
     let host_text = || files::host_text("/etc/hosts").ok();
     let mut text = match network {
         Network::Host => host_text().unwrap_or_else(|| [LOCAL_V4, LOCAL_V6].concat()),
-        _ if has_ipv6_loopback(record) => [LOCAL_V4, LOCAL_V6].concat(),
+        _ if has_ipv6_loopback(record.endpoint_request()) => [LOCAL_V4, LOCAL_V6].concat(),
         _ => LOCAL_V4.to_owned(),
     };
     for extra in record.host.extra_hosts.iter() {
@@ -90,7 +90,7 @@ fn hosts(
     }
     // Those whom it is linked to on the default bridge; elsewhere the resolver knows them.
     text.push_str(&super::links::hosts(registry, record));
-    for endpoint in endpoints.iter().filter(|e| is_shown(record, e)) {
+    for endpoint in endpoints.iter().filter(|e| record.is_shown_on(&e.network)) {
         for address in endpoint.addresses() {
             text.push_str(&own_line(record, address));
         }
@@ -156,7 +156,7 @@ pub fn networks_changed(record: &Record, dir: &Path, before: &[Endpoint], after:
 }
 
 fn resolv_conf(record: &Record, namespace: Namespace) -> String {
-    let overrides = dns_overrides(record);
+    let overrides = dns_overrides(record.endpoint_request());
     let mut path = HOST_FILE;
     let mut host = files::host_text(path).unwrap_or_default();
     let stub_only = host

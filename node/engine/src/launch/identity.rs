@@ -1,7 +1,7 @@
 //! Who a process runs as: names resolved against the container's own passwd and group files.
 
-use crate::containers::Record;
-use crate::error::{Result, invalid, system};
+use crate::error::{Result, failed, rejected};
+use crate::state::Record;
 use rustix::fs::{Mode, OFlags, open};
 use shoal_node_core_host::users;
 use shoal_node_os::layers::Layers;
@@ -20,7 +20,7 @@ impl Source {
     pub fn of_process(pid: i32) -> Result<Source> {
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let fd = open(format!("/proc/{pid}/root"), flags, Mode::empty())
-            .map_err(|e| system(format!("open the root of process {pid}: {e}")))?;
+            .map_err(|e| failed(format!("open the root of process {pid}"), e))?;
         Ok(Source::Root(fd))
     }
 
@@ -29,7 +29,7 @@ impl Source {
             Source::Layers(layers) => layers.read(path, users::FILE_BYTES_MAX),
             Source::Root(root) => root::read(root, path, users::FILE_BYTES_MAX as u64),
         };
-        let bytes = bytes.map_err(|e| system(format!("read {path} of the container: {e}")))?;
+        let bytes = bytes.map_err(|e| failed(format!("read {path} of the container"), e))?;
         Ok(String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
     }
 }
@@ -41,6 +41,6 @@ pub fn owner(record: &Record, source: &Source) -> Result<Option<(u32, u32)>> {
     }
     let (passwd, group) = (source.text("/etc/passwd")?, source.text("/etc/group")?);
     let user = users::resolve(&record.config.user, &[], &passwd, &group);
-    let user = user.map_err(|e| invalid(e.to_string()))?;
+    let user = user.map_err(rejected)?;
     Ok(Some((user.uid, user.gid)))
 }

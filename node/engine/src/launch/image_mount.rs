@@ -1,9 +1,9 @@
 //! Mounts of images (`--mount type=image`).
 
-use super::mounts::subpath;
-use crate::containers::MountRecord;
 use crate::error::{Error, Result};
 use crate::roots::Roots;
+use crate::state::MountRecord;
+use crate::volumes::subpath;
 use shoal_node_core_host::ocispec::Mount;
 use std::path::Path;
 

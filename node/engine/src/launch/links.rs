@@ -2,24 +2,22 @@
 //! its `/etc/hosts`. On networks of a user's own the resolver knows them.
 
 use super::files::HOSTS;
-use crate::containers::{Record, Registry, View};
 use crate::error::{Result, invalid, io};
 use crate::files;
-use crate::networks::{Endpoint, split_link};
+use crate::state::{Record, Registry, View};
 use shoal_node_core_host::links;
+use shoal_node_networks::{Endpoint, split_link};
 use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Whether its links are legacy ones.
-pub fn are_legacy(record: &Record) -> bool {
-    let on_bridge = record.host.network_mode == "bridge" && record.networks.contains_key("bridge");
-    on_bridge && !record.host.links.is_empty()
-}
-
 /// The alias, and the container that it leads to, of each link. What has gone away is left out.
 pub fn ends<'a>(registry: &'a Registry, record: &'a Record) -> impl Iterator<Item = (&'a str, Arc<View>)> {
-    let links = record.host.links.iter().filter(move |_| are_legacy(record));
+    let links = record
+        .host
+        .links
+        .iter()
+        .filter(move |_| record.has_legacy_links());
     links.filter_map(move |link| {
         let (name, alias) = split_link(link);
         Some((alias, registry.get(name).ok()?.view()))

@@ -21,31 +21,22 @@ pub(crate) mod requests;
 mod rights;
 mod seccomp;
 mod start;
+mod task_files;
 mod tmpfs;
 
 pub use container::{Request, Starter};
-pub use devices::all as all_devices;
+pub use devices::{all as all_devices, asked as requested_devices};
 pub use exec::{ExecRequest, exec_process, exec_user};
 pub use files::{HOSTNAME, HOSTS, RESOLV_CONF, networks_changed, write as write_files};
 pub use identity::{Source, owner};
-pub use links::{are_legacy as links_are_legacy, ends as links, unlinked};
-pub use mounts::{Missing, mounts, subpath};
+pub use links::{ends as links, unlinked};
+pub use mounts::{Missing, mounts};
 pub use namespaces::{Network, namespaces, network};
 pub use network::{Plug, addresses, netns};
 pub use prepare::{Init, Preparer};
 pub use rights::Confinement;
 pub use seccomp::Profiles;
 pub use start::{Described, Start, Stdin, abandon, clear, open_gate, to_gate};
+pub(crate) use task_files::file_mount;
+pub use task_files::{Supplied, TaskFiles};
 pub use tmpfs::take_modes as take_tmpfs_modes;
-
-use crate::error::{Error, system};
-
-/// Runs what may wait for the disk or the kernel away from the asynchronous threads.
-pub async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
-) -> Result<T, Error> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => result,
-        Err(e) => Err(system(format!("a worker ended: {e}"))),
-    }
-}

@@ -1,14 +1,16 @@
 //! What a container's record says about mounts, as the specification wants it. Missing directories of `-v` are made.
 
 use super::rights::Confinement;
-use crate::containers::{MountRecord, Record};
-use crate::error::{Result, invalid, io, not_found};
+use crate::error::{Result, invalid, io};
 use crate::roots::Roots;
+use crate::state::{MountRecord, Record};
+use crate::volumes::subpath;
+use shoal_api_types::mount::MountType;
 use shoal_node_core_host::binds;
 use shoal_node_core_host::ocispec::{Mount, ReadOnly};
 use shoal_node_core_host::subids::IdMap;
 use std::collections::BTreeMap;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
 
@@ -33,13 +35,13 @@ pub fn mounts(
     let mut table = None;
     for mount in &record.mounts {
         // A plugin's volume that is not mounted is nowhere.
-        if mount.point.kind == "volume"
+        if mount.point.kind == MountType::Volume
             && mount.point.source.is_empty()
             && !places.contains_key(&mount.point.name)
         {
             continue;
         }
-        if mount.point.kind == "bind" && !Path::new(&mount.point.source).exists() {
+        if mount.point.kind == MountType::Bind && !Path::new(&mount.point.source).exists() {
             let source = &mount.point.source;
             match (must_exist(record, &mount.point.destination), missing) {
                 (false, _) => make_source(Path::new(source), confinement.ids(record)?.as_ref())?,
@@ -51,8 +53,8 @@ pub fn mounts(
                 }
             }
         }
-        out.push(match mount.point.kind.as_str() {
-            "image" => super::image_mount::for_start(roots, mount)?,
+        out.push(match mount.point.kind {
+            MountType::Image => super::image_mount::for_start(roots, mount)?,
             _ => one(mount, &mut table, places, held)?,
         });
     }
@@ -69,7 +71,7 @@ pub fn mounts(
 /// A bind of `--mount` is of what is there, unless it says that its source may be made; one of `-v` makes it.
 fn must_exist(record: &Record, destination: &str) -> bool {
     record.host.mounts.iter().any(|mount| {
-        mount.kind == "bind"
+        mount.kind == MountType::Bind
             && binds::clean(&mount.target) == destination
             && !mount.bind_options.as_ref().is_some_and(|o| o.create_mountpoint)
     })
@@ -109,13 +111,16 @@ fn one(
     held: &mut Vec<OwnedFd>,
 ) -> Result<Mount> {
     let point = &mount.point;
-    if point.kind == "tmpfs" {
+    if point.kind == MountType::Tmpfs {
         return Ok(Mount::Tmpfs {
             destination: point.destination.clone(),
             options: mount.tmpfs.clone(),
         });
     }
-    let root = match places.get(&point.name).filter(|_| point.kind == "volume") {
+    let root = match places
+        .get(&point.name)
+        .filter(|_| point.kind == MountType::Volume)
+    {
         Some(place) => place.as_path(),
         None => Path::new(&point.source),
     };
@@ -124,9 +129,7 @@ fn one(
     if propagation.ends_with("shared") || propagation.ends_with("slave") {
         let text = match table.take() {
             Some(text) => text,
-            None => {
-                std::fs::read_to_string("/proc/self/mountinfo").map_err(io("read", "the table of mounts"))?
-            }
+            None => std::fs::read_to_string("/proc/self/mountinfo").map_err(io("read", "the mount table"))?,
         };
         let real = std::fs::canonicalize(&source).unwrap_or_else(|_| source.clone());
         let checked = binds::check_propagation(&text, &real.to_string_lossy(), &propagation);
@@ -152,38 +155,8 @@ fn one(
         read_only,
         recursive: !mount.non_recursive,
         propagation,
-        mapped: point.kind == "volume",
+        mapped: point.kind == MountType::Volume,
     })
-}
-
-/// What lies at `subpath` in a volume, whose contents a container wrote: links are followed as long as they stay inside.
-pub fn subpath(root: &Path, subpath: &str, held: &mut Vec<OwnedFd>) -> Result<PathBuf> {
-    if subpath.is_empty() {
-        return Ok(root.into());
-    }
-    use rustix::fs::{Mode, OFlags, open};
-    use rustix::io::Errno;
-    use shoal_node_os::root::{ResolveFlags, open_with};
-    let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let found = open(root, flags | OFlags::DIRECTORY, Mode::empty())
-        .and_then(|dir| open_with(&dir, subpath, flags, ResolveFlags::BENEATH));
-    let shown = root.join(subpath);
-    let found = found.map_err(|e| match e {
-        // As Go says it.
-        Errno::NOENT => not_found(format!(
-            "cannot access path {0}: lstat {0}: no such file or directory",
-            shown.display()
-        )),
-        Errno::XDEV => invalid(format!(
-            "path concatenation escapes the base directory, base: {}, subpath: {subpath}",
-            root.display()
-        )),
-        e => io("cannot access path", shown.display())(e.into()),
-    })?;
-    // By descriptor: whoever else uses the volume may put a link in the way before it is mounted.
-    let path = PathBuf::from(format!("/proc/{}/fd/{}", std::process::id(), found.as_raw_fd()));
-    held.push(found);
-    Ok(path)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Which namespaces a container has for itself, shares with the host, or shares with another container.
 
 use super::rights::Confinement;
-use crate::containers::{Record, Registry};
 use crate::error::{Error, Result, conflict, invalid};
+use crate::state::{Record, Registry};
 use shoal_api_backend::Class;
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_core_host::ocispec::{Namespaces, Ns};
@@ -115,7 +115,7 @@ fn user(registry: &Registry, confinement: &Confinement, record: &Record, network
         let pid = running(registry, record, reference, what)?;
         if confinement.ids(&registry.get(reference)?.view().record)?.as_ref() != Some(&ids) {
             return Err(invalid(format!(
-                "cannot share the {what} of a container with another mapping of users: use the same --userns for both"
+                "cannot share the {what} of a container with a different user mapping: use the same --userns for both"
             )));
         }
         all.push(namespace(pid, "user"));
@@ -145,7 +145,7 @@ pub fn running(registry: &Registry, record: &Record, reference: &str, what: &str
     if handle.id() == record.id {
         return Err(wrong(
             Class::InvalidParameter,
-            format!("container {} is this one", handle.id()),
+            format!("container {} cannot share with itself", handle.id()),
         ));
     }
     let view = handle.view();
@@ -179,7 +179,7 @@ fn network_of(registry: &Registry, record: &Record, reference: &str) -> Result<(
         Phase::Running | Phase::Paused if view.state.pid > 0 => {
             let Some(owner) = registry.network_owner(&handle) else {
                 return Err(conflict(format!(
-                    "cannot join network namespace of container {}: the container that it belongs to is gone",
+                    "cannot join network namespace of container {}: the container that owns it has been removed",
                     view.record.name
                 )));
             };

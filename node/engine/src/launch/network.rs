@@ -1,20 +1,20 @@
 //! The network of a process that is started: its addresses, its namespace, and what is attached to that.
 
-use super::blocking;
 use super::namespaces::Network;
-use crate::containers::Record;
+use crate::blocking::blocking;
 use crate::error::Result;
-use crate::networks::{Endpoint, NetworkTable};
+use crate::state::Record;
 use shoal_node_drivers_network::Netns;
+use shoal_node_networks::{Endpoint, NetworkTable};
 use std::sync::Arc;
 
 /// Addresses and ports on all networks of the record, those of the cluster included. Nothing is kept where it fails.
 pub async fn addresses(networks: &NetworkTable, record: &Arc<Record>) -> Result<Vec<Endpoint>> {
-    let grants = networks.grants(record).await?;
+    let grants = networks.grants(record.endpoint_request()).await?;
     let taken = grants.clone();
     let allocated = {
         let (networks, record) = (networks.clone(), record.clone());
-        blocking(move || networks.allocate(&record, &grants)).await
+        blocking(move || networks.allocate(record.endpoint_request(), &grants)).await
     };
     if allocated.is_err() {
         for grant in taken.values() {
@@ -48,7 +48,7 @@ impl Plug<'_> {
         let Some(netns) = netns else { return Ok(()) };
         let (networks, record) = (self.networks.clone(), self.record.clone());
         let endpoints = self.endpoints.to_vec();
-        blocking(move || networks.plug(netns, &record, &endpoints)).await
+        blocking(move || networks.plug(netns, record.endpoint_request(), &endpoints)).await
     }
 
     /// The namespace belongs to the process's user namespace and is there since its clone.
@@ -58,7 +58,7 @@ impl Plug<'_> {
         blocking(move || {
             let alone = !endpoints.iter().any(Endpoint::has_interface);
             let netns = networks.netns_of(pid, alone)?;
-            networks.plug(netns, &record, &endpoints)
+            networks.plug(netns, record.endpoint_request(), &endpoints)
         })
         .await
     }

@@ -5,17 +5,17 @@ use super::mounts::{self, Missing};
 use super::namespaces::{self, Network};
 use super::rights::Confinement;
 use super::start::{Described, Start, Stdin};
-use super::{devices, files, links, requests, seccomp, tmpfs};
+use super::{TaskFiles, devices, files, links, requests, seccomp, tmpfs};
 use crate::config::Settings;
-use crate::containers::{EXIT, Record, Registry, Run, TaskFiles};
 use crate::control_groups::ControlGroups;
-use crate::error::{Result, invalid, io, system};
-use crate::networks::NetworkTable;
+use crate::error::{Result, failed, invalid, io, system};
 use crate::roots::Roots;
 use crate::runtimes;
+use crate::state::{EXIT, Record, Registry, Run};
 use shoal_node_core_host::ocispec::{Device, Input, Mount, Namespaces, Ns, Process, Rights, Shm};
 use shoal_node_core_host::{devices as device_words, env};
 use shoal_node_drivers_shim::Rootfs;
+use shoal_node_networks::NetworkTable;
 use shoal_node_os::layers::Layers;
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
@@ -67,7 +67,7 @@ impl Preparer {
         let runtime = runtimes::find(&self.settings.get(), &record.host.runtime)?;
         let filter = self.confinement.filter(record, &rights.caps, runtime.is_none())?;
         let Rootfs::Overlay { lower: image, .. } = &rootfs else {
-            return Err(system("the container has no layer of its own"));
+            return Err(system("the container has no writable layer"));
         };
         let granted = requests::grant(&record.host.resources.device_requests, &self.cdi_dirs)?;
         let hooks = requests::oci_hooks(&granted.hooks)?;
@@ -222,5 +222,5 @@ fn open_layers(rootfs: &Rootfs) -> Result<Layers> {
         }
         Rootfs::Directory(dir) => Layers::open([dir.as_path()]),
     };
-    layers.map_err(|e| system(format!("open the layers of the root filesystem: {e}")))
+    layers.map_err(|e| failed("open the layers of the root filesystem", e))
 }

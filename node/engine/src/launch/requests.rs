@@ -1,7 +1,7 @@
 //! Device requests (`--gpus`, `--device vendor.com/class=name`), met by what vendors describe on this host.
 
 use super::devices;
-use crate::error::{Result, invalid, system};
+use crate::error::{Result, failed, invalid, system};
 use oci_spec::runtime::{Hooks, LinuxDevice};
 use serde_json::json;
 use shoal_api_types::container::{DeviceMapping, DeviceRequest};
@@ -53,7 +53,7 @@ pub fn grant(requests: &[DeviceRequest], dirs: &[PathBuf]) -> Result<Granted> {
     let edits = described.edits(&names).map_err(|why| match left_out.take() {
         files if files.is_empty() => system(why),
         files => system(format!(
-            "{why} (descriptions that cannot be read: {})",
+            "{why} (unreadable CDI specifications: {})",
             files.join("; ")
         )),
     })?;
@@ -151,7 +151,7 @@ pub fn oci_hooks(hooks: &[Hook]) -> Result<Option<Hooks>> {
             list.push(one);
         }
     }
-    let read = |all| serde_json::from_value(all).map_err(|e| system(format!("describe hooks: {e}")));
+    let read = |all| serde_json::from_value(all).map_err(|e| failed("describe hooks", e));
     (!by_name.is_empty()).then(|| read(by_name.into())).transpose()
 }
 

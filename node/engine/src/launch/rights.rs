@@ -2,9 +2,9 @@
 
 use super::identity::Source;
 use super::seccomp::{self, Filter, Profiles};
-use crate::containers::Record;
-use crate::error::{Result, invalid};
+use crate::error::{Result, invalid, rejected};
 use crate::host::Host;
+use crate::state::Record;
 use crate::subids::Subids;
 use oci_spec::runtime::Capability;
 use shoal_node_core_host::ocispec::Rights;
@@ -54,7 +54,7 @@ impl Confinement {
             &source.text("/etc/passwd")?,
             &source.text("/etc/group")?,
         )
-        .map_err(|e| invalid(e.to_string()))?;
+        .map_err(rejected)?;
         let caps = caps::resolve(
             &host.cap_add,
             &host.cap_drop,

@@ -1,8 +1,8 @@
 //! Which seccomp filter a container gets, compiled once and kept by content in the exec root.
 
 use crate::config::SeccompDefault;
-use crate::containers::Record;
-use crate::error::{Result, invalid, system};
+use crate::error::{Result, failed, rejected};
+use crate::state::Record;
 use oci_spec::runtime::{Capability, LinuxSeccomp};
 use parking_lot::Mutex;
 use shoal_node_core_host::bridgeopts::go_bool;
@@ -45,7 +45,7 @@ impl Profiles {
             return Ok(Filter::None);
         };
         let rules = seccomp::resolve(profile, self.host(caps));
-        rules.map(Filter::Rules).map_err(|e| invalid(e.to_string()))
+        rules.map(Filter::Rules).map_err(rejected)
     }
 
     /// The text of the container's profile; none when it is unconfined.
@@ -78,9 +78,9 @@ impl Profiles {
         if let Some(path) = self.known.lock().get(&key) {
             return Ok(Filter::Compiled(path.clone()));
         }
-        let filter = seccomp::resolve(profile, host).map_err(|e| invalid(e.to_string()))?;
+        let filter = seccomp::resolve(profile, host).map_err(rejected)?;
         let path = shoal_node_drivers_runtime::seccomp::cached(&self.dir, &filter)
-            .map_err(|e| system(format!("compile the seccomp filter: {e}")))?;
+            .map_err(|e| failed("compile the seccomp filter", e))?;
         let mut known = self.known.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn a_privileged_container_goes_without_the_default_profile_only() {
         use super::{Profiles, SeccompDefault};
-        use crate::containers::Record;
+        use crate::state::Record;
         use shoal_node_core_host::seccomp::DEFAULT;
         let profiles = Profiles::new("/nonexistent".into(), (6, 1), SeccompDefault::Builtin);
         let record = |options: &[&str], privileged| {

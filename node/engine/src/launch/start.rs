@@ -4,10 +4,10 @@
 use super::namespaces::Network;
 use super::network::Plug;
 use super::seccomp::Filter;
-use crate::containers::EXIT;
 use crate::control_groups::ControlGroups;
-use crate::error::{Error, Result, invalid, io, system};
+use crate::error::{Error, Result, internal, invalid, io, rejected, system};
 use crate::files;
+use crate::state::EXIT;
 use oci_spec::runtime::Hooks;
 use shoal_node_core_host::ocispec::{self, Input};
 use shoal_node_drivers_network::Netns;
@@ -76,7 +76,7 @@ impl Start {
             None => input.init.take(),
             Some(_) => None,
         };
-        let mut spec = ocispec::build(&input).map_err(|e| invalid(e.to_string()))?;
+        let mut spec = ocispec::build(&input).map_err(rejected)?;
         let (seccomp, rules) = match self.filter {
             Filter::None => (None, None),
             Filter::Compiled(program) => (Some(program), None),
@@ -152,7 +152,7 @@ pub async fn to_gate(
 ) -> Result<Started, Failure> {
     let Described { launch, joined, held } = start;
     let fd = match &netns {
-        Some(netns) => Some(netns.try_clone_fd().map_err(|e| system(e.to_string()))?),
+        Some(netns) => Some(netns.try_clone_fd().map_err(internal)?),
         None => joined,
     };
     let process = async { launcher.launch(&launch, fd).await.map_err(not_started) };

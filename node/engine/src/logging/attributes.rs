@@ -1,6 +1,6 @@
 //! The labels and environment variables of a container that its log's options ask for.
 
-use crate::containers::Record;
+use crate::state::Record;
 use regex::Regex;
 use std::collections::BTreeMap;
 

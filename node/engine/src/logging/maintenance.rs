@@ -5,9 +5,9 @@ use super::deliver::{Deliveries, Job, Phase};
 use super::losses::{Loss, Losses};
 use crate::events::Events;
 use crate::state::{Record, attributes};
-use shoal_node_drivers_images as images;
 use shoal_node_drivers_logs as logs;
 use shoal_node_drivers_logs::delivery::Proxies;
+use shoal_node_drivers_plugins::Plugins;
 use shoal_node_drivers_shim::{LogTarget, Shim};
 use std::collections::BTreeSet;
 use std::io;
@@ -37,13 +37,17 @@ struct Packer {
 }
 
 impl Maintenance {
-    pub fn new(events: Events, proxies: images::Proxies, data_root: &Path) -> Maintenance {
+    pub fn new(events: Events, proxies: Proxies, plugins: Plugins, data_root: &Path) -> Maintenance {
         Maintenance {
             inner: Arc::new(Inner {
-                deliveries: Deliveries::new(Losses::new(events), for_log_drivers(proxies), data_root),
+                deliveries: Deliveries::new(Losses::new(events), proxies, plugins, data_root),
                 packer: parking_lot::Mutex::default(),
             }),
         }
+    }
+
+    pub(super) fn deliveries(&self) -> &Arc<Deliveries> {
+        &self.inner.deliveries
     }
 
     /// Records and bytes that containers printed and no log has kept, since this daemon started.
@@ -90,7 +94,7 @@ impl Maintenance {
         path: PathBuf,
         act: impl FnOnce(&Arc<Deliveries>, Job, PathBuf) -> io::Result<()>,
     ) {
-        let sends = super::NETWORK.contains(&record.host.log_config.kind.as_str());
+        let sends = super::sends(&record.host.log_config.kind);
         if !sends || !path.parent().is_some_and(Path::exists) {
             return;
         }
@@ -183,15 +187,4 @@ impl Maintenance {
             }
         }
     }
-}
-
-/// Log services are reached through the same proxies as registries.
-fn for_log_drivers(proxies: images::Proxies) -> Proxies {
-    let set = proxies.environment();
-    let get = |name| {
-        set.iter()
-            .find(|(key, _)| *key == name)
-            .map_or("", |(_, value)| value.as_str())
-    };
-    Proxies::new(get("http_proxy"), get("https_proxy"), get("no_proxy")).unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! The `tag` option: a Go template over what Docker tells log drivers of a container.
 
-use crate::containers::Record;
+use crate::state::Record;
 use gotmpl::{MissingKey, Template, TemplateError};
 use regex::Regex;
 use serde_json::json;

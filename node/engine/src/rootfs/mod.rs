@@ -1,26 +1,21 @@
-//! A container's files as clients see them: `cp`, `export`, `diff`, `commit`.
+//! A container's files as clients see them, for `cp`, `export`, `diff` and `commit`.
 //!
 //! What is seen is Docker's view: the root file system with the container's volumes and the files that the engine writes,
 //! not its tmpfs, /proc or /dev. Running or not makes no difference to a client.
 
-mod archive;
-mod changes;
-mod commit;
-mod data;
-mod export;
 mod open;
-mod pipe;
-mod views;
+pub(crate) mod pipe;
 mod workdir;
 
-pub(crate) use open::process;
-pub(crate) use views::Views;
+pub(crate) use open::{OpenRoot, Show, overlay, process};
+
 pub(crate) use workdir::make_working_dir;
 
-use crate::containers::Registry;
-use crate::error::{Error, invalid, not_found, system};
+use crate::error::{Error, internal, invalid, not_found};
 use crate::launch::Confinement;
 use crate::roots::Roots;
+use crate::state::Registry;
+use crate::views::Views;
 use crate::volumes::VolumeTable;
 use shoal_node_drivers_archive as driver;
 use std::sync::Arc;
@@ -35,12 +30,12 @@ pub struct Files {
 }
 
 /// A driver's error about a path that a client named.
-fn error(error: driver::Error, path: &str, container: &str) -> Error {
+pub(crate) fn error(error: driver::Error, path: &str, container: &str) -> Error {
     match error {
         driver::Error::NotFound(_) => {
             not_found(format!("Could not find the file {path} in container {container}"))
         }
         driver::Error::NotADirectory => invalid(error.to_string()),
-        other => system(other.to_string()),
+        other => internal(other),
     }
 }

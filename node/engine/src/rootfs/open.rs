@@ -1,10 +1,11 @@
 //! From a container to a view of its files.
 
 use super::Files;
-use super::views::Pass;
-use crate::containers::{Handle, Record};
-use crate::error::{Result, io, no_such_container, system};
+use crate::blocking::blocking;
+use crate::error::{Result, failed, internal, io, no_such_container};
 use crate::launch;
+use crate::state::{Handle, Record};
+use crate::views::Pass;
 use crate::volumes::Lease;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use shoal_node_core_host::binds;
@@ -40,7 +41,7 @@ pub enum Show {
 }
 
 impl Files {
-    pub(super) async fn open(self: &Arc<Self>, handle: &Handle, show: Show) -> Result<OpenRoot> {
+    pub(crate) async fn open(self: &Arc<Self>, handle: &Handle, show: Show) -> Result<OpenRoot> {
         let pass = self.views.enter(handle.id()).await;
         let (files, handle, seen) = (self.clone(), handle.clone(), handle.view());
         if seen.gone {
@@ -50,14 +51,14 @@ impl Files {
             true => self.volumes.lease(&seen.record).await?,
             false => None,
         };
-        launch::blocking(move || {
+        blocking(move || {
             let record = seen.record.clone();
             let process = match seen.phase().is_live() {
                 true => process(seen.state.pid, &record.id)?,
                 false => None,
             };
             let read_only = record.host.readonly_rootfs;
-            let fail = |e: shoal_node_drivers_archive::Error| system(e.to_string());
+            let fail = |e: shoal_node_drivers_archive::Error| internal(e);
             // Only through a process does a user namespace show: on the disk there is none.
             let ids = process.as_ref().and(files.confinement.ids(&record)?);
             let derive = |base| {
@@ -97,7 +98,7 @@ impl Files {
 
     /// What is mounted into the container and Docker shows: binds, volumes, images, and the files that the engine writes.
     fn trees(&self, handle: &Handle, record: &Record) -> Result<Vec<Tree>> {
-        let fail = |e: shoal_node_drivers_archive::Error| system(e.to_string());
+        let fail = |e: shoal_node_drivers_archive::Error| internal(e);
         let mut trees = Vec::new();
         // Held until each is opened below.
         let mut held = Vec::new();
@@ -205,7 +206,7 @@ fn shift(ids: &IdMap) -> Shift {
 }
 
 /// The root of a container that does not run, mounted nowhere that anybody sees.
-pub(super) fn overlay(rootfs: Rootfs) -> Base {
+pub(crate) fn overlay(rootfs: Rootfs) -> Base {
     let rootfs = match rootfs {
         Rootfs::Overlay {
             lower,
@@ -236,12 +237,12 @@ pub fn process(pid: i32, id: &str) -> Result<Option<OwnedFd>> {
     let process = match pidfd_open(number, PidfdFlags::empty()) {
         Ok(process) => process,
         Err(rustix::io::Errno::SRCH) => return Ok(None),
-        Err(e) => return Err(system(format!("open process {pid}: {e}"))),
+        Err(e) => return Err(failed(format!("open process {pid}"), e)),
     };
     let groups = match std::fs::read_to_string(format!("/proc/{pid}/cgroup")) {
         Ok(groups) => groups,
         Err(e) if e.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(e) => return Err(io("read the control group of process", pid)(e)),
+        Err(e) => return Err(io("read the cgroup of process", pid)(e)),
     };
     Ok(groups.contains(id).then_some(process))
 }

@@ -44,7 +44,10 @@ impl PipeWriter {
         });
         match sent {
             true => Ok(()),
-            false => Err(io::Error::new(io::ErrorKind::BrokenPipe, "nobody reads any more")),
+            false => Err(io::Error::new(
+                io::ErrorKind::BrokenPipe,
+                "the client has stopped reading",
+            )),
         }
     }
 

@@ -2,10 +2,10 @@
 //! the first start.
 
 use super::open::overlay;
-use crate::containers::Record;
-use crate::error::system;
-use crate::launch;
+use crate::blocking::blocking;
+use crate::error::internal;
 use crate::roots::Roots;
+use crate::state::Record;
 use shoal_node_core_host::binds;
 use shoal_node_drivers_archive::{ClientPath, View, make_directory, within};
 use shoal_node_drivers_shim::Rootfs;
@@ -19,12 +19,12 @@ pub(crate) async fn make_working_dir(roots: &Roots, record: &Record) {
         return;
     }
     let (roots, of) = (roots.clone(), record.clone());
-    let made = launch::blocking(move || {
+    let made = blocking(move || {
         let rootfs = roots.of(&of)?;
         if has(&rootfs, &dir) {
             return Ok(());
         }
-        let fail = |e: shoal_node_drivers_archive::Error| system(e.to_string());
+        let fail = |e: shoal_node_drivers_archive::Error| internal(e);
         let view = View::open(overlay(rootfs), false, Vec::new()).map_err(fail)?;
         make_directory(view.root(), &ClientPath::new(&dir)).map_err(fail)
     });

@@ -302,7 +302,7 @@ fn open(rootfs: &Rootfs) -> Result<Layers> {
         return Err(system("the step has no layer of its own"));
     };
     let layers = Layers::open(std::iter::once(upper).chain(lower).map(PathBuf::as_path));
-    layers.map_err(|e| system(format!("open the layers of the root filesystem: {e}")))
+    layers.map_err(|e| system(format!("could not open the layers of the root filesystem: {e}")))
 }
 
 fn is_dir(mount: &Mount) -> Result<bool> {

@@ -1,9 +1,11 @@
 //! `docker info`. Clients decide by these fields; the `Swarm` member is the manager's.
 
-use super::{SERVER_VERSION, STORAGE_DRIVER, System};
+use super::System;
 use crate::clock;
 use crate::config::{Live, OWN_RUNTIMES, SeccompDefault};
+use crate::version::{SERVER_VERSION, STORAGE_DRIVER};
 use shoal_api_types::Slice;
+use shoal_node_drivers_plugins::kind;
 use shoal_api_types::system::{
     AddressPool, Commit, DeviceInfo, FirewallInfo, IndexInfo, Info, PluginsInfo, RegistryServiceConfig,
     Runtime,
@@ -17,6 +19,13 @@ use std::path::Path;
 const HUB: &str = "https://index.docker.io/v1/";
 
 impl System {
+    /// The built-in drivers of a kind, then the enabled managed plugins.
+    fn with_managed(&self, kind: &str, built_in: &[&str]) -> Slice<String> {
+        let managed = self.config.plugins.managed(kind);
+        let names = built_in.iter().copied().chain(managed.iter().map(|plugin| plugin.name()));
+        names.map(str::to_owned).collect()
+    }
+
     /// Reads a few files: blocks.
     pub(super) fn describe(&self) -> Info {
         let (config, host, live) = (&self.config, &self.confinement.host, self.live());
@@ -32,7 +41,6 @@ impl System {
         let count = |test: fn(Phase) -> bool| phases.iter().filter(|p| test(**p)).count() as i64;
         let support = self.groups.support;
         let text = |yes: bool| if yes { "true" } else { "false" };
-        let list = |items: &[&str]| -> Slice<String> { items.iter().map(|i| i.to_string()).collect() };
         let commit = || Commit {
             id: "N/A".into(),
             expected: String::new(),
@@ -99,14 +107,14 @@ impl System {
             .chain(kept(&live.images.policy))
             .collect(),
             plugins: PluginsInfo {
-                volume: list(&["local"]),
-                network: list(&["bridge", "host", "ipvlan", "macvlan", "null", "overlay"]),
+                volume: self.with_managed(kind::VOLUME, &["local"]),
+                network: self.with_managed(kind::NETWORK, &["bridge", "host", "ipvlan", "macvlan", "null", "overlay"]),
                 authorization: if live.authorization_plugins.is_empty() {
                     Slice::nil()
                 } else {
                     live.authorization_plugins.clone().into()
                 },
-                log: list(&[
+                log: self.with_managed(kind::LOG, &[
                     "awslogs",
                     "fluentd",
                     "gcplogs",

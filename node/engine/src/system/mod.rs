@@ -4,6 +4,7 @@ mod events;
 mod info;
 mod usage;
 
+use crate::blocking::blocking;
 use crate::config::{Config, Live, Settings};
 use crate::containers::Containers;
 use crate::control_groups::ControlGroups;
@@ -13,8 +14,7 @@ use crate::flight::Flights;
 use crate::host::Host;
 use crate::images::ImagesService;
 use crate::launch::Confinement;
-use crate::metrics::Metrics;
-use crate::networks::NetworkTable;
+use crate::version::SERVER_VERSION;
 use crate::volumes::Volumes;
 use async_trait::async_trait;
 use shoal_api_backend as api;
@@ -23,11 +23,8 @@ use shoal_api_types::auth::{AuthConfig, AuthResponse};
 use shoal_api_types::event::EventMessage;
 use shoal_api_types::system::{ComponentVersion, DiskUsage, Info, Version, VersionPlatform};
 use shoal_api_types::{API_VERSION, Dict, MIN_API_VERSION};
+use shoal_node_networks::NetworkTable;
 use std::sync::Arc;
-
-pub const STORAGE_DRIVER: &str = "overlay2";
-/// The engine release whose behaviour this one has; clients compare it.
-pub const SERVER_VERSION: &str = "28.5.2";
 
 /// Clients expect a Go version and a build time. A packager may set the time.
 const LANGUAGE: &str = "rust";
@@ -76,10 +73,6 @@ impl System {
         self.settings.get()
     }
 
-    pub fn metrics(&self) -> &Metrics {
-        self.events.metrics()
-    }
-
     pub(crate) fn set_live(&self, live: Live) {
         self.settings.set(live);
     }
@@ -111,7 +104,7 @@ impl api::System for System {
 
     async fn info(&self) -> Result<Info> {
         let this = self.clone();
-        let describe = || crate::launch::blocking(move || Ok(this.describe()));
+        let describe = || blocking(move || Ok(this.describe()));
         self.answers.describing.join((), describe).await
     }
 

@@ -1,6 +1,7 @@
 //! `docker system df`.
 
 use super::System;
+use crate::blocking::blocking;
 use crate::error::Result;
 use shoal_api_backend::{ListContainers, ListImages, MeasureUsage};
 use shoal_api_types::container::ContainerSummary;
@@ -31,9 +32,7 @@ impl System {
         }
         if what.volumes {
             let volumes = self.volumes.clone();
-            out.volumes = crate::launch::blocking(move || Ok(volumes.measured()))
-                .await?
-                .into();
+            out.volumes = blocking(move || Ok(volumes.measured())).await?.into();
         }
         if what.build_cache {
             out.build_cache = Vec::new().into();

@@ -1,14 +1,16 @@
 //! Volumes of this node.
 
-mod foreign;
+mod api;
 mod mounted;
+mod plugin;
+mod subpath;
 mod table;
 mod task_options;
-mod verbs;
 mod view;
 
-pub(crate) use foreign::Foreign;
+pub use api::Volumes;
 pub(crate) use mounted::Lease;
+pub(crate) use plugin::Foreign;
+pub(crate) use subpath::subpath;
 pub use table::{Fill, LOCAL, VolumeRequest, VolumeTable};
-pub use verbs::Volumes;
 pub(crate) use view::with_layers;

@@ -1,9 +1,10 @@
 //! Volumes that are mounted while somebody uses them: at the first container's start, until after the last one's end.
 
 use super::table::{LOCAL, VolumeTable, error};
-use crate::containers::Record;
+use crate::blocking::blocking;
 use crate::error::Result;
-use crate::launch::blocking;
+use crate::state::Record;
+use shoal_api_types::mount::MountType;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,6 +12,9 @@ use tokio::sync::Mutex;
 
 /// How long a plugin that hangs may delay the daemon's start, for each volume.
 const RECOVERY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
+/// How long the daemon's exit waits for plugins to unmount their volumes.
+const UNMOUNT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
+const UNMOUNT_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(10);
 
 /// Who uses which volume now. One change at a time for each volume: a plugin may be slow.
 #[derive(Clone, Default)]
@@ -85,7 +89,8 @@ impl VolumeTable {
     /// A record says where the container's volumes were when it was made. The data root may have been moved since.
     pub(crate) fn relocate(&self, record: &mut Record) {
         let points = record.mounts.iter_mut().map(|mount| &mut mount.point);
-        for point in points.filter(|p| p.kind == "volume" && matches!(p.driver.as_str(), "" | LOCAL)) {
+        for point in points.filter(|p| p.kind == MountType::Volume && matches!(p.driver.as_str(), "" | LOCAL))
+        {
             if let Ok(path) = self.driver().path(&point.name) {
                 point.source = path.display().to_string();
             }
@@ -166,14 +171,28 @@ impl VolumeTable {
         });
     }
 
+    /// Waits until the background releases of stopped containers are done.
+    pub(crate) async fn wait_for_unmounts(&self) {
+        let volumes: Vec<_> = self.users().by_volume.lock().values().cloned().collect();
+        let unmounted = async {
+            for users in volumes {
+                while !users.lock().await.is_empty() {
+                    tokio::time::sleep(UNMOUNT_POLL_INTERVAL).await;
+                }
+            }
+        };
+        if tokio::time::timeout(UNMOUNT_TIMEOUT, unmounted).await.is_err() {
+            tracing::warn!("could not unmount all volumes before stopping the plugins");
+        }
+    }
+
     /// A container that ran on while there was no daemon uses its volumes.
     pub(crate) async fn readopt(&self, record: &Record) {
         for name in volumes(record) {
             let place = match self.foreign().get(&name) {
                 Some(known) => {
-                    let seen =
-                        tokio::time::timeout(RECOVERY_TIMEOUT, self.foreign().look(&name, &known.driver));
-                    seen.await.ok().flatten().map(|seen| seen.mountpoint.into())
+                    let place = self.foreign().mountpoint(&name, &known.driver);
+                    tokio::time::timeout(RECOVERY_TIMEOUT, place).await.ok().flatten()
                 }
                 None if self.driver().is_mount(&name) => Some(self.path(&name)),
                 None => continue,
@@ -204,6 +223,6 @@ impl VolumeTable {
 
 /// Each once.
 fn volumes(record: &Record) -> BTreeSet<String> {
-    let mounts = record.mounts.iter().filter(|m| m.point.kind == "volume");
+    let mounts = record.mounts.iter().filter(|m| m.point.kind == MountType::Volume);
     mounts.map(|m| m.point.name.clone()).collect()
 }

@@ -1,13 +1,14 @@
 //! The volumes that there are, and who uses them. Only this makes and removes volumes, one change at a time.
 
-use super::foreign::{Foreign, Known};
 use super::mounted::Users;
+use super::plugin::{Foreign, Known};
 use super::view::View;
-use crate::containers::{Registry, volume_in_use, volume_in_use_error};
-use crate::error::{Error, Result, conflict, invalid, not_found, system};
+use crate::blocking::blocking;
+use crate::error::{Result, conflict, failed, internal, invalid, not_found};
 use crate::events::Events;
-use crate::launch::blocking;
+use crate::state::{Handle, MountRecord, Registry};
 use rustix::fs::OFlags;
+use shoal_api_types::mount::MountType;
 use shoal_node_core_host::binds;
 use shoal_node_drivers_shim::Rootfs;
 use shoal_node_drivers_volumes::Volumes as Driver;
@@ -146,13 +147,13 @@ impl VolumeTable {
     }
 
     /// Makes it, or answers the one that is there and whether it is new.
-    pub async fn create(&self, name: &str, request: VolumeRequest) -> Result<(Volume, bool)> {
+    pub async fn create(&self, name: &str, mut request: VolumeRequest) -> Result<(Volume, bool)> {
         let local = matches!(request.driver.as_str(), "" | LOCAL);
         if local {
             binds::volume_name(name).map_err(|e| invalid(format!("create {name}: {e}")))?;
         } else {
             let found = self.foreign.find(&request.driver).await;
-            found.map_err(|e| Error::new(e.class, format!("create {name}: {}", e.message)))?;
+            request.driver = found.map_err(|e| e.context(format!("create {name}")))?;
         }
         // A name that nobody has chosen is nobody else's.
         if (request.driver != LOCAL || self.foreign.get(name).is_some())
@@ -194,7 +195,7 @@ impl VolumeTable {
                 checks_options: false,
             };
             let made = self.foreign.create(name, known.clone()).await;
-            made.map_err(|e| Error::new(e.class, format!("create {name}: {}", e.message)))?;
+            made.map_err(|e| e.context(format!("create {name}")))?;
             foreign(name, known)
         };
         self.emit("create", name, &driver_name);
@@ -223,7 +224,13 @@ impl VolumeTable {
 
     /// Who uses it: known containers, and those being made.
     pub fn users_of(&self, name: &str, except: &str) -> Vec<String> {
-        let mut users = volume_in_use(&self.registry, name, except);
+        let is_volume = |m: &MountRecord| m.point.kind == MountType::Volume && m.point.name == name;
+        let uses = |handle: &Handle| {
+            let view = handle.view();
+            handle.id() != except && !view.gone && view.record.mounts.iter().any(is_volume)
+        };
+        let users = self.registry.all().into_iter().filter(uses);
+        let mut users: Vec<String> = users.map(|handle| handle.id().to_owned()).collect();
         let pending = self.pending.lock();
         let pending = pending.iter().filter(|(v, c)| v == name && c != except);
         for (_, container) in pending {
@@ -238,7 +245,10 @@ impl VolumeTable {
     pub async fn remove_unused(&self, name: &str, except: &str) -> Result<()> {
         let unused = || match self.users_of(name, except) {
             users if users.is_empty() => Ok(()),
-            users => Err(volume_in_use_error(name, &users.join(", "))),
+            users => Err(conflict(format!(
+                "remove {name}: volume is in use - [{}]",
+                users.join(", ")
+            ))),
         };
         unused()?;
         // Not under the lock: a plugin may take a minute to answer.
@@ -251,7 +261,7 @@ impl VolumeTable {
             blocking(move || driver.remove(&owned).map_err(error)).await?;
         } else {
             let removed = self.foreign.remove(name, &volume.driver).await;
-            removed.map_err(|e| Error::new(e.class, format!("remove {name}: {}", e.message)))?;
+            removed.map_err(|e| e.context(format!("remove {name}")))?;
         }
         self.emit("destroy", name, &volume.driver);
         Ok(())
@@ -294,7 +304,7 @@ impl VolumeTable {
             {
                 let mut held = Vec::new();
                 // One that is not there, or leads outside, is refused when the container starts.
-                let Ok(place) = crate::launch::subpath(&place, &subpath, &mut held) else {
+                let Ok(place) = crate::volumes::subpath(&place, &subpath, &mut held) else {
                     continue;
                 };
                 if !place.is_dir() {
@@ -302,11 +312,11 @@ impl VolumeTable {
                 }
                 let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
                 let from = root::open(&view.root, &path, flags)
-                    .map_err(|e| system(format!("open {path} of the image: {e}")))?;
+                    .map_err(|e| failed(format!("open {path} of the image"), e))?;
                 driver
                     // The directory itself, where the place is named by a descriptor.
                     .copy_up_to(from.as_fd(), &place.join("."))
-                    .map_err(|e| system(format!("fill volume {volume} from {path}: {e}")))?;
+                    .map_err(|e| failed(format!("fill volume {volume} from {path}"), e))?;
             }
             Ok(())
         })
@@ -327,7 +337,7 @@ impl VolumeTable {
                 }
                 Rootfs::Directory(dir) => Layers::open([dir.as_path()]),
             };
-            let layers = layers.map_err(|e| system(format!("open the image's layers: {e}")))?;
+            let layers = layers.map_err(|e| failed("open the image's layers", e))?;
             // A subpath may name a file.
             let mut whole = wanted.iter().filter(|fill| fill.subpath.is_empty());
             if let Some(fill) = whole.find(|fill| matches!(layers.read(&fill.path, 0), Ok(Some(_)))) {
@@ -354,8 +364,8 @@ impl VolumeTable {
     }
 
     /// A container's process begins to use, or no longer uses, its volumes.
-    pub(crate) fn told(&self, mounted: bool, record: &crate::containers::Record) {
-        for mount in record.mounts.iter().filter(|m| m.point.kind == "volume") {
+    pub(crate) fn told(&self, mounted: bool, record: &crate::state::Record) {
+        for mount in record.mounts.iter().filter(|m| m.point.kind == MountType::Volume) {
             let mut attributes = BTreeMap::from([
                 ("container".to_owned(), record.id.clone()),
                 ("driver".to_owned(), mount.point.driver.clone()),
@@ -390,6 +400,6 @@ pub(super) fn error(e: shoal_node_drivers_volumes::Error) -> crate::error::Error
     match &e {
         E::NotFound(_) => not_found(e.to_string()),
         E::InvalidParameter(_) => invalid(e.to_string()),
-        E::Storage { .. } | E::Mount { .. } => system(e.to_string()),
+        E::Storage { .. } | E::Mount { .. } => internal(e),
     }
 }

@@ -31,7 +31,7 @@ impl VolumeTable {
             let is_known = volume.driver == LOCAL || self.foreign().scope(&volume.driver).await == LOCAL;
             if volume.checks_options && is_known {
                 return Err(invalid(format!(
-                    "volume {name} exists on this node with other options than the service asks for: {difference}; \
+                    "volume {name} exists on this node with other options than the service specifies: {difference}; \
                      use a new volume name, or remove the volume first"
                 )));
             }

@@ -1,6 +1,6 @@
 //! A root filesystem to read from, without a container: its layers mounted read-only where nobody sees it.
 
-use crate::error::{Result, io, system};
+use crate::error::{Result, failed, io};
 use crate::ids;
 use rustix::fs::{Mode, OFlags, open};
 use rustix::mount::{MountFlags, UnmountFlags, mount, unmount};
@@ -52,7 +52,7 @@ fn mount_layers(layers: &[PathBuf], point: &Path) -> Result<()> {
         .collect();
     let xattrs = shoal_node_os::overlay::xattr_option();
     let options = std::ffi::CString::new(format!("lowerdir={}{xattrs}", names.join(":")))
-        .map_err(|e| system(format!("mount options: {e}")))?;
+        .map_err(|e| failed("mount options", e))?;
     let flags = MountFlags::RDONLY | MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOEXEC;
     mount("overlay", point, "overlay", flags, Some(options.as_c_str()))
         .map_err(|e| io("mount a view at", point.display())(e.into()))

@@ -1,6 +1,6 @@
 //! The names that a replica's local volumes have on nodes, with templates such as `data{{.Task.Slot}}` expanded.
 
-use shoal_api_types::mount::Mount;
+use shoal_api_types::mount::{Mount, MountType};
 use shoal_node_core_host::task::volume_name;
 use shoal_raft_objects::{Annotations, Node, Task, TaskSpec, VolumeStorage};
 use std::borrow::Cow;
@@ -91,5 +91,5 @@ fn is_local(mount: &Mount) -> bool {
     let name = &mount.source;
     let of_one_task = name.is_empty() || name.contains(".Task.ID") || name.contains(".Task.Name");
     let on_node = driver.is_none_or(|d| VolumeStorage::of(&d.name, d.options.keys()) == VolumeStorage::Local);
-    mount.kind == "volume" && !of_one_task && on_node
+    mount.kind == MountType::Volume && !of_one_task && on_node
 }

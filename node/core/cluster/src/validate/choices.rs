@@ -17,7 +17,7 @@ pub fn choices(spec: &ServiceSpec) -> Result<(), Invalid> {
         return invalid("must specify only one service mode");
     }
     for mount in spec.task_template.mounts() {
-        one_of("MountType", &mount.kind, MOUNT_TYPES)?;
+        one_of("MountType", mount.kind.as_str(), MOUNT_TYPES)?;
         if let Some(bind) = &mount.bind_options {
             one_of("MountPropagation", &bind.propagation, PROPAGATIONS)?;
         }

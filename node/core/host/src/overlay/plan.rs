@@ -128,7 +128,7 @@ fn segment(sid: &str, me: &NodeId, network: &Network, known: Known<'_>) -> Resul
         .ok_or_else(|| format!("network {name} has no VXLAN identifier yet"))?;
     let own = known
         .peer(me)
-        .ok_or_else(|| format!("network {name}: the managers have not said which address this node has"))?;
+        .ok_or_else(|| format!("network {name}: the managers have not sent this node's address"))?;
     let local: Ipv4Addr = own.addr.parse().map_err(|_| {
         format!(
             "network {name}: overlay networks need an IPv4 address of this node, it has {:?}",
@@ -146,7 +146,7 @@ fn segment(sid: &str, me: &NodeId, network: &Network, known: Known<'_>) -> Resul
     let range = ranges
         .find(|subnet| !subnet.subnet.contains(':'))
         .ok_or_else(|| format!("network {name} has no subnet"))?;
-    let unreadable = |what: &str| format!("network {name}: {what} is no address");
+    let unreadable = |what: &str| format!("network {name}: {what} is not a valid address");
     let subnet: Ipv4Net = range.subnet.parse().map_err(|_| unreadable(&range.subnet))?;
     let gateway: Ipv4Addr = range.gateway.parse().map_err(|_| unreadable(&range.gateway))?;
     let (bridge, vxlan) = link_names(sid, vni);

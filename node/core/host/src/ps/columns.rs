@@ -130,9 +130,7 @@ pub fn columns(args: &str) -> Result<Vec<Column>, String> {
                     flags.push(letter);
                 }
                 _ => {
-                    return Err(format!(
-                        "ps: the option {letter:?} in {word:?} is not known to this engine"
-                    ));
+                    return Err(format!("ps: the option {letter:?} in {word:?} is not supported"));
                 }
             }
         }

@@ -157,7 +157,10 @@ fn network_mode(task: &Task, networks: &TaskNetworks) -> Result<String, String> 
         .iter()
         .find(|network| PREDEFINED.contains(&network.target.as_str()));
     if let Some(network) = predefined.filter(|_| asked.len() > 1) {
-        return Err(format!("network {} goes with no other network", network.target));
+        return Err(format!(
+            "network {} cannot be combined with other networks",
+            network.target
+        ));
     }
     let cluster = networks.cluster.first().map(|(name, ..)| name);
     let own = networks.own.first().map(|(name, _)| name);

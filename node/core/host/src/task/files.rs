@@ -83,7 +83,7 @@ impl Source<'_> {
         let data = match templating.as_ref().map(|templating| templating.name.as_str()) {
             None => data.to_vec(),
             Some("golang") => {
-                expand(str::from_utf8(data).map_err(|_| "a template should be text")?)?.into_bytes()
+                expand(str::from_utf8(data).map_err(|_| "a template must be UTF-8 text")?)?.into_bytes()
             }
             Some(other) => return Err(format!("unrecognized template type {other:?}")),
         };
@@ -117,7 +117,7 @@ fn id(member: &str, text: &str) -> Result<u32, String> {
         "" => Ok(0),
         _ => text
             .parse()
-            .map_err(|_| format!("{member} should be a number and is {text:?}")),
+            .map_err(|_| format!("{member} must be a number, not {text:?}")),
     }
 }
 

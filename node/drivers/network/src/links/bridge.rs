@@ -29,7 +29,7 @@ impl Links {
         })?;
         if shown.kind != "bridge" {
             return Err(Error::Invalid(format!(
-                "interface {name} exists and is no bridge"
+                "interface {name} exists and is not a bridge"
             )));
         }
         shown.addresses = used::addresses_of(&mut socket, shown.index)?;

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use ipnet::IpNet;
 
-use super::{Counters, LINK_HEAD_BYTES, Links, UP, check_name, counters, link, link_head, parse, used};
+use super::{Counters, Links, UP, check_name, counters, link, link_head, parse, used};
 use crate::error::{Error, Result};
 use crate::netlink::Request;
 use crate::netns::Netns;

@@ -162,7 +162,7 @@ impl Links {
         if request.len() == 0 {
             return Ok(());
         }
-        let what = |_| format!("take {addresses:?} from interface {name}");
+        let what = |_| format!("remove {addresses:?} from interface {name}");
         socket.exchange(&mut request, what).map(drop)
     }
 
@@ -281,6 +281,6 @@ pub(crate) fn check_name(name: &str) -> Result<()> {
         return Ok(());
     }
     Err(Error::Invalid(format!(
-        "{name:?} is no name for an interface: 1 to 15 bytes, no slash or blank"
+        "invalid interface name {name:?}: it must have 1 to 15 bytes and no slash or space"
     )))
 }

@@ -102,7 +102,7 @@ impl Links {
         }
         sub.kind.describe(&mut request);
         socket.exchange(&mut request, |_| {
-            format!("make a {} interface on {}", sub.kind.name(), sub.parent)
+            format!("create a {} interface on {}", sub.kind.name(), sub.parent)
         })?;
         drop(socket);
         // Only the new interface is removed after a failure: the container may have its own of the wanted name.
@@ -142,11 +142,11 @@ impl Links {
             .put_text(libc::IFLA_IFNAME, &probe)
             .put_u32(libc::IFLA_LINK, index);
         kind.describe(&mut request);
-        let made = socket.exchange(&mut request, |_| format!("make a {} interface", kind.name()));
+        let made = socket.exchange(&mut request, |_| format!("create a {} interface", kind.name()));
         drop(socket);
         match made {
             Ok(_) => self.remove(&probe),
-            Err(e) if e.errno() == Some(libc::EOPNOTSUPP) => Err(Error::Invalid(format!(
+            Err(e) if e.errno() == Some(libc::EOPNOTSUPP) => Err(Error::Unsupported(format!(
                 "this host's kernel has no {} interfaces (CONFIG_{}): the {} driver cannot be used here",
                 kind.name(),
                 kind.name().to_uppercase(),
@@ -236,6 +236,6 @@ fn name_inside(netns: &Netns, passing: &str, name: &str) -> Result<u32> {
     let mut request = Request::new();
     request.begin(libc::RTM_NEWLINK, 0, &link_head(index, 0, 0));
     request.put_text(libc::IFLA_IFNAME, name);
-    inside.exchange(&mut request, |_| format!("name interface {passing} {name}"))?;
+    inside.exchange(&mut request, |_| format!("rename interface {passing} to {name}"))?;
     Ok(index)
 }

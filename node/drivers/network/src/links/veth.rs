@@ -94,7 +94,7 @@ impl Links {
         });
         set_port(&mut request, &veth.host_link, veth.isolated);
         ask_link(&mut request, &veth.host_link, FILTER_SKIP_STATS);
-        let what = || format!("plug {} into bridge {}", veth.host_link, veth.bridge);
+        let what = || format!("attach {} to bridge {}", veth.host_link, veth.bridge);
         let answers = match socket.exchange(&mut request, |_| what()) {
             Ok(answers) => answers,
             Err(e) => {

@@ -42,7 +42,7 @@ pub(crate) fn lead_to_resolver(socket: &mut Socket, address: Ipv4Addr, udp: u16,
         message::add_rule(&mut request, TABLE, &rule);
     }
     message::end_batch(&mut request);
-    socket.transact(&mut request, |_| "lead to the resolver".into())
+    socket.transact(&mut request, |_| "redirect DNS queries to the resolver".into())
 }
 
 /// Repeats the redirection in the `nat` table of iptables, under Docker's chain names. The start scripts of kind, k3d and k0s

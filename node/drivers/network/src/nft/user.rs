@@ -46,6 +46,6 @@ pub fn ensure_user_chains() -> Result<bool> {
         }
     }
     message::end_batch(&mut request);
-    socket.transact(&mut request, |_| format!("make nftables table {USER_TABLE}"))?;
+    socket.transact(&mut request, |_| format!("create nftables table {USER_TABLE}"))?;
     Ok(true)
 }

@@ -103,7 +103,7 @@ impl Walk<'_> {
             request
                 .put(libc::IFA_LOCAL, &bytes)
                 .put(libc::IFA_ADDRESS, &bytes);
-            self.differs(format!("give {name} the address {wanted}"), &mut request);
+            self.differs(format!("add address {wanted} to {name}"), &mut request);
         }
     }
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 use shoal_node_core_host::overlay::{Changes, OverlayPlan, Segment};
 
-use super::leads::Part;
+use super::maps::Part;
 use super::ruleset::{Chain, Ruleset, Set, TYPE_ETHER, TYPE_INTERFACE};
 use super::table::{FAMILY_NETDEV, Tables};
 use super::{Differences, Overlays};

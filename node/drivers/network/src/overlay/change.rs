@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use shoal_node_core_host::overlay::{Changes, Ingress, OverlayPlan, Segment};
 
-use super::leads::port_parts;
+use super::maps::port_parts;
 use super::{Differences, Known, Overlays, Walk, follow, has_six};
 use crate::error::Result;
 

@@ -10,7 +10,7 @@ use shoal_node_core_host::netplan::Protocol;
 use shoal_node_core_host::overlay::{Balance, Target, Vip};
 
 use super::follow;
-use super::leads::address_parts;
+use super::maps::address_parts;
 use super::ruleset::{CONTAINER_TABLE, services};
 use super::table::Tables;
 use crate::error::{Error, Result};
@@ -148,7 +148,7 @@ pub fn answer_over(
     request.begin(libc::RTM_NEWROUTE, replace, &head);
     request.put(libc::RTA_GATEWAY, &octets(gateway));
     netns.socket().lock().exchange(&mut request, |_| {
-        format!("route answers from {address} over {gateway}")
+        format!("route replies from {address} via {gateway}")
     })?;
     // The kernel's check of where packets come from follows the rule as well: clients' addresses may come in by the link.
     let all_bits = if address.is_ipv6() { 128 } else { 32 };
@@ -193,7 +193,7 @@ fn add_rule(
     let mut request = Request::new();
     request.begin(libc::RTM_NEWRULE, new, &head);
     ask(&mut request);
-    let what = |_| format!("add a rule for answers from {address}");
+    let what = |_| format!("add a rule for replies from {address}");
     match netns.socket().lock().exchange(&mut request, what) {
         Err(e) if !e.is_exists() => Err(e),
         _ => Ok(()),

@@ -114,7 +114,7 @@ impl Walk<'_> {
         let name = &segment.bridge;
         if let Some(shown) = shown {
             if shown.kind != "bridge" {
-                self.found.push(format!("interface {name} is no bridge"));
+                self.found.push(format!("interface {name} is not a bridge"));
                 return None;
             }
             if !shown.up || shown.mtu != segment.mtu || shown.address != mac {

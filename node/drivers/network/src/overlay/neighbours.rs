@@ -86,7 +86,10 @@ impl Walk<'_> {
         if let Some(link) = by {
             request.put_u32(LINK, link);
         }
-        self.differs(format!("send {} by {addr} on {vxlan}", text(mac)), &mut request);
+        self.differs(
+            format!("forward {} to {addr} on {vxlan}", text(mac)),
+            &mut request,
+        );
     }
 
     /// Nor to that one, if one is named, any more.
@@ -172,7 +175,7 @@ impl Walk<'_> {
         request.begin(libc::RTM_NEWNEIGH, CREATE, &head(family, index, PERMANENT, 0));
         request.put(DST, &octets(address)).put(LLADDR, mac);
         self.differs(
-            format!("answer {address} with {} on {name}", text(mac)),
+            format!("add neighbour {address} with MAC {} on {name}", text(mac)),
             &mut request,
         );
     }
@@ -190,7 +193,7 @@ impl Walk<'_> {
             request.begin(libc::RTM_GETNEIGH, 0, &head(family, 0, 0, 0));
         };
         let mut listed = Listed::new();
-        for message in self.socket.dump(build, "list what the interfaces know")? {
+        for message in self.socket.dump(build, "list neighbour and forwarding entries")? {
             if let Some(index) = message.u32(4) {
                 listed.entry(index).or_default().push(message);
             }

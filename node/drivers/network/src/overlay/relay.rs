@@ -100,7 +100,7 @@ impl Walk<'_> {
         for (vip, targets) in &ingress.relayed {
             let Some(address) = own(vip) else { continue };
             if !relays.of.contains_key(vip) {
-                self.found.push(format!("accept connections by {vip:?}"));
+                self.found.push(format!("accept connections for {vip:?}"));
                 match self.change.then(|| Relay::start(address)) {
                     None => {}
                     Some(Ok(relay)) => drop(relays.of.insert(*vip, relay)),
@@ -144,7 +144,7 @@ impl Walk<'_> {
 
 impl Datagrams {
     fn start() -> Result<Datagrams> {
-        let failed = |e| Error::io("take datagrams at ::1 to pass them on", e);
+        let failed = |e| Error::io("listen on ::1 for datagrams to proxy", e);
         let runtime = tokio::runtime::Handle::try_current().map_err(|e| failed(io::Error::other(e)))?;
         let _inside = runtime.enter();
         let at = SocketAddrV6::new(Ipv6Addr::LOCALHOST, 0, 0, 0);
@@ -188,7 +188,7 @@ impl Relay {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let failed = |e| Error::io(format!("listen on {address} for connections to pass on"), e);
+        let failed = |e| Error::io(format!("listen on {address} for connections to proxy"), e);
         // The calling thread belongs to the daemon's runtime.
         let runtime = tokio::runtime::Handle::try_current().map_err(|e| failed(io::Error::other(e)))?;
         let _inside = runtime.enter();

@@ -67,14 +67,14 @@ impl Walk<'_> {
     fn route(&mut self, route: &Route, index: u32) {
         let mut request = Request::new();
         write_route(&mut request, libc::RTM_NEWROUTE, CREATE, route, index);
-        let what = format!("route {} over {} (table {})", route.1, route.2, route.0);
+        let what = format!("route {} via {} (table {})", route.1, route.2, route.0);
         self.differs(what, &mut request);
     }
 
     fn no_route(&mut self, route: &Route, index: u32) {
         let mut request = Request::new();
         write_route(&mut request, libc::RTM_DELROUTE, 0, route, index);
-        let what = format!("remove route to {} over {} (table {})", route.1, route.2, route.0);
+        let what = format!("remove route to {} via {} (table {})", route.1, route.2, route.0);
         self.differs(what, &mut request);
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use shoal_node_core_host::netplan::Protocol;
 use shoal_node_core_host::overlay::{Balance, Ingress, Tunnel};
 
-use super::leads::{Counts, Keys, balance_sets, idle_name, table_name};
+use super::maps::{Counts, Keys, balance_sets, idle_name, table_name};
 use super::relay::Here;
 use crate::expression::{Direction, Expressions, Verdict};
 

@@ -35,7 +35,7 @@ struct Slot {
 
 impl Datagrams {
     pub fn start(runtime: Handle) -> Result<Arc<Datagrams>> {
-        let fail = |e| Error::io("make the resolvers' waiting list", e);
+        let fail = |e| Error::io("create the resolvers' epoll instance", e);
         let lanes = (0..lanes::count())
             .map(|_| epoll::create(epoll::CreateFlags::CLOEXEC).map_err(fail))
             .collect::<Result<Vec<_>>>()?;
@@ -48,7 +48,7 @@ impl Datagrams {
         for (lane, epoll) in all.lanes.iter().enumerate() {
             let waiting = epoll
                 .try_clone()
-                .map_err(|e| Error::io("make the resolvers' waiting list", e))?;
+                .map_err(|e| Error::io("create the resolvers' epoll instance", e))?;
             let (weak, lanes) = (Arc::downgrade(&all), all.lanes.len());
             std::thread::Builder::new()
                 .name("names".into())
@@ -80,7 +80,7 @@ impl Datagrams {
             let data = epoll::EventData::new_u64(number);
             if let Err(e) = epoll::add(epoll, &**socket, data, epoll::EventFlags::IN) {
                 self.remove(number);
-                return Err(Error::io("wait for a container's questions", e));
+                return Err(Error::io("wait for a container's DNS queries", e));
             }
         }
         Ok(number)

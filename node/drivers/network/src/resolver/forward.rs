@@ -56,12 +56,12 @@ async fn datagram(client: &Client, server: &Server, message: &[u8]) -> std::io::
         IpAddr::V6(_) => Ipv6Addr::UNSPECIFIED.into(),
     };
     let socket = where_from(client, server, || {
-        let socket = UdpSocket::bind((any, 0)).map_err(|e| Error::io("ask a name server", e))?;
+        let socket = UdpSocket::bind((any, 0)).map_err(|e| Error::io("query a name server", e))?;
         // Nobody else's answers are taken.
         socket
             .connect(SocketAddr::new(server.address, PORT))
             .and_then(|()| socket.set_nonblocking(true))
-            .map_err(|e| Error::io("ask a name server", e))?;
+            .map_err(|e| Error::io("query a name server", e))?;
         Ok(socket)
     });
     let socket = tokio::net::UdpSocket::from_std(socket.map_err(std::io::Error::other)?)?;
@@ -84,7 +84,7 @@ async fn stream(client: &Client, server: &Server, message: &[u8]) -> std::io::Re
     let socket = where_from(client, server, || {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         rustix::net::socket_with(family, SocketType::STREAM, flags, None)
-            .map_err(|e| Error::io("ask a name server", e))
+            .map_err(|e| Error::io("query a name server", e))
     });
     let socket = TcpSocket::from_std_stream(socket.map_err(std::io::Error::other)?.into());
     let mut stream = socket.connect(SocketAddr::new(server.address, PORT)).await?;

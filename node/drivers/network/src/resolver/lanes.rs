@@ -73,7 +73,7 @@ pub(super) fn divide(sockets: &[UdpSocket]) -> Result<()> {
     match result {
         0 => Ok(()),
         _ => Err(Error::io(
-            "divide a container's questions among processors",
+            "distribute a container's DNS queries over CPUs",
             std::io::Error::last_os_error(),
         )),
     }

@@ -11,7 +11,7 @@ use shoal_node_core_host::netplan::{BetweenOthers, Protocol, Rules};
 use shoal_node_drivers_network::conntrack::{self, Led};
 use shoal_node_drivers_network::{Links, Netns, Nft, delete_orphans, forwarding};
 
-use crate::traffic::*;
+use crate::world::*;
 use crate::{attached, bridge, gateway, on_new_host, published, rules_of, run};
 
 const BEYOND: Ipv4Addr = Ipv4Addr::new(198, 51, 100, 9);

@@ -303,7 +303,7 @@ fn hundreds_on_one_network_have_it_and_who_comes_or_goes_is_written_alone() {
         w.ports.push(last);
         let table = format!("shoal-{SID}-short");
         let come = [
-            format!("{bridge} of nftables table {table}: 1 entries more, 0 less"),
+            format!("{bridge} of nftables table {table}: add 1 entries, remove 0"),
             format!("write svmany{} of nftables table {table}", MANY - 1),
         ];
         assert_eq!(by_memory(&w), come);
@@ -314,7 +314,7 @@ fn hundreds_on_one_network_have_it_and_who_comes_or_goes_is_written_alone() {
         w.ports
             .retain(|port| !["svmany7", "svmany8"].contains(&port.host_link.as_str()));
         let gone = [
-            format!("{bridge} of nftables table {table}: 0 entries more, 2 less"),
+            format!("{bridge} of nftables table {table}: add 0 entries, remove 2"),
             format!("remove svmany7 from nftables table {table}"),
             format!("remove svmany8 from nftables table {table}"),
         ];

@@ -34,7 +34,7 @@ fn bridge_is_made_once_and_mended() {
             .ensure_bridge(&bridge("dummyx", "10.0.0.1/24"))
             .unwrap_err()
             .to_string();
-        assert!(error.contains("is no bridge"), "{error}");
+        assert!(error.contains("is not a bridge"), "{error}");
         let error = links
             .ensure_bridge(&bridge("a-name-that-is-too-long", "10.0.0.1/24"))
             .unwrap_err()

@@ -11,6 +11,7 @@ mod overlay;
 mod ports;
 mod resolver;
 mod traffic;
+mod world;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::Command;

@@ -2,9 +2,8 @@
 //! finished at the next start.
 
 use super::Actor;
-use crate::containers::attributes;
-use crate::containers::handle::View;
 use crate::files;
+use crate::state::{View, attributes};
 use shoal_node_core_host::lifecycle::Input;
 use std::path::Path;
 use std::sync::Arc;

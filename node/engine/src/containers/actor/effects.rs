@@ -1,10 +1,9 @@
 //! What the machine wants done, done.
 
 use super::{Actor, Process, probe};
-use crate::clock;
-use crate::containers::attributes;
-use crate::launch;
-use crate::networks::is_shown;
+use crate::error::internal;
+use crate::state::attributes;
+use crate::{clock, launch};
 use shoal_node_core_host::lifecycle::{Action, Effect, Input};
 use shoal_node_drivers_shim::Shim;
 
@@ -61,7 +60,11 @@ impl Actor {
             run_dir: &self.run_dir,
             waiting: &self.waiting,
         };
-        match self.services.starter.start(request, &mut self.run).await {
+        let started = match self.services.logs.before_start(&self.record, &self.dir).await {
+            Ok(()) => self.services.starter.start(request, &mut self.run).await,
+            Err(error) => Err(error.into()),
+        };
+        match started {
             Ok(started) => {
                 let at = clock::from_system(started.running.started_at);
                 let pid = i32::try_from(started.running.pid).unwrap_or(0);
@@ -74,6 +77,7 @@ impl Actor {
                     exit_code: failure.exit_code,
                     error: failure.error.message.clone(),
                 };
+                self.services.logs.end(&self.record.id);
                 self.waiting.disappoint();
                 self.waiters.launch_failed(failure.error);
                 input
@@ -116,7 +120,7 @@ impl Actor {
     fn freezer(&mut self, freeze: bool) {
         let done = self.services.groups.of(&self.record).and_then(|cgroup| {
             let done = if freeze { cgroup.freeze() } else { cgroup.thaw() };
-            done.map_err(|e| crate::error::system(e.to_string()))
+            done.map_err(internal)
         });
         if let Err(error) = done {
             tracing::warn!(id = %self.record.id, %error, freeze, "could not freeze or thaw the container's cgroup");
@@ -128,10 +132,10 @@ impl Actor {
         let endpoints = std::mem::take(&mut self.run.endpoints);
         if !endpoints.is_empty() {
             self.services.networks().release(&self.record.id, &endpoints);
-            for endpoint in endpoints.iter().filter(|e| is_shown(&self.record, e)) {
+            for endpoint in endpoints.iter().filter(|e| self.record.is_shown_on(&e.network)) {
                 self.services
-                    .networks()
-                    .emit("disconnect", endpoint, &self.record.id);
+                    .events
+                    .endpoint("disconnect", endpoint, &self.record.id);
             }
         }
     }

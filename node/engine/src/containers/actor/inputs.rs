@@ -1,86 +1,14 @@
-//! Everything that can be put to a container's actor.
+//! Handles the messages to a container's actor.
 
 use super::Actor;
+use crate::blocking::blocking;
 use crate::clock;
 use crate::error::{Error, Result, conflict};
+use crate::state::{Input, Reply, Verdict};
 use shoal_api_types::Slice;
 use shoal_api_types::container::UpdateConfig;
-use shoal_node_core_host::lifecycle::{self, Refusal, Then};
+use shoal_node_core_host::lifecycle;
 use shoal_node_drivers_shim::Exit;
-use tokio::sync::oneshot;
-
-pub type Reply<T> = oneshot::Sender<Result<T>>;
-
-/// How a verb asks the machine, and learns of a refusal.
-pub type Verdict = Result<(), Refusal>;
-
-pub enum Input {
-    /// Answered when the process runs, or could not be made.
-    Start(Reply<Verdict>),
-    /// Answered when the process has ended (or runs again, for a restart).
-    Stop {
-        signal: Option<i32>,
-        timeout_ms: Option<u64>,
-        then: Then,
-        reply: Reply<Verdict>,
-    },
-    /// Answered when the signal is delivered; for SIGKILL, when the process has ended.
-    Kill {
-        signal: i32,
-        reply: Reply<Verdict>,
-    },
-    /// `to_read`: for the time of a commit.
-    Pause {
-        to_read: bool,
-        reply: Reply<Verdict>,
-    },
-    Unpause(Reply<Verdict>),
-    /// Answered when nothing is left.
-    Remove {
-        force: bool,
-        volumes: bool,
-        reply: Reply<Verdict>,
-    },
-    Rename {
-        name: String,
-        reply: Reply<()>,
-    },
-    Update {
-        update: Box<UpdateConfig>,
-        reply: Reply<()>,
-    },
-    /// One legacy link less.
-    Unlink {
-        alias: String,
-        reply: Reply<()>,
-    },
-    /// One more network, or one less.
-    Connect {
-        network: String,
-        asked: Box<shoal_api_types::network::EndpointSettings>,
-        reply: Reply<()>,
-    },
-    Disconnect {
-        network: String,
-        force: bool,
-        reply: Reply<()>,
-    },
-    /// One health probe has ended.
-    Probed {
-        result: Box<shoal_api_types::container::HealthcheckResult>,
-        run: u64,
-        /// How long that run had lasted when the probe began.
-        age_ms: u64,
-    },
-    /// The daemon starts: find out what is left, then apply policies. Answered after the first half.
-    Recover(Reply<()>),
-    Boot,
-    /// The daemon shuts down: the last attempt to write a state that is not on disk.
-    Save(Reply<()>),
-    Exited(Exit),
-    OutOfMemory,
-    Tick,
-}
 
 impl Actor {
     pub(super) async fn handle(&mut self, input: Input) {
@@ -173,6 +101,7 @@ impl Actor {
             }
             Input::Exited(exit) => {
                 self.drop_process();
+                self.services.logs.after_exit(&self.record).await;
                 self.exited(exit).await;
             }
             Input::OutOfMemory => drop(self.step(lifecycle::Input::OutOfMemory).await),
@@ -219,7 +148,7 @@ impl Actor {
         }
         let old = self.record.name.clone();
         let taken = self.services.registry().reserve(&name, &self.record.id);
-        taken.map_err(|e| Error::new(e.class, format!("Error when allocating new name: {}", e.message)))?;
+        taken.map_err(|e| e.context("Error when allocating new name"))?;
         let mut record = (*self.record).clone();
         record.name = name.clone();
         if let Err(e) = self.keep(record.into()) {
@@ -229,7 +158,7 @@ impl Actor {
         self.services.registry().release(&old, &self.record.id);
         self.renamed(&old);
         self.publish();
-        let mut attributes = super::super::attributes(&self.record);
+        let mut attributes = crate::state::attributes(&self.record);
         attributes.insert("oldName".into(), format!("/{old}"));
         self.services
             .events
@@ -241,7 +170,7 @@ impl Actor {
     async fn unlink(&mut self, alias: &str) -> Result<()> {
         let mut record = (*self.record).clone();
         let mut left = record.host.links.iter().cloned().collect::<Vec<_>>();
-        left.retain(|link| crate::networks::split_link(link).1 != alias);
+        left.retain(|link| shoal_node_networks::split_link(link).1 != alias);
         record.host.links = match left.is_empty() {
             true => Slice::nil(),
             false => left.into(),
@@ -251,7 +180,7 @@ impl Actor {
         if self.run.state.phase.is_live() {
             // Without inter-container communication, a rule kept the other container's ports open for this one.
             let networks = self.services.networks().clone();
-            crate::launch::blocking(move || networks.converge(false)).await?;
+            blocking(move || networks.converge(false)).await?;
             crate::launch::unlinked(&self.dir, alias)?;
         }
         Ok(())
@@ -277,7 +206,7 @@ impl Actor {
         }
         self.keep(record.into())?;
         self.publish();
-        let attributes = super::super::attributes(&self.record);
+        let attributes = crate::state::attributes(&self.record);
         self.services
             .events
             .publish("container", "update", &self.record.id, attributes);

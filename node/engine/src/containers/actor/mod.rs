@@ -12,14 +12,11 @@ mod services;
 mod spawn;
 mod waiters;
 
-pub use inputs::Input;
 pub use services::Services;
 pub use spawn::{Stored, spawn};
 
-use super::attach::Waiting;
-use super::handle::View;
-use super::record::{Record, Run};
 use crate::clock;
+use crate::state::{Input, Record, Run, View, Waiting};
 use futures_util::FutureExt;
 use shoal_node_core_host::lifecycle::{self, Refusal};
 use shoal_node_drivers_shim::{Exit, Shim};

@@ -1,13 +1,14 @@
 //! Networks that a container joins and leaves while it is there.
 
 use super::Actor;
+use crate::blocking::blocking;
 use crate::error::{Error, Result, conflict, forbidden, invalid, io};
-use crate::launch::{blocking, networks_changed};
-use crate::networks::{check_endpoint, is_main_network};
+use crate::launch::networks_changed;
 use shoal_api_backend::Class;
 use shoal_api_types::Slice;
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::lifecycle::Phase;
+use shoal_node_networks::{Driver, check_endpoint, is_main_network};
 use std::sync::Arc;
 
 impl Actor {
@@ -21,7 +22,7 @@ impl Actor {
                 "container sharing network namespace with another container or host cannot be connected to any other network",
             ));
         }
-        if found.driver == "host" {
+        if found.driver == Driver::Host {
             return Err(invalid(
                 "cannot connect container to host network - container must be created in host network mode",
             ));
@@ -30,14 +31,14 @@ impl Actor {
             return Err(forbidden("cannot create endpoint on configuration-only network"));
         }
         let mut others = self.record.networks.keys().filter(|name| **name != found.name);
-        if others.any(|name| name == "none" || found.driver == "null") {
+        if others.any(|name| name == "none" || found.driver == Driver::Null) {
             return Err(invalid(
                 "container cannot be connected to multiple networks with one of the networks in private (none) mode",
             ));
         }
         let live = self.run.state.phase.is_live();
         let known = self.record.networks.contains_key(&found.name);
-        if known && live && found.driver == "overlay" {
+        if known && live && found.driver == Driver::Overlay {
             return Err(conflict(format!(
                 "{} is already attached to network {}",
                 self.record.name, found.name
@@ -69,10 +70,10 @@ impl Actor {
         let draft = if live {
             let networks = self.services.networks().clone();
             let (record, name) = (record.clone(), found.name.clone());
-            let grant = networks.grant(&record, &name, &asked).await?;
+            let grant = networks.grant(record.endpoint_request(), &name, &asked).await?;
             let network = grant.as_ref().map(|grant| grant.network.clone());
             let (done, written) = tokio::join!(
-                blocking(move || networks.connect(&record, &name, &asked, grant.as_ref())),
+                blocking(move || networks.connect(record.endpoint_request(), &name, &asked, grant.as_ref())),
                 blocking(draft),
             );
             if let (Err(_), Some(network)) = (&done, network) {
@@ -88,7 +89,7 @@ impl Actor {
             if live {
                 let networks = self.services.networks().clone();
                 let (record, id) = (self.record.clone(), found.id.clone());
-                let _ = blocking(move || networks.disconnect(&record, &id).map(drop)).await;
+                let _ = blocking(move || networks.disconnect(record.endpoint_request(), &id).map(drop)).await;
                 self.run.endpoints = before;
             }
             return Err(e);
@@ -98,8 +99,8 @@ impl Actor {
         let endpoint = self.run.endpoints.iter().find(|e| e.network_id == found.id);
         if let Some(endpoint) = endpoint {
             self.services
-                .networks()
-                .emit("connect", endpoint, &self.record.id);
+                .events
+                .endpoint("connect", endpoint, &self.record.id);
         }
         Ok(())
     }
@@ -131,14 +132,14 @@ impl Actor {
                 self.record.id
             )));
         };
-        if found.as_ref().is_some_and(|f| f.driver == "host") {
+        if found.as_ref().is_some_and(|f| f.driver == Driver::Host) {
             return Err(invalid(
                 "cannot disconnect container from host network - container was created in host network mode",
             ));
         }
         let mut record = (*self.record).clone();
         // They were given for this network. Those of the default bridge are shown by inspect, and stay.
-        if key != "bridge" && is_main_network(&record, name, id) {
+        if key != "bridge" && is_main_network(record.endpoint_request(), name, id) {
             record.host.links = Slice::nil();
         }
         record.networks.remove(&key);
@@ -149,7 +150,8 @@ impl Actor {
         if self.run.state.phase.is_live() && held {
             let networks = self.services.networks().clone();
             let (record, id) = (record.clone(), id.to_owned());
-            let (endpoint, left) = blocking(move || networks.disconnect(&record, &id)).await?;
+            let (endpoint, left) =
+                blocking(move || networks.disconnect(record.endpoint_request(), &id)).await?;
             self.run.endpoints = left;
             gone = Some(endpoint);
         }
@@ -163,8 +165,8 @@ impl Actor {
                     .release_grant(&endpoint.network_id, &self.record.id);
             }
             self.services
-                .networks()
-                .emit("disconnect", &endpoint, &self.record.id);
+                .events
+                .endpoint("disconnect", &endpoint, &self.record.id);
         }
         Ok(())
     }
@@ -179,9 +181,9 @@ impl Actor {
         }
         self.services
             .networks()
-            .renamed(&self.record, &self.run.endpoints);
+            .renamed(self.record.endpoint_request(), &self.run.endpoints);
         if self.run.endpoints.iter().any(|e| e.attached) {
-            self.services.networks().tell_cluster();
+            self.services.networks().report_rename();
         }
         self.persist();
     }
@@ -201,7 +203,7 @@ impl Actor {
     }
 
     /// On disk before anybody is told.
-    pub(super) fn keep(&mut self, record: Arc<crate::containers::Record>) -> Result<(), Error> {
+    pub(super) fn keep(&mut self, record: Arc<crate::state::Record>) -> Result<(), Error> {
         record
             .save(&self.dir)
             .map_err(io("write the configuration of container", &record.id))?;
@@ -209,7 +211,7 @@ impl Actor {
         Ok(())
     }
 
-    fn changed(&mut self, before: &[crate::networks::Endpoint]) {
+    fn changed(&mut self, before: &[shoal_node_networks::Endpoint]) {
         self.persist();
         if self.run.state.phase.is_live()
             && let Err(error) = networks_changed(&self.record, &self.dir, before, &self.run.endpoints)

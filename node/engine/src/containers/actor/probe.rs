@@ -1,17 +1,15 @@
 //! Health checks of one run: probes in the container at their pace, one at a time, and what their results mean.
 
-use super::{Actor, Input, Services};
-use crate::clock;
-use crate::containers::handle::View;
-use crate::containers::record::{HealthRun, Record, Run};
+use super::{Actor, Services};
+use crate::blocking::blocking;
 use crate::control_groups::ControlGroups;
-use crate::execs;
-use crate::ids;
-use crate::launch;
+use crate::metrics::METRICS;
+use crate::state::{HealthRun, Input, Record, Run, View};
+use crate::{clock, execs, ids};
 use shoal_api_types::Slice;
 use shoal_api_types::container::{HealthConfig, HealthcheckResult};
 use shoal_api_types::exec::{ExecCreateRequest, ExecStartRequest};
-use shoal_node_core_host::health::{Rules, Status, duration};
+use shoal_node_core_host::health::{Rules, Status};
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_drivers_shim::Shim;
 use std::sync::Arc;
@@ -187,7 +185,7 @@ async fn probe(
                 said if said.is_empty() => String::new(),
                 said => format!(": {said}"),
             };
-            let limit = duration(rules.timeout_ms);
+            let limit = shoal_api_types::durations::format(Duration::from_millis(rules.timeout_ms));
             end(
                 TIMED_OUT,
                 format!("Health check exceeded timeout ({limit}){said}"),
@@ -199,7 +197,7 @@ async fn probe(
 /// A check that hangs is often a shell that waits for a program: that would go on for ever, and so would the next check's.
 async fn end_children(groups: &ControlGroups, view: &Arc<View>, leader: u32) {
     let (groups, record) = (groups.clone(), view.record.clone());
-    let ended = launch::blocking(move || {
+    let ended = blocking(move || {
         let cgroup = groups.of(&record)?;
         execs::kill_session(leader, || cgroup.pids().unwrap_or_default());
         Ok(())
@@ -251,7 +249,8 @@ impl Actor {
         };
         let before = run.health.status;
         let code = if result.exit_code == 0 { 0 } else { 1 };
-        self.services.events.metrics().health_check(code != 0);
+        METRICS.health_checks.inc();
+        METRICS.health_checks_failed.inc_by(u64::from(code != 0));
         run.health = run.health.after(code, age_ms, &rules);
         let after = run.health.status;
         run.log.push_back(result);
@@ -261,7 +260,7 @@ impl Actor {
         self.persist();
         self.publish();
         if before != after {
-            let attributes = crate::containers::attributes(&self.record);
+            let attributes = crate::state::attributes(&self.record);
             let action = format!("health_status: {}", after.as_str());
             self.services
                 .events

@@ -3,7 +3,7 @@
 
 use super::Actor;
 use crate::clock;
-use crate::containers::record::EXIT;
+use crate::state::EXIT;
 use shoal_node_core_host::lifecycle::Input;
 use shoal_node_drivers_shim::{Found, Shim};
 
@@ -44,7 +44,7 @@ impl Actor {
                 let pid = i32::try_from(running.pid).unwrap_or(0);
                 self.services
                     .networks()
-                    .readopt(&self.record, &self.run.endpoints, pid);
+                    .readopt(self.record.endpoint_request(), &self.run.endpoints, pid);
                 self.services.execs.table.readopt(&self.record.id, execs);
                 let at = clock::from_system(running.started_at);
                 let age_ms = u64::try_from(clock::now().ms_since(at)).unwrap_or(0);

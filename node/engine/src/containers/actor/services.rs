@@ -1,14 +1,15 @@
 //! What containers' actors work with.
 
-use crate::containers::{Directories, Registry};
+use crate::containers::Directories;
 use crate::control_groups::ControlGroups;
 use crate::events::Events;
 use crate::execs::Execs;
 use crate::launch::Starter;
 use crate::logging::Maintenance;
-use crate::networks::NetworkTable;
+use crate::state::Registry;
 use crate::volumes::VolumeTable;
 use shoal_node_drivers_images::Images;
+use shoal_node_networks::NetworkTable;
 
 pub struct Services {
     pub starter: Starter,

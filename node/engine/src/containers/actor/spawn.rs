@@ -1,8 +1,7 @@
 //! Making an actor.
 
-use super::{Actor, Input, Services};
-use crate::containers::handle::{Handle, Inner, View};
-use crate::containers::record::{Record, Run};
+use super::{Actor, Services};
+use crate::state::{Handle, Inner, Input, Record, Run, View};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -33,7 +32,7 @@ pub fn spawn(services: &Arc<Services>, stored: Stored) -> Handle {
     };
     let (view, window) = watch::channel(Arc::new(first));
     let (inbox, receiver) = mpsc::channel::<Input>(INBOX_MAX);
-    let waiting = Arc::new(crate::containers::attach::Waiting::default());
+    let waiting = Arc::new(crate::state::Waiting::default());
     let unsaved = Arc::new(AtomicBool::new(false));
     let inner = Inner {
         id: record.id.clone(),

@@ -1,8 +1,7 @@
 //! Verbs that wait for something to happen to the container.
 
-use super::inputs::{Reply, Verdict};
-use crate::containers::handle::View;
 use crate::error::{Error, system};
+use crate::state::{Reply, Verdict, View};
 use shoal_node_core_host::lifecycle::{Phase, State};
 use std::sync::Arc;
 use tokio::sync::watch;

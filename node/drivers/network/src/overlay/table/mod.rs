@@ -6,7 +6,7 @@ mod write;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::leads::{Counts, Part};
+use super::maps::{Counts, Part};
 use super::ruleset::{Chain, Ruleset};
 use crate::error::Result;
 use crate::expression::DATA_VALUE;
@@ -286,7 +286,7 @@ impl Tables {
     fn words(&self, set: &str, new: &Elements, gone: &Elements) -> String {
         let (new, gone) = (new.len(), gone.len());
         format!(
-            "{set} of nftables table {}: {new} entries more, {gone} less",
+            "{set} of nftables table {}: add {new} entries, remove {gone}",
             self.name
         )
     }

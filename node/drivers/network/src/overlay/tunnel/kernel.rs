@@ -96,11 +96,11 @@ impl WireGuard {
         let mut found = Vec::new();
         let link = &wanted.link;
         if there.public != PublicKey::from(secret).to_bytes() || there.port != wanted.port {
-            found.push(format!("give {link} its key and port {}", wanted.port));
+            found.push(format!("set the key of {link} and its port {}", wanted.port));
             if change {
                 self.set(
                     index,
-                    &format!("give {link} its key and port {}", wanted.port),
+                    &format!("set the key of {link} and its port {}", wanted.port),
                     |r| {
                         r.put(DEVICE_PRIVATE_KEY, secret.as_bytes())
                             .put(DEVICE_PORT, &wanted.port.to_ne_bytes());
@@ -128,7 +128,7 @@ impl WireGuard {
             let key = write_key(key);
             found.push(match peer.and_then(|peer| peer.allowed) {
                 None => format!("remove {key} from {link}"),
-                Some(addr) => format!("reach {addr} by {key} on {link}"),
+                Some(addr) => format!("add peer {addr} with key {key} on {link}"),
             });
         }
         if change {

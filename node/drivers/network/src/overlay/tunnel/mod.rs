@@ -110,7 +110,7 @@ impl Walk<'_> {
                 Some(shown) if shown.kind == "wireguard" => shown.index,
                 Some(_) => {
                     self.found
-                        .push(format!("interface {} is no WireGuard", wanted.link));
+                        .push(format!("interface {} is not a WireGuard interface", wanted.link));
                     return None;
                 }
                 None => self.create_wireguard(wanted)?,
@@ -175,7 +175,7 @@ impl Walk<'_> {
         let started = started.and_then(|started| {
             self.index(&wanted.link)
                 .map(|index| started.with_index(index))
-                .ok_or_else(|| Error::Invalid(format!("interface {} went away", wanted.link)))
+                .ok_or_else(|| Error::Invalid(format!("interface {} was deleted", wanted.link)))
         });
         match started {
             Ok(started) => {

@@ -67,7 +67,7 @@ struct Peer {
 
 impl Running {
     pub fn start(link: &str, secret: StaticSecret, port: u16) -> Result<Running> {
-        let what = |what: &str| format!("{what} of the encrypted path on port {port}");
+        let what = |what: &str| format!("{what} of the encrypted tunnel on port {port}");
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port))
             .map_err(|e| Error::io(what("open the socket"), e))?;
         socket
@@ -147,7 +147,11 @@ impl Running {
             if peers.by_key.contains_key(key) {
                 continue;
             }
-            found.push(format!("reach {addr} by {} on {}", write_key(key), wanted.link));
+            found.push(format!(
+                "add peer {addr} with key {} on {}",
+                write_key(key),
+                wanted.link
+            ));
             if change {
                 peers.add(*key, *addr);
             }

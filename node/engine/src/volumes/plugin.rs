@@ -1,0 +1,318 @@
+//! Volumes that a plugin keeps. The plugin knows what is in them; which there are of ours, with their labels, is written
+//! down here, as Docker does.
+
+use crate::error::{Error, Result, failed, internal, io, system};
+use crate::files::{self, Durability};
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use shoal_node_drivers_plugins::{self as plugins, Call, Hold, Plugin, Plugins};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+const INTERFACE: &str = "VolumeDriver";
+/// In the directory of all volumes; no volume's name begins with a dot.
+const FILE: &str = ".plugin-volumes.json";
+/// Making and mounting may take a plugin long: Docker's limits.
+const LONG: Call = Call {
+    limit: Duration::from_secs(120),
+    again: true,
+};
+const SHORT: Call = Call {
+    limit: Duration::from_secs(60),
+    again: true,
+};
+/// A request that does not wait for a plugin that is gone.
+const LOOK: Call = Call {
+    again: false,
+    ..SHORT
+};
+const REMOVE: Call = Call { again: false, ..LONG };
+
+/// How long somebody who wants to make or use a volume waits for a plugin that is not there: it may be about to start.
+const SOON: Duration = Duration::from_secs(5);
+/// The same when a container starts, which after a boot nobody tries again.
+const BOOT: Duration = Duration::from_secs(30);
+
+/// One of ours.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Known {
+    pub driver: String,
+    pub labels: BTreeMap<String, String>,
+    pub options: BTreeMap<String, String>,
+    /// Whether a task that asks for other options is refused. Set when this node has created the volume with `options`.
+    pub checks_options: bool,
+}
+
+/// What the plugin says of one.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct Seen {
+    pub name: String,
+    pub mountpoint: String,
+    pub created_at: Option<String>,
+    pub status: Option<BTreeMap<String, serde_json::Value>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Answer {
+    err: Option<String>,
+    mountpoint: Option<String>,
+    volume: Option<Seen>,
+    volumes: Option<Vec<Seen>>,
+    capabilities: Option<Capabilities>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+struct Capabilities {
+    scope: String,
+}
+
+#[derive(Clone)]
+pub struct Foreign {
+    plugins: Plugins,
+    root: PathBuf,
+    known: Arc<Mutex<BTreeMap<String, Known>>>,
+    /// A managed plugin is in use while a volume of it exists.
+    holds: Arc<Mutex<Vec<Hold>>>,
+}
+
+impl Foreign {
+    pub fn open(root: &Path, plugins: Plugins) -> Result<Foreign> {
+        let known = files::read_json(&root.join(FILE)).map_err(io("read", root.join(FILE).display()))?;
+        let known = known.unwrap_or_default();
+        Ok(Foreign {
+            holds: Arc::new(Mutex::new(holds(&plugins, &known))),
+            plugins,
+            root: root.into(),
+            known: Arc::new(Mutex::new(known)),
+        })
+    }
+
+    pub fn get(&self, name: &str) -> Option<Known> {
+        self.known.lock().get(name).cloned()
+    }
+
+    pub fn all(&self) -> BTreeMap<String, Known> {
+        self.known.lock().clone()
+    }
+
+    /// Returns the plugin's full name, which for a managed one has a tag.
+    pub async fn find(&self, driver: &str) -> Result<String> {
+        Ok(self.plugin_within(driver, SOON).await?.name().to_owned())
+    }
+
+    /// Which driver has a volume, be it one that another host made. One of ours that its driver has lost is forgotten; where
+    /// the driver does not answer it stays.
+    pub async fn lookup(&self, name: &str) -> Result<Option<Known>> {
+        if let Some(known) = self.get(name) {
+            let lost = match self.plugin(&known.driver).await {
+                Ok(plugin) => matches!(get(&plugin, name).await, Ok(None)),
+                Err(_) => false,
+            };
+            if !lost {
+                return Ok(Some(known));
+            }
+            self.change(|all| all.remove(name))?;
+        }
+        let mut timed_out = None;
+        for plugin in self.plugins.all(INTERFACE).await {
+            match get(&plugin, name).await {
+                Ok(Some(_)) => {
+                    return Ok(Some(Known {
+                        driver: plugin.name().to_owned(),
+                        ..Known::default()
+                    }));
+                }
+                Err(error @ plugins::Error::TimedOut { .. }) => timed_out = Some(error),
+                Ok(None) | Err(_) => {}
+            }
+        }
+        // "No such volume" would make a forced removal succeed.
+        timed_out.map_or(Ok(None), |error| Err(failed(format!("get {name}"), error)))
+    }
+
+    /// From now on one of ours.
+    pub fn adopt(&self, name: &str, driver: &str) -> Result<()> {
+        let known = Known {
+            driver: driver.into(),
+            ..Known::default()
+        };
+        self.change(|all| {
+            all.entry(name.into()).or_insert(known);
+        })
+    }
+
+    /// All that are installed.
+    pub async fn installed(&self) -> Vec<String> {
+        let found = self.plugins.all(INTERFACE).await;
+        found.iter().map(|plugin| plugin.name().to_owned()).collect()
+    }
+
+    /// The plugin makes it unless it has it; then it is written down.
+    pub async fn create(&self, name: &str, mut known: Known) -> Result<()> {
+        let _hold = self.plugins.hold(&known.driver);
+        let plugin = self.plugin(&known.driver).await?;
+        if !matches!(get(&plugin, name).await, Ok(Some(_))) {
+            let request = serde_json::json!({"Name": name, "Opts": known.options});
+            ask(&plugin, "Create", &request, LONG).await?;
+            known.checks_options = true;
+        }
+        self.change(|all| all.insert(name.into(), known))
+    }
+
+    /// Succeeds only if the plugin has removed it. The caller has looked it up, so one that the plugin has lost is forgotten.
+    pub async fn remove(&self, name: &str, driver: &str) -> Result<()> {
+        let plugin = self.plugin(driver).await?;
+        ask(&plugin, "Remove", &serde_json::json!({"Name": name}), REMOVE).await?;
+        self.forget(name)
+    }
+
+    /// Deletes our record of it, whatever the plugin has.
+    pub fn forget(&self, name: &str) -> Result<()> {
+        self.change(|all| all.remove(name))
+    }
+
+    /// Where its files are from now on.
+    pub async fn mount(&self, name: &str, driver: &str, id: &str) -> Result<PathBuf> {
+        let plugin = self.plugin_within(driver, BOOT).await?;
+        let which = serde_json::json!({"Name": name, "ID": id});
+        let answer = ask(&plugin, "Mount", &which, LONG).await;
+        let answer = answer.map_err(|e| system(format!("error while mounting volume '': {}", e.message)))?;
+        match answer.mountpoint {
+            Some(path) if path.starts_with('/') => host_path(plugin, path).await,
+            other => Err(system(format!(
+                "error while mounting volume '': plugin {driver:?} has mounted it at {other:?}, which is not a valid path"
+            ))),
+        }
+    }
+
+    /// Where a volume that is mounted is on the host.
+    pub async fn mountpoint(&self, name: &str, driver: &str) -> Option<PathBuf> {
+        let plugin = self.plugin(driver).await.ok()?;
+        let seen = get(&plugin, name).await.ok()?.filter(|seen| seen.mountpoint.starts_with('/'))?;
+        host_path(plugin, seen.mountpoint).await.ok()
+    }
+
+    pub async fn unmount(&self, name: &str, driver: &str, id: &str) -> Result<()> {
+        let plugin = self.plugin(driver).await?;
+        let which = serde_json::json!({"Name": name, "ID": id});
+        ask(&plugin, "Unmount", &which, SHORT).await.map(drop)
+    }
+
+    /// What the plugin says of it; `None` if it does not answer or does not know it.
+    pub async fn look(&self, name: &str, driver: &str) -> Option<Seen> {
+        let plugin = self.plugin(driver).await.ok()?;
+        get(&plugin, name).await.ok()?
+    }
+
+    /// The volumes of every installed plugin, ours or not, and a warning for each plugin that could not list its own.
+    pub async fn list(&self) -> (Vec<(String, Seen)>, Vec<String>) {
+        let mut drivers = self.installed().await;
+        drivers.extend(self.known.lock().values().map(|known| known.driver.clone()));
+        drivers.sort();
+        drivers.dedup();
+        let lists = drivers.iter().map(|driver| async move {
+            let plugin = self.plugin(driver).await?;
+            ask(&plugin, "List", &serde_json::json!({}), LOOK).await
+        });
+        let lists = futures_util::future::join_all(lists).await;
+        let (mut volumes, mut warnings) = (Vec::new(), Vec::new());
+        for (driver, list) in drivers.iter().zip(lists) {
+            match list {
+                Ok(answer) => volumes.extend(
+                    answer
+                        .volumes
+                        .into_iter()
+                        .flatten()
+                        .map(|seen| (driver.clone(), seen)),
+                ),
+                Err(error) => {
+                    tracing::warn!(
+                        driver,
+                        error = error.message,
+                        "could not list the volumes of a plugin"
+                    );
+                    warnings.push(format!("list {driver}: {}", error.message));
+                }
+            }
+        }
+        (volumes, warnings)
+    }
+
+    /// `local` or `global`.
+    pub async fn scope(&self, driver: &str) -> String {
+        let asked = async {
+            let plugin = self.plugin(driver).await?;
+            ask(&plugin, "Capabilities", &serde_json::json!({}), LOOK).await
+        };
+        let capabilities = asked.await.ok().and_then(|answer| answer.capabilities);
+        match capabilities.map(|c| c.scope.to_ascii_lowercase()) {
+            Some(scope) if scope == "global" => scope,
+            _ => "local".into(),
+        }
+    }
+
+    async fn plugin(&self, driver: &str) -> Result<Plugin> {
+        self.plugin_within(driver, Duration::ZERO).await
+    }
+
+    async fn plugin_within(&self, driver: &str, patience: Duration) -> Result<Plugin> {
+        let found = self.plugins.get_within(driver, INTERFACE, patience).await;
+        found.map_err(|e| {
+            let text = format!("error looking up volume plugin {driver}: {e}");
+            match e {
+                plugins::Error::NotFound(_) | plugins::Error::Disabled(_) => crate::error::not_found(text),
+                _ => system(text),
+            }
+        })
+    }
+
+    fn change<T>(&self, act: impl FnOnce(&mut BTreeMap<String, Known>) -> T) -> Result<()> {
+        let mut known = self.known.lock();
+        let mut next = known.clone();
+        act(&mut next);
+        files::replace_json(&self.root, FILE, &next, Durability::Synced)
+            .map_err(io("write", self.root.join(FILE).display()))?;
+        *self.holds.lock() = holds(&self.plugins, &next);
+        *known = next;
+        Ok(())
+    }
+}
+
+fn holds(plugins: &Plugins, volumes: &BTreeMap<String, Known>) -> Vec<Hold> {
+    volumes.values().map(|known| plugins.hold(&known.driver)).collect()
+}
+
+async fn host_path(plugin: Plugin, path: String) -> Result<PathBuf> {
+    let resolve = move || plugin.host_path(&path).map_err(io("resolve the plugin's path", &path));
+    crate::blocking::blocking(resolve).await
+}
+
+/// `None` if the plugin says that it has no such volume. The protocol has no code for that: any `Err` counts, and so does a
+/// response without `Volume`.
+async fn get(plugin: &Plugin, name: &str) -> plugins::Result<Option<Seen>> {
+    let method = format!("{INTERFACE}.Get");
+    let which = serde_json::json!({"Name": name});
+    match plugin.call::<_, Answer>(&method, &which, LOOK).await {
+        Ok(answer) => Ok(answer
+            .volume
+            .filter(|_| answer.err.is_none_or(|why| why.is_empty()))),
+        Err(plugins::Error::Refused { .. }) => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// A call whose answer carries no `Err`.
+async fn ask(plugin: &Plugin, method: &str, request: &serde_json::Value, call: Call) -> Result<Answer> {
+    let method = format!("{INTERFACE}.{method}");
+    let answer: Answer = plugin.call(&method, request, call).await.map_err(internal)?;
+    match answer.err.as_deref() {
+        None | Some("") => Ok(answer),
+        Some(why) => Err(Error::new(shoal_api_backend::Class::System, why)),
+    }
+}

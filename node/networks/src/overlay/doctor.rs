@@ -1,0 +1,121 @@
+//! The checks of `shoal network doctor`: the kernel against the plan, conflicts with other programs, probes to other nodes.
+
+use super::OverlayNetworks;
+use super::container_rules::ContainerRules;
+use crate::cleanup::STALE_VETH_DELAY;
+use crate::table::NetworkTable;
+use shoal_api_backend::{Error, Result};
+use shoal_node_core_host::netplan::Protocol;
+use shoal_node_core_host::overlay::{Layout, Vip};
+use shoal_node_drivers_network::is_bound;
+use shoal_node_drivers_network::overlay::send_probes;
+use std::sync::Arc;
+
+/// How often a difference in the fast path must be seen before it is reported.
+const BYPASS_CHECKS: u32 = 3;
+/// Ports that one warning names.
+const PORTS_SHOWN_MAX: usize = 10;
+
+impl OverlayNetworks {
+    /// Sends probes to the other nodes over each network, and describes those that fail. Blocks for up to two seconds.
+    pub fn probe(&self) -> Result<Vec<String>> {
+        let probes = self
+            .0
+            .inner
+            .overlay
+            .now
+            .lock()
+            .layout
+            .as_ref()
+            .map(Layout::probes);
+        let probes = probes.unwrap_or_default();
+        let outcomes = send_probes(&probes).map_err(Error::internal)?;
+        let findings = probes
+            .iter()
+            .zip(outcomes)
+            .filter_map(|(probe, outcome)| probe.finding(outcome));
+        Ok(findings.collect())
+    }
+
+    /// Describes the differences between the plan and this host. Blocks.
+    pub fn compare(&self) -> Result<Vec<String>> {
+        let state = &self.0.inner.overlay;
+        let (plan, containers) = {
+            let now = state.now.lock();
+            let containers: Vec<(String, Arc<ContainerRules>)> = now
+                .inside
+                .iter()
+                .map(|(id, rules)| (id.clone(), rules.clone()))
+                .collect();
+            (now.plan().cloned().unwrap_or_default(), containers)
+        };
+        let mut found = state.driver.compare(&plan).map_err(Error::internal)?;
+        found.extend(self.compare_bypass()?);
+        found.extend(self.0.overlay_conflicts());
+        found.extend(
+            plan.problems
+                .values()
+                .map(|p| format!("network {}: {}", p.name, p.why)),
+        );
+        for (container, rules) in containers {
+            match rules.converge(&plan, true, false) {
+                Ok(differences) => found.extend(
+                    differences
+                        .into_iter()
+                        .map(|difference| format!("container {container}: {difference}")),
+                ),
+                Err(error) => found.push(format!("container {container}: {error}")),
+            }
+        }
+        Ok(found)
+    }
+
+    /// Compares several times, because a container that has just exited stays in the tables until its veth is deleted.
+    fn compare_bypass(&self) -> Result<Vec<String>> {
+        let state = &self.0.inner.overlay;
+        let look = || {
+            let plan = state.now.lock().plan().cloned().unwrap_or_default();
+            state.driver.bypass(&plan, || self.0.overlay_veths(), true, false)
+        };
+        for _ in 1..BYPASS_CHECKS {
+            if look().map_err(Error::internal)?.is_empty() {
+                return Ok(Vec::new());
+            }
+            std::thread::sleep(STALE_VETH_DELAY);
+        }
+        look().map_err(Error::internal)
+    }
+}
+
+impl NetworkTable {
+    /// Describes the VXLAN ids and ports that cluster networks share with other programs of this host.
+    pub(crate) fn overlay_conflicts(&self) -> Vec<String> {
+        let state = &self.inner.overlay;
+        let ingress = state.now.lock().plan().and_then(|plan| plan.ingress.clone());
+        let ports = ingress.iter().flat_map(|ingress| {
+            ingress
+                .balance
+                .iter()
+                .map(|(port, _)| port)
+                .chain(ingress.relayed.keys())
+        });
+        let mut conflicts = port_conflicts(ports);
+        conflicts.extend(state.driver.unusable().into_values());
+        conflicts
+    }
+}
+
+/// A service's port is redirected before any socket of the host sees it, also one that Docker publishes.
+pub(super) fn port_conflicts<'v>(ports: impl Iterator<Item = &'v Vip>) -> Vec<String> {
+    let bound = ports.filter_map(|vip| {
+        let Vip::Port(number, port) = *vip else { return None };
+        let protocol = [Protocol::Tcp, Protocol::Udp].into_iter().find(|p| p.number() == number)?;
+        is_bound(protocol, port).then(|| {
+            format!(
+                "port {port}/{protocol} is published by a service and also in use by a container or program on this host, \
+                 which gets no requests"
+            )
+        })
+    });
+    bound.take(PORTS_SHOWN_MAX).collect()
+}

@@ -1,0 +1,108 @@
+//! The host ports that a container requests.
+
+use crate::request::EndpointRequest;
+use shoal_api_backend::{Error, Result};
+use shoal_node_core_host::ports;
+use shoal_node_drivers_network::Ports;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+pub(crate) type Wanted = (u16, String, String, u16, u16);
+
+/// (container port, protocol, host address, first and last host port)
+pub(crate) fn wanted_ports(c: EndpointRequest<'_>) -> Result<Vec<Wanted>> {
+    let mut out = Vec::new();
+    for (port, bindings) in c.host.port_bindings.iter() {
+        let (number, protocol) = ports::parse(port).map_err(Error::invalid)?;
+        let any = [shoal_api_types::container::PortBinding::default()];
+        let bindings = if bindings.is_empty() {
+            &any[..]
+        } else {
+            &bindings[..]
+        };
+        for binding in bindings {
+            let (first, last) = ports::parse_host(&binding.host_port).map_err(Error::invalid)?;
+            out.push((number, protocol.to_string(), binding.host_ip.clone(), first, last));
+        }
+    }
+    if c.host.publish_all_ports {
+        for port in c
+            .config
+            .exposed_ports
+            .keys()
+            .filter(|p| !c.host.port_bindings.contains_key(p))
+        {
+            let (number, protocol) = ports::parse(port).map_err(Error::invalid)?;
+            out.push((number, protocol.to_string(), String::new(), 0, 0));
+        }
+    }
+    Ok(out)
+}
+
+/// Refuses ports whose `sockets` would leave the daemon without file descriptors, before any is opened.
+pub(crate) fn check_descriptors(wanted: &[Wanted], sockets: usize) -> Result<()> {
+    let room = Ports::room_for(sockets);
+    if sockets <= room {
+        return Ok(());
+    }
+    Err(Error::invalid(format!(
+        "cannot publish {} ports ({}): they need {sockets} file descriptors and the daemon can spare {room}; \
+         publish fewer ports, use the host's network, or raise the daemon's limit of open files",
+        wanted.len(),
+        port_ranges(wanted)
+    )))
+}
+
+/// Lists the first few ranges of container ports, as `1-100/tcp, 53/udp`.
+fn port_ranges(wanted: &[Wanted]) -> String {
+    const SHOWN_MAX: usize = 5;
+    let ports: BTreeSet<(&str, u16)> = wanted
+        .iter()
+        .map(|(port, protocol, ..)| (protocol.as_str(), *port))
+        .collect();
+    let ports: Vec<_> = ports.into_iter().collect();
+    let runs = ports.chunk_by(|a, b| a.0 == b.0 && a.1 + 1 == b.1);
+    let shown = runs.take(SHOWN_MAX + 1).enumerate().map(|(at, run)| match run {
+        [(protocol, first), .., (_, last)] if at < SHOWN_MAX => format!("{first}-{last}/{protocol}"),
+        [(protocol, port)] if at < SHOWN_MAX => format!("{port}/{protocol}"),
+        _ => "...".to_owned(),
+    });
+    shown.collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the host addresses of a port: the requested one, or the network's default for each family.
+pub(crate) fn host_addresses(
+    settings: &str,
+    default_v4: Option<IpAddr>,
+    has_v4: bool,
+    has_v6: bool,
+) -> Vec<IpAddr> {
+    let any = |v6| shoal_node_core_host::netplan::any_address(v6);
+    match settings.parse::<IpAddr>() {
+        Ok(ip) if ip.is_ipv6() => {
+            if has_v6 {
+                vec![ip]
+            } else {
+                Vec::new()
+            }
+        }
+        Ok(ip) => {
+            if has_v4 {
+                vec![ip]
+            } else {
+                Vec::new()
+            }
+        }
+        Err(_) => {
+            let mut out = Vec::new();
+            if has_v4 {
+                out.push(default_v4.unwrap_or(any(false)));
+            }
+            // A network that is bound to an address of one family stays on it.
+            if has_v6 && default_v4.is_none_or(|ip| ip.is_unspecified()) {
+                out.push(any(true));
+            }
+            out
+        }
+    }
+}
