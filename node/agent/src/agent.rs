@@ -26,7 +26,7 @@ use tokio_util::task::TaskTracker;
 use tonic::transport::Channel;
 
 /// A manager that does not answer a good-bye does not keep a node from leaving.
-const FAREWELL: Duration = Duration::from_secs(1);
+const GOODBYE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Tasks prepared, started, stopped or removed at a time.
 const PERMITS: usize = 32;
 /// How long a stopping agent waits for containers that are being created, started or removed.
@@ -60,7 +60,6 @@ pub struct Agent {
     worker: Arc<Worker>,
     shared: Arc<Shared>,
     managers: Arc<Managers>,
-    attachments: Attachments,
     renew: Arc<Notify>,
     connected: watch::Receiver<bool>,
     channel: watch::Receiver<Option<Channel>>,
@@ -83,7 +82,12 @@ impl Agent {
         ));
         let (channel, open_channel) = watch::channel(None);
         let peers = Peers::new(config.credentials.clone(), open_channel.clone());
-        config.executor.set_peers(peers.clone());
+        let attachments = Attachments::new(
+            config.credentials.clone(),
+            managers.clone(),
+            config.own_manager.clone(),
+        );
+        config.executor.joined(peers.clone(), attachments);
         let shared = Arc::new(Shared {
             executor: config.executor,
             reporter: Reporter::default(),
@@ -113,11 +117,6 @@ impl Agent {
         let applying = shared.clone();
         let (node, over) = (config.credentials.identity().node, stop.clone());
         loops.spawn(async move { applying.networks.run(node, applying.executor.clone(), over).await });
-        let attachments = Attachments::new(
-            config.credentials.clone(),
-            managers.clone(),
-            config.own_manager.clone(),
-        );
         let session = Session {
             credentials: config.credentials,
             managers: managers.clone(),
@@ -145,7 +144,6 @@ impl Agent {
             worker,
             shared,
             managers,
-            attachments,
             renew,
             connected: is_connected,
             channel: open_channel,
@@ -170,11 +168,6 @@ impl Agent {
     /// Whether this cluster's workers may pass their clients' calls on to the managers.
     pub fn worker_forwarding(&self) -> bool {
         self.managers.get().worker_forwarding
-    }
-
-    /// Attaches containers of users' own to networks.
-    pub fn attachments(&self) -> Attachments {
-        self.attachments.clone()
     }
 
     /// What managers last said of the cluster.
@@ -216,11 +209,12 @@ impl Agent {
     /// Ends the session with a message that makes the managers mark this node down at once and replace its tasks.
     pub async fn say_goodbye(&self) {
         self.leaving.cancel();
-        let _ = tokio::time::timeout(FAREWELL, self.session_over.cancelled()).await;
+        let _ = tokio::time::timeout(GOODBYE_TIMEOUT, self.session_over.cancelled()).await;
     }
 
     /// Says good-bye, stops, and removes every container of a task: the node is leaving its cluster.
     pub async fn leave(&self) {
+        self.shared.executor.leaving().await;
         self.say_goodbye().await;
         let mut ids = self.worker.ids();
         self.stop().await;

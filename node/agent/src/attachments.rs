@@ -23,9 +23,9 @@ pub enum CallError {
     /// The managers' words: it takes no containers, it has no address left.
     #[error("rpc error: code = {code:?} desc = {message}")]
     Refused { code: Code, message: String },
-    #[error("no manager answers: {0}")]
+    #[error("could not reach a manager: {0}")]
     Unreachable(String),
-    #[error("a manager's answer cannot be read: {0}")]
+    #[error("could not decode a manager's response: {0}")]
     Unreadable(#[from] codec::Error),
 }
 
@@ -97,7 +97,7 @@ impl Attachments {
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {
-        let mut last = String::from("none is known");
+        let mut last = String::from("no manager is known");
         let own = self.own.borrow().clone();
         for addr in self.managers.candidates(own) {
             let channel = match crate::session::channel(&self.credentials, &addr) {
@@ -121,7 +121,7 @@ impl Attachments {
                         message: status.message().to_owned(),
                     });
                 }
-                Err(_) => last = format!("{addr} did not answer in time"),
+                Err(_) => last = format!("{addr} did not respond in time"),
             }
         }
         Err(CallError::Unreachable(last))

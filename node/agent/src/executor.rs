@@ -1,5 +1,6 @@
 //! What the agent needs of an engine.
 
+use crate::attachments::Attachments;
 use crate::peers::Peers;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -106,10 +107,11 @@ pub trait Executor: Send + Sync + 'static {
     }
 
     /// Called once, before anything else. `peers` are the other nodes, which offer their images; the list in it changes with the
-    /// cluster.
-    fn set_peers(&self, peers: Peers) {
-        let _ = peers;
-    }
+    /// cluster. `attachments` requests addresses for containers that are not tasks.
+    fn joined(&self, _peers: Peers, _attachments: Attachments) {}
+
+    /// Called when this node begins to leave its cluster, while the managers are still connected.
+    async fn leaving(&self) {}
 
     /// Responds to a manager that resolves the image name of a service.
     async fn query_image(&self, _query: &ImageQuery) -> ImageReport {

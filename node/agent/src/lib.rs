@@ -9,12 +9,13 @@
 //! ```
 //! It never decides what should run where, never sees Raft or a database, and starts nothing on orders that are
 //! older than the cluster's patience: a node that was frozen or cut off asks for its complete set first. Containers
-//! are not its business either: [`Executor`] is this crate's own trait, implemented over the engine by `node/daemon`,
-//! which is the only caller.
+//! are not its business either: [`Executor`] is this crate's own trait, implemented over the engine by `node/tasks`.
+//! `node/membership` starts and stops the agent.
 
 mod agent;
 mod attachments;
 mod executor;
+mod image_source;
 mod logs;
 mod managers;
 mod network_state;
@@ -30,6 +31,7 @@ mod worker;
 pub use agent::{Agent, Config, OnDialBack};
 pub use attachments::{Attachments, CallError};
 pub use executor::{Executor, Exit, LogLine, LogOptions, LogStream, SecretsAndConfigs, Started, TaskError};
+pub use image_source::{BlobPieces, BuildCache, ImageAccess, ImageCaller, ImageSource};
 pub use managers::{ClusterView, ManagerPeer};
 pub use peers::Peers;
 pub use renewal::RenewError;

@@ -203,7 +203,7 @@ impl Runner {
         let permit = self.unless_changed(act, permit).await?.ok();
         // The permit may have been long in coming.
         if act.needs_fresh_orders() && !self.shared.orders.fresh() {
-            return Err(TaskError::Temporary("orders became stale".into()).into());
+            return Err(TaskError::Temporary("the node's assignments are out of date".into()).into());
         }
         Ok(permit)
     }

@@ -4,9 +4,7 @@ mod conversation;
 mod image_query;
 
 use crate::agent::OnDialBack;
-use crate::logs::Logs;
 use crate::managers::{ClusterView, Managers};
-use crate::network_state::Changed;
 use crate::peers::Peers;
 use crate::runner::Shared;
 use crate::worker::Worker;
@@ -22,7 +20,7 @@ use shoal_raft_objects::{FeatureLevel, NodeDescription, codec};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::{Instant, Interval, MissedTickBehavior};
+use tokio::time::{Instant, Interval, MissedTickBehavior, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
@@ -33,12 +31,10 @@ const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(1);
 const BACKOFF_MAX_PER_NODE: Duration = Duration::from_millis(1);
 const BACKOFF_LIMIT: Duration = Duration::from_secs(4);
-/// A manager has so long to greet.
-const GREETING: Duration = Duration::from_secs(4);
+const HELLO_TIMEOUT: Duration = Duration::from_secs(4);
 /// How often the host is looked at again.
 const DESCRIBE_EVERY: Duration = Duration::from_secs(20);
-/// A manager has so long to take note of a good-bye.
-const FAREWELL: Duration = Duration::from_millis(500);
+const GOODBYE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Messages to the manager under way.
 const QUEUE: usize = 32;
 /// Examinations of the host under way.
@@ -46,21 +42,26 @@ const EXAMINATIONS: usize = 4;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SessionError {
-    #[error("manager {addr}: {source}")]
-    Channel {
-        addr: String,
-        source: tonic::transport::Error,
-    },
-    #[error("manager {addr}: {}", source.message())]
-    Refused { addr: String, source: tonic::Status },
-    #[error("manager {addr} did not greet in time")]
-    Greeting { addr: String },
-    #[error("manager {addr} ended the session")]
-    Ended { addr: String },
-    #[error("manager {addr} was silent for too long")]
-    Silent { addr: String },
-    #[error("manager {addr} sent what cannot be read: {source}")]
-    Unreadable { addr: String, source: codec::Error },
+    #[error("invalid address: {0}")]
+    Channel(#[from] tonic::transport::Error),
+    #[error("{}", .0.message())]
+    Refused(#[from] tonic::Status),
+    #[error("the manager did not respond to Hello in time")]
+    HelloTimeout(#[from] tokio::time::error::Elapsed),
+    #[error("the manager ended the session")]
+    Ended,
+    #[error("the manager did not respond to heartbeats in time")]
+    Silent,
+    #[error("could not decode an assignment: {0}")]
+    Decode(#[from] codec::Error),
+}
+
+/// A session that a manager has accepted.
+struct Opened {
+    channel: Channel,
+    out: mpsc::Sender<FromAgent>,
+    incoming: tonic::Streaming<dispatcher::FromManager>,
+    welcome: dispatcher::Welcome,
 }
 
 /// A channel to a manager over this node's own TLS.
@@ -113,15 +114,15 @@ impl Session {
                 let ended = tokio::select! {
                     () = self.stop.cancelled() => return,
                     ended = self.once(&addr) => ended,
-                    () = self.in_vain(&addr), if own.as_ref() != Some(&addr) => break,
+                    () = self.wait_until_outdated(&addr), if own.as_ref() != Some(&addr) => break,
                 };
-                let greeted = self.connected.send_replace(false);
+                let was_open = self.connected.send_replace(false);
                 self.channel.send_replace(None);
                 match ended {
                     Ok(()) => {}
                     Err(error) => {
-                        tracing::info!(%error, "session ended");
-                        if let SessionError::Refused { source, .. } = &error {
+                        tracing::info!(manager = addr, %error, "session ended");
+                        if let SessionError::Refused(source) = &error {
                             if removed::is(source) {
                                 self.removed.send_replace(Some(source.message().to_owned()));
                                 return;
@@ -134,7 +135,7 @@ impl Session {
                         failed = addr;
                     }
                 }
-                if greeted {
+                if was_open {
                     // It had worked; whoever is next in line should, too.
                     pause = BACKOFF_FIRST;
                     let within = reconnect_within(self.managers.get().cluster.nodes);
@@ -158,7 +159,7 @@ impl Session {
     }
 
     /// Returns when waiting for an answer from `addr` is of no use, because the managers were found elsewhere.
-    async fn in_vain(&self, addr: &str) {
+    async fn wait_until_outdated(&self, addr: &str) {
         loop {
             self.managers.outdated(addr).await;
             if !*self.connected.borrow() {
@@ -167,50 +168,46 @@ impl Session {
         }
     }
 
-    async fn once(&self, addr: &str) -> Result<(), SessionError> {
+    /// Connects, sends Hello and waits for Welcome.
+    async fn open(&self, addr: &str, description: &NodeDescription) -> Result<Opened, SessionError> {
         let credentials = self.credentials.clone();
-        // Heartbeats tell whether the manager lives.
+        // The keepalive can be slow, since heartbeats detect a dead manager.
         let channel = with_keepalive(addr, KEEPALIVE_SLOW, move |addr| {
             let credentials = credentials.clone();
             async move { credentials.connect(&addr).await }
-        });
-        let channel = channel.map_err(|source| SessionError::Channel {
-            addr: addr.to_owned(),
-            source,
         })?;
+        let (out, messages) = mpsc::channel(QUEUE);
+        let description = encode(description);
+        // The queue is empty, so this cannot wait.
+        let _ = out
+            .send(wrap(from_agent::Message::Hello(Hello { description })))
+            .await;
+        let mut client = DispatcherClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let opening = client.session(ReceiverStream::new(messages));
+        let mut incoming = timeout(HELLO_TIMEOUT, opening).await??.into_inner();
+        let first = timeout(HELLO_TIMEOUT, incoming.message()).await??;
+        match first.and_then(|m| m.message) {
+            Some(from_manager::Message::Welcome(welcome)) => Ok(Opened {
+                channel,
+                out,
+                incoming,
+                welcome,
+            }),
+            _ => Err(SessionError::Ended),
+        }
+    }
+
+    /// Runs one session. `Ok` if this node ended it: it leaves, or has a new certificate.
+    async fn once(&self, addr: &str) -> Result<(), SessionError> {
         let mut renewed = self.credentials.renewed();
         renewed.mark_unchanged();
-        let (out, messages) = mpsc::channel(QUEUE);
         let mut described = self.describe().await;
-        let hello = from_agent::Message::Hello(Hello {
-            description: encode(&described),
-        });
-        // The queue is empty, so this cannot wait.
-        let _ = out.send(wrap(hello)).await;
-        let mut client = DispatcherClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let refused = |source| SessionError::Refused {
-            addr: addr.to_owned(),
-            source,
-        };
-        let opening = client.session(ReceiverStream::new(messages));
-        let mut incoming = tokio::time::timeout(GREETING, opening)
-            .await
-            .map_err(|_| SessionError::Greeting {
-                addr: addr.to_owned(),
-            })?
-            .map_err(refused)?
-            .into_inner();
-        let greeting = tokio::time::timeout(GREETING, incoming.message())
-            .await
-            .map_err(|_| SessionError::Greeting {
-                addr: addr.to_owned(),
-            })?
-            .map_err(refused)?;
-        let Some(from_manager::Message::Welcome(welcome)) = greeting.and_then(|m| m.message) else {
-            return Err(SessionError::Ended {
-                addr: addr.to_owned(),
-            });
-        };
+        let Opened {
+            channel,
+            out,
+            mut incoming,
+            welcome,
+        } = self.open(addr, &described).await?;
         let (mut beats, mut grace) = heartbeats(&welcome);
         let mut timing = (welcome.heartbeat_ms, welcome.grace_ms);
         self.welcomed(&welcome);
@@ -220,105 +217,60 @@ impl Session {
         self.connected.send_replace(true);
         tracing::debug!(addr, "session opened");
 
-        let over = CancellationToken::new();
-        let _ends_with_us = over.clone().drop_guard();
         let (findings, mut found) = mpsc::channel(EXAMINATIONS);
-        let mut conversation = Conversation {
-            findings,
-            out: out.downgrade(),
-            session: self,
-            addr,
-            logs: Arc::new(Logs {
-                worker: self.worker.clone(),
-                shared: self.shared.clone(),
-                node: self.credentials.identity().node,
-                channel,
-                session: over,
-                running: Default::default(),
-            }),
-            gathered: Vec::new(),
-            entries: Changed::new(),
-        };
+        let mut conversation = Conversation::new(self, channel, findings, &out);
         let mut applied = self.shared.networks.applied();
-        let mut offering = self.images_addr.clone();
-        let mut looks = tokio::time::interval_at(Instant::now() + DESCRIBE_EVERY, DESCRIBE_EVERY);
-        let silent = || SessionError::Silent {
-            addr: addr.to_owned(),
-        };
-        let gone = || SessionError::Ended {
-            addr: addr.to_owned(),
-        };
+        let mut images_addr = self.images_addr.clone();
+        let mut checks = tokio::time::interval_at(Instant::now() + DESCRIBE_EVERY, DESCRIBE_EVERY);
         loop {
-            tokio::select! {
+            let outgoing = tokio::select! {
                 message = incoming.message() => {
-                    let message = message.map_err(refused)?.ok_or_else(gone)?;
+                    let message = message?.ok_or(SessionError::Ended)?;
+                    self.shared.orders.heard().map_err(|_| SessionError::Silent)?;
                     if let Some(from_manager::Message::Welcome(new)) = &message.message
                         && timing != (new.heartbeat_ms, new.grace_ms)
                     {
                         timing = (new.heartbeat_ms, new.grace_ms);
                         (beats, grace) = heartbeats(new);
-                        self.shared.orders.heard().map_err(|_| silent())?;
                         self.shared.orders.begin(grace);
                     }
-                    conversation.hear(message).await?;
+                    conversation.handle(message).await?;
+                    continue;
                 }
-                // Every heartbeat is answered. Leaving early leaves time to find another manager before this node counts as lost.
+                // Every heartbeat is answered. Leaving early leaves time to find another manager before this node is marked down.
                 () = tokio::time::sleep((grace * 3 / 4).saturating_sub(self.shared.orders.silence())) => {
-                    return Err(silent());
+                    return Err(SessionError::Silent);
                 }
-                Some(findings) = found.recv() => {
-                    let message = from_agent::Message::Findings(findings);
-                    self.say(&out, message, grace).await.ok_or_else(gone)?;
-                }
-                statuses = self.shared.reporter.batch() => {
-                    let message = from_agent::Message::Statuses(statuses);
-                    self.say(&out, message, grace).await.ok_or_else(gone)?;
-                }
-                Ok(()) = applied.changed() => {
-                    let index = *applied.borrow_and_update();
-                    if index > 0 {
-                        let message = from_agent::Message::Applied(Applied { index });
-                        self.say(&out, message, grace).await.ok_or_else(gone)?;
-                    }
-                }
-                _ = beats.tick() => {
-                    let message = from_agent::Message::Heartbeat(Heartbeat {});
-                    self.say(&out, message, grace).await.ok_or_else(gone)?;
-                }
+                Some(findings) = found.recv() => from_agent::Message::Findings(findings),
+                statuses = self.shared.reporter.batch() => from_agent::Message::Statuses(statuses),
+                Ok(()) = applied.changed() => match *applied.borrow_and_update() {
+                    0 => continue,
+                    index => from_agent::Message::Applied(Applied { index }),
+                },
+                _ = beats.tick() => from_agent::Message::Heartbeat(Heartbeat {}),
                 () = async {
                     tokio::select! {
-                        _ = looks.tick() => {}
-                        Ok(()) = offering.changed() => {}
+                        _ = checks.tick() => {}
+                        Ok(()) = images_addr.changed() => {}
                     }
                 } => {
-                    let now = self.describe().await;
-                    if now != described {
-                        let message = from_agent::Message::Describe(Describe { description: encode(&now) });
-                        self.say(&out, message, grace).await.ok_or_else(gone)?;
-                        described = now;
+                    let before = std::mem::replace(&mut described, self.describe().await);
+                    if before == described {
+                        continue;
                     }
+                    from_agent::Message::Describe(Describe { description: encode(&described) })
                 }
                 _ = renewed.changed() => return Ok(()),
-                () = self.leaving.cancelled() => {
-                    let message = from_agent::Message::Goodbye(Goodbye {});
-                    self.say(&out, message, grace).await.ok_or_else(gone)?;
-                    drop(out);
-                    // The manager ends the stream once it has read everything.
-                    let drained = async { while let Ok(Some(_)) = incoming.message().await {} };
-                    let _ = tokio::time::timeout(FAREWELL, drained).await;
-                    return Ok(());
-                }
-            }
+                () = self.leaving.cancelled() => break,
+            };
+            send(&out, outgoing, grace).await?;
         }
-    }
-
-    async fn say(
-        &self,
-        out: &mpsc::Sender<FromAgent>,
-        message: from_agent::Message,
-        patience: Duration,
-    ) -> Option<()> {
-        out.send_timeout(wrap(message), patience).await.ok()
+        send(&out, from_agent::Message::Goodbye(Goodbye {}), grace).await?;
+        drop(out);
+        // The manager ends the stream once it has read everything.
+        let drained = async { while let Ok(Some(_)) = incoming.message().await {} };
+        let _ = timeout(GOODBYE_TIMEOUT, drained).await;
+        Ok(())
     }
 
     fn welcomed(&self, welcome: &dispatcher::Welcome) {
@@ -359,6 +311,16 @@ fn backoff_max(nodes: u64) -> Duration {
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
     let all = BACKOFF_MAX_PER_NODE.checked_mul(nodes).unwrap_or(BACKOFF_LIMIT);
     (BACKOFF_MAX + all).min(BACKOFF_LIMIT)
+}
+
+async fn send(
+    out: &mpsc::Sender<FromAgent>,
+    message: from_agent::Message,
+    limit: Duration,
+) -> Result<(), SessionError> {
+    out.send_timeout(wrap(message), limit)
+        .await
+        .map_err(|_| SessionError::Ended)
 }
 
 fn wrap(message: from_agent::Message) -> FromAgent {

@@ -1,6 +1,6 @@
 //! The command line, turned into the same keys and values that `daemon.json` has.
 
-use crate::options::{KNOWN, Shape};
+use crate::options::{Shape, known};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{Map, Value, json};
 
@@ -35,7 +35,7 @@ pub fn command() -> Command {
         .after_help(
             "Every option can also be set in the configuration file, under the key that dockerd uses.",
         );
-    for known in KNOWN.iter().filter(|known| !known.in_file_only) {
+    for known in known().filter(|known| !known.in_file_only) {
         let mut arg = Arg::new(known.flag).long(known.flag).help(known.help);
         if let Some(short) = known.short {
             arg = arg.short(short);
@@ -65,7 +65,7 @@ pub fn command() -> Command {
 /// Reads matched flags. `Map` values without `=` are refused.
 pub fn read(matches: &ArgMatches) -> Result<Args, String> {
     let mut args = Args::default();
-    for known in KNOWN.iter().filter(|known| !known.in_file_only) {
+    for known in known().filter(|known| !known.in_file_only) {
         if matches.value_source(known.flag) != Some(clap::parser::ValueSource::CommandLine) {
             continue;
         }
@@ -90,7 +90,7 @@ pub fn read(matches: &ArgMatches) -> Result<Args, String> {
                 let mut map = Map::new();
                 for pair in matches.get_many::<String>(known.flag).unwrap_or_default() {
                     let bad =
-                        |want: &str| format!("invalid value {pair:?} for --{}: want {want}", known.flag);
+                        |want: &str| format!("invalid value {pair:?} for --{}: expected {want}", known.flag);
                     let (key, value) = match pair.split_once('=') {
                         Some(both) => both,
                         // A feature's name alone switches it on.

@@ -1,5 +1,4 @@
-//! What the control plane asks of the daemon around it: an agent, a bus for events, an API for the calls that other nodes
-//! pass on. And the engine's system with the state of this node in the cluster.
+//! Connects the control plane to the engine's events and to the API, and adds this node's swarm state to `info` and `_ping`.
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -11,112 +10,9 @@ use shoal_api_types::auth::{AuthConfig, AuthResponse};
 use shoal_api_types::event::EventMessage;
 use shoal_api_types::system::{DiskUsage, Info, Version};
 use shoal_api_wire::pipe::Pipe;
-use shoal_node_agent::{Agent, Executor, ManagerPeer};
-use shoal_node_manager::{Swarm, host as asked};
-use shoal_node_tasks::{Attachments, TaskRunner};
-use shoal_raft_objects::{Cluster, NodeDescription, NodeId, Time};
+use shoal_node_membership::{Swarm, host};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::sync::watch;
-
-/// Starts this node's agent over this node's engine.
-pub struct LocalAgents {
-    runner: Arc<TaskRunner>,
-}
-
-impl LocalAgents {
-    pub fn new(runner: Arc<TaskRunner>) -> Self {
-        Self { runner }
-    }
-}
-
-#[async_trait]
-impl asked::Agents for LocalAgents {
-    async fn describe(&self) -> NodeDescription {
-        self.runner.describe().await
-    }
-
-    async fn start(&self, setup: asked::AgentSetup) -> std::io::Result<Arc<dyn asked::AgentHandle>> {
-        let managers = setup
-            .managers
-            .into_iter()
-            .map(|m| ManagerPeer {
-                node: m.node,
-                addr: m.addr,
-                hostname: m.hostname,
-            })
-            .collect();
-        let agent = Agent::start(shoal_node_agent::Config {
-            credentials: setup.credentials,
-            files: setup.files,
-            state_dir: setup.state_dir,
-            managers,
-            own_manager: setup.own_manager,
-            images_addr: setup.images_addr,
-            data_path_addr: setup.data_path_addr,
-            dial_back: setup.dial_back,
-            executor: self.runner.clone(),
-        })?;
-        self.runner.attachments.joined(agent.attachments());
-        Ok(Arc::new(LocalAgent {
-            agent,
-            attachments: self.runner.attachments.clone(),
-        }))
-    }
-}
-
-struct LocalAgent {
-    agent: Agent,
-    attachments: Attachments,
-}
-
-#[async_trait]
-impl asked::AgentHandle for LocalAgent {
-    fn managers(&self) -> Vec<asked::ManagerAddr> {
-        self.agent
-            .managers()
-            .into_iter()
-            .map(|m| asked::ManagerAddr {
-                node: m.node,
-                addr: m.addr,
-                hostname: m.hostname,
-            })
-            .collect()
-    }
-    fn found_manager(&self, node: &NodeId, addr: &str) {
-        self.agent.found_manager(node, addr);
-    }
-    fn worker_forwarding(&self) -> bool {
-        self.agent.worker_forwarding()
-    }
-    fn cluster(&self) -> (Cluster, u64, u64) {
-        let view = self.agent.cluster();
-        (view.cluster, view.nodes, view.managers)
-    }
-    fn connected(&self) -> watch::Receiver<bool> {
-        self.agent.connected()
-    }
-    fn channel(&self) -> Option<tonic::transport::Channel> {
-        self.agent.channel()
-    }
-    fn removed(&self) -> watch::Receiver<Option<String>> {
-        self.agent.removed()
-    }
-    fn renew(&self) {
-        self.agent.renew();
-    }
-    async fn say_goodbye(&self) {
-        self.agent.say_goodbye().await;
-    }
-    async fn stop(&self) {
-        self.agent.stop().await;
-    }
-    async fn leave(&self) {
-        // While the managers still listen.
-        self.attachments.leave().await;
-        self.agent.leave().await;
-    }
-}
 
 /// Serves connections that other nodes pass on with the same API.
 pub struct TunnelledApi {
@@ -126,7 +22,7 @@ pub struct TunnelledApi {
 }
 
 #[async_trait]
-impl asked::Http for TunnelledApi {
+impl host::Http for TunnelledApi {
     fn serve(&self, connection: Box<dyn Duplex>, node_id: String) {
         let peer = Peer {
             node_id,
@@ -135,11 +31,11 @@ impl asked::Http for TunnelledApi {
         tokio::spawn(serve_duplex(connection, self.api.clone(), peer));
     }
 
-    fn serve_engine(&self, connection: Pipe, caller: asked::Caller) {
+    fn serve_engine(&self, connection: Pipe, caller: host::Caller) {
         let (node_id, access) = match caller {
-            asked::Caller::OtherNode(id) if !self.cluster_access => (id, Access::Denied),
-            asked::Caller::OtherNode(id) | asked::Caller::ThisNode(id) => (id, Access::Engine),
-            asked::Caller::LogReader(id) => (id, Access::TaskLogs),
+            host::Caller::OtherNode(id) if !self.cluster_access => (id, Access::Denied),
+            host::Caller::OtherNode(id) | host::Caller::ThisNode(id) => (id, Access::Engine),
+            host::Caller::LogReader(id) => (id, Access::TaskLogs),
         };
         let peer = Peer {
             node_id,
@@ -160,19 +56,11 @@ impl asked::Http for TunnelledApi {
 }
 
 /// Docker's events about the cluster, on the engine's bus.
-pub struct SwarmEvents {
-    bus: shoal_node_engine::Events,
-}
+pub struct SwarmEvents(pub shoal_node_engine::Events);
 
-impl SwarmEvents {
-    pub fn new(bus: shoal_node_engine::Events) -> Self {
-        Self { bus }
-    }
-}
-
-impl asked::Events for SwarmEvents {
-    fn emit(&self, kind: &str, action: &str, id: &str, attributes: BTreeMap<String, String>, _at: Time) {
-        self.bus.publish_scoped("swarm", kind, action, id, attributes);
+impl host::Events for SwarmEvents {
+    fn emit(&self, kind: &str, action: &str, id: &str, attributes: BTreeMap<String, String>) {
+        self.0.publish_scoped("swarm", kind, action, id, attributes);
     }
 }
 

@@ -8,7 +8,7 @@ use crate::config::{self, Config};
 use crate::{logging, systemd_notify};
 use anyhow::{Context, Result, anyhow};
 use shoal_node_engine::{Engine, stop_without_daemon};
-use shoal_node_manager::Swarm;
+use shoal_node_membership::Swarm;
 use shoal_node_os::file;
 use std::ffi::OsString;
 use std::io::ErrorKind;
@@ -97,5 +97,7 @@ pub fn stop_containers(args: &Args) -> Result<()> {
         .enable_all()
         .build()?;
     let stopped = runtime.block_on(stop_without_daemon(&data_root, &config.exec_root));
-    stopped.map_err(|error| anyhow!("{error}"))
+    stopped.map_err(|error| anyhow!("{error}"))?;
+    runtime.block_on(shoal_node_plugins::stop_without_daemon(&config.exec_root));
+    Ok(())
 }

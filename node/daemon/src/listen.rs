@@ -1,11 +1,14 @@
 //! Which sockets the API is served on: decided from the configuration first, bound afterwards.
 
 use crate::config::Config;
+use crate::host::Warnings;
 use anyhow::{Result, bail};
-use shoal_api_http::{BindError, Listener, TlsFiles, plain_tcp_is_safe};
+use shoal_api_http::{BindError, Listener, Router, Serving, TlsFiles, plain_tcp_is_safe, serve};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Socket {
@@ -33,6 +36,9 @@ impl Sockets {
         self.list.iter().filter_map(file).collect()
     }
 }
+
+/// Time for responses under way to finish when the daemon exits.
+const GRACE: Duration = Duration::from_millis(500);
 
 /// Between attempts at a port that is taken: the first pause, doubled up to the last.
 const PAUSE: Duration = Duration::from_millis(250);
@@ -158,6 +164,35 @@ pub async fn bind(sockets: &Sockets) -> Result<Bound> {
     match first {
         Some(error) if bound.listeners.is_empty() => Err(error.into()),
         _ => Ok(bound),
+    }
+}
+
+impl Bound {
+    /// Serves `api` until `shutdown`. An occupied port is served once it is free, and is a warning until then.
+    pub fn serve(self, api: &Router, warnings: &Warnings, shutdown: &CancellationToken) -> TaskTracker {
+        let serving = TaskTracker::new();
+        let options = || Serving {
+            shutdown: shutdown.clone(),
+            grace: GRACE,
+            ..Serving::default()
+        };
+        for listener in self.listeners {
+            serving.spawn(serve(listener, api.clone(), options()));
+        }
+        for port in self.occupied {
+            let (api, options, warnings) = (api.clone(), options(), warnings.clone());
+            serving.spawn(async move {
+                warnings.lock().push(port.reason.clone());
+                let listener = tokio::select! {
+                    listener = port.bind_when_free() => listener,
+                    () = options.shutdown.cancelled() => return,
+                };
+                warnings.lock().retain(|reason| *reason != port.reason);
+                serve(listener, api, options).await;
+            });
+        }
+        serving.close();
+        serving
     }
 }
 

@@ -8,7 +8,7 @@ mod page_test;
 mod table;
 mod without_effect;
 
-pub use table::KNOWN;
+pub use table::known;
 pub use without_effect::warning;
 
 /// What values an option takes.
@@ -97,5 +97,5 @@ const fn file_works(key: &'static str, shape: Shape, help: &'static str) -> Know
 }
 
 pub fn by_key(key: &str) -> Option<&'static Known> {
-    KNOWN.iter().find(|k| !k.key.is_empty() && k.key == key)
+    known().find(|k| !k.key.is_empty() && k.key == key)
 }

@@ -1,11 +1,11 @@
-//! What a SIGHUP has brought about, told as Docker tells it: an event `daemon reload` with the values that count now.
+//! The event `daemon reload` after a SIGHUP, with the values in effect, as Docker emits it.
 
 use crate::config::Config;
 use serde_json::json;
 use shoal_node_engine::Engine;
 use std::collections::BTreeMap;
 
-pub fn tell(engine: &Engine, config: &Config) {
+pub fn emit_event(engine: &Engine, config: &Config) {
     engine
         .events
         .publish("daemon", "reload", engine.id(), attributes(config));

@@ -45,7 +45,7 @@ async fn text(engine: &Engine) -> String {
             }
         }
         Ok(Err(error)) => drop(writeln!(out, "containers: {error}")),
-        Err(_) => drop(writeln!(out, "containers: no answer within {TIMEOUT:?}")),
+        Err(_) => drop(writeln!(out, "containers: no response within {TIMEOUT:?}")),
     }
     out.push_str("threads: name, state, where in the kernel\n");
     for thread in std::fs::read_dir("/proc/self/task")

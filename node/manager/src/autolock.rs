@@ -6,9 +6,7 @@
 //! | new key | seal the node's file again | |
 //! | no lock | write `raft/key`; write the node's file plain | locked; the start erases `raft/key` |
 
-use crate::SwarmError;
 use crate::ledger::Ledger;
-use crate::state_file::blocking;
 use shoal_api_backend::Error;
 use shoal_node_drivers_certs::{Files, Lock, UnlockKey, erase};
 use shoal_raft_consensus::{DataKey, State};
@@ -22,14 +20,28 @@ use tokio_util::sync::CancellationToken;
 
 const RETRY: Duration = Duration::from_secs(2);
 
-pub(crate) struct Autolock {
+#[derive(Debug, thiserror::Error)]
+pub enum AutolockError {
+    #[error(transparent)]
+    Certificates(#[from] shoal_node_drivers_certs::Error),
+    #[error(transparent)]
+    LogKey(#[from] shoal_raft_consensus::KeyError),
+    #[error("the key of the Raft log is missing: {}", .0.display())]
+    NoLogKey(PathBuf),
+    #[error("could not write the key files: {0}")]
+    Interrupted(#[from] tokio::task::JoinError),
+    #[error(transparent)]
+    Cluster(#[from] Error),
+}
+
+pub struct Autolock {
     files: Files,
     log_key_file: PathBuf,
     /// Asks this node's agent for a new certificate, with a new key.
     renew: Box<dyn Fn() + Send + Sync>,
     /// One change at a time.
     changing: Arc<Mutex<()>>,
-    pub cluster_changed: Arc<Notify>,
+    pub(crate) cluster_changed: Arc<Notify>,
 }
 
 impl Autolock {
@@ -61,7 +73,7 @@ impl Autolock {
     }
 
     /// Durable when it returns.
-    pub async fn converge(&self, ledger: &Ledger) -> Result<(), SwarmError> {
+    pub async fn converge(&self, ledger: &Ledger) -> Result<(), AutolockError> {
         let alone = self.changing.clone().lock_owned().await;
         let held = self.files.current_lock().map(|lock| lock.unlock_key);
         let wanted = |state: State| {
@@ -77,11 +89,11 @@ impl Autolock {
         let key = wanted(ledger.current().await?)?;
         let locks = held.is_none() && key.is_some();
         let (files, log_key_file) = (self.files.clone(), self.log_key_file.clone());
-        blocking(move || {
+        tokio::task::spawn_blocking(move || {
             let _alone = alone;
             apply(&files, &log_key_file, key)
         })
-        .await?;
+        .await??;
         if locks {
             // The TLS key has been on the disk in the clear.
             (self.renew)();
@@ -90,13 +102,12 @@ impl Autolock {
     }
 }
 
-fn apply(files: &Files, log_key_file: &Path, key: Option<UnlockKey>) -> Result<(), SwarmError> {
+fn apply(files: &Files, log_key_file: &Path, key: Option<UnlockKey>) -> Result<(), AutolockError> {
     let log_key = match log_key(files) {
         Some(sealed) => sealed,
-        None => DataKey::load(log_key_file)?.ok_or_else(|| SwarmError::File {
-            path: log_key_file.to_owned(),
-            source: std::io::ErrorKind::NotFound.into(),
-        })?,
+        None => {
+            DataKey::load(log_key_file)?.ok_or_else(|| AutolockError::NoLogKey(log_key_file.to_owned()))?
+        }
     };
     match key {
         Some(key) => {
@@ -112,22 +123,22 @@ fn apply(files: &Files, log_key_file: &Path, key: Option<UnlockKey>) -> Result<(
 }
 
 /// The key of a locked manager's log. Other managers' logs have a key file.
-pub(crate) fn log_key(files: &Files) -> Option<DataKey> {
+pub fn log_key(files: &Files) -> Option<DataKey> {
     files
         .current_lock()
         .map(|lock| DataKey::from_bytes(lock.log_key()))
 }
 
-pub(crate) fn unlock_key(cluster: &Cluster) -> Result<Option<UnlockKey>, Error> {
+pub fn unlock_key(cluster: &Cluster) -> Result<Option<UnlockKey>, Error> {
     cluster.unlock_key.as_ref().map(|key| parse(&key.0)).transpose()
 }
 
-pub(crate) fn parse(unlock_key: &str) -> Result<UnlockKey, Error> {
+pub fn parse(unlock_key: &str) -> Result<UnlockKey, Error> {
     UnlockKey::parse(unlock_key).map_err(|e| Error::invalid(e.to_string()))
 }
 
 /// Gives the cluster the unlock key that its spec calls for: none, the one it has, or a new one.
-pub(crate) fn set_key(cluster: &mut Cluster, rotate: bool) {
+pub fn set_key(cluster: &mut Cluster, rotate: bool) {
     if !cluster.spec.autolock {
         cluster.unlock_key = None;
     } else if rotate || cluster.unlock_key.is_none() {

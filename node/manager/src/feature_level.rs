@@ -94,6 +94,6 @@ pub(crate) fn admits(cluster: &Cluster, node: &NodeDescription, role: Role) -> R
     Err(error::precondition(format!(
         "node {} cannot be a {} of this swarm, which uses features of a newer version of Shoal: upgrade the node first",
         node.hostname,
-        crate::control::convert::node::role(role)
+        crate::convert::node::role(role)
     )))
 }

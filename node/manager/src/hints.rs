@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use tokio::sync::watch;
 
 #[derive(Clone, Default)]
-pub(crate) struct Hints(watch::Sender<BTreeMap<NodeId, Hint>>);
+pub struct Hints(watch::Sender<BTreeMap<NodeId, Hint>>);
 
 struct Hint {
     recorded: String,

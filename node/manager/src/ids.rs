@@ -3,7 +3,7 @@
 use shoal_raft_objects::{IdSource, Time};
 
 /// New ids from the operating system's random source.
-pub(crate) struct Ids;
+pub struct Ids;
 
 impl IdSource for Ids {
     fn next_u128(&mut self) -> u128 {
@@ -12,7 +12,7 @@ impl IdSource for Ids {
 }
 
 /// The wall clock: for people and certificates. Intervals go by the swarm's clock, [`Ledger::now`](crate::ledger::Ledger::now).
-pub(crate) fn now() -> Time {
+pub fn now() -> Time {
     let since = std::time::SystemTime::now()
         .duration_since(std::time::UNIX_EPOCH)
         .unwrap_or_default();

@@ -14,14 +14,16 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// How long a call waits for a leader before it is refused for want of one. A slow disk adds to this timeout and the next.
-pub(crate) const LEADER_PATIENCE: Duration = Duration::from_secs(8);
+pub const LEADER_TIMEOUT: Duration = Duration::from_secs(8);
 /// The leader's answer to a proposal that was handed to it.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How a write ended when it did not take effect.
-#[derive(Debug)]
-pub(crate) enum WriteError {
+#[derive(Debug, thiserror::Error)]
+pub enum WriteError {
+    #[error(transparent)]
     Refused(Refusal),
+    #[error(transparent)]
     Other(Error),
 }
 
@@ -35,7 +37,7 @@ impl From<WriteError> for Error {
 }
 
 #[derive(Clone)]
-pub(crate) struct Ledger {
+pub struct Ledger {
     consensus: Consensus,
     pub peers: Peers,
     clock: Arc<Clock>,
@@ -64,6 +66,15 @@ impl Ledger {
         self.consensus.state()
     }
 
+    /// The node id and address of each manager in this replica.
+    pub fn managers(&self) -> Vec<(String, String)> {
+        let state = self.state();
+        let managers = state
+            .managers()
+            .filter_map(|n| Some((n.id.to_string(), n.manager.as_ref()?.addr.clone())));
+        managers.collect()
+    }
+
     /// With everything in it that was acknowledged before the call.
     pub async fn current(&self) -> Result<State> {
         self.consensus.barrier().await.map_err(|e| error::read(&e))
@@ -83,7 +94,7 @@ impl Ledger {
         let found = leadership
             .wait_for(|l| l.is_self || l.leader.as_ref().is_some_and(|p| p.id != self.consensus.me().id));
         let found = async { found.await.map(|leadership| leadership.clone()) };
-        match self.consensus.within(LEADER_PATIENCE, found).await {
+        match self.consensus.within(LEADER_TIMEOUT, found).await {
             Some(Ok(found)) if found.is_self => Ok((self.consensus.me().clone(), true)),
             Some(Ok(found)) => match &found.leader {
                 Some(leader) => Ok((leader.clone(), false)),
@@ -95,7 +106,7 @@ impl Ledger {
 
     /// Whether a call that `began` then has time left to wait for a leader.
     pub fn may_wait_for_leader(&self, began: Instant) -> bool {
-        began.elapsed() < LEADER_PATIENCE + self.consensus.disk_allowance()
+        began.elapsed() < LEADER_TIMEOUT + self.consensus.disk_allowance()
     }
 
     /// Has the writes applied, through the leader wherever it is. Answers their log index.

@@ -1,41 +1,41 @@
-//! The control plane of one node: its membership in a cluster, and on managers everything that answers, decides and
-//! hands out work.
+//! A manager: the control plane's API, the leader's loops, the dispatcher and the certificate authority.
 //!
 //! ```text
 //! docker ─▶ control (api/backend) ─▶ ledger ─▶ raft/consensus ─▶ state on every manager
 //!                                       ▲                             │ events
 //!             leader: decide, roles ────┘ (core/cluster decides)      ▼
-//! agents ◀──────────── dispatch (any manager, from its own replica) ◀─┘
-//! joiners ─▶ authority      workers ─▶ forward ─▶ the leader's API      nodes, service logs ─▶ engines ─▶ any node's API
+//! agents ◀──────────── session, dispatch (any manager, from its own replica)
+//! joining nodes ─▶ authority      nodes, service logs ─▶ engines ─▶ any node's API
 //! ```
-//! [`Swarm`] is the one handle: it implements the cluster's half of `api/backend` and says where a call is answered.
-//! Nothing here decides what should run where (`node/core/cluster` does), touches a container (the agent does), or
-//! knows HTTP. What it needs of its host it asks through the small traits in [`host`], implemented by `node/daemon`.
+//! [`Manager`] holds the shared state. The modules that it imports never import it; `control`, `engines`, `leader`, `serve` and
+//! `session` work on it. Nothing here decides what should run where (`node/core/cluster` does), touches a container (the agent
+//! does), or knows HTTP. `node/membership` starts and stops it, and `node/daemon` implements the traits in [`host`].
 
-mod address;
-mod authority;
-mod autolock;
+pub mod authority;
+pub mod autolock;
 mod clock;
 mod control;
+pub mod convert;
 mod dispatch;
 mod engines;
-mod error;
+pub mod error;
 mod feature_level;
-mod forward;
 mod hints;
 pub mod host;
-mod ids;
+pub mod ids;
 mod images;
 mod leader;
 mod ledger;
 mod logbroker;
 mod manager;
 mod peers;
-mod relocation;
-mod serve;
-mod state_file;
-mod swarm;
+pub mod serve;
+mod session;
+mod start;
 
-pub use error::SwarmError;
-pub use state_file::is_member;
-pub use swarm::{Config, Swarm};
+pub use control::Control;
+pub use engines::{DIAL_TIMEOUT, DOWN};
+pub use hints::Hints;
+pub use ledger::{LEADER_TIMEOUT, Ledger, WriteError};
+pub use manager::{Manager, Members};
+pub use peers::Peers;

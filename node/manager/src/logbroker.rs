@@ -67,7 +67,7 @@ impl Broker {
             options: Some(options),
         };
         let me = self.ledger.consensus().me().node.to_string();
-        let managers = crate::dispatch::session::managers(&self.ledger.state());
+        let managers = self.ledger.managers();
         let mut answered = Vec::new();
         let here = self.subscribe_here(sessions, request.clone()).into_inner();
         answered.push(tokio::spawn(relay(here, sink.clone())));
@@ -203,7 +203,7 @@ impl Broker {
                 .get(&batch.subscription)
                 .map(|subscription| subscription.sink.clone());
             let Some(sink) = sink else {
-                break Err(Status::not_found("nobody follows these logs any more"));
+                break Err(Status::not_found("the log subscription has ended"));
             };
             // A node speaks for itself only.
             for line in &mut batch.lines {
@@ -213,7 +213,7 @@ impl Broker {
                 batch.subscription = node.to_string();
             }
             if sink.send(Ok(batch)).await.is_err() {
-                break Err(Status::not_found("nobody follows these logs any more"));
+                break Err(Status::not_found("the log subscription has ended"));
             }
         };
         if let Some(known) = self.subscriptions.lock().get_mut(&subscription) {

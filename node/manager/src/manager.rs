@@ -1,19 +1,18 @@
-//! A manager that runs: its ledger, and everything that works on it.
+//! A running manager's shared state, and changes of Raft's membership.
 
 use crate::authority;
 use crate::autolock::Autolock;
-use crate::dispatch::{Examiner, Heartbeats, Reports, Sessions, notifier};
-use crate::engines::Tickets;
+use crate::dispatch::{Examiner, Heartbeats, Reports, Sessions, Tickets};
 use crate::error;
-use crate::host::{Events, Http};
-use crate::leader;
-use crate::leader::CATCH_UP;
+use crate::host::Http;
+use crate::images::Resolver;
 use crate::ledger::{Ledger, WriteError};
 use crate::logbroker::Broker;
 use shoal_api_backend::{Class, Duplex, Error, Result};
 use shoal_api_wire::membership::ProbeRequest;
 use shoal_api_wire::membership::membership_client::MembershipClient;
 use shoal_node_core_cluster::roles;
+use shoal_node_drivers_certs::{Identity, KnownManagers};
 use shoal_raft_consensus::{Member, Peer};
 use shoal_raft_objects::node::ManagerStatus;
 use shoal_raft_objects::{Node, NodeId, NodeState, RaftId, Refusal, Role, Write};
@@ -25,19 +24,22 @@ use tokio_util::task::TaskTracker;
 /// A candidate must answer the leader's call back within this.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
 
-pub(crate) struct Manager {
+/// Time for a new manager to receive the log before it becomes a voter.
+const CATCH_UP: Duration = Duration::from_secs(30);
+
+pub struct Manager {
     pub ledger: Ledger,
     pub autolock: Autolock,
-    pub sessions: Arc<Sessions>,
-    pub heartbeats: Heartbeats,
-    pub reports: Reports,
-    pub broker: Broker,
-    pub examiner: Examiner,
-    pub image_queries: crate::images::ImageQueries,
-    pub tickets: Tickets,
-    pub stop: CancellationToken,
-    http: Arc<OnceLock<Arc<dyn Http>>>,
-    loops: TaskTracker,
+    pub(crate) sessions: Arc<Sessions>,
+    pub(crate) heartbeats: Heartbeats,
+    pub(crate) reports: Reports,
+    pub(crate) broker: Broker,
+    pub(crate) examiner: Examiner,
+    pub(crate) images: Arc<Resolver>,
+    pub(crate) tickets: Tickets,
+    pub(crate) stop: CancellationToken,
+    pub(crate) http: Arc<OnceLock<Arc<dyn Http>>>,
+    pub(crate) loops: TaskTracker,
 }
 
 /// A manager that was let in.
@@ -47,49 +49,6 @@ pub(crate) struct Admitted {
 }
 
 impl Manager {
-    pub fn start(
-        ledger: Ledger,
-        autolock: Autolock,
-        http: Arc<OnceLock<Arc<dyn Http>>>,
-        events: Arc<dyn Events>,
-    ) -> Arc<Self> {
-        let manager = Arc::new(Self {
-            broker: Broker::new(ledger.clone()),
-            examiner: Examiner::default(),
-            image_queries: Default::default(),
-            tickets: Tickets::default(),
-            ledger,
-            autolock,
-            sessions: Arc::default(),
-            heartbeats: Heartbeats::new(),
-            reports: Reports::default(),
-            stop: CancellationToken::new(),
-            http,
-            loops: TaskTracker::new(),
-        });
-        let (_, watcher) = manager.ledger.consensus().watch();
-        let loops = &manager.loops;
-        loops.spawn(notifier::run(
-            watcher,
-            manager.sessions.clone(),
-            events,
-            manager.autolock.cluster_changed.clone(),
-            manager.stop.clone(),
-        ));
-        loops.spawn(leader::run(manager.clone()));
-        let m = manager.clone();
-        loops.spawn(async move { m.autolock.run(&m.ledger, &m.stop).await });
-        let m = manager.clone();
-        loops.spawn(async move { m.reports.run(m.ledger.clone(), m.stop.clone()).await });
-        let m = manager.clone();
-        loops.spawn(async move {
-            m.heartbeats
-                .run(m.ledger.clone(), &m.sessions, m.stop.clone())
-                .await;
-        });
-        manager
-    }
-
     /// Ends all loops and sessions. Raft is left to whoever started it.
     pub async fn stop(&self) {
         self.stop.cancel();
@@ -112,14 +71,13 @@ impl Manager {
         }
     }
 
-    /// Addresses of all managers, as this replica knows them.
-    pub fn addrs(&self) -> Vec<String> {
-        let managers = crate::dispatch::session::managers(&self.ledger.state());
-        managers.into_iter().map(|(_, addr)| addr).collect()
+    /// Whether this manager leads with a quorum, or is in contact with the leader.
+    pub fn has_leader(&self) -> bool {
+        self.heartbeats.is_led()
     }
 
     /// Lets the manager `node`, which answers at `addr`, into Raft. On the leader.
-    pub async fn admit(&self, node: &NodeId, addr: &str) -> Result<Admitted> {
+    pub(crate) async fn admit(&self, node: &NodeId, addr: &str) -> Result<Admitted> {
         self.probe(node, addr).await?;
         let old = loop {
             let state = self.ledger.current().await?;
@@ -201,7 +159,7 @@ impl Manager {
         let mut client = MembershipClient::new(channel);
         let answer = tokio::time::timeout(PROBE_TIMEOUT, client.probe(ProbeRequest {}))
             .await
-            .map_err(|_| unreachable(format!("{addr} did not answer")))?
+            .map_err(|_| unreachable(format!("{addr} did not respond")))?
             .map_err(|s| unreachable(format!("{addr}: {}", s.message())))?;
         if answer.into_inner().node_id != node.as_str() {
             return Err(unreachable(format!("{addr} is another node")));
@@ -256,8 +214,16 @@ impl Manager {
     }
 }
 
+impl KnownManagers for Manager {
+    fn is_on_record(&self, identity: &Identity) -> bool {
+        let state = self.ledger.state();
+        let node = state.node(&identity.node);
+        node.is_some_and(|node| authority::is_manager_on_record(node, identity, self.has_leader()))
+    }
+}
+
 /// What Raft says of its members, for the decisions about roles.
-pub(crate) struct Members(pub Vec<Member>);
+pub struct Members(pub Vec<Member>);
 
 impl roles::Members for Members {
     fn contains(&self, id: RaftId) -> bool {

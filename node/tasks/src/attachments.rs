@@ -260,7 +260,7 @@ impl Attachments {
         match tokio::time::timeout(PATIENCE, there).await {
             Ok(Ok(_)) => Ok(()),
             _ => Err(Error::unavailable(format!(
-                "network {} is not there on this node yet: no manager has said what belongs to it",
+                "network {} is not available on this node yet: no manager has sent its configuration",
                 key.0
             ))),
         }

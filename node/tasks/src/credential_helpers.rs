@@ -45,9 +45,9 @@ impl CredentialHelpers {
         let program = self.0.get(&registry.to_lowercase())?;
         let server = if registry == HUB.0 { HUB.1 } else { registry };
         let answer = tokio::time::timeout(TIMEOUT, get(program, server)).await;
-        let answer = answer.unwrap_or_else(|_| Err(format!("no answer within {TIMEOUT:?}")));
+        let answer = answer.unwrap_or_else(|_| Err(format!("no response within {TIMEOUT:?}")));
         let login = answer.and_then(|answer| read(&answer, server));
-        Some(login.map_err(|why| format!("{program} gave no login for {registry}: {why}")))
+        Some(login.map_err(|why| format!("{program} returned no credentials for {registry}: {why}")))
     }
 }
 
@@ -78,7 +78,7 @@ async fn get(program: &str, server: &str) -> Result<Vec<u8>, String> {
 fn read(answer: &[u8], server: &str) -> Result<AuthConfig, String> {
     let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
     let (Some(user), Some(secret)) = (answer["Username"].as_str(), answer["Secret"].as_str()) else {
-        return Err("its answer is no JSON with Username and Secret".into());
+        return Err("its output is not JSON with Username and Secret".into());
     };
     let mut login = AuthConfig {
         serveraddress: server.to_owned(),

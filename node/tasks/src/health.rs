@@ -32,7 +32,7 @@ async fn watch(system: &dyn System, name: &str) -> Result<Stream, TaskError> {
             ..Events::default()
         })
         .await
-        .map_err(|e| TaskError::Temporary(format!("watching the health of {name}: {e}")))
+        .map_err(|e| TaskError::Temporary(format!("could not watch the health of {name}: {e}")))
 }
 
 /// Returns when the container is healthy; an error when it became unhealthy or ended first.

@@ -1,12 +1,12 @@
 //! A task's image on this node.
 
 use crate::TaskRunner;
-use crate::peers::PeerNodes;
 use shoal_api_types::auth::AuthConfig;
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::task::image_name;
 use shoal_node_drivers_images::{Digest, Pin, Platform, Reference};
 use shoal_node_engine::ImagesService;
+use shoal_node_peers::PeerNodes;
 use shoal_raft_objects::{
     HELD_IMAGES_MAX, PlatformImage, ResolvedImage, ServiceImage, TagOrigin, Task, held_image,
 };

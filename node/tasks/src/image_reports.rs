@@ -2,13 +2,13 @@
 
 use crate::TaskRunner;
 use crate::image::{decode, with_logins};
-use crate::peers::PeerNodes;
 use async_trait::async_trait;
 use shoal_api_wire::dispatcher::{ImageQuery, ImageQueryKind};
 use shoal_node_agent::Peers;
 use shoal_node_core_host::task::image_name;
 use shoal_node_drivers_images::Origin;
 use shoal_node_engine::ServiceImages;
+use shoal_node_peers::PeerNodes;
 use shoal_raft_objects::{ImageReport, PlatformImage, TagOrigin, Time};
 use std::sync::Arc;
 
@@ -33,6 +33,7 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
                     .for_each(|image| image.origin = TagOrigin::Cached);
             }
         }
+        ImageQueryKind::Trust => {}
         ImageQueryKind::Fetch => {
             let (images, id) = (runner.images.clone(), query.name.clone());
             let others = Arc::new(PeerNodes::new(runner.peers()));

@@ -14,7 +14,6 @@ mod image_reports;
 mod listening;
 mod logs;
 mod networks;
-pub mod peers;
 mod runner;
 mod volume_drivers;
 

@@ -67,7 +67,7 @@ pub async fn wait(overlays: &OverlayNetworks, network: &str) -> Result<OverlayNe
             Err(error) if since.elapsed() >= DOUBT => return Err(fatal(error)),
             Ok(None) if since.elapsed() >= PATIENCE => {
                 return Err(TaskError::Temporary(format!(
-                    "network {network} is not there on this node yet"
+                    "network {network} is not available on this node yet"
                 )));
             }
             _ => tokio::time::sleep(LOOK_EVERY).await,

@@ -7,7 +7,6 @@ use crate::attachments::Attachments;
 use crate::{VolumeDrivers, health, image, image_reports, listening, logs, networks};
 use async_trait::async_trait;
 use futures_util::StreamExt;
-use parking_lot::RwLock;
 use shoal_api_backend::{
     Class, Containers, CreateContainer, ListContainers, Listed, Networks, RemoveContainer, StopContainer,
     System, WaitCondition,
@@ -20,6 +19,7 @@ use shoal_node_agent::{Executor, Exit, LogLine, LogOptions, Peers, SecretsAndCon
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options};
 use shoal_node_engine::{ImagesService, OverlayNetworks, TaskFiles};
+use shoal_node_peers::CurrentPeers;
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
@@ -47,7 +47,7 @@ pub struct TaskRunner {
     /// Other nodes may copy images from this one.
     pub shares_images: bool,
     /// The other nodes, while this one is in a cluster.
-    pub others: Arc<RwLock<Option<Peers>>>,
+    pub others: CurrentPeers,
 }
 
 pub(crate) fn fatal(e: impl std::fmt::Display) -> TaskError {
@@ -56,7 +56,7 @@ pub(crate) fn fatal(e: impl std::fmt::Display) -> TaskError {
 
 impl TaskRunner {
     pub fn peers(&self) -> Option<Peers> {
-        self.others.read().clone()
+        self.others.get()
     }
 
     async fn labelled(&self, label: String) -> Result<Vec<Arc<Listed>>, TaskError> {
@@ -208,10 +208,15 @@ impl Executor for TaskRunner {
             .then(|| status_of(task, &container))
     }
 
-    fn set_peers(&self, peers: Peers) {
+    fn joined(&self, peers: Peers, managers: shoal_node_agent::Attachments) {
         self.images
             .keep_for(Arc::new(image_reports::ClusterServices(peers.clone())));
-        *self.others.write() = Some(peers);
+        self.others.set(peers);
+        self.attachments.joined(managers);
+    }
+
+    async fn leaving(&self) {
+        self.attachments.leave().await;
     }
 
     async fn query_image(&self, query: &ImageQuery) -> ImageReport {

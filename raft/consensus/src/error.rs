@@ -12,9 +12,9 @@ pub enum StartError {
     Snapshot(std::io::Error),
     #[error("cannot write to the log: {0}")]
     Write(rocks::Failure),
-    #[error("raft timing is not usable: {0}")]
+    #[error("invalid Raft timing: {0}")]
     Timing(String),
-    #[error("raft does not start: {0}")]
+    #[error("could not start Raft: {0}")]
     Raft(String),
 }
 
@@ -50,7 +50,7 @@ pub enum ProposeError {
     #[error("{NO_LEADER}")]
     NoQuorum,
     /// The leadership was lost while it was under way. It may have taken effect.
-    #[error("the leader changed before it answered; whether the change was made is not known")]
+    #[error("the leader changed before it responded; the change may or may not have been applied")]
     Unknown { leader: Option<Peer> },
     #[error("a proposal of {bytes} bytes is larger than {max} bytes")]
     TooLarge { bytes: usize, max: usize },
@@ -75,7 +75,7 @@ pub enum MembershipError {
     #[error("raft: member cannot be removed, because removing it may result in loss of quorum")]
     WouldLoseQuorum,
     /// The leader cannot take itself out: hand over first, then ask the new one.
-    #[error("manager {0} leads the swarm; it must hand over before it can be removed")]
+    #[error("manager {0} is the leader; it must transfer leadership before it can be removed")]
     Leads(RaftId),
     #[error("manager {0} did not catch up in time")]
     Behind(RaftId),

@@ -54,7 +54,7 @@ impl Partly {
                 return Ok(Some(head));
             }
             if self.0.len() >= HEAD_MAX {
-                return Err("a number without an end".to_owned());
+                return Err("an unterminated varint".to_owned());
             }
         }
         Ok(None)
@@ -67,7 +67,7 @@ fn parse(bytes: &[u8]) -> Result<Option<Head>, String> {
         return Ok(None);
     };
     if flag != 0 {
-        return Err(format!("a message packed as {flag}, which was not asked for"));
+        return Err(format!("a message with the unexpected compression flag {flag}"));
     }
     let len = u64::from(u32::from_be_bytes([a, b, c, d]));
     if len == 0 {

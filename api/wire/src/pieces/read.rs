@@ -42,7 +42,7 @@ pub async fn open(channel: Channel, request: ReadRequest) -> Result<Pieces, Stat
     }
     if status != http::StatusCode::OK {
         return Err(Status::unavailable(format!(
-            "the call was answered with {status}"
+            "unexpected response status {status}"
         )));
     }
     Ok(Pieces {
@@ -84,7 +84,7 @@ impl Pieces {
                 return Ok(Some(Piece { data, moved: 0 }));
             }
             let head = self.head.take(&mut self.came);
-            match head.map_err(|why| Status::internal(format!("cannot read the answer: {why}")))? {
+            match head.map_err(|why| Status::internal(format!("could not read the response: {why}")))? {
                 Some(Head::Data(len)) => self.left = len,
                 Some(Head::Moved(moved)) => {
                     let data = Bytes::new();
@@ -103,7 +103,7 @@ impl Pieces {
         match trailers.map(|trailers| (refused(trailers), trailers)) {
             Some((Some(refused), _)) => Some(Err(refused)),
             Some((None, trailers)) if whole && Status::from_header_map(trailers).is_some() => None,
-            _ => Some(Err(Status::unavailable("the answer ended before it was whole"))),
+            _ => Some(Err(Status::unavailable("the response is truncated"))),
         }
     }
 }

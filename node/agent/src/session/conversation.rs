@@ -1,4 +1,4 @@
-//! What a manager says in a session, and what the agent does about it.
+//! Handles the messages that a manager sends in a session.
 
 use super::{Session, SessionError};
 use crate::logs::Logs;
@@ -9,27 +9,50 @@ use shoal_api_wire::dispatcher::{self, Findings, FromManager, change, from_manag
 use shoal_raft_objects::{NetworkEntry, TaskId, codec};
 use std::sync::Arc;
 use tokio::sync::mpsc;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tonic::transport::Channel;
 
 /// One session's incoming half.
 pub(super) struct Conversation<'a> {
-    pub session: &'a Session,
-    pub addr: &'a str,
-    pub logs: Arc<Logs>,
+    session: &'a Session,
+    logs: Arc<Logs>,
+    _ends_logs: DropGuard,
     /// Parts of a complete set, or of a change, that is still arriving.
-    pub gathered: Vec<Change>,
-    pub entries: Changed,
-    /// What was found when a manager asked.
-    pub findings: mpsc::Sender<Findings>,
+    gathered: Vec<Change>,
+    entries: Changed,
+    findings: mpsc::Sender<Findings>,
     /// Weak, so that a response that is under way does not keep the session open.
-    pub out: mpsc::WeakSender<dispatcher::FromAgent>,
+    out: mpsc::WeakSender<dispatcher::FromAgent>,
 }
 
-impl Conversation<'_> {
-    pub async fn hear(&mut self, message: FromManager) -> Result<(), SessionError> {
+impl<'a> Conversation<'a> {
+    pub fn new(
+        session: &'a Session,
+        channel: Channel,
+        findings: mpsc::Sender<Findings>,
+        out: &mpsc::Sender<dispatcher::FromAgent>,
+    ) -> Self {
+        let over = CancellationToken::new();
+        Self {
+            session,
+            _ends_logs: over.clone().drop_guard(),
+            logs: Arc::new(Logs {
+                worker: session.worker.clone(),
+                shared: session.shared.clone(),
+                node: session.credentials.identity().node,
+                channel,
+                session: over,
+                running: Default::default(),
+            }),
+            gathered: Vec::new(),
+            entries: Changed::new(),
+            findings,
+            out: out.downgrade(),
+        }
+    }
+
+    pub async fn handle(&mut self, message: FromManager) -> Result<(), SessionError> {
         let session = self.session;
-        session.shared.orders.heard().map_err(|_| SessionError::Silent {
-            addr: self.addr.to_owned(),
-        })?;
         match message.message {
             Some(from_manager::Message::Assignments(assignments)) => self.assignments(assignments).await?,
             Some(from_manager::Message::Acked(acked)) => session.shared.reporter.acked(acked.sequence),
@@ -70,9 +93,9 @@ impl Conversation<'_> {
         Ok(())
     }
 
-    /// In the background: it takes some milliseconds, and the session has other things to hear.
+    /// In the background: it takes some milliseconds, and the session must keep receiving.
     fn examine(&self, question: String) {
-        // As many as may wait are under way: whoever asks on asks in vain.
+        // Too many are under way: the manager's request times out.
         let Ok(answer) = self.findings.clone().try_reserve_owned() else {
             return;
         };
@@ -95,15 +118,11 @@ impl Conversation<'_> {
         for change in message.changes {
             match change.change {
                 Some(change::Change::NetworkEntry(bytes)) => {
-                    let entry: NetworkEntry =
-                        codec::decode(&bytes).map_err(|source| SessionError::Unreadable {
-                            addr: self.addr.to_owned(),
-                            source,
-                        })?;
+                    let entry: NetworkEntry = codec::decode(&bytes)?;
                     self.entries.insert(entry.key(), Some(Arc::new(entry)));
                 }
                 Some(change::Change::RemoveNetworkEntry(key)) => drop(self.entries.insert(key, None)),
-                _ => changes.extend(self.read(change)?),
+                _ => changes.extend(Self::read(change)?),
             }
         }
         let networks = &self.session.shared.networks;
@@ -129,23 +148,13 @@ impl Conversation<'_> {
         Ok(())
     }
 
-    fn read(&self, change: dispatcher::Change) -> Result<Option<Change>, SessionError> {
-        let unreadable = |source| SessionError::Unreadable {
-            addr: self.addr.to_owned(),
-            source,
-        };
+    fn read(change: dispatcher::Change) -> Result<Option<Change>, SessionError> {
         Ok(match change.change {
-            Some(change::Change::Task(bytes)) => {
-                Some(Change::Task(codec::decode(&bytes).map_err(unreadable)?))
-            }
+            Some(change::Change::Task(bytes)) => Some(Change::Task(codec::decode(&bytes)?)),
             Some(change::Change::RemoveTask(id)) => Some(Change::RemoveTask(TaskId::from(id))),
-            Some(change::Change::Secret(bytes)) => {
-                Some(Change::Secret(codec::decode(&bytes).map_err(unreadable)?))
-            }
+            Some(change::Change::Secret(bytes)) => Some(Change::Secret(codec::decode(&bytes)?)),
             Some(change::Change::RemoveSecret(id)) => Some(Change::RemoveSecret(id)),
-            Some(change::Change::Config(bytes)) => {
-                Some(Change::Config(codec::decode(&bytes).map_err(unreadable)?))
-            }
+            Some(change::Change::Config(bytes)) => Some(Change::Config(codec::decode(&bytes)?)),
             Some(change::Change::RemoveConfig(id)) => Some(Change::RemoveConfig(id)),
             Some(change::Change::NetworkEntry(_) | change::Change::RemoveNetworkEntry(_)) | None => None,
         })

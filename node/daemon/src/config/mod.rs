@@ -10,7 +10,6 @@ mod merge;
 mod tests;
 
 use crate::args::Args;
-pub use builder::ClusterCache;
 pub use merge::merge;
 use serde::Deserialize;
 use serde_json::Value;
@@ -281,13 +280,15 @@ fn read_bounded(path: &Path) -> std::io::Result<String> {
 impl Config {
     /// `default-shm-size`: bytes, or a size with a unit.
     pub fn shm_bytes(&self) -> Result<i64, String> {
-        let bad = || format!("invalid default-shm-size: {:?}", self.default_shm_size);
-        match &self.default_shm_size {
-            None => Ok(64 << 20),
-            Some(Value::Number(n)) => n.as_i64().ok_or_else(bad),
-            Some(Value::String(text)) => size(text).ok_or_else(bad),
-            Some(_) => Err(bad()),
-        }
+        let Some(value) = &self.default_shm_size else {
+            return Ok(64 << 20);
+        };
+        let bytes = value
+            .as_i64()
+            .or_else(|| shoal_node_core_host::sizes::bytes(value.as_str()?.trim()));
+        bytes
+            .filter(|bytes| *bytes >= 0)
+            .ok_or_else(|| format!("invalid default-shm-size {value}: expected a size such as 64m"))
     }
 
     /// `default-ulimits`: (name, soft, hard), from the file's objects or the flag's `name=soft:hard`.
@@ -352,19 +353,4 @@ impl Config {
             Some(asked) => Ok(asked),
         }
     }
-}
-
-/// `64m`, `1g`, `512k`, `1024`.
-fn size(text: &str) -> Option<i64> {
-    let lower = text.trim().to_lowercase();
-    let digits = lower.find(|c: char| !c.is_ascii_digit()).unwrap_or(lower.len());
-    let number: i64 = lower[..digits].parse().ok()?;
-    let shift = match lower[digits..].trim_end_matches("ib").trim_end_matches('b') {
-        "" => 0,
-        "k" => 10,
-        "m" => 20,
-        "g" => 30,
-        _ => return None,
-    };
-    number.checked_mul(1 << shift)
 }

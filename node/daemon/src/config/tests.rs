@@ -138,7 +138,7 @@ fn grouped_keys_and_flags_of_the_same_map() {
     let loaded = with_file(
         json!({"runtimes": {"b": {"path": "/b"}}}),
         r#"{"proxies": {"http-proxy": "http://p"}, "runtimes": {"a": {"path": "/a", "runtimeArgs": ["-v"]}},
-            "default-ulimits": {"nofile": {"Name": "nofile", "Soft": 1, "Hard": 2}}, "default-shm-size": "8m",
+            "default-ulimits": {"nofile": {"Name": "nofile", "Soft": 1, "Hard": 2}}, "default-shm-size": "8.0m",
             "default-address-pools": [{"base": "10.77.0.0/16", "size": 24}], "min-api-version": "1.30"}"#,
     )
     .unwrap();

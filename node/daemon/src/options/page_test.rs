@@ -1,11 +1,11 @@
 //! `docs/options.md` says of every option whether it works here.
 
 use super::without_effect::done_for;
-use super::{KNOWN, Known, Use};
+use super::{Known, Use, known};
 
 /// The page's rows, in the order of their names.
 fn rows() -> Vec<String> {
-    let mut known: Vec<&Known> = KNOWN.iter().collect();
+    let mut known: Vec<&Known> = known().collect();
     known.sort_by_key(|known| match known.flag {
         "" => known.key,
         flag => flag,

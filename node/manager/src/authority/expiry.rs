@@ -1,8 +1,7 @@
 //! Certificates that expired while their nodes were switched off. Each certificate has a key of its own, so the serial on
 //! record stands for the node's key. A removed node has no record.
 
-use crate::manager::Manager;
-use shoal_node_drivers_certs::{Identity, KnownManagers};
+use shoal_node_drivers_certs::Identity;
 use shoal_raft_objects::{Node, NodeState, Role};
 
 /// Whether an expired certificate still proves who `node` is. The one before the last counts for a node that is out of
@@ -15,14 +14,9 @@ pub(crate) fn may_renew_expired(node: &Node, shown: &Identity) -> bool {
     )
 }
 
-impl KnownManagers for Manager {
-    fn is_on_record(&self, identity: &Identity) -> bool {
-        let state = self.ledger.state();
-        let manager = state
-            .node(&identity.node)
-            .filter(|node| node.role == Role::Manager);
-        manager.is_some_and(|node| holds(node, identity, !self.heartbeats.is_led()))
-    }
+/// Whether an expired certificate is a manager's last one. Without a leader, the one before it counts too.
+pub(crate) fn is_manager_on_record(node: &Node, shown: &Identity, has_leader: bool) -> bool {
+    node.role == Role::Manager && holds(node, shown, !has_leader)
 }
 
 fn holds(node: &Node, shown: &Identity, or_previous: bool) -> bool {

@@ -3,13 +3,14 @@
 mod expiry;
 mod replacement;
 mod revocation;
-pub(crate) mod rotation;
+pub mod rotation;
 mod signer;
 
-pub(crate) use expiry::may_renew_expired;
+pub(crate) use expiry::{is_manager_on_record, may_renew_expired};
 pub(crate) use replacement::{confirms, is_retired, may_renew, retire_previous};
-pub(crate) use revocation::{banish, is_refused, revoke};
-pub(crate) use signer::{Signed, sign_locally};
+pub use revocation::revoke;
+pub(crate) use revocation::{banish, is_refused};
+pub use signer::{Signed, sign_locally};
 
 use crate::ids::{Ids, now};
 use crate::ledger::{Ledger, WriteError};

@@ -10,7 +10,7 @@ use std::time::Duration;
 const MARGIN: Duration = Duration::from_secs(7 * 24 * 3600);
 
 /// `cluster` with the certificates that the node may hold refused from now on.
-pub(crate) fn revoke(cluster: &Cluster, node: &Node) -> Cluster {
+pub fn revoke(cluster: &Cluster, node: &Node) -> Cluster {
     refuse(cluster, node, &[&node.certificate_serial, &node.previous_serial])
 }
 

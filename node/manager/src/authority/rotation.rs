@@ -18,14 +18,14 @@ use shoal_raft_objects::{CaState, Cluster, JoinTokens, NodeDescription, NodeId, 
 use std::time::SystemTime;
 
 /// Whether `asked` means another root than the cluster has. A count of 0 is one that the client left out.
-pub(crate) fn is_asked(ca: &CaState, asked: &CaConfig) -> bool {
+pub fn is_asked(ca: &CaState, asked: &CaConfig) -> bool {
     !asked.signing_ca_cert.is_empty()
         || !asked.signing_ca_key.is_empty()
         || ![0, ca.last_force_rotate].contains(&asked.force_rotate)
 }
 
 /// The user's root, or a new one.
-pub(crate) fn desired_root(asked: &CaConfig) -> Result<RootCa> {
+pub fn desired_root(asked: &CaConfig) -> Result<RootCa> {
     let now = SystemTime::now();
     let root = match (asked.signing_ca_cert.as_str(), asked.signing_ca_key.as_str()) {
         ("", "") => Root::create(now).map_err(error::certificate)?,
@@ -43,7 +43,7 @@ pub(crate) fn desired_root(asked: &CaConfig) -> Result<RootCa> {
     })
 }
 
-pub(crate) fn new_tokens(root: &RootCa) -> Result<JoinTokens> {
+pub fn new_tokens(root: &RootCa) -> Result<JoinTokens> {
     let digest = Root::digest(&root.cert_pem).map_err(error::certificate)?;
     Ok(JoinTokens {
         worker: Token::generate(&digest).text(),
@@ -53,7 +53,7 @@ pub(crate) fn new_tokens(root: &RootCa) -> Result<JoinTokens> {
 
 /// Begins a rotation to `next`, in place of any that is under way. The current root as `next` calls a rotation off.
 /// `before` is the cluster without the user's other changes: its external CAs sign for the current root.
-pub(crate) async fn begin(before: &Cluster, next: RootCa, own: &Credentials) -> Result<CaState> {
+pub async fn begin(before: &Cluster, next: RootCa, own: &Credentials) -> Result<CaState> {
     let mut ca = before.ca.clone();
     let public_key = |root: &RootCa| Root::info(&root.cert_pem).ok().map(|info| info.public_key);
     if next.digest == ca.root.digest {
@@ -92,7 +92,7 @@ async fn cross_sign(cluster: &Cluster, next: &RootCa, own: &Credentials) -> Resu
 }
 
 /// Refuses settings under which no node could renew, by signing for a key that is thrown away.
-pub(crate) async fn check_signing(cluster: &Cluster, own: &Credentials) -> Result<()> {
+pub async fn check_signing(cluster: &Cluster, own: &Credentials) -> Result<()> {
     let request = Request::new().map_err(error::certificate)?;
     let node = NodeId::draw(&mut Ids);
     let Err(why) = signer::sign(cluster, own, &request.csr_pem, &node, Role::Worker).await else {
@@ -114,13 +114,13 @@ pub(crate) async fn check_signing(cluster: &Cluster, own: &Credentials) -> Resul
 }
 
 /// Whether the node has to renew to get the issuer and the roots that the cluster has now.
-pub(crate) fn is_behind(ca: &CaState, node: &NodeDescription) -> bool {
+pub fn is_behind(ca: &CaState, node: &NodeDescription) -> bool {
     let issuer = Root::info(&ca.issuer().cert_pem).unwrap_or_default();
     node.trust_root != ca.trusted_pem() || node.issuer_public_key != issuer.public_key
 }
 
 /// The cluster with its rotation finished, once no node needs the old root. Nodes that are down count too.
-pub(crate) fn finished(state: &State) -> Option<Cluster> {
+pub fn finished(state: &State) -> Option<Cluster> {
     let cluster = state.cluster()?;
     let next = cluster.ca.rotation.as_ref()?;
     let key = Root::info(&next.cert_pem).ok()?.public_key;

@@ -8,7 +8,7 @@ use shoal_raft_objects::{Cluster, Node, NodeId, Role, RootCa, Time};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// A certificate that every node of the cluster accepts.
-pub(crate) struct Signed {
+pub struct Signed {
     /// With the cross-signed certificate during a rotation.
     pub chain_pem: String,
     pub identity: Identity,
@@ -63,7 +63,7 @@ pub(super) async fn sign(
     Ok(signed)
 }
 
-pub(crate) fn sign_locally(cluster: &Cluster, csr_pem: &str, node: &NodeId, role: Role) -> Result<Signed> {
+pub fn sign_locally(cluster: &Cluster, csr_pem: &str, node: &NodeId, role: Role) -> Result<Signed> {
     let root = cluster.ca.issuer();
     if root.key_pem.is_empty() {
         return Err(Error::invalid(

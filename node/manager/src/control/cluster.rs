@@ -1,9 +1,9 @@
 //! `/swarm`: settings, join tokens and the unlock key.
 
 use super::Control;
-use super::convert::cluster::{info, newer_setting, spec_from};
-use super::convert::node::role_from;
 use crate::authority::rotation;
+use crate::convert::cluster::{info, newer_setting, spec_from};
+use crate::convert::node::role_from;
 use crate::feature_level::{Scope, require};
 use crate::ids::now;
 use crate::{autolock, error};
@@ -69,10 +69,26 @@ impl ClusterSettings for Control {
         require(&self.manager.ledger, Scope::Managers, FeatureLevel::V1, feature).await?;
         match Token::derive(&self.cluster().await?.tokens, role, &claims) {
             Ok(token) => Ok(token.text()),
-            Err(_) => Err(Error::invalid(
-                "the labels of a join token may have 6 KiB at most",
-            )),
+            Err(_) => Err(Error::invalid("the labels of a join token must not exceed 6 KiB")),
         }
+    }
+
+    async fn set_trust_policy(&self, policy: String) -> Result<()> {
+        let ledger = &self.manager.ledger;
+        if !policy.is_empty() {
+            require(ledger, Scope::Nodes, FeatureLevel::V2, "a trust policy").await?;
+        }
+        let policy = &policy;
+        let decide = |state: shoal_raft_consensus::State| async move {
+            let cluster = state.cluster().ok_or_else(missing)?;
+            let mut changed = Cluster::clone(cluster);
+            changed.trust_policy.clone_from(policy);
+            Ok(Write::Update {
+                object: changed.into(),
+                touched: cluster.meta.touched,
+            })
+        };
+        ledger.decide_and_write(decide).await.map(drop)
     }
 
     async fn unlock_key(&self) -> Result<api::UnlockKeyResponse> {

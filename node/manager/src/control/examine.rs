@@ -18,7 +18,7 @@ impl NetworkDoctor for Control {
     async fn examine_networks(&self) -> Result<Vec<Shown>> {
         let state = self.manager.ledger.current().await?;
         let me = self.manager.ledger.consensus().me().node.to_string();
-        let managers = crate::dispatch::session::managers(&state);
+        let managers = self.manager.ledger.managers();
         let others = managers.into_iter().filter(|(node, _)| *node != me);
         let others = futures_util::future::join_all(others.map(|(_, addr)| self.examined_by(addr)));
         let (here, others) = tokio::join!(self.manager.examiner.ask(&self.manager.sessions), others);
@@ -46,7 +46,7 @@ impl NetworkDoctor for Control {
             let found = found.remove(node.id.as_str());
             let error = match node.status.state {
                 NodeState::Down => "the node is down",
-                _ => "no manager has a session of the node",
+                _ => "the node is not connected to a manager",
             };
             let found = found.unwrap_or_else(|| Examined {
                 error: error.into(),

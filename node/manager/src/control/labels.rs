@@ -1,6 +1,6 @@
 //! Checks of Shoal's own labels on the cluster's objects, with the API's errors.
 
-use super::convert::service::invalid_argument;
+use crate::convert::service::invalid_argument;
 use shoal_api_backend::Result;
 use shoal_api_types::Slice;
 use shoal_node_core_cluster::port_options::{self, LOCAL_FIRST, PROXY_PROTOCOL};

@@ -3,7 +3,6 @@
 
 mod attachments;
 mod cluster;
-pub(crate) mod convert;
 mod examine;
 mod labels;
 mod logs;
@@ -17,23 +16,14 @@ mod volume_options;
 use crate::manager::Manager;
 use shoal_api_backend::{ControlPlane, Error, Result};
 use shoal_api_types::Filters;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 #[derive(Clone)]
-pub(crate) struct Control {
+pub struct Control {
     pub manager: Arc<Manager>,
 }
 
 impl ControlPlane for Control {}
-
-/// Docker refuses a filter that it does not know rather than ignoring it.
-fn known_filters(filters: &Filters, known: &[&str]) -> Result<()> {
-    match filters.unknown_key(known) {
-        Some(key) => Err(Error::invalid(format!("invalid filter '{key}'"))),
-        None => Ok(()),
-    }
-}
 
 fn known_values(filters: &Filters, key: &str, known: &[&str]) -> Result<()> {
     match filters.get(key).find(|value| !known.contains(value)) {
@@ -55,9 +45,4 @@ fn only<T>(what: &str, asked: &str, mut found: Vec<T>) -> Result<T> {
 
 fn label<'a>(labels: &'a std::collections::BTreeMap<String, String>) -> impl Fn(&str) -> Option<&'a str> {
     |key| labels.get(key).map(String::as_str)
-}
-
-/// Checks the labels of an update against the limits.
-fn check_labels(labels: &BTreeMap<String, String>, before: &BTreeMap<String, String>) -> Result<()> {
-    shoal_api_types::limits::check_labels(labels, before).map_err(|e| Error::invalid(e.to_string()))
 }

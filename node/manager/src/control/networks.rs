@@ -1,8 +1,8 @@
 //! The cluster's networks.
 
-use super::convert::network as convert;
-use super::convert::service::invalid_argument;
 use super::{Control, label, only};
+use crate::convert::network as convert;
+use crate::convert::service::invalid_argument;
 use crate::error;
 use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
@@ -140,7 +140,7 @@ impl ClusterNetworks for Control {
             }
         }
         Err(Error::system(format!(
-            "network {name}: others took every identifier or subnet that was chosen for it"
+            "network {name}: could not allocate an id and a subnet: concurrent requests took each candidate"
         )))
     }
 

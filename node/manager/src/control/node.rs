@@ -1,8 +1,8 @@
 //! `/nodes`.
 
-use super::convert::node::{self as convert, Standing};
-use super::{Control, known_filters, known_values, label, only};
+use super::{Control, known_values, label, only};
 use crate::authority;
+use crate::convert::node::{self as convert, Standing};
 use crate::error;
 use crate::feature_level;
 use crate::manager::Members;
@@ -18,10 +18,6 @@ use std::sync::Arc;
 #[async_trait]
 impl Nodes for Control {
     async fn nodes(&self, filters: Filters) -> Result<Vec<api::Node>> {
-        known_filters(
-            &filters,
-            &["name", "id", "label", "node.label", "role", "membership"],
-        )?;
         known_values(&filters, "role", &["manager", "worker"])?;
         known_values(&filters, "membership", &["accepted", "pending"])?;
         let state = self.manager.ledger.current().await?;
@@ -43,7 +39,7 @@ impl Nodes for Control {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;
         let mut spec = convert::spec_from(&spec)?;
-        super::check_labels(&spec.labels, &node.spec.labels)?;
+        crate::convert::check_labels(&spec.labels, &node.spec.labels)?;
         super::labels::check_change(super::labels::Place::Node, &spec.labels, &node.spec.labels)?;
         if spec.role == Role::Worker && node.spec.role == Role::Manager {
             let members = Members(self.manager.ledger.consensus().members());

@@ -1,9 +1,9 @@
 //! `/secrets` and `/configs`: what tasks are given besides their image. Labels can be changed, and the content of a stack's.
 
-use super::convert::service::invalid_argument;
-use super::convert::{annotations_from, secrets_and_configs as convert};
 use super::labels::{self, Place};
-use super::{Control, known_filters, label, only};
+use super::{Control, label, only};
+use crate::convert::service::invalid_argument;
+use crate::convert::{annotations_from, secrets_and_configs as convert};
 use crate::error;
 use crate::ids::Ids;
 use async_trait::async_trait;
@@ -15,15 +15,12 @@ use shoal_node_core_cluster::validate;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{Annotations, Config, ConfigId, Refusal, Secret, SecretId, Write};
 
-const FILTERS: &[&str] = &["name", "names", "id", "label"];
-
 macro_rules! secrets_and_configs {
     ($Trait:ident, $list:ident, $one:ident, $create:ident, $update:ident, $remove:ident,
      $Object:ident, $Id:ident, $Spec:ident, $convert:ident, $from:ident, $table:ident) => {
         #[async_trait]
         impl $Trait for Control {
             async fn $list(&self, filters: Filters) -> Result<Vec<api::$Object>> {
-                known_filters(&filters, FILTERS)?;
                 let state = self.manager.ledger.current().await?;
                 let listed = state
                     .$table()
@@ -65,7 +62,7 @@ macro_rules! secrets_and_configs {
                     given.spec = convert::$from(&spec)?;
                 }
                 let stored = &known.spec.annotations.labels;
-                super::check_labels(&given.spec.annotations.labels, stored)?;
+                crate::convert::check_labels(&given.spec.annotations.labels, stored)?;
                 labels::check_change(Place::$Object, &given.spec.annotations.labels, stored)?;
                 given.id = $Id::draw(&mut Ids);
                 let same_data = given.spec.data == known.spec.data;

@@ -1,7 +1,7 @@
 //! `/services`.
 
-use super::convert::service::{self as convert, invalid_argument};
-use super::{Control, known_filters, label, labels, only};
+use super::{Control, label, labels, only};
+use crate::convert::service::{self as convert, invalid_argument};
 use crate::error;
 use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
@@ -22,7 +22,6 @@ use std::sync::Arc;
 #[async_trait]
 impl Services for Control {
     async fn services(&self, filters: Filters, status: bool) -> Result<Vec<api::Service>> {
-        known_filters(&filters, &["name", "id", "label", "mode", "runtime"])?;
         let state = self.manager.ledger.current().await?;
         let listed = state
             .services()
@@ -43,7 +42,6 @@ impl Services for Control {
         &self,
         spec: api::ServiceSpec,
         registry_auth: String,
-        _query_registry: bool,
     ) -> Result<api::ServiceCreateResponse> {
         let auth = Some(registry_auth).filter(|auth| !auth.is_empty());
         within_limits(&spec, None)?;
@@ -53,7 +51,7 @@ impl Services for Control {
         }
         let id = ServiceId::draw(&mut Ids);
         let decide = |state| self.creation(state, &id, spec.clone());
-        deploy::write_service(&self.manager, decide).await?;
+        deploy::write_service(&self.manager.images, decide).await?;
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
             warnings: labels::service_warnings(&spec, None),
@@ -68,7 +66,7 @@ impl Services for Control {
     ) -> Result<api::ServiceUpdateResponse> {
         let old = find_service(&self.manager.ledger.state(), id).ok();
         let decide = |state| self.change(state, id, &options, spec.clone());
-        deploy::write_service(&self.manager, decide).await?;
+        deploy::write_service(&self.manager.images, decide).await?;
         Ok(api::ServiceUpdateResponse {
             warnings: match options.rollback.as_str() {
                 "previous" => Slice::nil(),

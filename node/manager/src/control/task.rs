@@ -1,8 +1,8 @@
 //! `/tasks`.
 
-use super::convert::task::task as convert;
 use super::service::find_service;
-use super::{Control, known_filters, known_values, label, only};
+use super::{Control, known_values, label, only};
+use crate::convert::task::task as convert;
 use async_trait::async_trait;
 use shoal_api_backend::{Result, Tasks};
 use shoal_api_types::Filters;
@@ -16,19 +16,6 @@ use std::sync::Arc;
 #[async_trait]
 impl Tasks for Control {
     async fn tasks(&self, filters: Filters) -> Result<Vec<api::Task>> {
-        known_filters(
-            &filters,
-            &[
-                "name",
-                "id",
-                "label",
-                "service",
-                "node",
-                "desired-state",
-                "_up-to-date",
-                "runtime",
-            ],
-        )?;
         let state = self.manager.ledger.current().await?;
         known_values(&filters, "desired-state", &STATES)?;
         let service_id = |asked| Ok(find_service(&state, asked)?.id.clone());

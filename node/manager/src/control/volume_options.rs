@@ -1,6 +1,6 @@
 //! Refuses an update that gives a volume in use another driver or other options: the volume would keep its own.
 
-use super::convert::service::invalid_argument;
+use crate::convert::service::invalid_argument;
 use shoal_api_backend::Result;
 use shoal_node_core_host::volume_options::{changes, uses};
 use shoal_raft_consensus::State;

@@ -45,7 +45,7 @@ impl Examiner {
                     _ => Examined {
                         node_id: node.to_string(),
                         differences: Vec::new(),
-                        error: "the node does not answer".into(),
+                        error: "the node did not respond".into(),
                     },
                 }
             }

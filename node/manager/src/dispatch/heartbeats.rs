@@ -7,7 +7,6 @@
 use super::Sessions;
 use crate::clock::uptime;
 use crate::ledger::Ledger;
-use crate::serve::membership::at_leader;
 use parking_lot::Mutex;
 use shoal_api_wire::membership::HeardRequest;
 use shoal_raft_objects::{NodeId, NodeState};
@@ -213,7 +212,7 @@ impl Heartbeats {
             left: left.iter().map(ToString::to_string).collect(),
             raft_id: me.0,
         };
-        let told = at_leader(&ledger.peers, &leader.addr, |mut client| {
+        let told = ledger.peers.at_leader(&leader.addr, |mut client| {
             let request = request.clone();
             async move { client.heard(request).await }
         });

@@ -1,15 +1,14 @@
-//! What agents are told and what they say, on every manager, from its own replica.
+//! The state that all agents' sessions on this manager share. `session` serves one of them.
 
-mod description;
 mod examiner;
-pub(crate) mod heartbeats;
-mod messages;
+mod heartbeats;
 pub(crate) mod notifier;
 pub(crate) mod reports;
-pub(crate) mod session;
 pub(crate) mod sessions;
+mod tickets;
 
 pub(crate) use examiner::Examiner;
 pub(crate) use heartbeats::Heartbeats;
 pub(crate) use reports::Reports;
 pub(crate) use sessions::Sessions;
+pub(crate) use tickets::Tickets;

@@ -1,9 +1,8 @@
 //! Tells sessions, and the engine's event stream, what has changed.
 
 use super::sessions::{News, Sessions};
-use crate::control::convert::node::{availability, role, state};
+use crate::convert::node::{availability, role, state};
 use crate::host::Events;
-use crate::ids::now;
 use shoal_node_core_cluster::concern::{self, Concern};
 use shoal_node_core_cluster::mesh;
 use shoal_raft_consensus::{Change, Watcher};
@@ -98,7 +97,7 @@ fn emit(events: &dyn Events, event: &Event) {
         (_, Object::Network(network)) => ("network", network_attributes(network)),
         (_, Object::Task(_) | Object::Cluster(_)) => return,
     };
-    events.emit(kind, action, event.object().id(), attributes, now());
+    events.emit(kind, action, event.object().id(), attributes);
 }
 
 fn network_attributes(network: &Network) -> BTreeMap<String, String> {
@@ -145,9 +144,9 @@ fn service_change(old: &Service, new: &Service) -> Option<BTreeMap<String, Strin
     }
     let progress = |s: &Service| s.update_status.as_ref().map(|u| u.state);
     if progress(old) != progress(new)
-        && let Some(now) = crate::control::convert::service::update_state(new)
+        && let Some(now) = crate::convert::service::update_state(new)
     {
-        if let Some(before) = crate::control::convert::service::update_state(old) {
+        if let Some(before) = crate::convert::service::update_state(old) {
             attributes.insert("updatestate.old".into(), before.to_owned());
         }
         attributes.insert("updatestate.new".into(), now.to_owned());

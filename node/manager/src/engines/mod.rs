@@ -9,47 +9,21 @@
 pub(crate) mod find;
 pub(crate) mod task_logs;
 
-use crate::dispatch::session;
 use crate::manager::Manager;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use parking_lot::Mutex;
 use shoal_api_wire::dispatcher::{DialBack, FromManager, from_manager};
 use shoal_api_wire::engines::ConnectRequest;
 use shoal_api_wire::pipe::Call;
 use shoal_raft_objects::{FeatureLevel, NodeId, NodeState};
-use std::collections::HashMap;
 use std::time::Duration;
-use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
-/// A node has so long to dial back.
-pub(crate) const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
+/// Timeout for a node to dial back.
+pub const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Why a node that is marked down cannot be reached. Callers stop retrying at this text.
-pub(crate) const DOWN: &str = "it is down";
-
-/// Calls that nodes were asked to make. A ticket is good once, and only for the node that got it.
-#[derive(Default)]
-pub(crate) struct Tickets {
-    open: Mutex<HashMap<(NodeId, u64), oneshot::Sender<Call>>>,
-}
-
-impl Tickets {
-    fn issue(&self, node: NodeId) -> (u64, oneshot::Receiver<Call>) {
-        let (ticket, (sender, receiver)) = (rand::random(), oneshot::channel());
-        let mut open = self.open.lock();
-        open.retain(|_, waiter| !waiter.is_closed());
-        open.insert((node, ticket), sender);
-        (ticket, receiver)
-    }
-
-    pub fn redeem(&self, node: NodeId, ticket: u64, call: Call) -> Result<(), Status> {
-        let waiter = self.open.lock().remove(&(node, ticket));
-        let taken = waiter.and_then(|waiter| waiter.send(call).ok());
-        taken.ok_or_else(|| Status::not_found("no connection waits for this ticket"))
-    }
-}
+pub const DOWN: &str = "it is down";
 
 /// Connects to a node, whichever manager holds its session.
 pub(crate) async fn connect(manager: &Manager, request: &ConnectRequest) -> Result<Call, Status> {
@@ -60,7 +34,7 @@ pub(crate) async fn connect(manager: &Manager, request: &ConnectRequest) -> Resu
         return Err(Status::unavailable(DOWN));
     }
     if node.description.feature_level() < FeatureLevel::V1 {
-        return Err(Status::unimplemented("it runs an earlier build"));
+        return Err(Status::unimplemented("it runs an older version of Shoal"));
     }
     if manager.sessions.sender(&node.id).is_some() {
         return connect_here(manager, request).await;
@@ -68,7 +42,7 @@ pub(crate) async fn connect(manager: &Manager, request: &ConnectRequest) -> Resu
     // Managers do not tell each other whose sessions they hold, and there are few of them.
     let me = manager.ledger.consensus().me().node.as_str();
     let mut attempts = FuturesUnordered::new();
-    for (_, addr) in session::managers(&state).iter().filter(|(id, _)| id != me) {
+    for (_, addr) in manager.ledger.managers().iter().filter(|(id, _)| id != me) {
         let attempt = Call::connect(manager.ledger.peers.channel(addr)?, request);
         attempts.push(tokio::time::timeout(DIAL_TIMEOUT, attempt));
     }
@@ -77,7 +51,7 @@ pub(crate) async fn connect(manager: &Manager, request: &ConnectRequest) -> Resu
         match attempt {
             Ok(Ok(call)) => return Ok(call),
             Ok(Err(status)) if status.code() == Code::Unimplemented => {
-                failure = Status::unimplemented("it is not connected to a manager of this build");
+                failure = Status::unimplemented("its manager runs an older version of Shoal");
             }
             Ok(Err(_)) => {}
             Err(_) => failure = silent(),
@@ -113,5 +87,5 @@ pub(crate) async fn connect_here(manager: &Manager, request: &ConnectRequest) ->
 }
 
 fn silent() -> Status {
-    Status::unavailable(format!("it did not answer within {DIAL_TIMEOUT:?}"))
+    Status::unavailable(format!("it did not respond within {DIAL_TIMEOUT:?}"))
 }

@@ -1,8 +1,8 @@
 //! A version that an earlier build deployed has no resolved image. Before a redeploy replaces it, it is pinned to the image that
 //! its tasks run, so that a rollback has something to return to.
 
+use super::Resolver;
 use super::queries::{query, request};
-use crate::manager::Manager;
 use shoal_api_wire::dispatcher::ImageQueryKind;
 use shoal_node_core_cluster::images::tasks_to_adopt;
 use shoal_raft_objects::{PlatformImage, ResolvedImage, Service, ServiceId, ServiceImage, Write};
@@ -12,9 +12,9 @@ use std::time::Duration;
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Does nothing unless the service has this version. After a failure the version stays unpinned, as it was.
-pub(super) async fn adopt(manager: &Manager, id: &ServiceId, version: u64) {
+pub(super) async fn adopt(resolver: &Resolver, id: &ServiceId, version: u64) {
     let current = || {
-        manager
+        resolver
             .ledger
             .state()
             .service(id)
@@ -22,7 +22,7 @@ pub(super) async fn adopt(manager: &Manager, id: &ServiceId, version: u64) {
             .cloned()
     };
     let Some(service) = current() else { return };
-    let state = manager.ledger.state();
+    let state = resolver.ledger.state();
     let mut platforms = Vec::new();
     for (task, node) in tasks_to_adopt(&state, &service) {
         let request = request(
@@ -31,7 +31,7 @@ pub(super) async fn adopt(manager: &Manager, id: &ServiceId, version: u64) {
             vec![node.id.to_string()],
             QUERY_TIMEOUT,
         );
-        let images = query(manager, &request)
+        let images = query(resolver, &request)
             .await
             .into_values()
             .flat_map(|report| report.images);
@@ -57,7 +57,7 @@ pub(super) async fn adopt(manager: &Manager, id: &ServiceId, version: u64) {
         object: pinned.into(),
         touched: service.meta.touched,
     };
-    if let Err(error) = manager.ledger.write(vec![write]).await {
+    if let Err(error) = resolver.ledger.write(vec![write]).await {
         tracing::warn!(service = %id, ?error, "could not pin the running image of a service");
     }
 }

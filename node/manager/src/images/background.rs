@@ -1,9 +1,9 @@
 //! The leader resolves the images that requests left pending, and retries missing ones. Each service has a job of its own, so a
 //! slow registry holds up neither the leader's decisions nor the API.
 
+use super::Resolver;
 use super::lookup::{Timeouts, resolve};
 use crate::ledger::WriteError;
-use crate::manager::Manager;
 use shoal_node_core_cluster::is_wanted;
 use shoal_raft_consensus::{Change, State};
 use shoal_raft_objects::{Object, Refusal, Service, ServiceId, ServiceImage, TaskState, Write};
@@ -28,26 +28,26 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
 const ATTEMPTS_MAX: usize = 64;
 
 struct Jobs {
-    manager: Arc<Manager>,
+    resolver: Arc<Resolver>,
     first_attempts: Semaphore,
     retries: Semaphore,
 }
 
-pub(crate) async fn run(manager: &Arc<Manager>, over: CancellationToken) {
+pub(crate) async fn run(resolver: &Arc<Resolver>, over: CancellationToken) {
     let jobs = Arc::new(Jobs {
-        manager: manager.clone(),
+        resolver: resolver.clone(),
         first_attempts: Semaphore::new(ATTEMPTS_MAX),
         retries: Semaphore::new(ATTEMPTS_MAX),
     });
     // With the version of the service that each job is for.
     let mut running: HashMap<ServiceId, (u64, AbortOnDropHandle<()>)> = HashMap::new();
     let all = |state: &State| -> Vec<ServiceId> { state.services().iter().map(|s| s.id.clone()).collect() };
-    let (state, mut watcher) = manager.ledger.consensus().watch();
+    let (state, mut watcher) = resolver.ledger.consensus().watch();
     let mut changed = all(&state);
     drop(state);
     loop {
         for id in changed.drain(..) {
-            let Some(version) = unresolved(&manager.ledger.state(), &id).map(|s| s.meta.version) else {
+            let Some(version) = unresolved(&resolver.ledger.state(), &id).map(|s| s.meta.version) else {
                 running.remove(&id);
                 continue;
             };
@@ -88,7 +88,7 @@ fn unresolved(state: &State, id: &ServiceId) -> Option<Arc<Service>> {
 
 impl Jobs {
     async fn resolve_version(self: Arc<Self>, id: ServiceId, version: u64) {
-        let ledger = &self.manager.ledger;
+        let ledger = &self.resolver.ledger;
         let silent_until = Some(Instant::now() + SILENT_NODE_TIMEOUT);
         let mut pause = RETRY_PAUSE_MIN;
         while let Some(service) = unresolved(&ledger.state(), &id).filter(|s| s.meta.version == version) {
@@ -107,7 +107,7 @@ impl Jobs {
     }
 
     fn has_waiting_task(&self, id: &ServiceId) -> bool {
-        let state = self.manager.ledger.state();
+        let state = self.resolver.ledger.state();
         let mut wanted = state.tasks_of_service(id).filter(|task| is_wanted(task));
         wanted.any(|task| !matches!(task.status.state, TaskState::Running | TaskState::Complete))
     }
@@ -125,14 +125,14 @@ impl Jobs {
             silent_until,
             registry: Some(registry),
         };
-        if let Some(image) = resolve(&self.manager, service, &timeouts).await {
+        if let Some(image) = resolve(&self.resolver, service, &timeouts).await {
             self.store(service, Arc::new(image)).await;
         }
     }
 
     /// Stores the result, unless the service has another version or a resolved image by now.
     async fn store(&self, service: &Service, image: Arc<ServiceImage>) {
-        let ledger = &self.manager.ledger;
+        let ledger = &self.resolver.ledger;
         let applies = |now: &Arc<Service>| {
             now.meta.version == service.meta.version && now.image.as_ref() != Some(&image)
         };

@@ -1,10 +1,10 @@
 //! The image part of a request that creates or updates a service.
 
+use super::Resolver;
 use super::adopt::adopt;
 use super::lookup::{Timeouts, resolve};
 use crate::feature_level::{self, Scope};
 use crate::ledger::Ledger;
-use crate::manager::Manager;
 use shoal_api_backend::Result;
 use shoal_node_core_cluster::images::is_exact;
 use shoal_raft_consensus::State;
@@ -38,14 +38,14 @@ pub(crate) fn carried_over(image: &Option<Arc<ServiceImage>>) -> Option<Arc<Serv
 /// Writes the service that `decide` makes, with its image resolved if that is quick.
 ///
 /// `decide` runs before the queries, so an invalid request causes none, and again after them, since the state moves on meanwhile.
-pub(crate) async fn write_service<F>(manager: &Manager, decide: impl Fn(State) -> F) -> Result<()>
+pub(crate) async fn write_service<F>(resolver: &Resolver, decide: impl Fn(State) -> F) -> Result<()>
 where
     F: Future<Output = Result<Write>>,
 {
     let mut found = None;
-    if manager.ledger.leads()
-        && manager.ledger.consensus().has_quorum()
-        && let Ok(mut draft) = decide(manager.ledger.state()).await
+    if resolver.ledger.leads()
+        && resolver.ledger.consensus().has_quorum()
+        && let Ok(mut draft) = decide(resolver.ledger.state()).await
     {
         if let Write::Spec {
             object: Object::Service(service),
@@ -53,10 +53,10 @@ where
         } = &draft
             && service.is_image_pending()
         {
-            adopt(manager, &service.id, *version).await;
+            adopt(resolver, &service.id, *version).await;
         }
         if let Some(service) = pending_service(&mut draft) {
-            let image = resolve_briefly(manager, service).await;
+            let image = resolve_briefly(resolver, service).await;
             found = image.map(|image| (image_of(&service.spec.task_template).to_owned(), Arc::new(image)));
         }
     }
@@ -73,11 +73,11 @@ where
             Ok(write)
         }
     };
-    manager.ledger.decide_and_write(with_image).await.map(drop)
+    resolver.ledger.decide_and_write(with_image).await.map(drop)
 }
 
-async fn resolve_briefly(manager: &Manager, service: &Service) -> Option<ServiceImage> {
-    let slow_registries = &manager.image_queries.slow_registries;
+async fn resolve_briefly(resolver: &Resolver, service: &Service) -> Option<ServiceImage> {
+    let slow_registries = &resolver.slow_registries;
     let is_slow = slow_registries.has_registry_of(image_of(&service.spec.task_template));
     let timeouts = Timeouts {
         query: NODES_TIMEOUT,
@@ -85,7 +85,7 @@ async fn resolve_briefly(manager: &Manager, service: &Service) -> Option<Service
         // Longer than the attempt: a slow registry is no unreachable one.
         registry: (!is_slow).then_some(TIMEOUT * 2),
     };
-    tokio::time::timeout(TIMEOUT, resolve(manager, service, &timeouts))
+    tokio::time::timeout(TIMEOUT, resolve(resolver, service, &timeouts))
         .await
         .ok()?
 }

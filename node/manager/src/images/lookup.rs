@@ -1,7 +1,7 @@
 //! One attempt to resolve the image of a service: the nodes first, then the registry if it is needed.
 
+use super::Resolver;
 use super::queries::{Reports, query, query_earlier_build, request};
-use crate::manager::Manager;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
@@ -30,32 +30,32 @@ pub(super) struct Timeouts {
 }
 
 pub(super) async fn resolve(
-    manager: &Manager,
+    resolver: &Resolver,
     service: &Service,
     timeouts: &Timeouts,
 ) -> Option<ServiceImage> {
     let spec = &service.spec.task_template;
-    let reports = query_nodes(manager, image_of(spec), timeouts).await?;
-    let state = manager.ledger.state();
+    let reports = query_nodes(resolver, image_of(spec), timeouts).await?;
+    let state = resolver.ledger.state();
     let resolution = Resolution::new(&state, &service.id, spec, &reports);
     for (id, nodes) in resolution.standby_copies(&state, spec) {
         query(
-            manager,
+            resolver,
             &request(ImageQueryKind::Fetch, &id, nodes, timeouts.query),
         )
         .await;
     }
     let registry = match resolution.needs_registry() {
-        true => Some(query_registry(manager, spec, timeouts.registry?).await),
+        true => Some(query_registry(resolver, spec, timeouts.registry?).await),
         false => None,
     };
     Some(resolution.finish(registry, crate::ids::now()))
 }
 
-async fn query_nodes(manager: &Manager, name: &str, timeouts: &Timeouts) -> Option<Reports> {
+async fn query_nodes(resolver: &Resolver, name: &str, timeouts: &Timeouts) -> Option<Reports> {
     let mut reports = Reports::new();
     loop {
-        let state = manager.ledger.state();
+        let state = resolver.ledger.state();
         let (mut current, mut earlier) = (Vec::new(), Vec::new());
         for node in nodes_to_query(&state, name) {
             if reports.contains_key(&node.id) {
@@ -64,13 +64,13 @@ async fn query_nodes(manager: &Manager, name: &str, timeouts: &Timeouts) -> Opti
                 current.push(node.id.to_string());
             } else if node.images_peer().is_some() {
                 earlier.push(async move {
-                    let report = timeout(timeouts.query, query_earlier_build(manager, node, name)).await;
+                    let report = timeout(timeouts.query, query_earlier_build(resolver, node, name)).await;
                     (node.id.clone(), report.ok().flatten())
                 });
             }
         }
         let request = request(ImageQueryKind::Local, name, current, timeouts.query);
-        let (responses, earlier) = tokio::join!(query(manager, &request), join_all(earlier));
+        let (responses, earlier) = tokio::join!(query(resolver, &request), join_all(earlier));
         let is_complete = responses.len() == request.nodes.len();
         for (id, mut report) in responses {
             report.private |= state
@@ -94,8 +94,8 @@ async fn query_nodes(manager: &Manager, name: &str, timeouts: &Timeouts) -> Opti
 }
 
 /// The registry's current digest, or the first error.
-async fn query_registry(manager: &Manager, spec: &TaskSpec, limit: Duration) -> Result<String, String> {
-    let (me, state) = (&manager.ledger.consensus().me().node, manager.ledger.state());
+async fn query_registry(resolver: &Resolver, spec: &TaskSpec, limit: Duration) -> Result<String, String> {
+    let (me, state) = (&resolver.ledger.consensus().me().node, resolver.ledger.state());
     let others = registry_clients(&state, spec).filter(|node| node.id != *me);
     let others: Vec<NodeId> = others
         .take(OTHER_CLIENTS_MAX)
@@ -105,7 +105,7 @@ async fn query_registry(manager: &Manager, spec: &TaskSpec, limit: Duration) -> 
         .container_spec
         .as_ref()
         .and_then(|container| container.pull_auth.clone());
-    let mut measured = manager.image_queries.slow_registries.measure(image_of(spec));
+    let mut measured = resolver.slow_registries.measure(image_of(spec));
     let first_failed = CancellationToken::new();
     let mut responses = FuturesUnordered::new();
     for node in std::iter::once(me).chain(&others) {
@@ -123,7 +123,7 @@ async fn query_registry(manager: &Manager, spec: &TaskSpec, limit: Duration) -> 
             if node != me {
                 let _ = timeout(OTHER_CLIENTS_AFTER, first_failed.cancelled()).await;
             }
-            query(manager, &request).await.into_values().next()
+            query(resolver, &request).await.into_values().next()
         });
     }
     let mut error = None;

@@ -10,4 +10,32 @@ mod lookup;
 mod queries;
 mod slow_registries;
 
-pub(crate) use queries::{ImageQueries, query_own_sessions};
+use crate::dispatch::Sessions;
+use crate::ledger::Ledger;
+use parking_lot::Mutex;
+use shoal_raft_objects::NodeId;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use tokio::sync::oneshot;
+
+pub(crate) struct Resolver {
+    ledger: Ledger,
+    sessions: Arc<Sessions>,
+    slow_registries: slow_registries::SlowRegistries,
+    next_query: AtomicU64,
+    /// Queries on this manager's sessions that wait for their response.
+    queries: Mutex<HashMap<(NodeId, u64), oneshot::Sender<bytes::Bytes>>>,
+}
+
+impl Resolver {
+    pub fn new(ledger: Ledger, sessions: Arc<Sessions>) -> Self {
+        Self {
+            ledger,
+            sessions,
+            slow_registries: Default::default(),
+            next_query: Default::default(),
+            queries: Default::default(),
+        }
+    }
+}

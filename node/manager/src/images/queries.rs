@@ -1,9 +1,8 @@
 //! Queries to nodes about an image name. They travel on the agents' sessions, so they also reach nodes that accept no connection.
 
-use crate::manager::Manager;
+use super::Resolver;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
-use parking_lot::Mutex;
 use shoal_api_wire::channel;
 use shoal_api_wire::dispatcher::{FromManager, ImageQuery, ImageQueryKind, ImageResponse, from_manager};
 use shoal_api_wire::images::ResolveRequest;
@@ -13,7 +12,7 @@ use shoal_api_wire::membership::membership_client::MembershipClient;
 use shoal_node_core_cluster::images::id_digits;
 use shoal_raft_objects::{ImageReport, Node, NodeId, PlatformImage, TagOrigin, Time, codec};
 use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
@@ -26,29 +25,12 @@ const RELAY_MARGIN: Duration = Duration::from_millis(100);
 
 pub(super) type Reports = BTreeMap<NodeId, ImageReport>;
 
-/// Queries on this manager's sessions that wait for their response.
-#[derive(Default)]
-pub(crate) struct ImageQueries {
-    pub(super) slow_registries: super::slow_registries::SlowRegistries,
-    next: AtomicU64,
-    open: Mutex<HashMap<(NodeId, u64), oneshot::Sender<bytes::Bytes>>>,
-}
-
-impl ImageQueries {
-    pub fn received(&self, node: &NodeId, response: ImageResponse) {
-        if let Some(waiting) = self.open.lock().remove(&(node.clone(), response.id)) {
-            // The query may just have timed out.
-            let _ = waiting.send(response.report);
-        }
-    }
-}
-
 /// Forgets a query, also one whose future is dropped.
-struct Open<'a>(&'a ImageQueries, (NodeId, u64));
+struct Open<'a>(&'a Resolver, (NodeId, u64));
 
 impl Drop for Open<'_> {
     fn drop(&mut self) {
-        self.0.open.lock().remove(&self.1);
+        self.0.queries.lock().remove(&self.1);
     }
 }
 
@@ -63,63 +45,70 @@ pub(super) fn request(
         name: name.to_owned(),
         nodes,
         auth: String::new(),
+        image_id: String::new(),
         timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
     }
 }
 
-/// The encoded reports of the requested nodes whose sessions are on this manager and that respond in time.
-pub(crate) async fn query_own_sessions(
-    manager: &Manager,
-    request: &QueryImageRequest,
-) -> HashMap<String, bytes::Bytes> {
-    let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.into());
-    let queries = &manager.image_queries;
-    let ask = async |node: &String| {
-        let key = (
-            NodeId::from(node.as_str()),
-            queries.next.fetch_add(1, Ordering::Relaxed),
-        );
-        let session = manager.sessions.sender(&key.0)?;
-        let (respond, response) = oneshot::channel();
-        let message = Some(from_manager::Message::ImageQuery(ImageQuery {
-            id: key.1,
-            name: request.name.clone(),
-            kind: request.kind,
-            auth: request.auth.clone(),
-            timeout_ms: request.timeout_ms,
-        }));
-        queries.open.lock().insert(key.clone(), respond);
-        let _open = Open(queries, key);
-        timeout_at(deadline, session.send(Ok(FromManager { message })))
-            .await
-            .ok()?
-            .ok()?;
-        // The queue must close with the session.
-        drop(session);
-        let report = timeout_at(deadline, response).await.ok()?.ok()?;
-        Some((node.clone(), report))
-    };
-    let mut asked = Vec::new();
-    for node in &request.nodes {
-        asked.push(ask(node));
+impl Resolver {
+    pub fn received(&self, node: &NodeId, response: ImageResponse) {
+        if let Some(waiting) = self.queries.lock().remove(&(node.clone(), response.id)) {
+            // The query may just have timed out.
+            let _ = waiting.send(response.report);
+        }
     }
-    futures_util::future::join_all(asked)
-        .await
-        .into_iter()
-        .flatten()
-        .collect()
+
+    /// The encoded reports of the requested nodes whose sessions are on this manager and that respond in time.
+    pub async fn query_own_sessions(&self, request: &QueryImageRequest) -> HashMap<String, bytes::Bytes> {
+        let deadline = Instant::now() + Duration::from_millis(request.timeout_ms.into());
+        let ask = async |node: &String| {
+            let key = (
+                NodeId::from(node.as_str()),
+                self.next_query.fetch_add(1, Ordering::Relaxed),
+            );
+            let session = self.sessions.sender(&key.0)?;
+            let (respond, response) = oneshot::channel();
+            let message = Some(from_manager::Message::ImageQuery(ImageQuery {
+                id: key.1,
+                name: request.name.clone(),
+                kind: request.kind,
+                auth: request.auth.clone(),
+                image_id: request.image_id.clone(),
+                timeout_ms: request.timeout_ms,
+            }));
+            self.queries.lock().insert(key.clone(), respond);
+            let _open = Open(self, key);
+            timeout_at(deadline, session.send(Ok(FromManager { message })))
+                .await
+                .ok()?
+                .ok()?;
+            // The queue must close with the session.
+            drop(session);
+            let report = timeout_at(deadline, response).await.ok()?.ok()?;
+            Some((node.clone(), report))
+        };
+        let mut asked = Vec::new();
+        for node in &request.nodes {
+            asked.push(ask(node));
+        }
+        futures_util::future::join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
+    }
 }
 
 /// The reports of the requested nodes that respond in time, wherever their sessions are.
-pub(super) async fn query(manager: &Manager, request: &QueryImageRequest) -> Reports {
+pub(super) async fn query(resolver: &Resolver, request: &QueryImageRequest) -> Reports {
     let sent = crate::ids::now();
     let mut elsewhere = request.clone();
     elsewhere
         .nodes
-        .retain(|node| manager.sessions.sender(&node.as_str().into()).is_none());
+        .retain(|node| resolver.sessions.sender(&node.as_str().into()).is_none());
     let mut managers = vec![None];
     if !elsewhere.nodes.is_empty() {
-        let consensus = manager.ledger.consensus();
+        let consensus = resolver.ledger.consensus();
         let others = consensus.members().into_iter();
         let others = others.filter(|m| m.peer.id != consensus.me().id && m.reachable != Some(false));
         managers.extend(others.map(|member| Some(member.peer.addr)));
@@ -129,8 +118,10 @@ pub(super) async fn query(manager: &Manager, request: &QueryImageRequest) -> Rep
         let elsewhere = &elsewhere;
         responses.push(async move {
             match addr {
-                None => query_own_sessions(manager, request).await,
-                Some(addr) => query_manager(manager, &addr, elsewhere).await.unwrap_or_default(),
+                None => resolver.query_own_sessions(request).await,
+                Some(addr) => query_manager(resolver, &addr, elsewhere)
+                    .await
+                    .unwrap_or_default(),
             }
         });
     }
@@ -146,11 +137,11 @@ pub(super) async fn query(manager: &Manager, request: &QueryImageRequest) -> Rep
 }
 
 async fn query_manager(
-    manager: &Manager,
+    resolver: &Resolver,
     addr: &str,
     request: &QueryImageRequest,
 ) -> Option<HashMap<String, bytes::Bytes>> {
-    let mut client = MembershipClient::new(manager.ledger.peers.channel(addr).ok()?);
+    let mut client = MembershipClient::new(resolver.ledger.peers.channel(addr).ok()?);
     let timeout = Duration::from_millis(request.timeout_ms.into()) + RELAY_MARGIN;
     let response = tokio::time::timeout(timeout, client.query_image(request.clone())).await;
     Some(response.ok()?.ok()?.into_inner().reports)
@@ -170,15 +161,18 @@ fn decode(encoded: &[u8], sent: Time, received: Time) -> ImageReport {
 }
 
 /// The report of a node whose build knows no query on the session, made from what it offers to other nodes.
-pub(super) async fn query_earlier_build(manager: &Manager, node: &Node, name: &str) -> Option<ImageReport> {
-    let (credentials, id) = (manager.ledger.peers.credentials().clone(), node.id.clone());
+pub(super) async fn query_earlier_build(resolver: &Resolver, node: &Node, name: &str) -> Option<ImageReport> {
+    let (credentials, id) = (resolver.ledger.peers.credentials().clone(), node.id.clone());
     let channel = channel::lazy(node.images_peer()?, move |addr| {
         let (credentials, id) = (credentials.clone(), id.clone());
         async move { credentials.connect_to(&addr, &id).await }
     });
     let name = id_digits(name).map_or_else(|| name.to_owned(), |digits| format!("sha256:{digits}"));
     let response = ImagesClient::new(channel.ok()?)
-        .resolve(ResolveRequest { name })
+        .resolve(ResolveRequest {
+            name,
+            with_evidence: false,
+        })
         .await;
     let Some(offer) = response.ok()?.into_inner().offer else {
         return Some(ImageReport::default());

@@ -1,6 +1,6 @@
 //! Records the new addresses of managers: in Raft's membership, and in their nodes, from which agents learn them.
 
-use super::roles::change;
+use super::roles::{StepError, change};
 use crate::manager::Manager;
 use shoal_raft_consensus::Peer;
 use std::time::Duration;
@@ -29,7 +29,7 @@ async fn record(manager: &Manager) {
     }
 }
 
-async fn record_one(manager: &Manager, recorded: Peer) -> Result<(), String> {
+async fn record_one(manager: &Manager, recorded: Peer) -> Result<(), StepError> {
     let (consensus, hints) = (manager.ledger.consensus(), &manager.ledger.peers.hints);
     let mut peer = recorded.clone();
     if peer.id == consensus.me().id {
@@ -38,12 +38,12 @@ async fn record_one(manager: &Manager, recorded: Peer) -> Result<(), String> {
         // The hint may be from before this manager led, and the host may have moved back since.
         if let Err(error) = manager.probe(&peer.node, &found).await {
             hints.forget(&peer.node);
-            return Err(error.message);
+            return Err(error.into());
         }
         peer.addr = found;
     }
     if peer != recorded {
-        consensus.set_address(&peer).await.map_err(|e| e.to_string())?;
+        consensus.set_address(&peer).await?;
         tracing::info!(node = %peer.node, old = recorded.addr, new = peer.addr, "recorded a manager's new address");
     }
     let state = manager.ledger.state();

@@ -5,8 +5,6 @@ mod decide;
 mod peer_health;
 mod roles;
 
-pub(crate) use roles::CATCH_UP;
-
 use crate::manager::Manager;
 use std::sync::Arc;
 
@@ -27,7 +25,7 @@ pub(crate) async fn run(manager: Arc<Manager>) {
             tokio::join!(
                 decide::run(&manager, over.clone()),
                 addresses::run(&manager, over.clone()),
-                crate::images::background::run(&manager, over.clone()),
+                crate::images::background::run(&manager.images, over.clone()),
                 roles::run(&manager, over.clone()),
                 peer_health::run(&manager, over.clone())
             );

@@ -17,8 +17,9 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 const NEXT_STEP: Duration = Duration::from_millis(20);
 /// A look visits every node, so a large cluster gathers its changes.
 const REST_PER_NODE: Duration = Duration::from_micros(50);
-/// A new manager may take so long to receive the log before it counts.
-pub(crate) const CATCH_UP: Duration = Duration::from_secs(30);
+
+/// Why a change of a manager's role or address failed. It is logged and retried.
+pub(super) type StepError = Box<dyn std::error::Error + Send + Sync>;
 
 pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
     let (_, mut watcher) = manager.ledger.consensus().watch();
@@ -69,14 +70,13 @@ async fn look(manager: &Manager) -> bool {
         let done = match &action {
             Action::Promote(id) => promote(manager, id).await,
             Action::Demote(id) => demote(manager, id).await,
-            Action::RemoveMember(_, raft_id) => consensus
-                .remove_manager(*raft_id)
-                .await
-                .map_err(|e| e.to_string()),
+            Action::RemoveMember(_, raft_id) => {
+                consensus.remove_manager(*raft_id).await.map_err(StepError::from)
+            }
             Action::TransferLeadership => consensus
                 .transfer_leader(None, Duration::from_secs(5))
                 .await
-                .map_err(|e| e.to_string()),
+                .map_err(StepError::from),
         };
         match done {
             Ok(()) => progress = true,
@@ -144,12 +144,12 @@ async fn remove_failed_join(manager: &Manager, state: &State, members: &Members)
         .is_ok()
 }
 
-async fn promote(manager: &Manager, id: &NodeId) -> Result<(), String> {
+async fn promote(manager: &Manager, id: &NodeId) -> Result<(), StepError> {
     change(manager, id, |node| node.role = Role::Manager).await
 }
 
 /// It is no member of Raft any more, so a worker's certificate is safe; the manager's is void from now on.
-async fn demote(manager: &Manager, id: &NodeId) -> Result<(), String> {
+async fn demote(manager: &Manager, id: &NodeId) -> Result<(), StepError> {
     let state = manager.ledger.state();
     let (Some(node), Some(cluster)) = (state.node(id), state.cluster()) else {
         return Ok(());
@@ -169,11 +169,7 @@ async fn demote(manager: &Manager, id: &NodeId) -> Result<(), String> {
             touched: cluster.meta.touched,
         },
     ];
-    manager
-        .ledger
-        .write(writes)
-        .await
-        .map_err(|e| shoal_api_backend::Error::from(e).message)?;
+    manager.ledger.write(writes).await?;
     // Its own replica stands still now, so its own manager cannot tell it.
     if let Some(addr) = addr
         && let Ok(channel) = manager.ledger.peers.channel(&addr)
@@ -191,7 +187,7 @@ pub(super) async fn change(
     manager: &Manager,
     id: &NodeId,
     change: impl FnOnce(&mut Node),
-) -> Result<(), String> {
+) -> Result<(), StepError> {
     let state = manager.ledger.state();
     let Some(node) = state.node(id) else {
         return Ok(());
@@ -203,8 +199,6 @@ pub(super) async fn change(
         object: changed.into(),
         touched,
     };
-    match manager.ledger.write(vec![write]).await {
-        Ok(_) => Ok(()),
-        Err(error) => Err(shoal_api_backend::Error::from(error).message),
-    }
+    manager.ledger.write(vec![write]).await?;
+    Ok(())
 }

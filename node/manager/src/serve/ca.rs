@@ -2,7 +2,7 @@
 
 use super::{ServerState, to_status};
 use crate::authority::{self, Granted};
-use crate::control::convert::node::{availability_from, role};
+use crate::convert::node::{availability_from, role};
 use shoal_api_wire::ca::ca_client::CaClient;
 use shoal_api_wire::ca::ca_server::Ca;
 use shoal_api_wire::ca::{IssueRequest, IssueResponse, RenewRequest, RootRequest, RootResponse};
@@ -47,7 +47,7 @@ impl Ca for Service {
         )
         .await
         .map_err(to_status)?;
-        Ok(Response::new(answer(granted, manager.addrs())))
+        Ok(Response::new(answer(granted, manager.ledger.managers())))
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<IssueResponse>, Status> {
@@ -83,7 +83,7 @@ impl Ca for Service {
             return CaClient::new(channel).renew(request).await;
         }
         match authority::renew(&manager.ledger, &request.csr_pem, &node, &request.shown_serial).await {
-            Ok(Some(granted)) => Ok(Response::new(answer(granted, manager.addrs()))),
+            Ok(Some(granted)) => Ok(Response::new(answer(granted, manager.ledger.managers()))),
             Ok(None) => Err(removed::status(node.as_str())),
             Err(error) => Err(to_status(error)),
         }
@@ -118,7 +118,7 @@ impl Service {
     }
 }
 
-fn answer(Granted { certificate, cluster }: Granted, managers: Vec<String>) -> IssueResponse {
+fn answer(Granted { certificate, cluster }: Granted, managers: Vec<(String, String)>) -> IssueResponse {
     let holder = certificate.identity;
     let unlock_key = cluster
         .unlock_key
@@ -130,7 +130,7 @@ fn answer(Granted { certificate, cluster }: Granted, managers: Vec<String>) -> I
         node_id: holder.node.to_string(),
         cluster_id: cluster.id.to_string(),
         role: role(holder.role).to_owned(),
-        managers,
+        managers: managers.into_iter().map(|(_, addr)| addr).collect(),
         unlock_key: unlock_key.map(|key| key.0).unwrap_or_default(),
     }
 }

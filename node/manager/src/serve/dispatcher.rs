@@ -2,7 +2,7 @@
 
 use super::{ServerState, to_status};
 use crate::control::Control;
-use crate::dispatch::session;
+use crate::session;
 use shoal_api_wire::dispatcher::dispatcher_server::Dispatcher;
 use shoal_api_wire::dispatcher::{
     AttachRequest, AttachResponse, DetachRequest, DetachResponse, FindRequest, FindResponse, FromAgent,

@@ -2,7 +2,7 @@
 
 use super::ServerState;
 use super::forward::may_forward;
-use crate::control::convert;
+use crate::convert;
 use crate::engines::{self, find};
 use crate::manager::Manager;
 use futures_util::StreamExt;
@@ -106,7 +106,9 @@ impl Engines for Service {
     ) -> Result<Response<Segments>, Status> {
         let (caller, manager) = self.admit(request.extensions(), false).await?;
         if !manager.heartbeats.is_led() {
-            return Err(Status::unavailable("this manager has lost touch with its swarm"));
+            return Err(Status::unavailable(
+                "this manager is not in contact with the leader",
+            ));
         }
         let (call, answer) = Call::accept(request.into_inner());
         let pipes = self.0.pipes.clone();

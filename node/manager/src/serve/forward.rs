@@ -76,7 +76,7 @@ pub(super) fn may_forward(caller: &Identity, manager: &Manager, relayed: bool) -
     };
     match caller.role {
         Role::Worker if relayed || !allowed() => Err(Status::permission_denied(
-            "a worker may not pass on its clients' calls in this swarm",
+            "workers may not forward API requests in this swarm",
         )),
         _ => Ok(()),
     }

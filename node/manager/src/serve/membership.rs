@@ -1,10 +1,9 @@
 //! Managers among themselves.
 
-use super::{ServerState, to_status};
+use super::{Candidate, ServerState, to_status};
 use crate::error;
 use crate::manager::Manager;
-use crate::swarm::Candidate;
-use shoal_api_wire::membership::membership_client::MembershipClient;
+use crate::peers::LEADER;
 use shoal_api_wire::membership::membership_server::Membership;
 use shoal_api_wire::membership::{
     ExamineRequest, ExamineResponse, HeardRequest, HeardResponse, JoinRequest, JoinResponse, LeaveRequest,
@@ -34,7 +33,7 @@ impl Membership for Service {
     ) -> Result<Response<QueryImageResponse>, Status> {
         self.0.manager_caller(request.extensions())?;
         let manager = self.0.manager()?;
-        let reports = crate::images::query_own_sessions(&manager, request.get_ref()).await;
+        let reports = manager.images.query_own_sessions(request.get_ref()).await;
         Ok(Response::new(QueryImageResponse { reports }))
     }
 
@@ -185,11 +184,13 @@ impl Service {
             let me = manager.ledger.consensus().me().id;
             return Err(match leadership.leader.filter(|leader| leader.id != me) {
                 Some(leader) => leads(&leader.addr),
-                None => Status::unavailable("no manager is known to lead the swarm"),
+                None => Status::unavailable("the swarm has no known leader"),
             });
         }
         if !manager.heartbeats.is_led() {
-            return Err(Status::unavailable("this manager has lost touch with its swarm"));
+            return Err(Status::unavailable(
+                "this manager is not in contact with the leader",
+            ));
         }
         let state = manager.ledger.state();
         let known = state.node(caller).and_then(|node| node.manager.as_ref());
@@ -201,47 +202,18 @@ impl Service {
         match manager.ledger.current().await {
             Ok(current) if current.node(caller).is_none() => Err(removed::status(caller.as_str())),
             Ok(_) => Err(Status::permission_denied(format!(
-                "node {caller} is no member of raft as {raft_id}"
+                "node {caller} is not a Raft member with id {raft_id}"
             ))),
             Err(error) => Err(Status::unavailable(error.message)),
         }
     }
 }
 
-/// Metadata key under which a follower names the leader that the caller must ask itself.
-pub const LEADER: &str = "shoal-leader";
-
 fn leads(addr: &str) -> Status {
-    let mut status = Status::failed_precondition(format!("manager {addr} leads the swarm, not this one"));
+    let mut status =
+        Status::failed_precondition(format!("this manager is not the leader; the leader is {addr}"));
     if let Ok(value) = addr.parse() {
         status.metadata_mut().insert(LEADER, value);
     }
     status
-}
-
-/// Calls the leader, starting at `addr` and following whoever is named; a few times, because leaders change.
-pub(crate) async fn at_leader<T, F>(
-    peers: &crate::peers::Peers,
-    addr: &str,
-    mut call: impl FnMut(MembershipClient<tonic::transport::Channel>) -> F,
-) -> Result<T, Status>
-where
-    F: Future<Output = Result<Response<T>, Status>>,
-{
-    let mut addr = addr.to_owned();
-    let mut last = Status::unavailable("no manager was asked");
-    for _ in 0..5 {
-        match call(MembershipClient::new(peers.channel(&addr)?)).await {
-            Ok(answer) => return Ok(answer.into_inner()),
-            Err(status) => {
-                let leader = status.metadata().get(LEADER).and_then(|v| v.to_str().ok());
-                match leader {
-                    Some(leader) => addr = leader.to_owned(),
-                    None => return Err(status),
-                }
-                last = status;
-            }
-        }
-    }
-    Err(last)
 }

@@ -1,4 +1,4 @@
-//! A node's listener: mutual TLS on one port, and who may call what on it.
+//! A manager's gRPC services, and which callers each admits. `node/membership` has the listener, and the service Images.
 //!
 //! | service    | without certificate | worker                     | manager |
 //! |------------|---------------------|----------------------------|---------|
@@ -10,11 +10,8 @@
 //! | Logs       | –                   | Publish                    | all     |
 //! | Membership | –                   | Locate                     | all     |
 //! | Raft       | –                   | –                          | all     |
-//! | Images     | –                   | as the host authorizes     | same    |
 //!
 //! An expired certificate is good for Renew alone, unless it is a manager's last one (`authority/expiry`).
-//!
-//! A worker's listener serves Images and nothing else.
 //!
 //! Role and name come from the certificate of the connection that a call arrives on, checked for every call against
 //! the certificates that the cluster has revoked. The listener is up before this manager knows the cluster (a leader
@@ -24,19 +21,15 @@ mod ca;
 mod dispatcher;
 mod engines;
 mod forward;
-mod images;
 mod logs;
-pub(crate) mod membership;
+mod membership;
 mod raft;
-mod stream;
 
 use crate::authority::is_refused;
-use crate::host::Images;
 use crate::manager::Manager;
-use crate::swarm::Candidate;
 use parking_lot::RwLock;
 use shoal_api_wire::ca::ca_server::CaServer;
-use shoal_api_wire::channel::{CONNECTION_WINDOW, KEEPALIVE_SLOW, MESSAGE_BYTES_MAX, STREAM_WINDOW};
+use shoal_api_wire::channel::MESSAGE_BYTES_MAX;
 use shoal_api_wire::dispatcher::dispatcher_server::DispatcherServer;
 use shoal_api_wire::engines::engines_server::EnginesServer;
 use shoal_api_wire::forward::forward_server::ForwardServer;
@@ -46,34 +39,29 @@ use shoal_api_wire::pipe::Acceptor;
 use shoal_api_wire::removed;
 use shoal_node_drivers_certs::{Credentials, Identity, Peer};
 use shoal_raft_objects::{NodeId, Role};
-use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
-use stream::Conn;
-use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, broadcast, mpsc, watch};
-use tokio_stream::wrappers::ReceiverStream;
-use tokio_util::sync::CancellationToken;
+use tokio::sync::{broadcast, watch};
 use tonic::transport::server::Router;
 use tonic::{Extensions, Status};
 
-/// Handshakes under way; more wait in the kernel's queue.
-const HANDSHAKES: usize = 256;
-/// How long open calls may take to notice that the listener stops.
-const CLOSING: Duration = Duration::from_millis(300);
+/// An address at which a manager may be.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Candidate {
+    pub node: NodeId,
+    /// `host:port`
+    pub addr: String,
+}
 
 /// What all services of one listener share.
-pub(crate) struct ServerState {
+pub struct ServerState {
     credentials: Credentials,
     manager: RwLock<Option<Arc<Manager>>>,
     /// A leader that speaks to a manager which is just opening its log is kept waiting for a moment, not turned away:
     /// it would pause before it tries again.
     raft: watch::Sender<Option<raft::Server>>,
     /// Asks this node's agent to fetch a new certificate.
-    pub poke: Box<dyn Fn() + Send + Sync>,
-    /// This node's images, if it offers any.
-    images: Option<Arc<dyn Images>>,
+    poke: Box<dyn Fn() + Send + Sync>,
     /// Told of managers that call and say where they are.
     callers: broadcast::Sender<Candidate>,
     /// Connections for cluster calls that their nodes may resume.
@@ -83,13 +71,11 @@ pub(crate) struct ServerState {
 impl ServerState {
     pub fn new(
         credentials: Credentials,
-        images: Option<Arc<dyn Images>>,
         callers: broadcast::Sender<Candidate>,
         poke: Box<dyn Fn() + Send + Sync>,
     ) -> Arc<Self> {
         Arc::new(Self {
             credentials,
-            images,
             callers,
             pipes: Acceptor::default(),
             manager: RwLock::new(None),
@@ -121,7 +107,7 @@ impl ServerState {
         self.credentials.identity().node
     }
 
-    fn manager(&self) -> Result<Arc<Manager>, Status> {
+    pub fn manager(&self) -> Result<Arc<Manager>, Status> {
         self.manager
             .read()
             .clone()
@@ -129,7 +115,7 @@ impl ServerState {
     }
 
     /// The caller, if it has a certificate of this cluster that was not revoked.
-    fn caller(&self, extensions: &Extensions) -> Result<Identity, Status> {
+    pub fn caller(&self, extensions: &Extensions) -> Result<Identity, Status> {
         let identity = self.named(extensions)?;
         if self.is_revoked(&identity) {
             return Err(Status::permission_denied(format!(
@@ -211,48 +197,8 @@ impl ServerState {
     }
 }
 
-/// Binds before anything else is done, so that a port that is taken is told at once.
-pub(crate) async fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
-    TcpListener::bind(addr).await
-}
-
-/// Serves until `stop`: a manager's services, or those that a worker has. Returns once no call is open any more, or they
-/// took too long.
-pub(crate) async fn run(
-    listener: TcpListener,
-    shared: Arc<ServerState>,
-    role: Role,
-    stop: CancellationToken,
-) {
-    let (ready, incoming) = mpsc::channel::<io::Result<Conn>>(HANDSHAKES);
-    let accepting = accept(listener, shared.credentials.clone(), ready, stop.clone());
-    let common = tonic::transport::Server::builder()
-        .http2_keepalive_interval(Some(KEEPALIVE_SLOW))
-        .http2_keepalive_timeout(Some(KEEPALIVE_SLOW))
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .add_service(images::ImagesEndpoint::new(shared.clone()));
-    let router = match role {
-        Role::Manager => managers(common, shared),
-        Role::Worker => common,
-    };
-    let server =
-        router.serve_with_incoming_shutdown(ReceiverStream::new(incoming), stop.clone().cancelled_owned());
-    let server = async {
-        tokio::pin!(server);
-        tokio::select! {
-            done = &mut server => done,
-            () = async { stop.cancelled().await; tokio::time::sleep(CLOSING).await } => Ok(()),
-        }
-    };
-    let (served, ()) = tokio::join!(server, accepting);
-    if let Err(error) = served {
-        tracing::error!(%error, "cluster listener stopped");
-    }
-}
-
-/// What only managers serve.
-fn managers(router: Router, shared: Arc<ServerState>) -> Router {
+/// Adds the services that only managers have.
+pub fn add_services(router: Router, shared: Arc<ServerState>) -> Router {
     router
         .add_service(CaServer::new(ca::Service(shared.clone())))
         .add_service(
@@ -269,45 +215,6 @@ fn managers(router: Router, shared: Arc<ServerState>) -> Router {
                 .max_decoding_message_size(MESSAGE_BYTES_MAX),
         )
         .add_service(raft::Late(shared))
-}
-
-async fn accept(
-    listener: TcpListener,
-    credentials: Credentials,
-    ready: mpsc::Sender<io::Result<Conn>>,
-    stop: CancellationToken,
-) {
-    let acceptor = credentials.acceptor();
-    let slots = Arc::new(Semaphore::new(HANDSHAKES));
-    loop {
-        let slot = match slots.clone().acquire_owned().await {
-            Ok(slot) => slot,
-            Err(_) => return,
-        };
-        let accepted = tokio::select! {
-            () = stop.cancelled() => return,
-            accepted = listener.accept() => accepted,
-        };
-        let (tcp, from) = match accepted {
-            Ok(accepted) => accepted,
-            Err(error) => {
-                // Out of descriptors, most likely: some will come free.
-                tracing::warn!(%error, "could not accept a connection");
-                tokio::time::sleep(Duration::from_millis(100)).await;
-                continue;
-            }
-        };
-        let acceptor = acceptor.clone();
-        let ready = ready.clone();
-        tokio::spawn(async move {
-            match acceptor.accept(tcp, from).await {
-                // The listener has stopped meanwhile: the connection is dropped with it.
-                Ok((stream, peer)) => drop(ready.send(Ok(Conn::new(stream, peer, &acceptor))).await),
-                Err(error) => tracing::debug!(%error, %from, "TLS handshake failed"),
-            }
-            drop(slot);
-        });
-    }
 }
 
 /// The API's errors in gRPC's terms.

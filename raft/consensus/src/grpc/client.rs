@@ -332,7 +332,7 @@ async fn reply(
                 // Idle is fine. A request that was under way for the whole time is not.
                 let under_way = sent.load(Ordering::Relaxed) > received;
                 if under_way && waited_for == Some(received) {
-                    return Err(unreachable("the stream of entries stalls"));
+                    return Err(unreachable("the stream of log entries has stalled"));
                 }
                 waited_for = under_way.then_some(received);
             }

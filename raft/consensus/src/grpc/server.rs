@@ -167,7 +167,7 @@ impl Raft for Service {
         let head = messages
             .message()
             .await?
-            .ok_or_else(|| Status::invalid_argument("snapshot without a head"))?;
+            .ok_or_else(|| Status::invalid_argument("snapshot without a header"))?;
         let (vote, meta): (Vote, SnapshotMeta) = self.open(head)?;
         let mut decoder = snapshot::Decoder::default();
         while let Some(chunk) = messages.message().await? {

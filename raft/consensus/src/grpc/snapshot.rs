@@ -41,7 +41,7 @@ pub(super) async fn send<T, F: Future<Output = Result<T, Status>>>(
     let stalled = async { while tokio::time::timeout(stall, taken.notified()).await.is_ok() {} };
     tokio::select! {
         reply = sent => reply,
-        () = stalled => Err(Status::deadline_exceeded("the transfer of a snapshot stalls")),
+        () = stalled => Err(Status::deadline_exceeded("the snapshot transfer has stalled")),
     }
 }
 

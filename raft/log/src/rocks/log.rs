@@ -50,7 +50,7 @@ impl<RT: AsyncRuntime> RocksLog<RT> {
     pub(super) fn written(&self) -> super::snapshot::Written {
         let writer = self.writer.downgrade();
         Box::new(move || {
-            let gone = || io::Error::other("the Raft log's writer thread is gone");
+            let gone = || io::Error::other("the Raft log's writer thread has exited");
             let (done, answer) = std::sync::mpsc::channel();
             let mut request = Request::Written(done);
             loop {
@@ -72,7 +72,7 @@ impl<RT: AsyncRuntime> RocksLog<RT> {
             writer
                 .send(request)
                 .await
-                .map_err(|_| io::Error::other("the Raft log's writer thread is gone"))
+                .map_err(|_| io::Error::other("the Raft log's writer thread has exited"))
         }
     }
 }
@@ -154,7 +154,7 @@ impl<RT: AsyncRuntime> RaftLogStorage<TypeConfig<RT>> for RocksLog<RT> {
         self.request(Request::Vote { vote: *vote, done }).await?;
         answer
             .await
-            .map_err(|_| io::Error::other("the Raft log's writer thread is gone"))??;
+            .map_err(|_| io::Error::other("the Raft log's writer thread has exited"))??;
         self.reader.tail.lock().vote = Some(*vote);
         Ok(())
     }

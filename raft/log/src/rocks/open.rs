@@ -26,7 +26,7 @@ pub enum Error {
     Create { path: PathBuf, source: std::io::Error },
     #[error(transparent)]
     Key(#[from] key::Error),
-    #[error("the log in {path} has no key file beside it; it cannot be read")]
+    #[error("the log in {path} cannot be read: its key file is missing")]
     KeyMissing { path: PathBuf },
     #[error("cannot open the log in {path}: {source}")]
     Open { path: PathBuf, source: rocksdb::Error },

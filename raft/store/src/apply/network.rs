@@ -25,7 +25,7 @@ fn subnets(network: &Network) -> Result<Vec<IpNet>, Refusal> {
     let parse = |text: &String| {
         text.parse().map_err(|_| {
             Refusal::Invalid(format!(
-                "network {}: {text} is no subnet",
+                "network {}: {text} is not a valid subnet",
                 network.spec.annotations.name
             ))
         })

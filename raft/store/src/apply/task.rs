@@ -20,7 +20,7 @@ pub fn check(old: &Task, new: &mut Task) -> Result<(), Refusal> {
     }
     if new.desired < old.desired {
         return refuse(format!(
-            "is wanted {} and cannot go back to {}",
+            "has desired state {} and cannot go back to {}",
             old.desired.name(),
             new.desired.name()
         ));

@@ -108,7 +108,7 @@ fn service_logs_come_from_nodes_of_both_builds() {
         if builds[0].is_none() {
             has(
                 &first.docker_err(&["top", &format!("web.{second}")]),
-                "earlier build",
+                "older version",
             );
         }
         ok(first, &format!("node demote {second}"));

@@ -79,7 +79,7 @@ fn a_credential_helper_replaces_a_login_that_is_gone() {
         host,
         &format!("service create --no-resolve-image --name web {rest}"),
     );
-    await_error(host, "web", "docker-credential-cloud gave no login");
+    await_error(host, "web", "docker-credential-cloud returned no credentials");
     let login = r#"{"Username": "user", "Secret": "secret"}"#;
     std::fs::write(helper.with_extension("json"), login).expect("a login");
     await_containers(host, "web", 1);

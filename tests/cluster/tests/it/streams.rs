@@ -209,6 +209,6 @@ fn mixed_builds_carry_streams_both_ways() {
         survives(&mut c, 0, 1, |_| {});
         survives(&mut c, 1, 0, |_| {});
     } else {
-        has(&c.hosts[1].docker_err(&["top", "host1/box"]), "earlier build");
+        has(&c.hosts[1].docker_err(&["top", "host1/box"]), "older version");
     }
 }

@@ -27,15 +27,17 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "api-wire",
             "raft-objects",
             "node-agent",
+            "node-peers",
             "node-core-host",
             "node-drivers-images",
             "node-engine",
         ],
     ),
+    ("node-peers", &["api-backend", "api-wire", "raft-objects", "node-agent", "node-builder", "node-drivers-images"]),
+    ("node-membership", &["node-os", "api-types", "api-backend", "api-wire", "raft-objects", "raft-consensus", "node-agent", "node-manager", "node-core-cluster", "node-core-host", "node-drivers-certs"]),
     (
         "node-manager",
         &[
-            "node-os",
             "api-types",
             "api-backend",
             "api-wire",
@@ -61,6 +63,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-engine",
         &[
+            "node-networks",
             "node-os",
             "api-types",
             "api-backend",
@@ -76,6 +79,17 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-drivers-plugins",
             "node-drivers-archive",
             "raft-objects",
+        ],
+    ),
+    (
+        "node-networks",
+        &[
+            "node-os",
+            "api-types",
+            "api-backend",
+            "node-core-host",
+            "node-drivers-network",
+            "node-drivers-plugins",
         ],
     ),
     (
@@ -106,6 +120,18 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node-trust",
+        &[
+            "api-backend",
+            "api-types",
+            "node-core-image",
+            "node-drivers-images",
+            "node-drivers-registry",
+            "node-drivers-signatures",
+            "node-os",
+        ],
+    ),
+    (
         "node-shim",
         &[
             "node-os",
@@ -128,25 +154,67 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-os",
             "node-core-host",
             "node-core-image",
-            "api-tls",
+            "node-drivers-registry",
+            "node-drivers-store",
             "api-types",
         ],
+    ),
+    (
+        "node-drivers-registry",
+        &["node-core-host", "node-core-image", "api-tls", "api-types"],
+    ),
+    ("node-drivers-signatures", &["node-core-image"]),
+    (
+        "node-drivers-store",
+        &["node-os", "node-core-host", "node-core-image"],
     ),
     ("node-drivers-network", &["node-os", "node-core-host"]),
     ("node-drivers-volumes", &["node-os", "node-core-host"]),
     (
         "node-drivers-logs",
-        &["node-os", "node-core-host", "api-tls", "api-types"],
+        &[
+            "node-os",
+            "node-core-host",
+            "api-outbound",
+            "api-tls",
+            "api-types",
+        ],
     ),
     (
         "node-drivers-plugins",
-        &["node-os", "node-core-host", "api-tls", "api-types"],
+        &[
+            "node-os",
+            "node-core-host",
+            "api-outbound",
+            "api-tls",
+            "api-types",
+        ],
     ),
     ("node-drivers-archive", &["node-os", "node-core-host"]),
-    ("node-drivers-certs", &["node-os", "api-tls", "raft-objects"]),
+    (
+        "node-drivers-certs",
+        &["node-os", "api-outbound", "api-tls", "raft-objects"],
+    ),
     (
         "node-core-build",
         &["node-core-host", "node-core-image", "api-types"],
+    ),
+    ("node-core-plugin", &["api-types", "node-core-host"]),
+    (
+        "node-plugins",
+        &[
+            "api-backend",
+            "api-types",
+            "node-core-host",
+            "node-core-image",
+            "node-core-plugin",
+            "node-drivers-archive",
+            "node-drivers-plugins",
+            "node-drivers-registry",
+            "node-drivers-runtime",
+            "node-drivers-shim",
+            "node-os",
+        ],
     ),
     ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
@@ -158,7 +226,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-core-cluster",
         &["api-types", "node-core-host", "raft-objects", "raft-store"],
     ),
-    ("api-http", &["api-backend", "api-tls", "api-types"]),
+    (
+        "api-http",
+        &["api-backend", "api-outbound", "api-tls", "api-types"],
+    ),
     ("api-client", &["api-tls", "api-types"]),
     ("api-backend", &["api-types"]),
     (
@@ -171,6 +242,9 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("raft-store", &["raft-objects"]),
     // Files and descriptors: a leaf that every room with hands may call.
     ("node-os", &[]),
+    // Every crate that may do I/O may count into it, without an entry here.
+    ("node-metrics", &[]),
+    ("api-outbound", &["api-tls"]),
     ("api-tls", &["api-types"]),
     ("raft-objects", &["api-types"]),
     ("api-types", &[]),
@@ -302,7 +376,7 @@ const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "directories of a cache, which may be lost",
             ),
             (
-                "node/drivers/images/src/store/",
+                "node/drivers/store/src/",
                 "blobs and layers get to the disk in batches, long after they were written",
             ),
             (
@@ -349,7 +423,10 @@ fn imports_point_one_way() {
         };
         for target in &package.ours {
             let target = target.strip_prefix("shoal-").unwrap_or(target);
-            if !allowed.contains(&"*") && !allowed.contains(&target) {
+            let is_pure =
+                room.starts_with("node-core-") || matches!(room, "raft-objects" | "raft-store" | "api-types");
+            let counts = target == "node-metrics" && !is_pure;
+            if !counts && !allowed.contains(&"*") && !allowed.contains(&target) {
                 wrong.push(format!(
                     "{room} imports {target}: that edge points up or sideways (allowed: {allowed:?})"
                 ));

@@ -1,0 +1,57 @@
+//! Creates a manager and starts its loops.
+
+use crate::autolock::Autolock;
+use crate::dispatch::{Heartbeats, Sessions, notifier};
+use crate::host::{Events, Http};
+use crate::images::Resolver;
+use crate::leader;
+use crate::ledger::Ledger;
+use crate::logbroker::Broker;
+use crate::manager::Manager;
+use std::sync::{Arc, OnceLock};
+
+impl Manager {
+    pub fn start(
+        ledger: Ledger,
+        autolock: Autolock,
+        http: Arc<OnceLock<Arc<dyn Http>>>,
+        events: Arc<dyn Events>,
+    ) -> Arc<Self> {
+        let sessions = Arc::<Sessions>::default();
+        let manager = Arc::new(Self {
+            broker: Broker::new(ledger.clone()),
+            examiner: Default::default(),
+            images: Arc::new(Resolver::new(ledger.clone(), sessions.clone())),
+            tickets: Default::default(),
+            ledger,
+            autolock,
+            sessions,
+            heartbeats: Heartbeats::new(),
+            reports: Default::default(),
+            stop: Default::default(),
+            http,
+            loops: Default::default(),
+        });
+        let (_, watcher) = manager.ledger.consensus().watch();
+        let loops = &manager.loops;
+        loops.spawn(notifier::run(
+            watcher,
+            manager.sessions.clone(),
+            events,
+            manager.autolock.cluster_changed.clone(),
+            manager.stop.clone(),
+        ));
+        loops.spawn(leader::run(manager.clone()));
+        let m = manager.clone();
+        loops.spawn(async move { m.autolock.run(&m.ledger, &m.stop).await });
+        let m = manager.clone();
+        loops.spawn(async move { m.reports.run(m.ledger.clone(), m.stop.clone()).await });
+        let m = manager.clone();
+        loops.spawn(async move {
+            m.heartbeats
+                .run(m.ledger.clone(), &m.sessions, m.stop.clone())
+                .await
+        });
+        manager
+    }
+}

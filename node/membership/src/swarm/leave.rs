@@ -1,0 +1,114 @@
+//! `docker swarm leave`.
+
+use super::Swarm;
+use super::membership::Membership;
+use crate::SwarmError;
+use crate::error;
+use shoal_api_backend::{Error, Result};
+use shoal_api_wire::membership::LeaveRequest;
+use shoal_node_core_cluster::roles::Members as _;
+use shoal_node_manager::{Manager, Members};
+use std::time::Duration;
+
+/// Timeout for notifying the other managers before a forced leave.
+const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Swarm {
+    pub(super) async fn leave_cluster(&self, force: bool) -> Result<()> {
+        let _guard = self.inner.changing.lock().await;
+        let Some(membership) = self.membership() else {
+            // A membership that cannot be resumed can still be left, and one that has ended needs no `--force`.
+            let idle = match &*self.inner.failure.lock() {
+                None => false,
+                Some(SwarmError::Removed(_)) => true,
+                Some(SwarmError::Locked) if !force => {
+                    return Err(Error::unavailable(super::unlock::LEAVE_LOCKED));
+                }
+                Some(_) => force,
+            };
+            if !idle {
+                return Err(Error::unavailable(error::NOT_PART));
+            }
+            self.remove_files().await;
+            self.inner.failure.lock().take();
+            return Ok(());
+        };
+        if let Some(manager) = membership.manager() {
+            if !force {
+                return Err(Error::unavailable(warning(&manager)));
+            }
+            if tokio::time::timeout(LEAVE_TIMEOUT, leave_raft(&membership, &manager))
+                .await
+                .is_err()
+            {
+                tracing::warn!("left the swarm without notifying the other managers");
+            }
+        }
+        self.inner.membership.write().take();
+        membership.leave().await;
+        drop(membership);
+        self.remove_files().await;
+        Ok(())
+    }
+}
+
+/// Has the leader remove this manager from Raft, if the quorum allows it.
+async fn leave_raft(membership: &Membership, manager: &Manager) {
+    let consensus = manager.ledger.consensus();
+    if consensus.members().len() <= 1 {
+        return;
+    }
+    if manager.ledger.leads()
+        && let Err(error) = consensus.transfer_leader(None, Duration::from_secs(2)).await
+    {
+        tracing::warn!(%error, "could not transfer leadership");
+        return;
+    }
+    let mut leadership = consensus.leadership();
+    let me = consensus.me().id;
+    let leader = match leadership
+        .wait_for(|l| l.leader.as_ref().is_some_and(|p| p.id != me))
+        .await
+    {
+        Ok(found) => found.leader.as_ref().map(|l| l.addr.clone()),
+        Err(_) => None,
+    };
+    let Some(leader) = leader else { return };
+    let left = membership.peers.at_leader(&leader, |mut client| async move {
+        client.leave(LeaveRequest {}).await
+    });
+    if let Err(status) = left.await {
+        tracing::warn!(%status, "the leader refused to remove this manager");
+    }
+}
+
+/// Docker's text.
+fn warning(manager: &Manager) -> String {
+    let mut text =
+        String::from("You are attempting to leave the swarm on a node that is participating as a manager. ");
+    let members = Members(manager.ledger.consensus().members());
+    let total = members.count();
+    let known = manager.ledger.leads();
+    let reachable = members
+        .0
+        .iter()
+        .filter(|m| m.votes && m.reachable != Some(false))
+        .count();
+    if total <= 1 {
+        text.push_str("Removing the last manager erases all current state of the swarm. Use `--force` to ignore this message. ");
+        return text;
+    }
+    if !known {
+        text.push_str("Doing so may lose the consensus of your cluster. ");
+    } else if reachable.saturating_sub(1) <= total / 2 {
+        text.push_str(&format!(
+            "Removing this node leaves {} managers out of {total}. Without a Raft quorum your swarm will be inaccessible. ",
+            reachable.saturating_sub(1)
+        ));
+    }
+    text.push_str(
+        "The only way to restore a swarm that has lost consensus is to reinitialize it with `--force-new-cluster`. Use \
+         `--force` to suppress this message.",
+    );
+    text
+}

@@ -1,0 +1,272 @@
+//! This node's membership in a cluster: the handle, and the routing of requests.
+
+mod backup;
+mod discovery;
+mod engines;
+mod follow;
+mod host_shutdown;
+mod info;
+mod init;
+mod join;
+mod leave;
+mod membership;
+mod own_address;
+mod raft;
+mod recover;
+mod removal;
+mod retry;
+mod unlock;
+
+use crate::SwarmError;
+use crate::error;
+use crate::forward;
+use crate::state_file::Home;
+use async_trait::async_trait;
+use bytes::Bytes;
+use membership::Membership;
+use parking_lot::{Mutex, RwLock};
+use shoal_api_backend::{BoxStream, ControlPlane, Error, Forwarding, RestoreSwarm, Restored, Result, Route};
+use shoal_api_types::swarm::{Info, InitRequest, JoinRequest, UnlockRequest};
+use shoal_node_agent::{Executor, ImageSource};
+use shoal_node_drivers_certs::UnlockKey;
+use shoal_node_manager::Control;
+use shoal_node_manager::host::{Events, Http};
+use shoal_raft_consensus::Timing;
+use shoal_raft_objects::{FeatureLevel, NodeDescription};
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// Between attempts to resume a membership: the first pause, doubled up to the last.
+const RESUME_PAUSE_MIN: Duration = Duration::from_millis(250);
+const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
+
+pub struct Config {
+    /// The cluster's directory, `DATA_ROOT/swarm`. Made when this node joins a cluster.
+    pub dir: PathBuf,
+    pub executor: Arc<dyn Executor>,
+    pub events: Arc<dyn Events>,
+    /// This node's images, as served to other nodes.
+    pub images: Arc<dyn ImageSource>,
+    /// The address or interface that this host is known by in a cluster, if `init` or `join` names none; may be empty.
+    pub default_advertise_addr: String,
+    pub timing: Timing,
+}
+
+pub(crate) struct Inner {
+    home: Home,
+    executor: Arc<dyn Executor>,
+    events: Arc<dyn Events>,
+    images: Arc<dyn ImageSource>,
+    default_advertise_addr: String,
+    timing: Timing,
+    http: Arc<OnceLock<Arc<dyn Http>>>,
+    membership: RwLock<Option<Arc<Membership>>>,
+    stopped: CancellationToken,
+    /// One join or leave at a time.
+    changing: tokio::sync::Mutex<()>,
+    /// Why this node's membership could not be resumed at the start, or has ended.
+    failure: Mutex<Option<SwarmError>>,
+}
+
+impl Inner {
+    /// This node's description until its agent has a session.
+    async fn description(&self) -> NodeDescription {
+        let mut description = self.executor.describe().await;
+        description.set_feature_level(FeatureLevel::CURRENT);
+        description
+    }
+}
+
+/// A cheap handle: the cluster's half of the API, and the routing of its requests.
+#[derive(Clone)]
+pub struct Swarm {
+    inner: Arc<Inner>,
+}
+
+impl Swarm {
+    /// Resumes this node's membership, if it has one. A failure is shown by `docker info` and does not keep the
+    /// daemon from starting.
+    pub async fn open(config: Config) -> Self {
+        let inner = Arc::new(Inner {
+            home: Home::new(config.dir),
+            executor: config.executor,
+            events: config.events,
+            images: config.images,
+            default_advertise_addr: config.default_advertise_addr,
+            timing: config.timing,
+            http: Arc::default(),
+            membership: RwLock::new(None),
+            stopped: CancellationToken::new(),
+            changing: tokio::sync::Mutex::new(()),
+            failure: Mutex::default(),
+        });
+        let swarm = Self { inner };
+        if let Err(error) = swarm.resume(None).await {
+            tracing::error!(%error, "could not resume this node's swarm membership");
+            *swarm.inner.failure.lock() = Some(error);
+        }
+        swarm
+    }
+
+    /// Sets the server for connections that other nodes forward. Called once, when the API is ready.
+    pub fn serve_with(&self, http: Arc<dyn Http>) {
+        // A second call is a bug in the daemon, and is ignored.
+        let _ = self.inner.http.set(http);
+    }
+
+    /// Stops everything, in order, and keeps the membership for the next start. Containers are left as they are.
+    pub async fn shutdown(&self) {
+        self.inner.stopped.cancel();
+        let _guard = self.inner.changing.lock().await;
+        let membership = self.inner.membership.write().take();
+        if let Some(membership) = membership {
+            membership.stop().await;
+        }
+    }
+
+    /// Retries resuming a membership after a temporary failure: its address or port was unavailable, or the disk
+    /// was full. Returns when the membership is in force, left or shut down. Meanwhile `docker info` says why it is not.
+    pub async fn keep_resuming(self) {
+        let fails_for_now = || {
+            self.inner
+                .failure
+                .lock()
+                .as_ref()
+                .is_some_and(SwarmError::is_temporary)
+        };
+        let mut pause = RESUME_PAUSE_MIN;
+        while fails_for_now() {
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RESUME_PAUSE_MAX);
+            let _guard = self.inner.changing.lock().await;
+            if self.inner.stopped.is_cancelled() || !fails_for_now() {
+                return;
+            }
+            let failure = self.resume(None).await.err();
+            *self.inner.failure.lock() = failure;
+        }
+    }
+
+    async fn resume(&self, key: Option<UnlockKey>) -> Result<(), SwarmError> {
+        let Some(saved) = self.inner.home.load()? else {
+            return Ok(());
+        };
+        if let Some(why) = saved.removed {
+            return Err(SwarmError::Removed(why));
+        }
+        let files = unlock::open_files(&self.inner.home, key).await?;
+        let membership = Membership::resume(&self.inner, saved, files).await?;
+        *self.inner.membership.write() = Some(membership);
+        Ok(())
+    }
+
+    fn membership(&self) -> Option<Arc<Membership>> {
+        self.inner.membership.read().clone()
+    }
+
+    /// This node is in no cluster. A membership that failed must be left first: its files may still be needed.
+    fn check_free(&self) -> Result<(), Error> {
+        match self.membership().is_none() && self.inner.failure.lock().is_none() {
+            true => Ok(()),
+            false => Err(Error::unavailable(error::ALREADY)),
+        }
+    }
+}
+
+#[async_trait]
+impl shoal_api_backend::Swarm for Swarm {
+    async fn info(&self) -> Info {
+        self.describe()
+    }
+
+    async fn init(&self, request: InitRequest) -> Result<String> {
+        // Continues when the client disconnects: half a membership would be worse.
+        let swarm = self.clone();
+        finish(tokio::spawn(
+            async move { swarm.start_cluster(request, None).await },
+        ))
+        .await
+    }
+
+    async fn join(&self, request: JoinRequest) -> Result<()> {
+        let swarm = self.clone();
+        finish(tokio::spawn(async move { swarm.join_cluster(request).await })).await
+    }
+
+    async fn leave(&self, force: bool) -> Result<()> {
+        let swarm = self.clone();
+        finish(tokio::spawn(async move { swarm.leave_cluster(force).await })).await
+    }
+
+    async fn unlock(&self, request: UnlockRequest) -> Result<()> {
+        let swarm = self.clone();
+        finish(tokio::spawn(async move {
+            swarm.unlock_manager(&request.unlock_key).await
+        }))
+        .await
+    }
+
+    async fn backup(&self, key: &str, stale: bool) -> Result<BoxStream<Result<Bytes>>> {
+        self.stream_backup(key, stale).await
+    }
+
+    async fn restore(&self, request: RestoreSwarm) -> Result<Restored> {
+        let swarm = self.clone();
+        finish(tokio::spawn(async move { swarm.restore_cluster(request).await })).await
+    }
+
+    fn control(&self) -> Result<Arc<dyn ControlPlane>> {
+        let membership = self.membership().ok_or_else(|| self.no_membership())?;
+        let manager = membership
+            .manager()
+            .ok_or_else(|| Error::unavailable(error::WORKER))?;
+        Ok(Arc::new(Control { manager }))
+    }
+}
+
+async fn finish<T>(work: tokio::task::JoinHandle<Result<T>>) -> Result<T> {
+    match work.await {
+        Ok(done) => done,
+        Err(error) => Err(Error::system(format!(
+            "could not change this node's swarm membership: {error}"
+        ))),
+    }
+}
+
+#[async_trait]
+impl Forwarding for Swarm {
+    async fn route_log(&self) -> Route {
+        if let Some(membership) = self.membership() {
+            if membership.manager().is_some() {
+                return Route::Local;
+            }
+            let managers = membership
+                .agent()
+                .map(|agent| agent.managers())
+                .unwrap_or_default();
+            let managers = managers.into_iter().map(|m| m.addr).collect();
+            if let Some(pipe) = forward::resumable(&membership.peers, managers, &membership.stop).await {
+                return Route::Remote(Box::new(pipe));
+            }
+        }
+        self.route().await
+    }
+
+    async fn route(&self) -> Route {
+        let Some(membership) = self.membership() else {
+            return Route::Refuse(self.no_membership());
+        };
+        if let Some(manager) = membership.manager() {
+            return forward::from_manager(&manager).await;
+        }
+        match membership.agent() {
+            Some(agent) if agent.worker_forwarding() => {
+                let managers = agent.managers().into_iter().map(|m| m.addr).collect();
+                forward::from_worker(&membership.peers, managers).await
+            }
+            _ => Route::Refuse(Error::unavailable(error::WORKER)),
+        }
+    }
+}
