@@ -12,7 +12,7 @@ use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use shoal_node_drivers_shim::{Attach, frame};
 
-use crate::event_loop::{CONTAINER, EventLoop};
+use crate::event_loop::{CONTAINER, EventLoop, READ_BUSY_MAX};
 use crate::poll::Token;
 use crate::queue::{Flow, Queue};
 
@@ -167,6 +167,13 @@ impl EventLoop {
         }
         let mut buffer = std::mem::take(&mut self.input_buffer);
         let read = rustix::io::read(&client.socket, &mut buffer[..]);
+        if read == Ok(buffer.len()) {
+            // Fewer, larger writes.
+            buffer.resize(READ_BUSY_MAX, 0);
+            if let Some(input) = self.processes.get_mut(&key).and_then(|p| p.input.as_mut()) {
+                input.grow(READ_BUSY_MAX);
+            }
+        }
         match read {
             Ok(0) => self.input_ended(id),
             Ok(length) => self.input(key, &buffer[..length]),
@@ -182,28 +189,34 @@ impl EventLoop {
         let Some(process) = self.processes.get_mut(&key) else {
             return;
         };
-        if process.write(bytes) == Flow::Full {
-            if let Some(input) = &process.input {
-                let _ = self.poll.add(input, Token::Input(key), EventFlags::OUT);
-            }
+        let was_waiting = !process.pending.is_empty();
+        process.pending.push(bytes);
+        if !was_waiting && self.flush_input(key) == Flow::Full {
             self.watch_clients_of(key);
         }
     }
 
     /// Process `key` takes input again.
     pub fn input_ready(&mut self, key: u32) {
-        let Some(process) = self.processes.get_mut(&key) else {
-            return;
-        };
-        if let Some(input) = &process.input {
+        if let Some(input) = self.processes.get(&key).and_then(|p| p.input.as_ref()) {
             self.poll.remove(input);
         }
-        if process.flush() == Flow::Full
+        self.flush_input(key);
+        self.watch_clients_of(key);
+    }
+
+    fn flush_input(&mut self, key: u32) -> Flow {
+        let Some(process) = self.processes.get_mut(&key) else {
+            return Flow::Gone;
+        };
+        let flow = process.flush(&mut self.pipes);
+        if flow == Flow::Full
             && let Some(input) = &process.input
+            && !input.is_blocked()
         {
             let _ = self.poll.add(input, Token::Input(key), EventFlags::OUT);
         }
-        self.watch_clients_of(key);
+        flow
     }
 
     /// A client has closed its writing side. With `input_once` the process's input ends, else the client is
@@ -218,10 +231,7 @@ impl EventLoop {
             return;
         };
         if process.input_once && !process.tty {
-            process.closing = true;
-            if process.pending.is_empty() {
-                process.input = None;
-            }
+            process.close_input(&mut self.pipes);
             if client.gone {
                 self.drop_client(id);
             }
@@ -287,10 +297,7 @@ impl EventLoop {
             && process.input_once
             && !process.tty
         {
-            process.closing = true;
-            if process.pending.is_empty() {
-                process.input = None;
-            }
+            process.close_input(&mut self.pipes);
         }
         self.hold_or_release(key);
     }
@@ -351,5 +358,58 @@ impl EventLoop {
                 }
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+    use crate::event_loop::{Container, Gate};
+    use crate::log::Log;
+    use crate::pipe::Pipes;
+    use crate::poll::Poll;
+
+    #[test]
+    fn a_stalled_client_is_dropped_unless_it_reads_an_exec() {
+        let container = Container {
+            run_dir: Default::default(),
+            exit_file: Default::default(),
+            running: shoal_node_drivers_shim::Running {
+                pid: 0,
+                start_ticks: 0,
+                started_at: std::time::UNIX_EPOCH,
+            },
+            gate: Gate::Open,
+            external: None,
+            kept: Vec::new(),
+            cgroup: None,
+            oom: None,
+            oom_kills: 0,
+            seccomp: None,
+            own_pids: true,
+            ended: Default::default(),
+        };
+        let (poll, pipes) = (Poll::new().unwrap(), Pipes::new().unwrap());
+        let listener = UnixStream::pair().unwrap().0.into();
+        let mut shim = EventLoop::new(poll, pipes, listener, container, Log::new(None));
+        let exec = shim.new_key();
+        let _peers = [CONTAINER, exec].map(|key| {
+            let (socket, peer) = UnixStream::pair().unwrap();
+            socket.set_nonblocking(true).unwrap();
+            shim.attach(socket.into(), key, EventLoop::container_streams(false), &[], &[]);
+            shim.deliver(key, 0, false, &vec![0; 16 << 20]);
+            peer
+        });
+        assert!(shim.drop_stalled().is_some());
+        assert_eq!(shim.clients.len(), 2);
+
+        for client in shim.clients.values_mut() {
+            client.stalled = Some(client.stalled.unwrap() - STALL_MAX);
+        }
+        assert_eq!(shim.drop_stalled(), None);
+        let left: Vec<u32> = shim.clients.values().map(|client| client.process).collect();
+        assert_eq!(left, [exec]);
     }
 }

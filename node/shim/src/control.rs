@@ -29,7 +29,7 @@ impl EventLoop {
         match rustix::net::accept_with(&self.listener, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK) {
             Ok(socket) => drop(self.add_control(socket, false)),
             Err(Errno::AGAIN | Errno::INTR | Errno::CONNABORTED) => {}
-            Err(e) => eprintln!("shoal-shim: accept: {e}"),
+            Err(e) => eprintln!("shoal-shim: could not accept a connection: {e}"),
         }
     }
 
@@ -270,7 +270,7 @@ impl EventLoop {
             && let Some(process) = self.processes.get(&CONTAINER)
             && let Err(error) = process.signal(libc::SIGKILL)
         {
-            eprintln!("shoal-shim: kill a process whose daemon is gone: {error}");
+            eprintln!("shoal-shim: could not kill a process whose daemon has exited: {error}");
         }
     }
 }

@@ -16,6 +16,7 @@ use crate::attach::{Client, STALL_MAX};
 use crate::control::Control;
 use crate::external::External;
 use crate::log::Log;
+use crate::pipe::{BLOCKED, CALL_TIMEOUT, Pipe, Pipes};
 use crate::poll::{Poll, Token};
 use crate::process::Process;
 
@@ -24,7 +25,7 @@ pub const CONTAINER: u32 = 0;
 /// One read of output or input; also bounds what can wait for a slow client.
 const READ_MAX: usize = 32 << 10;
 /// The same for a container that prints much, and the size its pipes get then.
-const READ_BUSY_MAX: usize = 256 << 10;
+pub const READ_BUSY_MAX: usize = 256 << 10;
 /// So many reads in a row that fill the buffer make it busy.
 const FULL_READS: u32 = 4;
 /// After this long without an event the memory that only a busy container needs is given back.
@@ -65,6 +66,7 @@ pub enum Gate {
 
 pub struct EventLoop {
     pub poll: Poll,
+    pub pipes: Pipes,
     pub listener: OwnedFd,
     pub controls: BTreeMap<u32, Control>,
     pub clients: BTreeMap<u32, Client>,
@@ -85,9 +87,10 @@ pub struct EventLoop {
 }
 
 impl EventLoop {
-    pub fn new(poll: Poll, listener: OwnedFd, container: Container, log: Log) -> Self {
+    pub fn new(poll: Poll, pipes: Pipes, listener: OwnedFd, container: Container, log: Log) -> Self {
         Self {
             poll,
+            pipes,
             listener,
             controls: BTreeMap::new(),
             clients: BTreeMap::new(),
@@ -112,6 +115,8 @@ impl EventLoop {
     /// Until the container is over and everybody has heard of it.
     pub fn run(&mut self) -> rustix::io::Result<()> {
         self.poll.add(&self.listener, Token::Listener, EventFlags::IN)?;
+        self.poll
+            .add(self.pipes.unblocked(), Token::Unblocked, EventFlags::IN)?;
         if let Some(oom) = &self.container.oom {
             self.poll.add(oom, Token::OutOfMemory, oom.interest())?;
         }
@@ -130,14 +135,14 @@ impl EventLoop {
             if let Some(state) = self.log.update(false) {
                 self.tell_log(state);
             }
-            if let Some(due) = self.log.due() {
-                limit = Some(limit.map_or(due, |limit| limit.min(due)));
-            }
-            let busy = self.output_buffer.len() > READ_MAX;
-            if busy {
-                limit = Some(limit.map_or(IDLE, |limit| limit.min(IDLE)));
-            }
-            let events = self.poll.wait(limit)?;
+            let busy = self.output_buffer.len().max(self.input_buffer.len()) > READ_MAX;
+            let limits = [
+                limit,
+                self.log.due(),
+                self.pipes.stop_idle(),
+                busy.then_some(IDLE),
+            ];
+            let events = self.poll.wait(limits.into_iter().flatten().min())?;
             if busy && events.is_empty() {
                 self.relax();
             }
@@ -149,10 +154,11 @@ impl EventLoop {
                     Token::Client(id) => self.client_event(id, flags),
                     Token::End(key) => self.ended(key),
                     Token::Output(key, stream) => {
-                        self.read_output(key, stream);
+                        self.read_output(key, stream, CALL_TIMEOUT);
                     }
                     Token::Input(key) => self.input_ready(key),
                     Token::Children => self.reap_orphans(),
+                    Token::Unblocked => self.resume_pipes(),
                 }
             }
         }
@@ -165,28 +171,56 @@ impl EventLoop {
         };
         let watched = self.poll.add(&process.pidfd, Token::End(key), EventFlags::IN);
         if let Err(error) = watched {
-            eprintln!("shoal-shim: watch process {}: {error}", process.pid);
+            eprintln!("shoal-shim: could not watch process {}: {error}", process.pid);
         }
         for stream in 0..2u8 {
-            if let Some(fd) = &process.output[usize::from(stream)]
-                && !process.held[usize::from(stream)]
-            {
-                let _ = self.poll.add(fd, Token::Output(key, stream), EventFlags::IN);
+            self.watch_output(key, stream);
+        }
+    }
+
+    fn watch_output(&self, key: u32, stream: u8) {
+        if let Some(process) = self.processes.get(&key)
+            && let Some(pipe) = &process.output[usize::from(stream)]
+            && !process.held[usize::from(stream)]
+        {
+            let _ = self.poll.add(pipe, Token::Output(key, stream), EventFlags::IN);
+        }
+    }
+
+    /// Continues with the pipes whose blocked call has returned.
+    fn resume_pipes(&mut self) {
+        self.pipes.resume();
+        let keys: Vec<u32> = self.processes.keys().copied().collect();
+        for key in keys {
+            let Some(process) = self.processes.get(&key) else {
+                continue;
+            };
+            let is_unblocked = |pipe: &Option<Pipe>| pipe.as_ref().is_some_and(Pipe::is_unblocked);
+            let (input, output) = (
+                is_unblocked(&process.input),
+                process.output.each_ref().map(is_unblocked),
+            );
+            for stream in (0..2u8).filter(|stream| output[usize::from(*stream)]) {
+                self.watch_output(key, stream);
+                self.read_output(key, stream, CALL_TIMEOUT);
+            }
+            if input {
+                self.input_ready(key);
             }
         }
     }
 
     /// One read of output, written to the log and to clients. False when there is nothing more for now.
-    pub fn read_output(&mut self, key: u32, stream: u8) -> bool {
+    pub fn read_output(&mut self, key: u32, stream: u8, timeout: Duration) -> bool {
         let Some(process) = self.processes.get_mut(&key) else {
             return false;
         };
         let (tty, is_container) = (process.tty, process.exec.is_none());
         let slot = &mut process.output[usize::from(stream)];
-        let Some(fd) = slot else { return false };
+        let Some(pipe) = slot else { return false };
         let mut buffer = std::mem::take(&mut self.output_buffer);
         let mut grown = false;
-        let more = match rustix::io::read(&*fd, &mut buffer[..]) {
+        let more = match self.pipes.read(pipe, &mut buffer, timeout) {
             Ok(length) if length > 0 => {
                 self.full_reads = if length >= READ_MAX {
                     self.full_reads + 1
@@ -194,8 +228,8 @@ impl EventLoop {
                     0
                 };
                 if self.full_reads >= FULL_READS && !tty && length < READ_BUSY_MAX {
-                    // Fewer, larger reads and writes. The kernel may refuse the pipe's size: there is a limit per user.
-                    let _ = rustix::pipe::fcntl_setpipe_size(&*fd, READ_BUSY_MAX);
+                    // Fewer, larger reads and writes.
+                    pipe.grow(READ_BUSY_MAX);
                     self.full_reads = 0;
                     grown = buffer.len() < READ_BUSY_MAX;
                 }
@@ -207,9 +241,13 @@ impl EventLoop {
             }
             Err(Errno::INTR) => true,
             Err(Errno::AGAIN) => false,
+            Err(BLOCKED) => {
+                self.poll.remove(&*pipe);
+                false
+            }
             // The end; a terminal says EIO when nobody has it open any more.
             Ok(_) | Err(_) => {
-                self.poll.remove(&*fd);
+                self.poll.remove(&*pipe);
                 *slot = None;
                 false
             }
@@ -231,6 +269,7 @@ impl EventLoop {
     /// Back to the size of an idle shim.
     fn relax(&mut self) {
         self.output_buffer = vec![0; READ_MAX];
+        self.input_buffer = vec![0; READ_MAX];
         self.log.relax();
         // SAFETY: takes a number.
         unsafe { libc::malloc_trim(0) };

@@ -49,7 +49,7 @@ impl EventLoop {
         let (stdio, ends) = if exec.tty {
             (Stdio::Terminal(exec.size), Ends::default())
         } else {
-            streams(exec.attach).map_err(|e| Reply::Refused(format!("make pipes: {e}")))?
+            streams(exec.attach).map_err(|e| Reply::Refused(format!("create pipes: {e}")))?
         };
         let input_once = exec.attach.stdin;
         if let Some(external) = &self.container.external {
@@ -61,7 +61,7 @@ impl EventLoop {
                 ends,
                 input_once,
             );
-            let process = process.map_err(|e| Reply::Refused(format!("keep the exec's streams: {e}")))?;
+            let process = process.map_err(|e| Reply::Refused(format!("set up the exec's streams: {e}")))?;
             return Ok(self.keep_exec(process));
         }
         let group = self.container.cgroup.as_ref();
@@ -83,7 +83,7 @@ impl EventLoop {
             nested_cgroup: &nested_cgroup,
             join,
         };
-        // SAFETY: the shim has one thread.
+        // SAFETY: the only other threads are workers, which hold no lock that the child uses.
         let mut child = unsafe { exec::spawn(config) }.map_err(not_started)?;
         let run = |child: &mut Child| -> Result<(), Error> {
             child.limit_waits(PREPARE_MAX)?;
@@ -98,7 +98,7 @@ impl EventLoop {
         }
         let process = Process::new(Some(exec.id), &mut child, ends, input_once).map_err(|e| {
             child.kill();
-            Reply::Refused(format!("keep the exec's streams: {e}"))
+            Reply::Refused(format!("set up the exec's streams: {e}"))
         })?;
         Ok(self.keep_exec(process))
     }

@@ -1,13 +1,16 @@
 //! Ends: of an exec, and of the container.
 
-use std::time::{Instant, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use shoal_node_drivers_shim::{Exit, FALLBACK_EXIT_NAME, Notice, SOCKET_NAME, STATE_NAME, write_exit};
 
 use crate::event_loop::{CONTAINER, ENDED_MAX, EventLoop};
+use crate::process::Process;
 
 /// Reads of what is left in a pipe at the end. A pipe holds at most a megabyte unless somebody still writes to it.
 const DRAIN_READS_MAX: u32 = 64;
+/// How long such a read waits for a pipe that a surviving child process has locked.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl EventLoop {
     /// Process `key` has something to tell about its life.
@@ -23,11 +26,9 @@ impl EventLoop {
     }
 
     fn exec_ended(&mut self, key: u32, code: i32) {
-        self.drain(key);
-        let Some(process) = self.processes.remove(&key) else {
+        let Some(process) = self.remove_process(key) else {
             return;
         };
-        self.poll.remove(&process.pidfd);
         let exit = Exit {
             code,
             oom_killed: false,
@@ -62,8 +63,7 @@ impl EventLoop {
             let code = self.processes.get(&key).and_then(|p| p.reap()).unwrap_or(137);
             self.exec_ended(key, code);
         }
-        self.drain(CONTAINER);
-        self.processes.remove(&CONTAINER);
+        self.remove_process(CONTAINER);
         self.close_clients_of(CONTAINER);
         self.log.finish(finished_at);
         if let Some(state) = self.log.update(true) {
@@ -97,7 +97,7 @@ impl EventLoop {
             // Not tried again: after a failed fsync the kernel may have dropped the pages. Those who listen still
             // hear of it, with the reason.
             exit.error = Some(format!(
-                "record the exit in {}: {error}",
+                "could not save the exit status in {}: {error}",
                 self.container.exit_file.display()
             ));
             eprintln!("shoal-shim: {}", exit.error.as_deref().unwrap_or_default());
@@ -112,14 +112,22 @@ impl EventLoop {
         self.over = Some(Instant::now());
     }
 
-    /// Read what is left, whether clients keep up or not.
-    fn drain(&mut self, key: u32) {
+    /// Reads the remaining output, whether clients keep up or not, and closes the process's pipes.
+    fn remove_process(&mut self, key: u32) -> Option<Process> {
         for stream in 0..2 {
             for _ in 0..DRAIN_READS_MAX {
-                if !self.read_output(key, stream) {
+                if !self.read_output(key, stream, DRAIN_TIMEOUT) {
                     break;
                 }
             }
         }
+        let mut process = self.processes.remove(&key)?;
+        self.poll.remove(&process.pidfd);
+        let pipes = process.output.iter_mut().chain([&mut process.input]);
+        for pipe in pipes.filter_map(Option::take) {
+            self.poll.remove(&pipe);
+            self.pipes.close(pipe);
+        }
+        Some(process)
     }
 }

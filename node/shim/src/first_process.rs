@@ -17,6 +17,7 @@ use shoal_node_drivers_shim::{
 use crate::event_loop::{CONTAINER, Container, EventLoop, Gate};
 use crate::external::{self, External};
 use crate::log::Log;
+use crate::pipe::Pipes;
 use crate::poll::Poll;
 use crate::process::{Ends, Process, streams};
 use crate::start::{because, listen, not_started};
@@ -54,7 +55,7 @@ fn streams_of(launch: &Launch) -> Result<(runtime::Stdio, Ends), StartError> {
         let size = size.map(|s| (side(s.width()), side(s.height())));
         return Ok((runtime::Stdio::Terminal(size), Ends::default()));
     }
-    streams(EventLoop::container_streams(launch.open_stdin)).map_err(|e| because("make pipes")(&e))
+    streams(EventLoop::container_streams(launch.open_stdin)).map_err(|e| because("create pipes")(&e))
 }
 
 /// The log, and the socket on which clients come.
@@ -122,9 +123,7 @@ pub fn spawn(
         init: launch.init.as_deref(),
         cgroup: group.dir_fd(),
         groups: &groups,
-        join: group
-            .join_files()
-            .map_err(|e| because("open the control group")(&e))?,
+        join: group.join_files().map_err(|e| because("open the cgroup")(&e))?,
         bundle: bundle(launch),
     };
     // SAFETY: the shim has one thread.
@@ -143,7 +142,7 @@ pub fn spawn(
         }
         let running = write_state(launch, child.pid)?;
         let process = Process::new(None, &mut child, ends, launch.stdin_once)
-            .map_err(|e| because("keep the container's streams")(&e))?;
+            .map_err(|e| because("set up the container's streams")(&e))?;
         Ok((process, log, listener, running))
     });
     match spawned {
@@ -183,7 +182,7 @@ pub fn spawn_external(
         let running = write_state(launch, made.pid)?;
         let (pid, pidfd) = (made.pid, made.pidfd);
         let process = Process::over(None, (pid, pidfd), made.console, ends, launch.stdin_once)
-            .map_err(|e| because("keep the container's streams")(&e))?;
+            .map_err(|e| because("set up the container's streams")(&e))?;
         if !launch.gate {
             external.start()?;
         }
@@ -234,11 +233,11 @@ impl Spawned {
             .into_iter()
             .flatten()
             .any(|n| n.typ() == LinuxNamespaceType::Pid && n.path().is_none());
-        let poll = match Poll::new() {
-            Ok(poll) => poll,
+        let (poll, pipes) = match Poll::new().and_then(|poll| Ok((poll, Pipes::new()?))) {
+            Ok(both) => both,
             Err(e) => {
                 self.first.kill();
-                return Err((because("make an epoll")(&e), group));
+                return Err((because("create the event loop")(&e), group));
             }
         };
         let oom = group.oom_watch().unwrap_or_else(|error| {
@@ -277,7 +276,7 @@ impl Spawned {
             own_pids,
             ended: VecDeque::new(),
         };
-        let mut event_loop = EventLoop::new(poll, self.listener, container, Log::new(self.log));
+        let mut event_loop = EventLoop::new(poll, pipes, self.listener, container, Log::new(self.log));
         event_loop.processes.insert(CONTAINER, self.process);
         event_loop.watch_process(CONTAINER);
         Ok(event_loop)

@@ -3,8 +3,9 @@
 //! The daemon starts it with a [`Launch`](shoal_node_drivers_shim::Launch) on descriptor 3. It makes the control group
 //! and the container's first process, then sits in one epoll loop: it carries the process's input and output, writes its
 //! log, serves attach, exec, resize and signals on a unix socket, reaps, and at the end records the exit durably,
-//! removes the group and goes. It decides nothing (whether to restart, when to stop), has one thread and no async
-//! runtime, and does not notice whether the daemon lives. It dies only with its container; killed, it takes it along.
+//! removes the group and goes. It decides nothing (whether to restart, when to stop), has no async runtime, and
+//! does not notice whether the daemon lives. Its only other threads make the calls on pipes ([`pipe`]).
+//! It dies only with its container; killed, it takes it along.
 //!
 //! ```text
 //! start (launch → running) ─▶ event loop { listener · control · attach · process · out-of-memory } ─▶ finish (exit)
@@ -20,10 +21,12 @@ mod finish;
 mod first_process;
 mod init;
 mod log;
+mod pipe;
 mod poll;
 mod process;
 mod queue;
 mod start;
+mod worker;
 
 fn main() {
     let name = std::env::args_os().next().unwrap_or_default();

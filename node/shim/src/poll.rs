@@ -25,6 +25,8 @@ pub enum Token {
     Input(u32),
     /// Some child has ended.
     Children,
+    /// A blocked call on some pipe has returned.
+    Unblocked,
 }
 
 impl Token {
@@ -38,6 +40,7 @@ impl Token {
             Token::Output(key, stream) => (5, key, stream),
             Token::Input(key) => (6, key, 0),
             Token::Children => (7, 0, 0),
+            Token::Unblocked => (8, 0, 0),
         };
         kind << 40 | u64::from(extra) << 32 | u64::from(key)
     }
@@ -52,7 +55,8 @@ impl Token {
             4 => Token::End(key),
             5 => Token::Output(key, (number >> 32) as u8),
             6 => Token::Input(key),
-            _ => Token::Children,
+            7 => Token::Children,
+            _ => Token::Unblocked,
         }
     }
 }
@@ -114,6 +118,7 @@ mod tests {
             Token::Output(u32::MAX, 1),
             Token::Input(3),
             Token::Children,
+            Token::Unblocked,
         ] {
             assert_eq!(Token::of(token.number()), token);
         }

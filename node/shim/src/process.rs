@@ -9,6 +9,7 @@ use rustix::pipe::{PipeFlags, pipe_with};
 use shoal_node_drivers_runtime::{Child, Stdio};
 use shoal_node_drivers_shim::Attach;
 
+use crate::pipe::{Pipe, Pipes};
 use crate::queue::{Flow, Queue};
 
 pub struct Process {
@@ -18,14 +19,14 @@ pub struct Process {
     pub pidfd: OwnedFd,
     pub tty: bool,
     /// Standard output (or the terminal) and standard error, while they are open.
-    pub output: [Option<OwnedFd>; 2],
+    pub output: [Option<Pipe>; 2],
     /// Not read for now, because a client is slow.
     pub held: [bool; 2],
-    pub input: Option<OwnedFd>,
+    pub input: Option<Pipe>,
     /// Input that the process has not taken yet.
     pub pending: Queue,
     /// Close the input once `pending` is empty.
-    pub closing: bool,
+    closing: bool,
     /// The input ends with the first client that had it.
     pub input_once: bool,
 }
@@ -88,51 +89,43 @@ impl Process {
             ends.input = Some(rustix::io::fcntl_dupfd_cloexec(&master, 0)?);
             ends.output[0] = Some(master);
         }
-        for fd in ends.output.iter().chain([&ends.input]).flatten() {
-            rustix::io::ioctl_fionbio(fd, true)?;
-        }
+        let pipe = |fd: Option<OwnedFd>| fd.map(|fd| Pipe::new(fd, tty)).transpose();
+        let [stdout, stderr] = ends.output;
         Ok(Self {
             exec,
             pid,
             pidfd,
             tty,
-            output: ends.output,
+            output: [pipe(stdout)?, pipe(stderr)?],
             held: [false; 2],
-            input: ends.input,
+            input: pipe(ends.input)?,
             pending: Queue::default(),
             closing: false,
             input_once,
         })
     }
 
-    /// Write input; what does not go at once stays pending.
-    pub fn write(&mut self, bytes: &[u8]) -> Flow {
-        let Some(input) = &self.input else {
-            return Flow::Gone;
+    /// Writes pending input, and closes the input when that is due.
+    pub fn flush(&mut self, pipes: &mut Pipes) -> Flow {
+        let flow = match &mut self.input {
+            Some(input) => self.pending.flush_with(|bytes| pipes.write(input, bytes)),
+            None => Flow::Gone,
         };
-        let flow = self.pending.send(input, &[], bytes);
-        self.after_write(flow)
-    }
-
-    /// Go on with pending input.
-    pub fn flush(&mut self) -> Flow {
-        let Some(input) = &self.input else {
-            return Flow::Gone;
-        };
-        let flow = self.pending.flush(input);
-        self.after_write(flow)
-    }
-
-    fn after_write(&mut self, flow: Flow) -> Flow {
-        match flow {
-            Flow::Gone => {
-                self.pending.clear();
-                self.input = None;
+        if flow == Flow::Gone || (flow == Flow::Empty && self.closing) {
+            self.pending.clear();
+            if let Some(input) = self.input.take() {
+                pipes.close(input);
             }
-            Flow::Empty if self.closing => self.input = None,
-            _ => {}
         }
         flow
+    }
+
+    /// Closes the input once the process has taken what is pending.
+    pub fn close_input(&mut self, pipes: &mut Pipes) {
+        self.closing = true;
+        if self.pending.is_empty() {
+            self.flush(pipes);
+        }
     }
 
     pub fn resize(&self, width: u16, height: u16) -> Result<(), Errno> {

@@ -2,7 +2,9 @@
 
 use std::os::fd::AsFd;
 
-use rustix::io::Errno;
+use rustix::io::{Errno, Result};
+
+use crate::pipe::BLOCKED;
 
 #[derive(Default)]
 pub struct Queue {
@@ -48,11 +50,15 @@ impl Queue {
 
     /// Write as much as goes.
     pub fn flush(&mut self, to: impl AsFd) -> Flow {
+        self.flush_with(|bytes| rustix::io::write(&to, bytes))
+    }
+
+    pub fn flush_with(&mut self, mut write: impl FnMut(&[u8]) -> Result<usize>) -> Flow {
         while self.done < self.bytes.len() {
-            match rustix::io::write(&to, &self.bytes[self.done..]) {
+            match write(&self.bytes[self.done..]) {
                 Ok(written) => self.done += written,
                 Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => return Flow::Full,
+                Err(Errno::AGAIN | BLOCKED) => return Flow::Full,
                 Err(_) => return Flow::Gone,
             }
         }

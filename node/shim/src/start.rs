@@ -125,7 +125,7 @@ pub fn not_started(error: runtime::Error) -> StartError {
 fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartError> {
     match std::fs::remove_file(&launch.exit_file) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => {
-            return Err(because("remove the last exit")(&e));
+            return Err(because("remove the previous exit status file")(&e));
         }
         _ => {}
     }
@@ -134,7 +134,7 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
     let seccomp = seccomp.map_err(|e| because("load the seccomp program")(&e))?;
     let external = External::new(&launch);
     let children = external.as_ref().map(|_| orphans::adopt()).transpose();
-    let children = children.map_err(|e| because("become the parent of orphans")(&e))?;
+    let children = children.map_err(|e| because("become a child subreaper")(&e))?;
     let resources = launch
         .spec
         .linux_mut()
@@ -155,7 +155,7 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
             true => Cgroup::create_in_all_trees(&hierarchy, &config),
             false => Cgroup::create(&hierarchy, &config),
         })
-        .map_err(|e| because("make the control group")(&e))?;
+        .map_err(|e| because("create the cgroup")(&e))?;
     let spawned = match external {
         None => spawn(&launch, netns, &group, seccomp),
         Some(external) => spawn_external(&launch, netns, external),

@@ -33,7 +33,7 @@ pub struct Config<'a> {
 /// [`Child::wait_ready`], [`Child::go`] and [`Child::wait_exec`].
 ///
 /// # Safety
-/// The calling process must have one thread only.
+/// No other thread may hold a lock that the child uses, such as the allocator's.
 pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
     let Config {
         target,
@@ -52,11 +52,11 @@ pub unsafe fn spawn(config: Config<'_>) -> Result<Child> {
         crate::idmap::own(&stdio, &map, process.user().uid());
     }
     let (ours, theirs) = channel::pair()?;
-    // Concerns the children of this process only, and all of them are execs from now on.
+    // Affects only the children of this thread.
     if namespaces & libc::CLONE_NEWPID != 0 {
         sys::setns(target, libc::CLONE_NEWPID).map_err(doing("enter the container's pid namespace"))?;
     }
-    // SAFETY: one thread, by the caller's promise.
+    // SAFETY: by the caller's promise.
     let mut cloned = unsafe { sys::clone3(0, cgroup) };
     if matches!(cloned, Err(rustix::io::Errno::BUSY)) {
         let nested = nested_cgroup()?;
@@ -102,7 +102,7 @@ fn foreign_namespaces(pid: u32) -> Result<i32> {
             Mode::empty(),
         )
     };
-    let ours = dir("/proc/self/ns").map_err(doing("look at namespaces"))?;
+    let ours = dir("/proc/self/ns").map_err(doing("inspect namespaces"))?;
     let theirs = dir(&format!("/proc/{pid}/ns")).map_err(|_| Error::new("the container is not running"))?;
     let mut differ = 0;
     for (name, flag) in ALL {
@@ -111,7 +111,7 @@ fn foreign_namespaces(pid: u32) -> Result<i32> {
             Ok((stat.st_dev, stat.st_ino))
         };
         let (a, b) = (id(&ours), id(&theirs));
-        if a.map_err(doing("look at namespaces"))?
+        if a.map_err(doing("inspect namespaces"))?
             != b.map_err(|_: rustix::io::Errno| Error::new("the container is not running"))?
         {
             differ |= flag;
@@ -164,12 +164,12 @@ fn join(
     }
     // SAFETY: everything else belongs to the shim's frames, and this process never returns to them.
     unsafe { sys::close_others(&mut kept) };
-    sys::cloexec_from(3).map_err(doing("mark descriptors"))?;
+    sys::cloexec_from(3).map_err(doing("set close-on-exec on descriptors"))?;
     rustix::process::setsid().map_err(doing("setsid"))?;
     sys::setns(target, namespaces).map_err(doing("enter the container's namespaces"))?;
     if namespaces & libc::CLONE_NEWUSER != 0 {
-        sys::setresgid(0).map_err(doing("become the namespace's root group"))?;
-        sys::setresuid(0).map_err(doing("become the namespace's root"))?;
+        sys::setresgid(0).map_err(doing("switch to group 0 in the user namespace"))?;
+        sys::setresuid(0).map_err(doing("switch to user 0 in the user namespace"))?;
     }
     let (stdio, terminal) = match stdio {
         Stdio::Files(files) => (files, false),
@@ -185,8 +185,9 @@ fn join(
                 set_size(peer.as_fd(), width, height)?;
             }
             channel::report_console(socket, master.as_fd())?;
-            let again =
-                |fd: &OwnedFd| rustix::io::fcntl_dupfd_cloexec(fd, 3).map_err(doing("copy the terminal"));
+            let again = |fd: &OwnedFd| {
+                rustix::io::fcntl_dupfd_cloexec(fd, 3).map_err(doing("duplicate the terminal's descriptor"))
+            };
             let (out, err) = (again(&peer)?, again(&peer)?);
             ([peer, out, err], true)
         }

@@ -27,8 +27,7 @@ pub enum Cloned {
 /// A new process, a copy of this one, with a pidfd. `flags` are namespaces; `cgroup` puts it into that version 2 group.
 ///
 /// # Safety
-/// The process must have one thread only: the child goes on with a copy of this thread's memory, and a lock held by
-/// another thread would stay locked for ever.
+/// No other thread may hold a lock that the child uses: the child gets a copy of the memory, where it would stay locked.
 pub unsafe fn clone3(flags: u64, cgroup: Option<BorrowedFd<'_>>) -> Result<Cloned, Errno> {
     // SAFETY: the caller's promise.
     unsafe { clone(flags, libc::SIGCHLD, cgroup) }

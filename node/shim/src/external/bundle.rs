@@ -21,15 +21,16 @@ pub fn prepare_bundle(launch: &Launch, netns: Option<&OwnedFd>) -> Result<(), St
     let rootfs = crate::first_process::rootfs(launch);
     // SAFETY: the shim has one thread.
     unsafe { bundle::prepare(&launch.run_dir, &rootfs, &mut spec) }.map_err(because("prepare the bundle"))?;
-    let text = serde_json::to_vec(&spec).map_err(because("describe the container"))?;
+    let text = serde_json::to_vec(&spec).map_err(because("encode the container's configuration"))?;
     let mut file = OpenOptions::new()
         .write(true)
         .create(true)
         .truncate(true)
         .mode(0o600)
         .open(launch.run_dir.join(CONFIG))
-        .map_err(because("describe the container"))?;
-    file.write_all(&text).map_err(because("describe the container"))?;
+        .map_err(because("encode the container's configuration"))?;
+    file.write_all(&text)
+        .map_err(because("encode the container's configuration"))?;
     if launch
         .spec
         .linux()
@@ -42,7 +43,7 @@ pub fn prepare_bundle(launch: &Launch, netns: Option<&OwnedFd>) -> Result<(), St
             .flatten()
         {
             std::fs::set_permissions(dir, Permissions::from_mode(0o711))
-                .map_err(because("open the way to the root"))?;
+                .map_err(because("make the path to the root accessible"))?;
         }
     }
     Ok(())

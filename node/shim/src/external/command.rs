@@ -77,7 +77,7 @@ pub fn run(runtime: &External, call: &[&str], stdio: Option<[OwnedFd; 3]>) -> Re
         true => {
             last_error(&log).unwrap_or_else(|| format!("{name} did not terminate successfully: {status}"))
         }
-        false => format!("{name} did not end within {} s", CALL_MAX.as_secs()),
+        false => format!("{name} timed out after {} s", CALL_MAX.as_secs()),
     };
     let code = exit_code(&why);
     let message = match called {

@@ -75,8 +75,8 @@ impl External {
 
     pub fn exec(&self, process: &OciProcess, stdio: Stdio) -> Result<Made, StartError> {
         let path = self.dir.join(PROCESS_FILE);
-        let text = serde_json::to_vec(process).map_err(because("describe the process"))?;
-        std::fs::write(&path, text).map_err(because("describe the process"))?;
+        let text = serde_json::to_vec(process).map_err(because("encode the process configuration"))?;
+        std::fs::write(&path, text).map_err(because("encode the process configuration"))?;
         let made = self.make(
             &["exec", "--detach", "--process", &path.display().to_string()],
             stdio,
@@ -109,9 +109,9 @@ impl External {
         };
         call.push(&self.id);
         self.run(&call, files)?;
-        let pid = std::fs::read_to_string(&pid_file).map_err(because("read the process's number"))?;
+        let pid = std::fs::read_to_string(&pid_file).map_err(because("read the PID file"))?;
         let number = pid.trim().parse().ok().and_then(Pid::from_raw);
-        let number = number.ok_or_else(|| because("read the process's number")(&pid))?;
+        let number = number.ok_or_else(|| because("read the PID file")(&pid))?;
         // Our child now, so the number stays its own until it is reaped here.
         let pidfd = pidfd_open(number, PidfdFlags::empty()).map_err(because("watch the process"))?;
         let console = console.map(Console::receive).transpose();

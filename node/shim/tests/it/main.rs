@@ -5,6 +5,7 @@ mod adopt;
 mod exec;
 mod inside;
 mod life;
+mod locked;
 mod speed;
 mod streams;
 mod support;

@@ -235,7 +235,7 @@ impl Drop for World {
         let left = hierarchy.list(&self.parent).unwrap();
         hierarchy.remove_parent(&self.parent).unwrap();
         if !std::thread::panicking() {
-            assert!(left.is_empty(), "control groups are left: {left:?}");
+            assert!(left.is_empty(), "cgroups are left: {left:?}");
             let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
             let dir = self.dir.path().display().to_string();
             assert!(!mounts.contains(&dir), "a mount is left");

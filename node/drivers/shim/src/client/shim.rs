@@ -101,8 +101,8 @@ impl Shim {
 
     /// Send `signal` to the container's first process.
     ///
-    /// A process that waits in `sendfile` to its output holds the pipe's lock, and the shim then blocks in `read`. If the shim
-    /// does not answer, SIGKILL is sent directly. Other signals stay queued for the shim, so that none is delivered twice.
+    /// A shim may be stuck: on the log's disk, or, if it is of 0.2.0 or older, on a pipe that `sendfile` has locked. If it
+    /// does not respond, SIGKILL is sent directly. Other signals stay queued for the shim, so that none is delivered twice.
     pub async fn signal(&self, signal: i32) -> Result<(), Error> {
         let request = Request::Signal {
             target: Target::Container,
@@ -136,7 +136,7 @@ impl Shim {
         match self.inner.connection.ask(&Request::Status).await? {
             Reply::Status(status) => Ok(*status),
             other => Err(Error::Refused(format!(
-                "the shim answered a status request with {other:?}"
+                "unexpected response of the shim to a status request: {other:?}"
             ))),
         }
     }
@@ -163,7 +163,7 @@ impl Shim {
             Ok((_, other)) => {
                 self.inner.connection.forget_exec(&id);
                 Err(Error::Refused(format!(
-                    "the shim answered an exec with {other:?}"
+                    "unexpected response of the shim to an exec: {other:?}"
                 )))
             }
             Err(error) => {
@@ -186,7 +186,9 @@ impl Shim {
             .map_err(|_| Error::Gone)?
         {
             Message::Reply(reply) => Ok((stream, accept(reply)?)),
-            Message::Notice(notice) => Err(Error::Refused(format!("the shim answered with {notice:?}"))),
+            Message::Notice(notice) => Err(Error::Refused(format!(
+                "unexpected response of the shim: {notice:?}"
+            ))),
         }
     }
 
