@@ -1,4 +1,4 @@
-//! What every room needs of the operating system's files, once.
+//! File system operations that several crates need.
 //!
 //! ```text
 //! file        small files replaced as a whole, durably
@@ -7,6 +7,7 @@
 //! layers      the same over the layers of an overlay that is not mounted
 //! descriptor  what an open file or directory is, and another descriptor of it
 //! listing     names in a directory, sorted, in bounded memory
+//! errno       system errors in Go's wording
 //! copy, tree  copying, removing and measuring a directory with all that is in it
 //! xattrs      extended attributes, and which of them may travel
 //! overlay     the marks that overlayfs leaves in a layer
@@ -14,7 +15,7 @@
 //! decompress  gzip, bzip2, xz and zstd, told by the first bytes (feature `decompress`)
 //! ```
 //!
-//! Everything blocks, and nothing here knows containers, images or the cluster: any room may call it, the shim and the
+//! Everything blocks, and nothing here knows containers, images or the cluster: any crate may call it, the shim and the
 //! CLI too. No path that a container or an archive chose is ever given to the kernel as a whole.
 
 pub mod beneath;
@@ -22,6 +23,7 @@ pub mod copy;
 #[cfg(feature = "decompress")]
 pub mod decompress;
 pub mod descriptor;
+pub mod errno;
 pub mod file;
 pub mod layers;
 pub mod listing;

@@ -1,6 +1,7 @@
 //! What can go wrong, in the words that Docker's clients know.
 
 use rustix::io::Errno;
+use shoal_node_os::errno::describe;
 use std::io;
 
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -15,10 +16,10 @@ pub enum Error {
     /// The archive is damaged, or asks for what it must not have.
     #[error("{0}")]
     Refused(String),
-    #[error("{what}: {}", words(.source))]
+    #[error("{what}: {}", describe(.source))]
     Io { what: String, source: io::Error },
     /// Nobody takes the output any more, or the input broke off.
-    #[error("{}", words(.0))]
+    #[error("{}", describe(.0))]
     Stream(io::Error),
 }
 
@@ -37,21 +38,5 @@ impl Error {
         let name = &name[..name.len().min(4096)];
         let what = format!("{operation} {}", String::from_utf8_lossy(name));
         move |errno| Error::os(what.clone(), errno)
-    }
-}
-
-/// The system's words without Rust's number, as Go prints them.
-fn words(error: &io::Error) -> String {
-    let text = match error.raw_os_error() {
-        Some(_) => error.to_string(),
-        None => return error.to_string(),
-    };
-    let text = text.split(" (os error").next().unwrap_or_default();
-    let mut chars = text.chars();
-    match (chars.next(), text.chars().nth(1)) {
-        (Some(first), Some(second)) if first.is_uppercase() && second.is_lowercase() => {
-            first.to_lowercase().chain(chars).collect()
-        }
-        _ => text.to_owned(),
     }
 }

@@ -65,7 +65,7 @@ pub fn layer<W: Write>(upper: BorrowedFd<'_>, whole: Option<Whole<'_>>, out: W) 
         if descriptor::kind(&stat) == FileType::RegularFile && next.starts_with(WHITEOUT) {
             // In a layer it would mean something else.
             return Err(Error::Refused(format!(
-                "{:?} cannot be part of an image: the name stands for a deletion",
+                "{:?} cannot be part of an image: the name is reserved for whiteouts",
                 String::from_utf8_lossy(&name)
             )));
         }

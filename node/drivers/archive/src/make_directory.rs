@@ -14,9 +14,9 @@ pub fn make_directory(root: BorrowedFd<'_>, path: &ClientPath) -> Result<()> {
     match beneath::make(root, &names, |_| Ok(())) {
         Ok(_) => Ok(()),
         Err(beneath::Error::Escapes) => Err(Error::Refused(format!(
-            "make {}: a link on the way leads out of the root",
+            "mkdir {}: a symbolic link in the path points outside the root",
             path.clean()
         ))),
-        Err(beneath::Error::Os(errno)) => Err(Error::os(format!("make {}", path.clean()), errno)),
+        Err(beneath::Error::Os(errno)) => Err(Error::os(format!("mkdir {}", path.clean()), errno)),
     }
 }

@@ -191,17 +191,17 @@ impl<W: Write> Packer<W> {
                 self.links.insert(key, name.to_vec());
             }
         }
-        let xattrs = match kind {
-            Type::File | Type::Directory => xattrs::archived(fd).unwrap_or_default(),
-            _ => Vec::new(),
+        let file = (kind == Type::File).then(|| descriptor::regular_file(fd));
+        let file = file.transpose().map_err(Error::on("open", name))?;
+        // An open file has its attributes read without a path lookup.
+        let xattrs = match &file {
+            Some(file) => xattrs::archived(file).unwrap_or_default(),
+            None if kind == Type::Directory => xattrs::archived(fd).unwrap_or_default(),
+            None => Vec::new(),
         };
         entry.xattrs = &xattrs;
-        if kind != Type::File {
+        let Some(file) = file else {
             return self.out.header(&entry).map_err(Error::Stream);
-        }
-        let file = match descriptor::regular_file(fd) {
-            Ok(file) => file,
-            Err(errno) => return Err(Error::on("open", name)(errno)),
         };
         entry.size = u64::try_from(stat.st_size).unwrap_or(0);
         self.out.header(&entry).map_err(Error::Stream)?;

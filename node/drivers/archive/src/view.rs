@@ -79,7 +79,7 @@ impl View {
             what: "start a thread".into(),
             source,
         };
-        let ended = |_| failed(std::io::Error::other("it ended early"));
+        let ended = |_| failed(std::io::Error::other("the thread exited early"));
         thread.map_err(failed)?.join().map_err(ended)?
     }
 
@@ -116,7 +116,7 @@ pub fn mounted(root: BorrowedFd<'_>, path: &str) -> Result<Mounted> {
 fn build(base: Base, read_only: bool, trees: Vec<Tree>) -> Result<View> {
     let doing = |what: &'static str| move |errno| Error::os(what, errno);
     let unshare = |flags| nix::sched::unshare(flags).map_err(|e| Errno::from_raw_os_error(e as i32));
-    unshare(CloneFlags::CLONE_FS).map_err(doing("leave the daemon's directories"))?;
+    unshare(CloneFlags::CLONE_FS).map_err(doing("unshare the file system attributes"))?;
     let directory = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     // Opened on the host: the container's own /proc may be anything.
     let this_thread = rustix::fs::open("/proc/thread-self", directory, Mode::empty())
@@ -136,7 +136,7 @@ fn build(base: Base, read_only: bool, trees: Vec<Tree>) -> Result<View> {
             (Some(bare_root()?), None)
         }
     };
-    unshare(CloneFlags::CLONE_NEWNS).map_err(doing("make a mount namespace"))?;
+    unshare(CloneFlags::CLONE_NEWNS).map_err(doing("create a mount namespace"))?;
     let private = MountPropagationFlags::PRIVATE | MountPropagationFlags::REC;
     rustix::mount::mount_change("/", private).map_err(doing("make the mount namespace private"))?;
     let to_path = MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH;
@@ -175,7 +175,7 @@ fn build(base: Base, read_only: bool, trees: Vec<Tree>) -> Result<View> {
         OFlags::RDONLY | OFlags::CLOEXEC,
         Mode::empty(),
     )
-    .map_err(doing("hold the mount namespace"))?;
+    .map_err(doing("open the mount namespace"))?;
     // With the namespace the thread gives up its working directory in it.
     Ok(View { root, namespace })
 }

@@ -405,9 +405,7 @@ impl Cgroup {
                 hugetlb::apply_v2(dir, resources)?;
                 for (name, value) in resources.unified().iter().flatten() {
                     if name.contains('/') {
-                        return Err(Error::Invalid(format!(
-                            "control group file {name:?} is not a file name"
-                        )));
+                        return Err(Error::Invalid(format!("cgroup file {name:?} is not a file name")));
                     }
                     dir.write(name, value)?;
                 }
@@ -430,7 +428,7 @@ impl Cgroup {
                 .iter()
                 .find(|g| g.controllers.contains(&controller))
                 .map(|g| &g.dir)
-                .ok_or_else(|| Error::Unsupported(format!("this host has no {controller:?} control group"))),
+                .ok_or_else(|| Error::Unsupported(format!("this host has no {controller:?} cgroup"))),
             Groups::V2(dir) => Ok(dir),
         }
     }

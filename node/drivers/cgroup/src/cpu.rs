@@ -62,9 +62,7 @@ pub(crate) fn apply_v1(dir: &Dir, resources: &LinuxResources) -> Result<()> {
 pub(crate) fn apply_v2(dir: &Dir, resources: &LinuxResources) -> Result<()> {
     let Some(cpu) = resources.cpu() else { return Ok(()) };
     if cpu.realtime_period().unwrap_or(0) != 0 || cpu.realtime_runtime().unwrap_or(0) != 0 {
-        return Err(Error::Unsupported(
-            "cgroup v2 has no realtime processor limits".into(),
-        ));
+        return Err(Error::Unsupported("cgroup v2 has no real-time CPU limits".into()));
     }
     if let Some(idle) = cpu.idle() {
         dir.write("cpu.idle", &idle.to_string())?;

@@ -37,7 +37,7 @@ impl Rule {
             Some(LinuxDeviceType::C | LinuxDeviceType::U) => Kind::Char,
             Some(other) => {
                 return Err(Error::Invalid(format!(
-                    "device rule for {other:?}: only a, b and c can be ruled"
+                    "invalid device rule type {other:?}: must be a, b or c"
                 )));
             }
         };
@@ -55,13 +55,13 @@ impl Rule {
             .unwrap_or("rwm");
         if let Some(c) = access.chars().find(|c| !"rwm".contains(*c)) {
             return Err(Error::Invalid(format!(
-                "device access {access:?}: {c:?} is none of r, w, m"
+                "invalid device access {access:?}: {c:?} is not r, w or m"
             )));
         }
         let (major, minor) = (number(rule.major())?, number(rule.minor())?);
         if kind == Kind::Any && (major.is_some() || minor.is_some()) {
             return Err(Error::Invalid(
-                "a device rule for all types cannot name a number".into(),
+                "a device rule of type a cannot have a device number".into(),
             ));
         }
         Ok(Rule {

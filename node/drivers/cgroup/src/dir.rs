@@ -22,7 +22,7 @@ impl Dir {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         match rustix::fs::open(&path, flags, Mode::empty()) {
             Ok(fd) => Ok(Dir { path, fd }),
-            Err(e) => Err(Error::io("open control group", path, e)),
+            Err(e) => Err(Error::io("open cgroup", path, e)),
         }
     }
 
@@ -129,10 +129,10 @@ impl Dir {
     /// Names of the groups directly inside this one.
     pub fn children(&self) -> Result<Vec<String>> {
         let mut names = Vec::new();
-        let listing = rustix::fs::Dir::read_from(&self.fd)
-            .map_err(|e| Error::io("list control group", &self.path, e))?;
+        let listing =
+            rustix::fs::Dir::read_from(&self.fd).map_err(|e| Error::io("list cgroup", &self.path, e))?;
         for entry in listing {
-            let entry = entry.map_err(|e| Error::io("list control group", &self.path, e))?;
+            let entry = entry.map_err(|e| Error::io("list cgroup", &self.path, e))?;
             if entry.file_type() == rustix::fs::FileType::Directory {
                 let name = entry.file_name().to_string_lossy().into_owned();
                 if name != "." && name != ".." {
@@ -162,15 +162,15 @@ pub(crate) fn make_dir(path: &Path) -> Result<bool> {
         Err(Errno::NOENT) => {
             match path.parent() {
                 Some(parent) if parent != Path::new("/") => make_dir(parent)?,
-                _ => return Err(Error::io("create control group", path, Errno::NOENT)),
+                _ => return Err(Error::io("create cgroup", path, Errno::NOENT)),
             };
             match rustix::fs::mkdir(path, mode) {
                 Ok(()) => Ok(true),
                 Err(Errno::EXIST) => Ok(false),
-                Err(e) => Err(Error::io("create control group", path, e)),
+                Err(e) => Err(Error::io("create cgroup", path, e)),
             }
         }
-        Err(e) => Err(Error::io("create control group", path, e)),
+        Err(e) => Err(Error::io("create cgroup", path, e)),
     }
 }
 

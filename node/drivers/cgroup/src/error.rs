@@ -26,7 +26,7 @@ pub enum Error {
     #[error("{0}")]
     Unsupported(String),
     /// Something did not happen within its time limit.
-    #[error("{what} {}: not done after {waited_ms} ms", path.display())]
+    #[error("{what} {}: timed out after {waited_ms} ms", path.display())]
     Timeout {
         what: &'static str,
         path: PathBuf,

@@ -132,7 +132,7 @@ impl Hierarchy {
         }
         if mounts.iter().all(|mount| mount.controllers.is_empty()) {
             return Err(Error::Unsupported(format!(
-                "no control groups are mounted at {}",
+                "no cgroups are mounted at {}",
                 root.display()
             )));
         }
@@ -260,7 +260,7 @@ impl Hierarchy {
 pub(crate) fn group_path(mount: &Path, parent: &str, name: &str) -> Result<PathBuf> {
     if name.is_empty() || name.contains('/') || name == "." || name == ".." {
         return Err(Error::Invalid(format!(
-            "control group name {name:?} is not one path component"
+            "cgroup name {name:?} must be a single path component"
         )));
     }
     Ok(below(mount, parent)?.join(name))
@@ -271,7 +271,7 @@ pub(crate) fn below(mount: &Path, group: &str) -> Result<PathBuf> {
     for part in group.split('/').filter(|part| !part.is_empty()) {
         if part == "." || part == ".." {
             return Err(Error::Invalid(format!(
-                "control group path {group:?} leaves its tree"
+                "cgroup path {group:?} is outside its hierarchy"
             )));
         }
         path.push(part);

@@ -37,7 +37,7 @@ pub struct OomWatch {
 impl OomWatch {
     pub(crate) fn v1(dir: &Dir) -> Result<OomWatch> {
         let event = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)
-            .map_err(|e| Error::io("make eventfd for", dir.path(), e))?;
+            .map_err(|e| Error::io("create an eventfd for", dir.path(), e))?;
         let control = dir.open_file("memory.oom_control", OFlags::RDONLY)?;
         use std::os::fd::AsRawFd;
         // The kernel keeps the event for as long as the group lives; the control file may be closed after.

@@ -51,7 +51,7 @@ impl Hierarchy {
                 Ok(()) | Err(Errno::NOENT) => {}
                 // A shim was faster: its container is about to begin.
                 Err(Errno::BUSY | Errno::NOTEMPTY) => return Ok(false),
-                Err(e) => return Err(Error::io("remove control group", path, e)),
+                Err(e) => return Err(Error::io("remove cgroup", path, e)),
             }
         }
         Ok(true)
@@ -68,7 +68,7 @@ pub(crate) fn tree(path: &Path) -> Result<()> {
             Ok(()) | Err(Errno::NOENT) => return Ok(()),
             Err(Errno::BUSY | Errno::NOTEMPTY) => {}
             Err(Errno::INTR) => continue,
-            Err(e) => return Err(Error::io("remove control group", path, e)),
+            Err(e) => return Err(Error::io("remove cgroup", path, e)),
         }
         match Dir::open(path.to_owned()) {
             Ok(dir) => {
@@ -80,7 +80,7 @@ pub(crate) fn tree(path: &Path) -> Result<()> {
             Err(e) => return Err(e),
         }
         if begin.elapsed() > Duration::from_millis(BUSY_MS_MAX) {
-            return Err(Error::io("remove control group", path, Errno::BUSY));
+            return Err(Error::io("remove cgroup", path, Errno::BUSY));
         }
         sleep(Duration::from_micros(pause_us));
         pause_us = (pause_us * 2).min(20_000);

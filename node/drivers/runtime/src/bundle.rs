@@ -34,7 +34,7 @@ pub unsafe fn prepare(bundle: &Path, rootfs: &Rootfs, spec: &mut Spec) -> Result
         Some(mapping) => Ok(rootfs.mapped(mapping)?),
         None => rootfs.detached(),
     };
-    sys::unshare(libc::CLONE_NEWNS).map_err(doing("make a mount namespace"))?;
+    sys::unshare(libc::CLONE_NEWNS).map_err(doing("create a mount namespace"))?;
     private(&mount_point(&bundle)?)?;
     let target = make_dir(&bundle.join(ROOT))?;
     match root {
@@ -49,7 +49,7 @@ pub unsafe fn prepare(bundle: &Path, rootfs: &Rootfs, spec: &mut Spec) -> Result
     for (index, tree, subpath) in trees {
         let tree = match subpath.as_os_str().is_empty() {
             true => tree,
-            false => mounts::below(tree, &subpath).map_err(on("look into a mount for", &subpath))?,
+            false => mounts::below(tree, &subpath).map_err(on("inspect the mount for", &subpath))?,
         };
         let path = bundle.join(TREES).join(index.to_string());
         let target = if is_dir(&tree)? {
@@ -103,13 +103,13 @@ fn kept_options(options: &[String]) -> impl Iterator<Item = String> {
 /// The mount that `path` lies on.
 fn mount_point(path: &Path) -> Result<PathBuf> {
     let table = std::fs::read_to_string("/proc/self/mountinfo")
-        .map_err(|e| Error::new(format!("read the table of mounts: {e}")))?;
+        .map_err(|e| Error::new(format!("read the mount table: {e}")))?;
     let points = table.lines().filter_map(|line| line.split(' ').nth(4));
     let found = points
         .map(|point| PathBuf::from(point.replace("\\040", " ").replace("\\134", "\\")))
         .filter(|point| path.starts_with(point))
         .max_by_key(|point| point.components().count());
-    found.ok_or_else(|| Error::new(format!("{} lies on no mount", path.display())))
+    found.ok_or_else(|| Error::new(format!("no mount contains {}", path.display())))
 }
 
 /// What is mounted below this mount from now on is seen here only.
@@ -121,14 +121,14 @@ fn private(point: &Path) -> Result<()> {
 }
 
 fn make_dir(path: &Path) -> Result<OwnedFd> {
-    std::fs::create_dir_all(path).map_err(|e| Error::new(format!("make {}: {e}", path.display())))?;
+    std::fs::create_dir_all(path).map_err(|e| Error::new(format!("mkdir {}: {e}", path.display())))?;
     open_path(path)
 }
 
 fn make_file(path: &Path) -> Result<OwnedFd> {
     let parent = path.parent().unwrap_or(path);
     let made = std::fs::create_dir_all(parent).and_then(|()| std::fs::File::create(path));
-    made.map_err(|e| Error::new(format!("make {}: {e}", path.display())))?;
+    made.map_err(|e| Error::new(format!("mkdir {}: {e}", path.display())))?;
     open_path(path)
 }
 
@@ -137,7 +137,7 @@ fn open_path(path: &Path) -> Result<OwnedFd> {
 }
 
 fn is_dir(tree: &OwnedFd) -> Result<bool> {
-    let stat = rustix::fs::fstat(tree).map_err(|e: Errno| Error::os("look at a mount", e))?;
+    let stat = rustix::fs::fstat(tree).map_err(|e: Errno| Error::os("stat a mount", e))?;
     Ok(rustix::fs::FileType::from_raw_mode(stat.st_mode) == rustix::fs::FileType::Directory)
 }
 

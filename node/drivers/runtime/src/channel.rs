@@ -54,7 +54,7 @@ pub fn pair() -> Result<(OwnedFd, OwnedFd)> {
         SocketFlags::CLOEXEC,
         None,
     )
-    .map_err(doing("make a socket pair"))
+    .map_err(doing("create a socket pair"))
 }
 
 /// The child: wait for the parent to say `step`. If the parent is gone there is nobody to run for.
@@ -65,7 +65,7 @@ pub fn wait(socket: BorrowedFd<'_>, step: Step) -> Result<()> {
             Ok(1) if byte[0] == step as u8 => return Ok(()),
             Err(Errno::INTR) => {}
             Err(e) => return Err(doing("wait for the shim")(e)),
-            Ok(_) => return Err(Error::new("the shim went away while the container was prepared")),
+            Ok(_) => return Err(Error::new("the shim exited during container setup")),
         }
     }
 }
@@ -110,7 +110,7 @@ pub fn report_console(socket: BorrowedFd<'_>, master: BorrowedFd<'_>) -> Result<
         SendFlags::NOSIGNAL,
     )
     .map(drop)
-    .map_err(doing("hand the terminal to the shim"))
+    .map_err(doing("send the terminal to the shim"))
 }
 
 /// The parent: the child's next report.
@@ -130,7 +130,7 @@ pub fn next(socket: BorrowedFd<'_>) -> Result<Report> {
             // A child that ended with something unread resets the connection; that is told once, before what it
             // had said itself.
             Err(Errno::INTR | Errno::CONNRESET) => {}
-            Err(e) => return Err(doing("hear from the container's process")(e)),
+            Err(e) => return Err(doing("read from the container's process")(e)),
         }
     };
     let console = control.drain().find_map(|message| match message {
@@ -147,9 +147,7 @@ pub fn next(socket: BorrowedFd<'_>) -> Result<Report> {
             String::from_utf8_lossy(text).into_owned(),
         )),
         _ => {
-            return Err(Error::new(
-                "the container's process sent a report that makes no sense",
-            ));
+            return Err(Error::new("the container's process sent an invalid report"));
         }
     })
 }

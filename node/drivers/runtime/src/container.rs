@@ -168,7 +168,7 @@ impl Child {
     pub fn limit_waits(&self, limit: std::time::Duration) -> Result<()> {
         let kind = rustix::net::sockopt::Timeout::Recv;
         rustix::net::sockopt::set_socket_timeout(&self.socket, kind, Some(limit))
-            .map_err(doing("limit the wait for the process"))
+            .map_err(doing("set the timeout for the process"))
     }
 
     /// Wait until it stands at the gate. If it failed on the way it is dead and reaped.
@@ -179,7 +179,7 @@ impl Child {
     fn run_host_hooks(&mut self, spec: &Spec, bundle: hooks::Bundle<'_>) -> Result<()> {
         self.wait_for_pause()?;
         hooks::run_on_host(spec, bundle, self.pid)?;
-        channel::tell(self.socket.as_fd(), Step::Hooked).map_err(doing("talk to the container's process"))
+        channel::tell(self.socket.as_fd(), Step::Hooked).map_err(doing("write to the container's process"))
     }
 
     /// Waits until the process pauses next: for the host's hooks, or at the gate.
@@ -194,7 +194,7 @@ impl Child {
                 }
                 Report::Closed => {
                     self.kill();
-                    return Err(Error::new("the container's process died while it was prepared"));
+                    return Err(Error::new("the container's process exited during setup"));
                 }
             }
         }
@@ -202,7 +202,7 @@ impl Child {
 
     /// Open the gate. May be said before the process has reached it: then it does not stop there.
     pub fn go(&self) -> Result<()> {
-        channel::tell(self.socket.as_fd(), Step::Go).map_err(doing("talk to the container's process"))
+        channel::tell(self.socket.as_fd(), Step::Go).map_err(doing("write to the container's process"))
     }
 
     /// After [`Child::wait_ready`] and [`Child::go`]: returns once the exec has happened.
@@ -214,7 +214,7 @@ impl Child {
                 Err(error)
             }
             other => Err(Error::new(format!(
-                "the container's process reported {other:?} instead of its exec"
+                "the container's process reported {other:?} instead of calling exec"
             ))),
         }
     }
@@ -240,7 +240,7 @@ impl Child {
             write("gid_map", gids)?;
             write("uid_map", uids)?;
             channel::tell(self.socket.as_fd(), Step::Mapped)
-                .map_err(doing("talk to the container's process"))?;
+                .map_err(doing("write to the container's process"))?;
         }
         Ok(())
     }
@@ -292,7 +292,7 @@ fn prepare(config: Config<'_>) -> Result<Prepared> {
         None => None,
         Some(word) => Some(
             mount_options::propagation(word)
-                .ok_or_else(|| Error::new(format!("{word:?} is no propagation of mounts")))?,
+                .ok_or_else(|| Error::new(format!("invalid mount propagation {word:?}")))?,
         ),
     };
     let shared = |p: &Option<(u64, bool)>| matches!(p, Some((libc::MS_SHARED | libc::MS_SLAVE, _)));
@@ -359,12 +359,12 @@ fn build(mut p: Prepared, socket: BorrowedFd<'_>) -> Result<NewProcess> {
     }
     if p.namespaces.mapped() {
         sys::setgroups(&[]).map_err(doing("setgroups"))?;
-        sys::setresgid(0).map_err(doing("become the namespace's root group"))?;
-        sys::setresuid(0).map_err(doing("become the namespace's root"))?;
+        sys::setresgid(0).map_err(doing("switch to group 0 in the user namespace"))?;
+        sys::setresuid(0).map_err(doing("switch to user 0 in the user namespace"))?;
     }
     p.namespaces.join()?;
     if p.namespaces.cgroup {
-        sys::unshare(libc::CLONE_NEWCGROUP).map_err(doing("make a cgroup namespace"))?;
+        sys::unshare(libc::CLONE_NEWCGROUP).map_err(doing("create a cgroup namespace"))?;
     }
     mounts::isolate(p.slave)?;
     let null = host_null(OFlags::PATH).map_err(doing("open the host's /dev/null"))?;
@@ -398,8 +398,9 @@ fn build(mut p: Prepared, socket: BorrowedFd<'_>) -> Result<NewProcess> {
                 console::bind(root, peer.as_fd(), p.nodes.is_some())?;
             }
             channel::report_console(socket, master.as_fd())?;
-            let again =
-                |fd: &OwnedFd| rustix::io::fcntl_dupfd_cloexec(fd, 3).map_err(doing("copy the terminal"));
+            let again = |fd: &OwnedFd| {
+                rustix::io::fcntl_dupfd_cloexec(fd, 3).map_err(doing("duplicate the terminal's descriptor"))
+            };
             let (out, err) = (again(&peer)?, again(&peer)?);
             ([peer, out, err], true)
         }
@@ -449,7 +450,7 @@ pub(crate) fn join_groups(files: &[OwnedFd]) -> Result<()> {
     files
         .iter()
         .try_for_each(|file| rustix::io::write(file, b"0").map(drop))
-        .map_err(doing("join the container's control groups"))
+        .map_err(doing("join the container's cgroups"))
 }
 
 pub(crate) fn set_size(terminal: BorrowedFd<'_>, width: u16, height: u16) -> Result<()> {

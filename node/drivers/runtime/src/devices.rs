@@ -65,8 +65,12 @@ pub fn nodes(devices: &[LinuxDevice]) -> Result<Vec<Node>> {
             }
         };
         let number = |n: i64| {
-            u32::try_from(n)
-                .map_err(|_| Error::new(format!("device {}: bad number {n}", device.path().display())))
+            u32::try_from(n).map_err(|_| {
+                Error::new(format!(
+                    "device {}: invalid device number {n}",
+                    device.path().display()
+                ))
+            })
         };
         nodes.push(Node {
             path: device.path().clone(),
@@ -100,7 +104,7 @@ pub fn make(root: BorrowedFd<'_>, nodes: &[Node], bind: bool) -> Result<()> {
                 _ => Err(Errno::INVAL),
             }
         };
-        made.map_err(on("make device", &node.path))?;
+        made.map_err(on("create device", &node.path))?;
     }
     for (target, name) in LINKS {
         if name == "ptmx" {
@@ -112,7 +116,7 @@ pub fn make(root: BorrowedFd<'_>, nodes: &[Node], bind: bool) -> Result<()> {
         }
         match rustix::fs::symlinkat(target, &dev, name) {
             Ok(()) | Err(Errno::EXIST) => {}
-            Err(e) => return Err(on("make link", Path::new(name))(e)),
+            Err(e) => return Err(on("create symbolic link", Path::new(name))(e)),
         }
     }
     Ok(())

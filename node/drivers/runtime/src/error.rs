@@ -50,32 +50,8 @@ pub fn on<'a>(what: &'a str, path: &'a Path) -> impl FnOnce(Errno) -> Error + 'a
 /// The system's text as Go prints it (lower case, no number), which is what reaches Docker's users.
 pub fn text(errno: Errno) -> String {
     match errno {
-        Errno::NOENT => "no such file or directory".into(),
-        Errno::ACCESS => "permission denied".into(),
-        Errno::PERM => "operation not permitted".into(),
-        Errno::NOTDIR => "not a directory".into(),
         Errno::ISDIR => "is a directory: permission denied".into(),
-        Errno::INVAL => "invalid argument".into(),
-        Errno::NOEXEC => "exec format error".into(),
-        Errno::LOOP => "too many levels of symbolic links".into(),
-        Errno::TOOBIG => "argument list too long".into(),
-        Errno::NOMEM => "cannot allocate memory".into(),
-        Errno::NOSPC => "no space left on device".into(),
-        Errno::NODEV => "no such device".into(),
-        Errno::ROFS => "read-only file system".into(),
-        Errno::EXIST => "file exists".into(),
-        Errno::BUSY => "device or resource busy".into(),
-        Errno::AGAIN => "resource temporarily unavailable".into(),
-        Errno::TXTBSY => "text file busy".into(),
-        other => {
-            let text = std::io::Error::from(other).to_string();
-            let text = text.split(" (os error").next().unwrap_or_default();
-            let mut chars = text.chars();
-            chars
-                .next()
-                .map(|c| c.to_lowercase().chain(chars).collect())
-                .unwrap_or_default()
-        }
+        other => shoal_node_os::errno::describe(&other.into()),
     }
 }
 

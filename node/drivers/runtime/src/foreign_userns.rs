@@ -20,7 +20,7 @@ use crate::sys::{self, Cloned};
 /// # Safety
 /// The calling process must have one thread only.
 pub unsafe fn clone(namespaces: &Namespaces, cgroup: Option<BorrowedFd<'_>>) -> Result<Cloned> {
-    let (read, write) = rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map_err(doing("make a pipe"))?;
+    let (read, write) = rustix::pipe::pipe_with(PipeFlags::CLOEXEC).map_err(doing("create a pipe"))?;
     // SAFETY: the caller's promise.
     let between = unsafe { sys::clone3(0, None) }.map_err(doing("clone a process"))?;
     let Cloned::Parent { pidfd, .. } = between else {
@@ -43,7 +43,9 @@ pub unsafe fn clone(namespaces: &Namespaces, cgroup: Option<BorrowedFd<'_>>) -> 
     let _ = rustix::process::waitid(WaitId::PidFd(pidfd.as_fd()), WaitIdOptions::EXITED);
     let said = said?;
     let Some((head, text)) = said.split_first_chunk() else {
-        return Err(Error::new("a process on the way to another user namespace died"));
+        return Err(Error::new(
+            "the helper process that enters the user namespace exited",
+        ));
     };
     let pid = u32::from_ne_bytes(*head);
     let Some(known) = i32::try_from(pid).ok().and_then(Pid::from_raw) else {
@@ -77,7 +79,7 @@ fn rest(pipe: &OwnedFd) -> Result<Vec<u8>> {
             Err(rustix::io::Errno::INTR) => {}
             Err(e) => {
                 return Err(Error::os(
-                    "read from a process on the way to another user namespace",
+                    "read from the helper process that enters the user namespace",
                     e,
                 ));
             }

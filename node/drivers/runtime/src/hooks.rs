@@ -65,8 +65,8 @@ pub(crate) fn prepare(
     if let Some(mounts) = described.mounts_mut() {
         mounts.retain(|mount| mount.typ().as_deref() != Some(crate::content::KIND));
     }
-    let text =
-        serde_json::to_vec(&described).map_err(|e| Error::new(format!("describe the container: {e}")))?;
+    let text = serde_json::to_vec(&described)
+        .map_err(|e| Error::new(format!("encode the container's configuration: {e}")))?;
     let config = bundle.dir.join(CONFIG);
     std::fs::create_dir_all(&root)
         .and_then(|()| std::fs::write(&config, text))
@@ -160,7 +160,7 @@ fn run(hook: &Hook, state: &str) -> std::result::Result<(), String> {
     let Some(said) = said else {
         let _ = child.kill();
         let _ = child.wait();
-        return Err(format!("it has not ended within {limit:?}"));
+        return Err(format!("timed out after {limit:?}"));
     };
     let status = child.wait().map_err(|e| e.to_string())?;
     match status.success() {
@@ -228,7 +228,7 @@ mod tests {
             "{why}"
         );
         let why = run(&hook("sleep 60", 1), "").expect_err("it hangs");
-        assert!(why.contains("has not ended within 1s"), "{why}");
+        assert!(why.contains("timed out after 1s"), "{why}");
         run(&hook("sleep 60 & exit 0", 10), "").expect("what it leaves behind is not waited for");
     }
 }

@@ -39,7 +39,7 @@ impl Mapping {
     unsafe fn new(uids: &str, gids: &str) -> Result<Mapping> {
         // SAFETY: the caller's promise.
         match unsafe { sys::clone3(libc::CLONE_NEWUSER as u64, None) }
-            .map_err(doing("make a user namespace"))?
+            .map_err(doing("create a user namespace"))?
         {
             sys::Cloned::Child => sys::wait_for_death(),
             sys::Cloned::Parent { pid, pidfd } => {

@@ -144,7 +144,7 @@ impl NewProcess {
             self.envp.push(c_string(&home)?);
             self.env.push(home);
         }
-        sys::new_session_keyring().map_err(doing("make a session keyring"))?;
+        sys::new_session_keyring().map_err(doing("create a session keyring"))?;
         // Without no_new_privs a filter can only be loaded while CAP_SYS_ADMIN is still there.
         if let (Some(seccomp), false) = (&self.seccomp, self.no_new_privileges) {
             seccomp.install().map_err(doing("load the seccomp filter"))?;
@@ -181,7 +181,7 @@ impl NewProcess {
         rustix::process::umask(Mode::from_raw_mode(self.umask));
         // Cleared by the change of user, so it is set here: the process dies with its shim.
         sys::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL as u64, 0)
-            .map_err(doing("tie the process to its shim"))?;
+            .map_err(doing("set the parent-death signal"))?;
         lookup::program(&self.args[0], &self.env)
     }
 

@@ -26,7 +26,7 @@ pub fn socket(process: BorrowedFd<'_>, source: &Path, destination: &Path, read_o
         thread.map(|thread| thread.join().unwrap_or(Err(Errno::IO)))
     });
     done.map_err(|e| Error::new(format!("start a thread: {e}")))?
-        .map_err(doing(format_args!("mount {} anew", destination.display())))
+        .map_err(doing(format_args!("remount {}", destination.display())))
 }
 
 fn remount(

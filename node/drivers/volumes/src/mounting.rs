@@ -26,7 +26,7 @@ pub(crate) fn attach(wanted: &Mount, path: &Path) -> Result<(), String> {
     match is_mounted(path) {
         Ok(true) => return Ok(()),
         Ok(false) => {}
-        Err(error) => return Err(format!("look at {}: {error}", path.display())),
+        Err(error) => return Err(format!("stat {}: {error}", path.display())),
     }
     let data = resolved(wanted)?;
     let failed = |error: io::Error| {
@@ -41,7 +41,10 @@ pub(crate) fn attach(wanted: &Mount, path: &Path) -> Result<(), String> {
             });
             text += &format!(", data: {}", masked.collect::<Vec<_>>().join(","));
         }
-        format!("failed to mount local volume: {text}: {}", words(&error))
+        format!(
+            "failed to mount local volume: {text}: {}",
+            shoal_node_os::errno::describe(&error)
+        )
     };
     let options = CString::new(data.as_str()).map_err(|e| failed(e.into()))?;
     let options = (!data.is_empty()).then_some(options.as_c_str());
@@ -94,20 +97,4 @@ fn resolved(wanted: &Mount) -> Result<String, String> {
         }
     }
     Ok(out.join(","))
-}
-
-/// Go's words for the errors that are met most.
-fn words(error: &io::Error) -> String {
-    match error.raw_os_error().map(rustix::io::Errno::from_raw_os_error) {
-        Some(rustix::io::Errno::NOENT) => "no such file or directory".into(),
-        Some(rustix::io::Errno::NODEV) => "no such device".into(),
-        Some(rustix::io::Errno::INVAL) => "invalid argument".into(),
-        Some(rustix::io::Errno::ACCESS) => "permission denied".into(),
-        Some(rustix::io::Errno::PERM) => "operation not permitted".into(),
-        Some(rustix::io::Errno::NOTDIR) => "not a directory".into(),
-        Some(rustix::io::Errno::NOTBLK) => "block device required".into(),
-        Some(rustix::io::Errno::CONNREFUSED) => "connection refused".into(),
-        Some(rustix::io::Errno::TIMEDOUT) => "connection timed out".into(),
-        _ => error.to_string(),
-    }
 }

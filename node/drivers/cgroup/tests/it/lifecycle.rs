@@ -100,7 +100,7 @@ fn names_cannot_leave_the_tree() {
             ..Default::default()
         };
         let error = Cgroup::create(&nest.hierarchy, &config).unwrap_err();
-        assert!(error.to_string().contains("control group"), "{error}");
+        assert!(error.to_string().contains("cgroup"), "{error}");
     }
 }
 

@@ -59,9 +59,7 @@ const HERE: Machine = match cfg!(target_arch = "aarch64") {
     false => Machine::X86_64,
 };
 #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
-compile_error!(
-    "seccomp filters need this processor's system call numbers: there are tables for x86-64 and arm64"
-);
+compile_error!("seccomp filters are supported only on x86-64 and arm64");
 
 /// Compile `profile`, whose capability and architecture conditions are already resolved.
 pub fn compile(profile: &LinuxSeccomp) -> Result<Program, Error> {

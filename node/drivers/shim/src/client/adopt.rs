@@ -51,7 +51,7 @@ impl Shim {
             Ok(Message::Notice(crate::Notice::Exited(exit))) => return Ok(Found::Exited(exit)),
             Ok(other) => {
                 return Err(Error::Refused(format!(
-                    "a shim answered a status request with {other:?}"
+                    "unexpected response of the shim to a status request: {other:?}"
                 )));
             }
             // It ended while we asked.

@@ -49,7 +49,7 @@ impl Launcher {
     pub async fn launch(&self, launch: &Launch, netns: Option<OwnedFd>) -> Result<(Shim, Running), Error> {
         if (launch.netns == Netns::Given) != netns.is_some() {
             return Err(Error::Refused(
-                "a network namespace goes with Netns::Given and only with it".into(),
+                "a network namespace must be passed if and only if the mode is Netns::Given".into(),
             ));
         }
         match std::fs::DirBuilder::new()
@@ -64,11 +64,11 @@ impl Launcher {
         }
         let frame = frame::encode(launch)?;
         let (ours, theirs) =
-            UnixStream::pair().map_err(Error::io("make a socket pair for", &launch.run_dir))?;
+            UnixStream::pair().map_err(Error::io("create a socket pair for", &launch.run_dir))?;
         let theirs = theirs
             .into_std()
             .and_then(|s| s.set_nonblocking(false).map(|()| s))
-            .map_err(Error::io("make a socket pair for", &launch.run_dir))?;
+            .map_err(Error::io("create a socket pair for", &launch.run_dir))?;
         let log_path = launch.run_dir.join("shim.log");
         let log = OpenOptions::new()
             .append(true)
@@ -89,7 +89,7 @@ impl Launcher {
         // It waits for its launch: nothing has been started under the wrong limit. One that is gone says so below.
         match super::descriptors::as_before(pid) {
             Ok(()) | Err(rustix::io::Errno::SRCH) => {}
-            Err(e) => return Err(Error::io("limit the descriptors of", &self.path)(e.into())),
+            Err(e) => return Err(Error::io("set the open file limit of", &self.path)(e.into())),
         }
         let mut ours = ours;
         let answer = async {
@@ -111,16 +111,16 @@ impl Launcher {
             Ok(Message::Reply(Reply::NotStarted(error))) => Err(Error::NotStarted(error)),
             Ok(Message::Reply(Reply::Refused(why))) => Err(Error::Refused(why)),
             Ok(other) => Err(Error::Refused(format!(
-                "the shim answered a launch with {other:?}"
+                "unexpected response of the shim to a launch: {other:?}"
             ))),
             Err(e) if e.kind() == io::ErrorKind::UnexpectedEof || e.kind() == io::ErrorKind::BrokenPipe => {
                 let log = std::fs::read_to_string(&log_path).unwrap_or_default();
-                let last = log.lines().last().unwrap_or("it left no message").to_owned();
+                let last = log.lines().last().unwrap_or("its log is empty").to_owned();
                 Err(Error::Refused(format!(
-                    "the container's shim died before it answered: {last}"
+                    "the container's shim exited before it responded: {last}"
                 )))
             }
-            Err(e) => Err(Error::io("talk to the shim of", &launch.run_dir)(e)),
+            Err(e) => Err(Error::io("communicate with the shim of", &launch.run_dir)(e)),
         }
     }
 }
