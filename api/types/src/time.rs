@@ -81,19 +81,39 @@ impl From<SystemTime> for Timestamp {
     }
 }
 
+impl Timestamp {
+    /// Calls `with` on the text, which is built without `fmt`: a list of tasks has thousands of times.
+    fn with_text<T>(&self, with: impl FnOnce(&str) -> T) -> T {
+        let at = OffsetDateTime::from_unix_timestamp(self.seconds).ok();
+        let Some((at, year)) = at.and_then(|at| Some((at, u32::try_from(at.year()).ok()?))) else {
+            return with("0001-01-01T00:00:00Z");
+        };
+        let mut text = *b"0000-00-00T00:00:00.000000000Z";
+        let fields = [
+            (0..4, year),
+            (5..7, u8::from(at.month()).into()),
+            (8..10, at.day().into()),
+            (11..13, at.hour().into()),
+            (14..16, at.minute().into()),
+            (17..19, at.second().into()),
+            (20..29, self.nanoseconds),
+        ];
+        for (digits, mut value) in fields {
+            for digit in text[digits].iter_mut().rev() {
+                *digit = b'0' + (value % 10) as u8;
+                value /= 10;
+            }
+        }
+        let last_digit = text[20..29].iter().rposition(|digit| *digit != b'0');
+        let end = last_digit.map_or(19, |at| 21 + at);
+        text[end] = b'Z';
+        with(str::from_utf8(&text[..=end]).unwrap_or_default())
+    }
+}
+
 impl fmt::Display for Timestamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Ok(at) = OffsetDateTime::from_unix_timestamp(self.seconds) else {
-            return f.write_str("0001-01-01T00:00:00Z");
-        };
-        let (y, mo, d) = (at.year(), at.month() as u8, at.day());
-        let (h, mi, s) = (at.hour(), at.minute(), at.second());
-        write!(f, "{y:04}-{mo:02}-{d:02}T{h:02}:{mi:02}:{s:02}")?;
-        if self.nanoseconds != 0 {
-            let digits = format!("{:09}", self.nanoseconds);
-            write!(f, ".{}", digits.trim_end_matches('0'))?;
-        }
-        f.write_str("Z")
+        self.with_text(|text| f.write_str(text))
     }
 }
 
@@ -115,7 +135,7 @@ impl FromStr for Timestamp {
 
 impl Serialize for Timestamp {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
+        self.with_text(|text| to.serialize_str(text))
     }
 }
 impl<'de> Deserialize<'de> for Timestamp {

@@ -76,9 +76,12 @@ pub struct TaskStatus {
     /// Docker's words: "started", "preparing", …
     pub message: String,
     /// Why it is not further: a scheduler's explanation or a container's error.
+    #[serde(skip_serializing_if = "is_default")]
     pub err: String,
+    #[serde(skip_serializing_if = "is_default")]
     pub container: Option<ContainerStatus>,
     /// Host-mode ports as they really were bound on the node.
+    #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<PortConfig>,
 }
 
@@ -116,6 +119,7 @@ pub struct AttachedContainer {
 pub struct Task {
     pub id: TaskId,
     pub meta: Meta,
+    #[serde(skip_serializing_if = "is_default")]
     pub annotations: Annotations,
     pub service_id: ServiceId,
     /// The service's name and labels when the task was made: names the container.
@@ -123,6 +127,7 @@ pub struct Task {
     /// 1-based replica identity of a replicated service; 0 for a global one, whose identity is its node.
     pub slot: u64,
     /// Empty until scheduled (preset for global tasks), then never changes.
+    #[serde(skip_serializing_if = "is_default")]
     pub node_id: NodeId,
     /// Shared with the other tasks of its service.
     pub spec: Arc<TaskSpec>,
@@ -135,8 +140,10 @@ pub struct Task {
     /// Written by managers only; monotonic like the observed state.
     pub desired: TaskState,
     /// Published ports of the service as allocated when the task was made (host mode ones bind on the node).
+    #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<PortConfig>,
     /// Its addresses on cluster networks, allocated before it gets a node.
+    #[serde(skip_serializing_if = "is_default")]
     pub networks: Vec<Attachment>,
     /// Networks of the cluster that its node makes for itself.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -145,24 +152,31 @@ pub struct Task {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub generic: Vec<GenericResource>,
     /// No node sends anything new to it any more, so it may be stopped. Only for tasks on networks.
+    #[serde(skip_serializing_if = "is_default")]
     pub drained: bool,
     /// Nodes that were up and had not acknowledged that they send nothing more to it when it was let go: they may have sent
     /// something to nobody.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unheard: Vec<NodeId>,
     /// When a delayed restart may be promoted from desired `Ready` to `Running`, by the swarm's clock.
+    #[serde(skip_serializing_if = "is_default")]
     pub start_after: Option<Time>,
     /// How often this slot has been restarted within the policy's window; kept as a number, not as history.
+    #[serde(skip_serializing_if = "is_default")]
     pub restarts: u64,
     /// When the window that `restarts` counts in began: the first restart that it counts. By the swarm's
     /// clock.
+    #[serde(skip_serializing_if = "is_default")]
     pub restarts_since: Option<Time>,
     /// Made by a rolling update in place of an older task: it occupies one of the update's lanes until it runs, and
     /// its failure counts against the update.
+    #[serde(skip_serializing_if = "is_default")]
     pub by_update: bool,
     /// For jobs: the iteration of the service that it belongs to.
+    #[serde(skip_serializing_if = "is_default")]
     pub job_iteration: Option<u64>,
     /// It stands for a container of a user's own.
+    #[serde(skip_serializing_if = "is_default")]
     pub attached: Option<AttachedContainer>,
 }
 
@@ -179,4 +193,9 @@ impl Task {
             format!("{}.{}.{}", self.service.name, self.node_id, self.id)
         }
     }
+}
+
+/// Most fields of most tasks have their default, which every version reads from an absent field.
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }

@@ -83,8 +83,12 @@ impl Holds<Task> for State {
     }
     fn put(&mut self, mut row: Arc<Task>) -> Arc<Task> {
         // Each task that is decoded brings its own copy of the spec, which is most of its size.
-        if let Some(spec) = self.shared_spec(&row.service_id, &row.spec) {
-            Arc::make_mut(&mut row).spec = spec;
+        if let Some(sibling) = self.task_with_spec(&row.service_id, &row.spec) {
+            let row = Arc::make_mut(&mut row);
+            row.spec = sibling.spec.clone();
+            if row.image == sibling.image {
+                row.image.clone_from(&sibling.image);
+            }
         }
         let old = self.tasks.put(&row);
         self.task_index.update(&row.id, (old.as_deref(), Some(&row)));
@@ -119,10 +123,11 @@ impl Holds<Node> for State {
 }
 
 impl State {
-    /// An equal spec that one of the service's first tasks has.
-    fn shared_spec(&self, service: &ServiceId, spec: &Arc<TaskSpec>) -> Option<Arc<TaskSpec>> {
-        let mut known = self.tasks_of_service(service).take(4).map(|task| &task.spec);
-        known.find(|known| *known == spec).cloned()
+    /// One of the service's first tasks, if it has an equal spec.
+    fn task_with_spec(&self, service: &ServiceId, spec: &Arc<TaskSpec>) -> Option<&Arc<Task>> {
+        self.tasks_of_service(service)
+            .take(4)
+            .find(|task| task.spec == *spec)
     }
 
     fn forget_raft_id(&mut self, id: &NodeId) {

@@ -7,6 +7,7 @@ use crate::go::{Slice, empty};
 use crate::mount::Driver;
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -17,7 +18,8 @@ pub struct Task {
     pub meta: Meta,
     #[serde(flatten)]
     pub annotations: Annotations,
-    pub spec: TaskSpec,
+    /// Shared by the tasks of one version in a list.
+    pub spec: Arc<TaskSpec>,
     #[serde(rename = "ServiceID", skip_serializing_if = "empty")]
     pub service_id: String,
     #[serde(skip_serializing_if = "empty")]
@@ -34,7 +36,7 @@ pub struct Task {
     #[serde(skip_serializing_if = "empty")]
     pub job_iteration: Option<Version>,
     pub volumes: Slice<VolumeAttachment>,
-    /// Not in Docker.
+    /// Not in Docker. Absent if the spec names a digest or a full id.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub resolved_image: Vec<ResolvedImage>,
 }

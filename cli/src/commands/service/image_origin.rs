@@ -33,10 +33,23 @@ fn wrapped(before: &str, text: &str, after: &str) -> String {
     }
 }
 
-/// Empty for a daemon that does not report it.
+/// Empty for a tag on a daemon that does not resolve tags.
 pub fn of_task(task: &Json, whole: bool) -> String {
-    let images: Vec<ResolvedImage> =
-        serde_json::from_value(task["ResolvedImage"].clone()).unwrap_or_default();
+    let images: Vec<ResolvedImage> = serde_json::from_value(task["ResolvedImage"].clone())
+        .unwrap_or_else(|_| named_exactly(task).into_iter().collect());
     let described: Vec<String> = images.iter().map(|image| describe(image, whole)).collect();
     described.join(", ")
+}
+
+/// The daemon does not repeat a digest or a full id that is in the spec.
+fn named_exactly(task: &Json) -> Option<ResolvedImage> {
+    let name = task["Spec"]["ContainerSpec"]["Image"].as_str()?;
+    let image = name.rsplit('@').next()?;
+    let digits = image.strip_prefix("sha256:").unwrap_or(image);
+    let is_id = digits.len() == 64 && digits.bytes().all(|b| b.is_ascii_hexdigit());
+    (is_id || name.contains('@')).then(|| ResolvedImage {
+        image: image.to_owned(),
+        origin: "spec".into(),
+        ..ResolvedImage::default()
+    })
 }

@@ -1,6 +1,6 @@
 //! What a step comes to: proposals of bounded size, and when to step again.
 
-use shoal_raft_objects::{Now, Proposal, Time, Write, codec};
+use shoal_raft_objects::{Now, Object, Proposal, ServiceId, Time, Write, codec};
 
 /// More writes than this never travel in one proposal.
 pub const PROPOSAL_WRITES_MAX: usize = 200;
@@ -23,6 +23,8 @@ pub(crate) struct Packer {
     writes_max: usize,
     bytes: usize,
     open: Vec<Write>,
+    /// The version of the last task that was measured, and its size without the texts of its status.
+    measured: Option<((ServiceId, u64), usize)>,
     done: Vec<Proposal>,
 }
 
@@ -33,12 +35,13 @@ impl Packer {
             writes_max: writes_max.clamp(1, PROPOSAL_WRITES_MAX),
             bytes: 0,
             open: Vec::new(),
+            measured: None,
             done: Vec::new(),
         }
     }
 
     pub fn add(&mut self, group: Vec<Write>) {
-        let bytes = group.iter().map(size).sum::<usize>();
+        let bytes = group.iter().map(|write| self.size(write)).sum::<usize>();
         let full = self.open.len() + group.len() > self.writes_max || self.bytes + bytes > PROPOSAL_BYTES_MAX;
         if full && !self.open.is_empty() {
             self.close();
@@ -54,6 +57,28 @@ impl Packer {
         self.done
     }
 
+    /// Tasks of one version differ by little more than their status, so only the first of a run of them is encoded.
+    fn size(&mut self, write: &Write) -> usize {
+        // What cannot be encoded is refused when it is proposed, with a better message than could be given here.
+        let encoded = || codec::encode(write).map_or(0, |bytes| bytes.len());
+        match write {
+            Write::Desired { .. } | Write::Delete { .. } => 96,
+            Write::Create(Object::Task(task))
+            | Write::Update {
+                object: Object::Task(task),
+                ..
+            } if task.attached.is_none() => {
+                let version = (task.service_id.clone(), task.spec_version);
+                let texts = task.status.err.len() + task.status.message.len();
+                let known = self.measured.take().filter(|(of, _)| *of == version);
+                let rest = known.map_or_else(|| encoded().saturating_sub(texts), |(_, rest)| rest);
+                self.measured = Some((version, rest));
+                rest + texts
+            }
+            _ => encoded(),
+        }
+    }
+
     fn close(&mut self) {
         self.bytes = 0;
         self.done.push(Proposal {
@@ -61,14 +86,6 @@ impl Packer {
             clock: self.now.clock,
             writes: std::mem::take(&mut self.open),
         });
-    }
-}
-
-fn size(write: &Write) -> usize {
-    match write {
-        Write::Desired { .. } | Write::Delete { .. } => 96,
-        // What cannot be encoded is refused when it is proposed, with a better message than could be given here.
-        _ => codec::encode(write).map_or(0, |bytes| bytes.len()),
     }
 }
 

@@ -182,15 +182,21 @@ impl<'a> Draft<'a> {
         self.appended.extend(writes);
     }
 
+    /// Rises with every write.
+    pub fn revision(&self) -> u64 {
+        self.state.applied()
+    }
+
     /// How many objects were changed so far.
     pub fn changes(&self) -> usize {
         self.changed.len()
     }
 
     pub fn changed_nodes(&self) -> impl Iterator<Item = NodeId> {
+        // Nodes sort first.
         self.changed
             .iter()
-            .filter(|(_, kind, _)| *kind == Kind::Node)
+            .take_while(|(_, kind, _)| *kind == Kind::Node)
             .map(|(_, _, id)| NodeId::from(id.as_str()))
     }
 
@@ -293,6 +299,9 @@ fn task_key(task: &Task) -> (Group, Kind, String) {
 }
 
 fn only_desired_differs(old: &Task, new: &Task) -> bool {
+    if old.status != new.status {
+        return false;
+    }
     let mut same = old.clone();
     same.desired = new.desired;
     same.meta = new.meta;
@@ -300,6 +309,9 @@ fn only_desired_differs(old: &Task, new: &Task) -> bool {
 }
 
 fn only_drained_differs(old: &Task, new: &Task) -> bool {
+    if old.status != new.status {
+        return false;
+    }
     let mut same = old.clone();
     same.drained = new.drained;
     same.unheard.clone_from(&new.unheard);

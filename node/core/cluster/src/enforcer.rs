@@ -6,7 +6,6 @@ use crate::draft::Draft;
 use crate::step::earliest;
 use crate::task::{is_assigned, is_over, is_wanted, occupies};
 use shoal_raft_objects::{Availability, Node, NodeState, Service, ServiceId, Task, TaskState, Time};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// A node that has been down for so long is not waited for: its tasks are given up.
@@ -44,10 +43,9 @@ pub(crate) fn explain(draft: &mut Draft<'_>, task: &Task) {
 /// Gives up tasks of nodes that are gone or down for a day, so that they do not wait for a report that never comes.
 pub(crate) fn abandon(draft: &mut Draft<'_>, service: &ServiceId) -> Option<Time> {
     let mut wake_at = None;
-    for task in tasks(draft, service) {
-        if task.node_id.is_empty() || is_over(&task) {
-            continue;
-        }
+    let tasks = draft.state().tasks_of_service(service);
+    let placed = tasks.filter(|task| !task.node_id.is_empty() && !is_over(task));
+    for task in placed.cloned().collect::<Vec<_>>() {
         let node = draft.state().node(&task.node_id).cloned();
         let due = match &node {
             None => Some(draft.now),
@@ -67,8 +65,4 @@ pub(crate) fn abandon(draft: &mut Draft<'_>, service: &ServiceId) -> Option<Time
         }
     }
     wake_at
-}
-
-fn tasks(draft: &Draft<'_>, service: &ServiceId) -> Vec<Arc<Task>> {
-    draft.state().tasks_of_service(service).cloned().collect()
 }

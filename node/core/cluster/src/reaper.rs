@@ -10,10 +10,14 @@ use std::sync::Arc;
 /// Deletes tasks of one service: what is to be removed, as soon as it has stopped; of the rest, per slot, the oldest
 /// that have ended, until the slot has `limit` tasks (a negative limit keeps everything).
 pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
-    let tasks: Vec<Arc<Task>> = draft.state().tasks_of_service(service).cloned().collect();
-    if tasks.iter().all(|task| is_wanted(task)) {
+    if draft
+        .state()
+        .tasks_of_service(service)
+        .all(|task| is_wanted(task))
+    {
         return;
     }
+    let tasks: Vec<Arc<Task>> = draft.state().tasks_of_service(service).cloned().collect();
     draft.begin_batch(service);
     let service = draft.state().service(service).cloned();
     let specs = service

@@ -4,10 +4,11 @@ use crate::allocator;
 use crate::draft::Draft;
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
-    Annotations, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, Task, TaskId, TaskState, Time,
-    codec,
+    Annotations, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, Task, TaskId, TaskSpec, TaskState,
+    Time, codec,
 };
 use shoal_raft_store::State;
+use std::sync::Arc;
 
 /// Docker's message for a task that waits for a node.
 pub(crate) const PENDING: &str = "pending task scheduling";
@@ -46,6 +47,25 @@ pub(crate) fn is_lost(node: Option<&Node>) -> bool {
 
 /// A new task of the service, for a slot or (global) for a node.
 pub(crate) fn new(service: &Service, slot: u64, node: NodeId, wall: Time, ids: &mut dyn IdSource) -> Task {
+    with_spec(
+        service,
+        Arc::new(service.spec.task_template.clone()),
+        slot,
+        node,
+        wall,
+        ids,
+    )
+}
+
+/// The same with a copy of the service's template that many new tasks share.
+pub(crate) fn with_spec(
+    service: &Service,
+    spec: Arc<TaskSpec>,
+    slot: u64,
+    node: NodeId,
+    wall: Time,
+    ids: &mut dyn IdSource,
+) -> Task {
     let job = matches!(
         service.spec.mode.kind(),
         ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob
@@ -59,7 +79,7 @@ pub(crate) fn new(service: &Service, slot: u64, node: NodeId, wall: Time, ids: &
         },
         slot,
         node_id: node,
-        spec: service.spec.task_template.clone().into(),
+        spec,
         spec_version: service.spec_version,
         image: service.image.clone(),
         desired: if job {

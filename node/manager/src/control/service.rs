@@ -27,7 +27,10 @@ impl Services for Control {
             .services()
             .iter()
             .filter(|service| wanted(service, &filters));
+        // Collected first, so that the list of converted services, some kilobytes each, is allocated once.
         Ok(listed
+            .collect::<Vec<_>>()
+            .into_iter()
             .map(|service| convert::service(service, status.then(|| counts(&state, service)), false))
             .collect())
     }
@@ -81,15 +84,14 @@ impl Services for Control {
     }
 
     async fn remove_service(&self, id: &str) -> Result<()> {
-        let state = self.manager.ledger.current().await?;
-        let service = find_service(&state, id)?;
-        let write = Write::Delete {
-            kind: Kind::Service,
-            id: service.id.to_string(),
-            touched: None,
+        let decide = |state| async move {
+            Ok(Write::Delete {
+                kind: Kind::Service,
+                id: find_service(&state, id)?.id.to_string(),
+                touched: None,
+            })
         };
-        self.manager.ledger.write(vec![write]).await?;
-        Ok(())
+        self.manager.ledger.decide_and_write(decide).await.map(drop)
     }
 }
 

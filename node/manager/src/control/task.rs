@@ -2,7 +2,7 @@
 
 use super::service::find_service;
 use super::{Control, known_values, label, only};
-use crate::convert::task::task as convert;
+use crate::convert::task as convert;
 use async_trait::async_trait;
 use shoal_api_backend::{Result, Tasks};
 use shoal_api_types::Filters;
@@ -30,19 +30,19 @@ impl Tasks for Control {
                 .collect(),
             (_, false) => nodes.iter().flat_map(|id| state.tasks_of_node(id)).collect(),
         };
-        found.sort_by_key(|task| &task.id);
-        let listed = found.into_iter().filter(|task| {
+        found.retain(|task| {
             // Docker does not list users' own containers that are attached to networks.
             task.attached.is_none()
                 && (services.is_empty() || services.contains(&task.service_id))
                 && wanted(&state, task, &filters)
         });
-        Ok(listed.map(|task| convert(&state, task)).collect())
+        found.sort_by_key(|task| &task.id);
+        Ok(convert::tasks(&state, &found))
     }
 
     async fn task(&self, id: &str) -> Result<api::Task> {
         let state = self.manager.ledger.current().await?;
-        Ok(convert(&state, find_task(&state, id)?.as_ref()))
+        Ok(convert::task(&state, find_task(&state, id)?.as_ref()))
     }
 }
 

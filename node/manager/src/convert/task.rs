@@ -4,17 +4,35 @@ use super::node::generic;
 use super::service::task_spec;
 use super::{annotations, meta, timestamp};
 use shoal_api_types::swarm as api;
+use shoal_node_core_cluster::images;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{NodeId, Task, TaskState};
+use shoal_raft_objects::{NodeId, Task, TaskSpec, TaskState, image_of};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 pub fn task(state: &State, task: &Task) -> api::Task {
+    with_spec(state, task, Arc::new(task_spec(TaskSpec::clone(&task.spec))))
+}
+
+/// Converts each spec once, however many of the tasks share it.
+pub fn tasks(state: &State, tasks: &[&Arc<Task>]) -> Vec<api::Task> {
+    let mut specs = BTreeMap::new();
+    let convert = |task: &&Arc<Task>| {
+        let spec = specs.entry(Arc::as_ptr(&task.spec));
+        let spec = spec.or_insert_with(|| Arc::new(task_spec(TaskSpec::clone(&task.spec))));
+        with_spec(state, task, spec.clone())
+    };
+    tasks.iter().map(convert).collect()
+}
+
+fn with_spec(state: &State, task: &Task, spec: Arc<TaskSpec>) -> api::Task {
     // A task that nobody has taken up yet is shown with the word for what it waits for.
     let status = &task.status;
     api::Task {
         id: task.id.to_string(),
         meta: meta(&task.meta),
         annotations: annotations(&task.annotations),
-        spec: task_spec((*task.spec).clone()),
+        spec,
         service_id: task.service_id.to_string(),
         slot: slot(task),
         node_id: task.node_id.to_string(),
@@ -44,9 +62,9 @@ pub fn task(state: &State, task: &Task) -> api::Task {
         },
         job_iteration: task.job_iteration.map(|index| api::Version { index }),
         volumes: Default::default(),
-        resolved_image: match task.attached {
-            Some(_) => Vec::new(),
-            None => shoal_node_core_cluster::images::describe(&task.spec, task.image.as_deref()),
+        resolved_image: match task.image.is_none() && images::is_exact(image_of(&task.spec)) {
+            true => Vec::new(),
+            false => images::describe(&task.spec, task.image.as_deref()),
         },
     }
 }

@@ -67,7 +67,11 @@ pub(crate) async fn run(resolver: &Arc<Resolver>, over: CancellationToken) {
                 }
                 Change::Events { events, .. } => {
                     changed.extend(events.iter().filter_map(|e| match e.object() {
-                        Object::Service(service) => Some(service.id.clone()),
+                        Object::Service(service)
+                            if is_unresolved(service) || running.contains_key(&service.id) =>
+                        {
+                            Some(service.id.clone())
+                        }
                         _ => None,
                     }))
                 }
@@ -76,14 +80,18 @@ pub(crate) async fn run(resolver: &Arc<Resolver>, over: CancellationToken) {
     }
 }
 
-fn unresolved(state: &State, id: &ServiceId) -> Option<Arc<Service>> {
-    let service = state.service(id)?;
+fn is_unresolved(service: &Service) -> bool {
     service
         .image
-        .as_ref()?
-        .resolved()
-        .is_none()
-        .then(|| service.clone())
+        .as_ref()
+        .is_some_and(|image| image.resolved().is_none())
+}
+
+fn unresolved(state: &State, id: &ServiceId) -> Option<Arc<Service>> {
+    state
+        .service(id)
+        .filter(|service| is_unresolved(service))
+        .cloned()
 }
 
 impl Jobs {

@@ -5,6 +5,7 @@ use super::adopt::adopt;
 use super::lookup::{Timeouts, resolve};
 use crate::feature_level::{self, Scope};
 use crate::ledger::Ledger;
+use parking_lot::Mutex;
 use shoal_api_backend::Result;
 use shoal_node_core_cluster::images::is_exact;
 use shoal_raft_consensus::State;
@@ -37,15 +38,17 @@ pub(crate) fn carried_over(image: &Option<Arc<ServiceImage>>) -> Option<Arc<Serv
 
 /// Writes the service that `decide` makes, with its image resolved if that is quick.
 ///
-/// `decide` runs before the queries, so an invalid request causes none, and again after them, since the state moves on meanwhile.
+/// `decide` runs before the queries, so an invalid request causes none, and again after them if the state has moved on.
 pub(crate) async fn write_service<F>(resolver: &Resolver, decide: impl Fn(State) -> F) -> Result<()>
 where
     F: Future<Output = Result<Write>>,
 {
-    let mut found = None;
+    let (mut found, mut decided) = (None, None);
+    let state = resolver.ledger.state();
+    let index = state.applied();
     if resolver.ledger.leads()
         && resolver.ledger.consensus().has_quorum()
-        && let Ok(mut draft) = decide(resolver.ledger.state()).await
+        && let Ok(mut draft) = decide(state).await
     {
         if let Write::Spec {
             object: Object::Service(service),
@@ -59,12 +62,16 @@ where
             let image = resolve_briefly(resolver, service).await;
             found = image.map(|image| (image_of(&service.spec.task_template).to_owned(), Arc::new(image)));
         }
+        decided = Some(draft);
     }
-    let found = &found;
-    let with_image = |state| {
-        let deciding = decide(state);
+    let (found, decide, decided) = (&found, &decide, Mutex::new(decided));
+    let with_image = |state: State| {
+        let decided = decided.lock().take().filter(|_| state.applied() == index);
         async move {
-            let mut write = deciding.await?;
+            let mut write = match decided {
+                Some(write) => write,
+                None => decide(state).await?,
+            };
             if let Some((service, (name, image))) = pending_service(&mut write).zip(found.as_ref())
                 && image_of(&service.spec.task_template) == name
             {

@@ -18,6 +18,11 @@ pub fn check(old: &Task, new: &mut Task) -> Result<(), Refusal> {
     if new.spec != old.spec {
         return refuse("cannot change its spec".into());
     }
+    // Shared again after decoding, so that further comparisons are of pointers.
+    new.spec = old.spec.clone();
+    if new.image == old.image {
+        new.image.clone_from(&old.image);
+    }
     if new.desired < old.desired {
         return refuse(format!(
             "has desired state {} and cannot go back to {}",

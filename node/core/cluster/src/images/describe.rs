@@ -4,9 +4,12 @@ use super::is_exact;
 use shoal_api_types::swarm::ResolvedImage as Shown;
 use shoal_raft_objects::{PlatformImage, ResolvedImage, ServiceImage, TagOrigin, TaskSpec, image_of};
 
-/// One entry for each image that tasks of the version may run; never empty.
+/// One entry for each image that tasks of the version may run. Empty only if the spec has no container.
 pub fn describe(spec: &TaskSpec, image: Option<&ServiceImage>) -> Vec<Shown> {
     let name = image_of(spec);
+    if name.is_empty() {
+        return Vec::new();
+    }
     let only = |origin: &str, detail: &str| {
         vec![Shown {
             origin: origin.into(),

@@ -6,13 +6,15 @@ use crate::step::earliest;
 use crate::task::{self, shut_down};
 use shoal_raft_objects::{NodeId, Service, TaskState, Time};
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: u64) -> Option<Time> {
     if update::stops_on_failures(scene, service) {
         return None;
     }
     let service = &*current(scene, service);
-    let slots = slot::group(scene.tasks(&service.id));
+    let (tasks, revision) = (scene.tasks(&service.id), scene.draft.revision());
+    let slots = slot::group(tasks.clone());
     let (kept, surplus) = keep(slots, service, replicas);
     for slot in &surplus {
         if scene.draft.is_full() {
@@ -26,12 +28,20 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
         restart::replace_ended(scene, service, slot);
     }
     scale_up(scene, service, &kept, replicas);
-    let slots: Vec<_> = slot::group(scene.tasks(&service.id))
-        .into_iter()
-        .filter(|slot| slot.counts(service))
-        .collect();
+    // Most steps change nothing, and then the tasks need not be read and grouped again.
+    let slots = match scene.draft.revision() == revision && surplus.is_empty() {
+        true => kept,
+        false => {
+            let slots = slot::group(scene.tasks(&service.id)).into_iter();
+            slots.filter(|slot| slot.counts(service)).collect()
+        }
+    };
     let update_at = update::advance(scene, service, &slots);
-    let restart_at = restart::promote(scene, &scene.tasks(&service.id));
+    let tasks = match scene.draft.revision() == revision {
+        true => tasks,
+        false => scene.tasks(&service.id),
+    };
+    let restart_at = restart::promote(scene, &tasks);
     earliest(update_at, restart_at)
 }
 
@@ -82,11 +92,19 @@ fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, kept: &[Slot], replica
         .copied()
         .chain(unknown)
         .filter(|number| !taken.contains(number));
+    let spec = Arc::new(service.spec.task_template.clone());
     for number in free.take(usize::try_from(missing).unwrap_or(usize::MAX)) {
         if scene.draft.is_full() {
             break;
         }
-        let mut new = task::new(service, number, NodeId::default(), scene.wall(), scene.ids);
+        let mut new = task::with_spec(
+            service,
+            spec.clone(),
+            number,
+            NodeId::default(),
+            scene.wall(),
+            scene.ids,
+        );
         restart::hold_back(scene.draft.state(), &mut new);
         scene.draft.create_task(new);
     }

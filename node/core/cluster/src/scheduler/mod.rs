@@ -116,14 +116,14 @@ fn place_bound(draft: &mut Draft<'_>, memory: &mut Memory, tasks: &[Arc<Task>]) 
         if pipeline.admits(&node, load) {
             assign(draft, memory, task, &node);
         } else {
-            refuse(draft, task, &pipeline.explain(), &pipeline.explain_nodes());
+            refuse(draft, task, &Reasons::of(&pipeline));
         }
     }
 }
 
 fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, binding: &volumes::Binding) {
     if binding.nodes.is_empty() {
-        return refuse(draft, task, &binding.to_string(), "");
+        return refuse(draft, task, &Reasons::new(&binding.to_string(), ""));
     }
     let mut pipeline = Pipeline::new(task);
     let admitted = binding
@@ -140,7 +140,11 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
         }
         Some(node) => return assign(draft, memory, task, node),
     };
-    refuse(draft, task, &format!("{binding}; {reason}"), &reason);
+    refuse(
+        draft,
+        task,
+        &Reasons::new(&format!("{binding}; {reason}"), &reason),
+    );
 }
 
 fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, tasks: &[Arc<Task>]) {
@@ -190,11 +194,7 @@ fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, t
                 assign(draft, memory, task, &node);
                 tree.replace_best(candidate(memory, task, &volumes, &node));
             }
-            None => {
-                let (summary, by_node) =
-                    reasons.get_or_insert_with(|| (pipeline.explain(), pipeline.explain_nodes()));
-                refuse(draft, task, summary, by_node);
-            }
+            None => refuse(draft, task, reasons.get_or_insert_with(|| Reasons::of(&pipeline))),
         }
     }
 }
@@ -226,20 +226,38 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) 
     draft.update_task(task);
 }
 
-/// Says why the task has no node: the summary in Docker's error text, which clients match on, and the reasons of single nodes
-/// in the message. Written only when either changes.
-fn refuse(draft: &mut Draft<'_>, task: &Task, summary: &str, by_node: &str) {
-    let with = |text: &str, detail: &str| match detail {
-        "" => text.to_owned(),
-        _ => format!("{text} ({detail})"),
-    };
-    let (err, message) = (with("no suitable node", summary), with(PENDING, by_node));
-    if task.status.err == err && task.status.message == message {
+/// Why a task has no node: the summary in Docker's error text, which clients match on, and the reasons of single nodes in the
+/// message.
+struct Reasons {
+    err: String,
+    message: String,
+}
+
+impl Reasons {
+    fn new(summary: &str, by_node: &str) -> Self {
+        let with = |text: &str, detail: &str| match detail {
+            "" => text.to_owned(),
+            _ => format!("{text} ({detail})"),
+        };
+        Self {
+            err: with("no suitable node", summary),
+            message: with(PENDING, by_node),
+        }
+    }
+
+    fn of(pipeline: &Pipeline) -> Self {
+        Self::new(&pipeline.explain(), &pipeline.explain_nodes())
+    }
+}
+
+/// Writes the reasons to the task, if they have changed.
+fn refuse(draft: &mut Draft<'_>, task: &Task, reasons: &Reasons) {
+    if task.status.err == reasons.err && task.status.message == reasons.message {
         return;
     }
     let mut task = task.clone();
-    task.status.err = err;
-    task.status.message = message;
+    task.status.err.clone_from(&reasons.err);
+    task.status.message.clone_from(&reasons.message);
     task.status.timestamp = draft.wall;
     draft.update_task(task);
 }

@@ -40,9 +40,13 @@ pub(crate) fn stops_on_failures(scene: &mut Scene<'_, '_>, service: &Service) ->
 }
 
 fn ended_early(scene: &mut Scene<'_, '_>, service: &Service, monitor: Duration) -> Vec<Task> {
-    let tasks = scene.tasks(&service.id);
+    let tasks = scene.draft.state().tasks_of_service(&service.id);
+    let tasks: Vec<_> = tasks
+        .filter(|task| task.by_update && is_wanted(task))
+        .cloned()
+        .collect();
     let mut failed = Vec::new();
-    for task in tasks.iter().filter(|task| task.by_update && is_wanted(task)) {
+    for task in &tasks {
         if task.status.state == TaskState::Running {
             scene.running.entry(task.id.clone()).or_insert(task.meta.entered);
         } else if is_over(task) && task.status.state < TaskState::Orphaned {
