@@ -2,12 +2,12 @@
 
 mod look;
 
-use crate::door::Shared;
 use crate::job::Job;
 use crate::options::{self, Given};
 use crate::provenance::Provenance;
 use crate::references::{Lease, Reference, definition};
 use crate::remote::Remote;
+use crate::server::Shared;
 use crate::session::SessionClient;
 use crate::warnings::Warnings;
 use crate::{cache_options, status, subrequests, workers};
@@ -55,7 +55,7 @@ impl Bridge {
     async fn job<T>(&self, request: &Request<T>) -> Result<Arc<Job>, Status> {
         let id = request.metadata().get(JOB).and_then(|id| id.to_str().ok());
         let id = id.ok_or_else(|| {
-            Status::invalid_argument(format!("the call does not say its job: {JOB} is missing"))
+            Status::invalid_argument(format!("the request has no job ID: {JOB} is missing"))
         })?;
         self.shared.jobs.find(id).await
     }
@@ -281,8 +281,9 @@ fn result(lease: &Lease, reference: Arc<Reference>) -> Result<Returned, Status> 
         };
         let text = |config| {
             let text = serde_json::to_vec(config);
-            text.map(Bytes::from)
-                .map_err(|error| Status::internal(format!("describing an image: {error}")))
+            text.map(Bytes::from).map_err(|error| {
+                Status::internal(format!("could not encode an image configuration: {error}"))
+            })
         };
         metadata.insert(key("containerimage.config"), text(&built.config)?);
         if let Some(base) = &built.base {

@@ -80,7 +80,7 @@ fn import(kind: &str, attributes: &Options) -> Result<Option<CacheImport>> {
         ("local", Some(digest)) => Ok(Some(CacheImport::Directory {
             path: needed("src")?,
             manifest: Digest::parse(digest)
-                .map_err(|error| invalid(&format!("has a wrong digest: {error}")))?,
+                .map_err(|error| invalid(&format!("has an invalid digest: {error}")))?,
         })),
         // The client found no cache in the directory, and has said so.
         ("local", None) => Ok(None),
@@ -108,7 +108,9 @@ pub(crate) fn exports(request: &SolveRequest, warnings: &mut Warnings) -> Result
             .any(|export| is_local(export) && export.all_stages == max)
     };
     match has_mode(true) && has_mode(false) {
-        true => Err(Error::invalid("all --cache-to of type=local need the same mode")),
+        true => Err(Error::invalid(
+            "every --cache-to type=local must have the same mode",
+        )),
         false => Ok(all),
     }
 }
@@ -138,7 +140,7 @@ fn export(
         "local" => CacheTarget::Directory(needed("dest")?),
         "registry" => {
             let name = needed("ref")?;
-            Reference::parse(&name).map_err(|error| invalid(&format!("has a wrong ref: {error}")))?;
+            Reference::parse(&name).map_err(|error| invalid(&format!("has an invalid ref: {error}")))?;
             CacheTarget::Registry(name)
         }
         _ => {

@@ -1,9 +1,9 @@
 //! Sessions for `POST /build?version=2`, as Docker's CLI before version 23, dockerode and bollard use them.
 
-use crate::door::BuildKit;
 use crate::export::Exports;
 use crate::progress::Record;
 use crate::provenance::Provenance;
+use crate::server::BuildKit;
 use crate::session::SessionClient;
 use crate::warnings::Warnings;
 use async_trait::async_trait;

@@ -44,7 +44,7 @@ impl Content for Blobs {
     ) -> Result<Response<BoxStream<ReadContentResponse>>, Status> {
         let request = request.into_inner();
         let (path, size) = self.find(&request.digest)?;
-        let wrong = || Status::out_of_range("the offset is beyond the end");
+        let wrong = || Status::out_of_range("the offset is beyond the end of the blob");
         let offset = u64::try_from(request.offset)
             .ok()
             .filter(|offset| *offset <= size)

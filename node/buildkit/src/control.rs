@@ -3,12 +3,12 @@
 mod cache;
 
 use crate::bridge::{self, Wanted};
-use crate::door::Shared;
 use crate::export::Exports;
 use crate::history;
 use crate::job::Job;
 use crate::progress::Follow;
 use crate::references::Lease;
+use crate::server::Shared;
 use crate::session::{self, PATIENCE};
 use crate::{status, workers};
 use futures_util::{StreamExt, stream};
@@ -62,7 +62,9 @@ impl Control for Controller {
         let request = crate::request::upgrade(request.into_inner());
         let id = &request.r#ref;
         if id.is_empty() || id.len() > ID_BYTES_MAX || !id.bytes().all(|b| b.is_ascii_alphanumeric()) {
-            return Err(Status::invalid_argument(format!("{id:?} is no id of a build")));
+            return Err(Status::invalid_argument(format!(
+                "{id:?} is not a valid build ID"
+            )));
         }
         let record = self.shared.history.record(id);
         let opened = Opened {
@@ -146,7 +148,9 @@ impl Control for Controller {
         let news = BroadcastStream::new(news).filter_map(move |event| {
             let event = match event {
                 Ok(event) => about(&event).then_some(Ok(event)),
-                Err(_) => Some(Err(Status::data_loss("events were missed: read too slowly"))),
+                Err(_) => Some(Err(Status::data_loss(
+                    "events were dropped because the client read too slowly",
+                ))),
             };
             std::future::ready(event)
         });

@@ -79,7 +79,7 @@ impl Exports<'_> {
             }
             let file = image.open(blob).map_err(|e| Error::system(e.to_string()))?;
             let bytes = ReaderStream::with_capacity(tokio::fs::File::from_std(file), PIECE);
-            let failed = |e| Error::system(format!("read a blob of the image: {e}"));
+            let failed = |e| Error::system(format!("could not read a blob of the image: {e}"));
             layout.write(blob, bytes.map_err(failed).boxed()).await?;
         }
         Ok(())
@@ -145,7 +145,7 @@ const EXPORTER: &str = "buildkit-attachable-exporter-id";
 /// digest there.
 fn told(image: &Image, stays_here: bool) -> Result<BTreeMap<String, String>> {
     let descriptor = serde_json::to_vec(&image.descriptor)
-        .map_err(|error| Error::system(format!("describing an image: {error}")))?;
+        .map_err(|error| Error::system(format!("could not encode an image configuration: {error}")))?;
     let digest = match stays_here {
         false => image.descriptor.digest.to_string(),
         true => image.id.clone(),

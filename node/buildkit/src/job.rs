@@ -58,7 +58,7 @@ impl Jobs {
         match self.table.insert(&id, job.clone(), JOBS_MAX) {
             true => Ok(job),
             false => Err(Status::already_exists(format!(
-                "job {id} is open already, or there are too many"
+                "job {id} is already open, or too many jobs are"
             ))),
         }
     }

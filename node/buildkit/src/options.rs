@@ -208,7 +208,11 @@ fn context(value: &str, given: &Given<'_>) -> Result<Context, Error> {
         "input" => {
             // One platform of several is named behind the key.
             let found = (given.input)(rest).or_else(|| (given.input)(rest.split("::").next()?));
-            found.ok_or_else(|| Error::not_found(format!("the result {rest} is gone, build it again")))?
+            found.ok_or_else(|| {
+                Error::not_found(format!(
+                    "the result {rest} is no longer available: build it again"
+                ))
+            })?
         }
         "oci-layout" => {
             let (name, digest) = path.split_once('@').unwrap_or((path, ""));

@@ -53,7 +53,7 @@ impl Provenance {
                 Some("provenance") => request = Some(Request::parse(value)?),
                 Some("sbom") => {
                     return Err(Error::invalid(
-                        "SBOM attestations are not supported: leave --sbom out, and scan the finished image with a tool such as syft",
+                        "SBOM attestations are not supported: remove --sbom and scan the finished image with a tool such as syft",
                     ));
                 }
                 Some(other) => return Err(Error::invalid(format!("unknown attestation type {other:?}"))),

@@ -141,7 +141,7 @@ impl Client for Text {
             .await
             .map_err(std::io::Error::other);
         let lease = written.and_then(|written| written);
-        let lease = lease.map_err(|error| Error::system(format!("writing a Dockerfile: {error}")))?;
+        let lease = lease.map_err(|error| Error::system(format!("could not write a Dockerfile: {error}")))?;
         Ok(Tree::new(lease.root(), lease))
     }
 

@@ -96,7 +96,9 @@ pub(crate) fn from_client(status: &Status) -> Error {
     match status.code() {
         Code::NotFound => Error::not_found(status.message()),
         Code::Cancelled | Code::Unavailable => Error::canceled(),
-        _ if status.message().is_empty() => Error::system(format!("the client answered {:?}", status.code())),
+        _ if status.message().is_empty() => {
+            Error::system(format!("the client responded with {:?}", status.code()))
+        }
         _ => Error::system(status.message()),
     }
 }

@@ -1,6 +1,6 @@
 //! What clients learn of this builder before they build.
 
-use crate::door::Settings;
+use crate::server::Settings;
 use shoal_api_buildkit::capabilities::ApiCap;
 use shoal_api_buildkit::definition::Platform;
 use shoal_api_buildkit::workers::{BuildkitVersion, GcPolicy, WorkerRecord};

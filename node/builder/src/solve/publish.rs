@@ -9,7 +9,7 @@ use shoal_node_drivers_images::{Reference, Repository, Sealed};
 
 use super::{Running, Solving};
 use crate::cache::export::{inline, repository, to_directory, to_registry};
-use crate::error::{Error, Result, of_images};
+use crate::error::{Result, of_images};
 use crate::job::{CacheExport, CacheTarget, Job};
 use crate::solved::Built;
 

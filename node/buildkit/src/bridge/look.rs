@@ -1,11 +1,11 @@
 //! Looking into a result, and into a remote file or repository before there is a build.
 
 use super::run;
-use crate::door::Shared;
 use crate::files::send::described;
 use crate::job::Job;
 use crate::references::{Lease, Reference};
 use crate::remote::{Remote, Text, download};
+use crate::server::Shared;
 use crate::session::SessionClient;
 use crate::status;
 use bytes::Bytes;
@@ -32,7 +32,7 @@ pub(super) async fn fetch(
 ) -> Result<Returned, Status> {
     let remote = Remote::parse(definition).ok_or_else(|| {
         Status::unimplemented(
-            "only Dockerfiles are built, and definitions that name a single file, archive or repository",
+            "LLB definitions are not supported, except those that name a single file, archive or repository",
         )
     })?;
     let (dockerfile, context) = match remote {

@@ -1,7 +1,7 @@
 //! What the builder keeps: the steps' layers and mounts of the build cache, and copies of build contexts.
 
-use crate::door::Shared;
 use crate::files::contexts::Kept;
+use crate::server::Shared;
 use shoal_api_backend::PruneBuildCache;
 use shoal_api_buildkit::control::{DiskUsageRequest, PruneRequest, UsageRecord};
 use shoal_api_types::Filters;
@@ -144,7 +144,7 @@ impl Terms {
         match texts.next() {
             None => terms.map(Term::parse).collect::<Result<_, _>>().map(Terms),
             Some(_) => Err(Status::invalid_argument(
-                "one filter can be given, of terms like type==regular",
+                "only one filter is allowed, with terms such as type==regular",
             )),
         }
     }

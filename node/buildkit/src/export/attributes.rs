@@ -129,7 +129,7 @@ pub(crate) fn boolean(name: &str, value: &str) -> Result<bool> {
         "" | "1" | "t" | "true" => Ok(true),
         "0" | "f" | "false" => Ok(false),
         _ => Err(Error::invalid(format!(
-            "invalid {name} {value:?}: it is neither true nor false"
+            "invalid {name} {value:?}: expected true or false"
         ))),
     }
 }
@@ -160,11 +160,7 @@ fn annotation(name: &str, value: &str) -> Result<Annotation> {
 fn compression(exporter: &Exporter, force: bool) -> Result<Option<LayerCompression>> {
     let level = exporter.attributes.get("compression-level").map(|level| {
         let number = level.parse().ok().filter(|number| *number <= 22u8);
-        number.ok_or_else(|| {
-            Error::invalid(format!(
-                "invalid compression-level {level:?}: it goes from 0 to 22"
-            ))
-        })
+        number.ok_or_else(|| Error::invalid(format!("invalid compression-level {level:?}: expected 0 to 22")))
     });
     let level = level.transpose()?;
     let codec = match exporter.attributes.get("compression").map(String::as_str) {

@@ -55,15 +55,15 @@ impl Listing {
         if kind == Kind::Symlink
             && (stat.link.is_empty() || stat.link.len() > PATH_BYTES_MAX || stat.link.contains(&0))
         {
-            return refuse("a link that leads nowhere");
+            return refuse("a link without a valid target");
         }
         if stat.size < 0 {
-            return refuse("whose size cannot be");
+            return refuse("whose size is negative");
         }
         self.bytes += stat.path.len() + stat.link.len();
         if self.entries.len() >= ENTRIES_MAX || self.bytes > NAMES_BYTES_MAX {
             return Err(format!(
-                "the directory has more than {ENTRIES_MAX} entries, or too long names"
+                "the directory has more than {ENTRIES_MAX} entries, or its names are too long in total"
             ));
         }
         if kind == Kind::Directory {
@@ -94,14 +94,14 @@ pub(crate) fn order(a: &[u8], b: &[u8]) -> Ordering {
 
 fn check_path(path: &[u8]) -> Result<(), &'static str> {
     if path.is_empty() || path.len() > PATH_BYTES_MAX || path.contains(&0) {
-        return Err("is no path");
+        return Err("is not a valid path");
     }
     for part in path.split(|b| *b == b'/') {
         if part.is_empty() || part == b"." || part == b".." {
             return Err("is not a clean relative path");
         }
         if part.len() > NAME_BYTES_MAX {
-            return Err("is too long a name");
+            return Err("has a name that is too long");
         }
     }
     Ok(())

@@ -175,9 +175,9 @@ async fn blocking<T: Send + 'static>(
 ) -> Result<T> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| Error::system(error.to_string()))?
-        .map_err(|error| Error::system(format!("copying a build context: {error}")))
+        .map_err(|error| Error::system(format!("could not copy the build context: {error}")))
 }
 
 fn out_of_turn() -> Error {
-    Error::invalid("the client sent a packet out of turn")
+    Error::invalid("the client sent an unexpected packet")
 }

@@ -60,13 +60,13 @@ pub(crate) async fn send(
                 return Ok(());
             }
             Type::Err => return Err(Error::system(String::from_utf8_lossy(&packet.data))),
-            Type::Stat | Type::Data => return Err(Error::invalid("the client sent a packet out of turn")),
+            Type::Stat | Type::Data => return Err(Error::invalid("the client sent an unexpected packet")),
         }
     }
 }
 
 fn failed(error: io::Error) -> Error {
-    Error::system(format!("sending files to the client: {error}"))
+    Error::system(format!("could not send files to the client: {error}"))
 }
 
 /// Lists everything, in the order that the other side insists on.
@@ -160,7 +160,7 @@ fn sorted_names(directory: &OwnedFd) -> io::Result<std::vec::IntoIter<Vec<u8>>> 
 fn file(directory: &Directory, sources: &FileSources, id: u32, out: &mpsc::Sender<Packet>) -> io::Result<()> {
     let Some(Some(path)) = sources.get(id as usize) else {
         return Err(io::Error::other(
-            "the client asked for a file that was not offered",
+            "the client requested a file that was not listed",
         ));
     };
     let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;

@@ -129,13 +129,13 @@ impl Tree {
             let Some((at, data)) = next() else {
                 return Err(io::Error::new(
                     io::ErrorKind::UnexpectedEof,
-                    "the client went away",
+                    "the client disconnected",
                 ));
             };
             let Some(place) = waiting.get_mut(&at) else {
                 return Err(io::Error::new(
                     io::ErrorKind::InvalidData,
-                    "the client sent a file that it was not asked for",
+                    "the client sent a file that was not requested",
                 ));
             };
             let entry = &new[at];
@@ -227,7 +227,10 @@ impl Tree {
 fn on(entry: &Stat, error: impl Into<io::Error>) -> io::Error {
     let error = error.into();
     let path = String::from_utf8_lossy(&entry.path);
-    io::Error::new(error.kind(), format!("copying {path} of the client: {error}"))
+    io::Error::new(
+        error.kind(),
+        format!("could not copy {path} from the client: {error}"),
+    )
 }
 
 fn times(entry: &Stat) -> Timestamps {

@@ -45,7 +45,7 @@ impl Follow {
     /// Ends with the build.
     pub fn messages(self) -> impl Stream<Item = Result<StatusResponse, Status>> + Send {
         stream::try_unfold(self, |mut follow| async move {
-            let failed = |error| Status::internal(format!("reading the log of a build: {error}"));
+            let failed = |error| Status::internal(format!("could not read the log of a build: {error}"));
             let message = follow.next().await.map_err(failed)?;
             Ok(message.map(|message| (message, follow)))
         })
@@ -98,7 +98,7 @@ fn read(file: &File, offset: u64, end: u64) -> io::Result<(StatusResponse, u64)>
         rest = &after[length..];
     }
     if rest.len() == bytes.len() {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "a message is damaged"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "a message is corrupt"));
     }
     Ok((message, offset + (bytes.len() - rest.len()) as u64))
 }

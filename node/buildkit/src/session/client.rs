@@ -2,11 +2,11 @@
 
 use super::upload;
 use super::{ContentStore, PATIENCE, Session, Sessions, describe, ssh};
-use crate::door::Shared;
 use crate::files::contexts::{Contexts, Lease};
 use crate::files::receive::{outgoing, receive};
 use crate::files::tree::read_file;
 use crate::progress::Record;
+use crate::server::Shared;
 use crate::status::from_client;
 use async_trait::async_trait;
 use parking_lot::Mutex;

@@ -84,7 +84,7 @@ pub(crate) async fn hold(
     });
     if !sessions.insert(&offer.id, session.clone(), SESSIONS_MAX) {
         return Err(Status::already_exists(format!(
-            "session {} is open already",
+            "session {} is already open",
             offer.id
         )));
     }

@@ -43,7 +43,7 @@ pub(super) async fn pull(session: &Session, id: &str, contexts: &Arc<Contexts>) 
 }
 
 fn unpacked(contexts: &Arc<Contexts>, pieces: mpsc::Receiver<Bytes>) -> Result<Lease> {
-    let failed = |error: io::Error| Error::system(format!("reading the build context: {error}"));
+    let failed = |error: io::Error| Error::system(format!("could not read the build context: {error}"));
     let lease = contexts
         .change("", Vec::new())
         .map_err(failed)?
@@ -60,7 +60,7 @@ fn unpacked(contexts: &Arc<Contexts>, pieces: mpsc::Receiver<Bytes>) -> Result<L
         ..Options::default()
     };
     unpack(root.as_fd(), &ClientPath::new("/"), source, options)
-        .map_err(|error| Error::invalid(format!("reading the build context: {error}")))?;
+        .map_err(|error| Error::invalid(format!("could not read the build context: {error}")))?;
     Ok(lease)
 }
 

@@ -66,12 +66,12 @@ impl Engine {
             hostname: "host".into(),
             host_gateway: Box::new(|| Some([172, 17, 0, 1].into())),
         };
-        let door = BuildKit::open(player.clone(), Arc::new(NoCache), settings).expect("open");
+        let server = BuildKit::open(player.clone(), Arc::new(NoCache), settings).expect("open");
         let listener = UnixListener::bind(dir.path().join("socket")).expect("listen");
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let door = door.clone();
-                let service = service_fn(move |request| answer(request, door.clone()));
+                let server = server.clone();
+                let service = service_fn(move |request| answer(request, server.clone()));
                 tokio::spawn(
                     http1::Builder::new()
                         .serve_connection(TokioIo::new(stream), service)
@@ -134,7 +134,7 @@ impl Engine {
 
 async fn answer(
     mut request: Request<Incoming>,
-    door: BuildKit,
+    server: BuildKit,
 ) -> Result<Response<Full<bytes::Bytes>>, Infallible> {
     let path = request.uri().path().to_owned();
     let path = match path.strip_prefix("/v1.").and_then(|rest| rest.split_once('/')) {
@@ -152,8 +152,8 @@ async fn answer(
             tokio::spawn(async move {
                 let connection = Box::new(TokioIo::new(upgrade.await.expect("upgrade")));
                 match path.as_str() {
-                    "/grpc" => door.control(connection).await,
-                    _ => door.session(offer, connection).await,
+                    "/grpc" => server.control(connection).await,
+                    _ => server.session(offer, connection).await,
                 }
             });
             let switched = Response::builder()

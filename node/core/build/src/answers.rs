@@ -197,7 +197,10 @@ pub fn outline(dockerfile: &Dockerfile, options: &Options) -> Result<Answer, Err
 pub fn describe() -> Answer {
     let known = [
         ("frontend.lint", "Checks a Dockerfile without building it"),
-        ("frontend.outline", "Lists what a target takes from outside"),
+        (
+            "frontend.outline",
+            "Lists the arguments, secrets and SSH agents that a target uses",
+        ),
         ("frontend.targets", "Lists the stages that can be built"),
         ("frontend.subrequests.describe", "Lists these requests"),
     ];
@@ -209,7 +212,7 @@ pub fn describe() -> Answer {
                 "version": "1.0.0",
                 "type": "rpc",
                 "description": description,
-                "opts": [{"name": "target", "description": "The stage to look at"}],
+                "opts": [{"name": "target", "description": "The stage to describe"}],
                 "metadata": [{"name": "result.json"}, {"name": "result.txt"}],
             })
         })

@@ -75,7 +75,7 @@ impl Reader<'_> {
     fn until(&mut self, end: Option<char>, raw: bool) -> Read {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            return Err(format!("more than {DEPTH_MAX} substitutions in each other"));
+            return Err(format!("more than {DEPTH_MAX} nested substitutions"));
         }
         let mut out = String::new();
         while let Some(c) = self.rest.next() {

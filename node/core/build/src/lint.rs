@@ -169,14 +169,14 @@ impl Lint {
             if matches!(&**name, "scratch" | "context") {
                 self.about(
                     "ReservedStageName",
-                    format!("{name:?} is no name for a stage"),
+                    format!("{name:?} is reserved and cannot name a stage"),
                     from,
                 );
             }
             if !name.is_empty() && !names.insert(name) {
                 self.about(
                     "DuplicateStageName",
-                    format!("A stage before is called {name:?} too"),
+                    format!("An earlier stage is already named {name:?}"),
                     from,
                 );
             }

@@ -82,7 +82,7 @@ fn large_dockerfiles_are_refused_or_quick() {
             .expect_err("too large")
             .to_string()
     };
-    assert!(refused("RUN x\n".repeat(1 << 20)).contains("at most 2048"));
+    assert!(refused("RUN x\n".repeat(1 << 20)).contains("the limit is 2048 KiB"));
     assert!(refused("FROM base\n".repeat(2000)).contains("more than 1000 stages"));
     assert!(refused(format!("FROM base\n{}", "ENV A=$A$A.\n".repeat(64))).contains("grows to more than"));
     let grown = format!(

@@ -100,7 +100,7 @@ impl StageTable {
                 && let Ok(name) = expand(image, defaults, escape, Style::Word)
                 && !is_image_name(&name.text)
             {
-                let message = format!("With the defaults of its ARGs {image} is no name of an image");
+                let message = format!("With the defaults of its ARGs {image} is not a valid image name");
                 lint.warn("InvalidDefaultArgInFrom", message, lines, &text.from.comments);
             }
             if !stage.name.is_empty() {
@@ -155,7 +155,7 @@ impl StageTable {
                 let comments = &text.from.comments;
                 let only_target = found.unknown.is_empty() && found.used.iter().eq(["TARGETPLATFORM"]);
                 if only_target && self.args.get("TARGETPLATFORM") == Some(&found.text) {
-                    let message = format!("{written} is the platform without the flag too");
+                    let message = format!("{written} is already the default platform");
                     lint.warn("RedundantTargetPlatform", message, text.from.lines, comments);
                 }
                 let says = name.contains(&platform.os) || name.contains(&platform.architecture);

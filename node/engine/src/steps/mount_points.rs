@@ -21,13 +21,13 @@ pub fn make(root: &Layers, points: &[Point], dir: &Path) -> Result<bool> {
     for (point, is_dir) in points {
         let missing = root.missing(point);
         let missing =
-            missing.map_err(|e| system(format!("look for {point} in the root of the step: {e}")))?;
+            missing.map_err(|e| system(format!("could not look up {point} in the root of the step: {e}")))?;
         let Some(missing) = missing else { continue };
         if !made {
             directory(dir, 0o755).map_err(io("create", dir.display()))?;
             made = true;
         }
-        add(dir, &missing, *is_dir).map_err(io("make the mount point", point))?;
+        add(dir, &missing, *is_dir).map_err(io("create the mount point", point))?;
     }
     Ok(made)
 }

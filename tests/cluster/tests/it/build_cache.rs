@@ -99,7 +99,7 @@ fn a_damaged_or_silent_holder_means_running_the_step() {
     let forged = "x".repeat(genuine.len());
     fs::write(&blob, tar.replace(&genuine, &forged)).expect("a file");
     let said = build(asking, Door::Classic, &[], &steps);
-    assert!(said.contains("could not take the layer from node"), "{said}");
+    assert!(said.contains("could not fetch the layer from node"), "{said}");
     assert!(![genuine, forged].contains(&word(asking)));
 
     build(holder, Door::Classic, &[], "RUN touch /other");

@@ -78,7 +78,7 @@ impl Dockerfile {
         if bytes.len() > SIZE_MAX {
             let size = bytes.len() >> 10;
             return Err(Error::new(format!(
-                "the Dockerfile has {size} KiB, and at most {} are read",
+                "the Dockerfile has {size} KiB; the limit is {} KiB",
                 SIZE_MAX >> 10
             )));
         }

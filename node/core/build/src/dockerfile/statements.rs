@@ -95,7 +95,7 @@ pub(crate) fn read(text: &str) -> Result<(Directives, Vec<Statement>), Error> {
                 let Some((line, number)) = lines.next() else {
                     let error = Error::new("unterminated heredoc");
                     return Err(error
-                        .hint(format!("no line is {}", heredoc.name))
+                        .hint(format!("no line contains only {}", heredoc.name))
                         .at(statement.lines));
                 };
                 statement.lines.last = number;
@@ -165,7 +165,7 @@ pub(crate) fn check_frontend(image: &str) -> Result<(), Error> {
     match is_builtin_frontend(image) {
         true => Ok(()),
         false => Err(Error::new(format!(
-            "the syntax {image} is another frontend, and only docker/dockerfile is built in"
+            "the syntax {image} is not supported: only the docker/dockerfile frontend is built in"
         ))),
     }
 }

@@ -31,7 +31,7 @@ impl Warning {
 
 /// Rules and what they are about.
 pub(super) const RULES: [(&str, &str); 22] = [
-    ("StageNameCasing", "Names of stages are written in small letters"),
+    ("StageNameCasing", "Stage names are lowercase"),
     ("FromAsCasing", "FROM and AS are written in the same case"),
     (
         "NoEmptyContinuation",
@@ -47,7 +47,7 @@ pub(super) const RULES: [(&str, &str); 22] = [
         "JSONArgsRecommended",
         "CMD and ENTRYPOINT in JSON form let the program receive signals",
     ),
-    ("MaintainerDeprecated", "A label takes the place of MAINTAINER"),
+    ("MaintainerDeprecated", "A label replaces MAINTAINER"),
     ("UndefinedArgInFrom", "FROM uses declared ARGs only"),
     ("UndefinedVar", "Variables are declared before they are used"),
     (
@@ -73,20 +73,17 @@ pub(super) const RULES: [(&str, &str); 22] = [
     ),
     (
         "FromPlatformFlagConstDisallowed",
-        "FROM --platform is no constant",
+        "FROM --platform is not a constant",
     ),
     (
         "SecretsUsedInArgOrEnv",
         "ARG and ENV hold no secrets, since images show them",
     ),
-    (
-        "ExposeProtoCasing",
-        "Protocols in EXPOSE are written in small letters",
-    ),
+    ("ExposeProtoCasing", "Protocols in EXPOSE are lowercase"),
     ("ExposeInvalidFormat", "EXPOSE names ports of the container only"),
     (
         "CopyIgnoredFile",
-        "What is copied is not excluded by .dockerignore",
+        "Copied files are not excluded by .dockerignore",
     ),
     (
         "InvalidDefinitionDescription",

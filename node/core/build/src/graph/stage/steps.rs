@@ -44,7 +44,7 @@ impl Builder<'_> {
             let error = Error::new(format!(
                 "max depth exceeded: a stage has more than {LAYERS_MAX} layers"
             ));
-            return Err(error.hint("those of its base count too"));
+            return Err(error.hint("the layers of its base image count too"));
         }
         state.top = Some(step.id);
         state.layers.push(step.id);
