@@ -8,6 +8,7 @@ import re
 from collections.abc import Callable
 
 from .compare import Difference
+from .fixtures import TREE
 
 Rule = Callable[[Difference], bool]
 RULES: dict[str, Rule] = {}
@@ -79,13 +80,6 @@ def group_write_bit(d: Difference) -> bool:
     return modes in ({"0644", "0664"}, {"0755", "0775"}) and "--chmod" not in d.case.dockerfile
 
 
-@accept("a pattern may contain ..; the classic reference silently matches nothing then")
-def pattern_with_dots(d: Difference) -> bool:
-    sources = re.findall(r'\.\./([^",\n]*[*?\[][^",\n]*)', d.case.dockerfile) if d.builder == "classic" else []
-    patterns = [posixpath.basename(word) for source in sources for word in source.split()]
-    return d.kind.startswith("file") and any(fnmatch.fnmatchcase(posixpath.basename(d.path), one) for one in patterns)
-
-
 @accept("WORKDIR /a/../b creates only /b; a RUN on the reference also creates /a")
 def workdir_with_dots(d: Difference) -> bool:
     return d.kind == "file" and d.ours is None and f"WORKDIR {d.path}/../" in d.case.dockerfile
@@ -123,6 +117,13 @@ def unused_default(d: Difference) -> bool:
 )
 def pattern_without_match(d: Difference) -> bool:
     return _only_reference_fails(d, "buildkit", "^lstat .*: no such file") and bool(re.search(r"[*?\[]", d.case.dockerfile))
+
+
+@accept("a dangling link inside a directory is copied; with --exclude the reference follows it for its cache key, and fails")
+def dangling_link_with_exclude(d: Difference) -> bool:
+    path = _only_reference_fails(d, "buildkit", "^failed to compute cache key") and re.search(r'"/(.*)": not found$', d.reference)
+    links = {entry.path for entry in (*TREE, *d.case.files) if entry.kind == "symlink"}
+    return bool(path and path[1] in links and "--exclude" in d.case.dockerfile)
 
 
 @accept("the classic builder accepts sources, destinations and owners that BuildKit accepts, as it did in earlier releases")

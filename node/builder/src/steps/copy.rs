@@ -47,6 +47,7 @@ pub(super) fn copy(target: &Target, step: &Copy, origins: &[Origin<'_>]) -> Resu
         exclude,
         newest: None,
         renamed: 0,
+        made_by_archive: false,
     };
     if step.classic && !step.into && sources.len() > 1 && !copying.is_directory() {
         let name = if step.add { "ADD" } else { "COPY" };
@@ -80,6 +81,8 @@ struct Copying<'a> {
     newest: Option<Timespec>,
     /// The number of files that took the name of the destination.
     renamed: usize,
+    /// An archive created the destination, so `--chmod` does not apply to it.
+    made_by_archive: bool,
 }
 
 impl Copying<'_> {
@@ -141,7 +144,9 @@ impl Copying<'_> {
         let is_above = input.kept.is_some() && !selected.include.is_empty();
         let octal = self.step.mode.as_ref().and_then(|mode| mode.octal());
         NewDirectory {
-            mode: octal.filter(|_| !is_above).map(|mode| mode & 0o755),
+            mode: octal
+                .filter(|_| !is_above && !self.made_by_archive)
+                .map(|mode| mode & 0o755),
             ..self.parents()
         }
     }
@@ -173,13 +178,14 @@ impl Copying<'_> {
             None if chowned && !directory => mode & if mode & 0o010 == 0 { !0o4000 } else { !0o6000 },
             None => mode,
         };
-        let wanted_xattr = |name: &[u8]| {
-            input.from.is_layers() && (!self.step.classic || !chowned && name == b"security.capability")
-        };
+        let wanted_xattr = |name: &[u8]| !self.step.classic || !chowned && name == b"security.capability";
         work(Options {
             owner: self.owner,
             change_mode: Some(&change_mode),
             attributes: true,
+            // Sealing the layer would otherwise set every time again.
+            whole_seconds: true,
+            without_xattrs: !input.from.is_layers(),
             wanted_xattr: Some(&wanted_xattr),
             merge: true,
             update_directories: true,
@@ -208,6 +214,7 @@ impl Copying<'_> {
             true => (None, ROOT),
             false => (self.owner, self.parents()),
         };
+        self.made_by_archive |= !self.is_directory();
         self.tree.directory(self.destination, new)?;
         let path = &self.step.destination;
         let options = Unpacking {

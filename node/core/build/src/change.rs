@@ -6,6 +6,7 @@ use crate::environment::Environment;
 use crate::error::Error;
 use crate::expand::{Style, expand};
 use shoal_api_types::image::ImageConfig;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// What Docker lets be changed.
 const ALLOWED: [&str; 11] = [
@@ -52,16 +53,33 @@ pub fn change(image: &mut ImageConfig, changes: &[String]) -> Result<(), Error> 
             own_command = true;
             continue;
         }
-        let mut env = Environment::new(&image.env);
+        let env = Environment::new(&image.env);
         let mut expand = |text: &str| match expand(text, &env, '\\', Style::Word) {
             Ok(expanded) => Ok(expanded.text),
             Err(why) => Err(Error::new(why)),
         };
         let change = config::apply(&kind, image, &mut own_command, &mut expand)?;
         if !change.env.is_empty() {
-            change.env.iter().for_each(|(name, value)| env.set(name, value));
-            image.env = env.list().into();
+            set_variables(image.env.to_mut(), &change.env);
         }
     }
     Ok(())
+}
+
+/// Keeps duplicates, as Docker does, but sets all of them: Docker sets only the first, which the last then overrides.
+fn set_variables(list: &mut Vec<String>, pairs: &[(String, String)]) {
+    let values: BTreeMap<&str, &str> = pairs.iter().map(|(name, value)| (&**name, &**value)).collect();
+    let mut present = BTreeSet::new();
+    for entry in list.iter_mut() {
+        let name = entry.split_once('=').map_or(&**entry, |(name, _)| name);
+        if let Some((&name, value)) = values.get_key_value(name) {
+            *entry = format!("{name}={value}");
+            present.insert(name);
+        }
+    }
+    let added = pairs
+        .iter()
+        .map(|(name, _)| &**name)
+        .filter(|name| present.insert(*name));
+    list.extend(added.map(|name| format!("{name}={}", values[name])));
 }

@@ -6,6 +6,8 @@ mod git;
 use git::repository;
 pub use git::{Git, GitRef};
 
+const UNNAMED: &str = "__unnamed__";
+
 /// A file behind a URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Url {
@@ -14,6 +16,21 @@ pub struct Url {
     pub name: String,
     /// `--checksum`: `sha256:…`.
     pub checksum: Option<String>,
+}
+
+impl Url {
+    /// The classic builder takes no name from a path that ends with a slash.
+    pub(crate) fn with_classic_name(mut self) -> Url {
+        if self
+            .url
+            .split(['#', '?'])
+            .next()
+            .is_some_and(|path| path.ends_with('/'))
+        {
+            self.name = UNNAMED.to_owned();
+        }
+        self
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,7 +55,9 @@ impl Remote {
             return Ok(None);
         }
         if text.chars().any(|c| c.is_control() || c == ' ') {
-            return Err(format!("{text:?} is no URL: it has blanks or control characters"));
+            return Err(format!(
+                "{text:?} is not a valid URL: it contains whitespace or control characters"
+            ));
         }
         Ok(Some(match git {
             true => Remote::Git(repository(text)?),
@@ -94,7 +113,7 @@ fn name(url: &str) -> String {
     let path = percent_decoded(path.map_or("", |(_, path)| path));
     let name = path.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
     match name {
-        "" | "." | ".." => "__unnamed__".to_owned(),
+        "" | "." | ".." => UNNAMED.to_owned(),
         name => name.replace('\0', ""),
     }
 }

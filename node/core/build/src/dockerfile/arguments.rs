@@ -59,7 +59,7 @@ pub(crate) fn parse(statement: Statement, escape: char) -> Result<Instruction, E
         "FROM" => from(&list(rest), &mut flags)?,
         "HEALTHCHECK" => Kind::Healthcheck(health(some()?, &mut flags)?),
         "MAINTAINER" => Kind::Maintainer(one()?),
-        "ONBUILD" => Kind::Onbuild(trigger(some().map(|_| untrimmed)?, &heredocs)?),
+        "ONBUILD" => Kind::Onbuild(trigger(some().map(|_| untrimmed)?, &heredocs, escape)?),
         "RUN" => Kind::Run {
             command: command(rest)?,
             heredocs,
@@ -253,14 +253,18 @@ fn no_variable() -> Error {
     )
 }
 
-/// The image stores the text. It is parsed when the trigger fires, perhaps by a builder that knows more instructions.
-fn trigger(text: &str, heredocs: &[Heredoc]) -> Result<String, Error> {
-    let name = words::first(text).0.to_ascii_uppercase();
+/// The image stores the text. Only its pairs and JSON are checked now, as in Docker: the builder that runs it may know more
+/// instructions and flags.
+fn trigger(text: &str, heredocs: &[Heredoc], escape: char) -> Result<String, Error> {
+    let (name, rest) = words::first(text);
+    let (name, rest) = (name.to_ascii_uppercase(), words::flags(rest).1.trim_end());
     match &*name {
         "ONBUILD" => return Err(Error::new("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed")),
         "FROM" | "MAINTAINER" => {
             return Err(Error::new(format!("{name} isn't allowed as an ONBUILD trigger")));
         }
+        "ENV" | "LABEL" if !rest.is_empty() => drop(pairs(&name, rest, escape)?),
+        "ADD" | "CMD" | "COPY" | "ENTRYPOINT" | "RUN" | "SHELL" | "VOLUME" => drop(words::json(rest)?),
         _ => {}
     }
     let mut trigger = text.to_owned();

@@ -58,6 +58,10 @@ pub fn copy(
         Some(Some(base)) => builder.source(base, cursor, instruction.lines)?,
         _ => Source::Context,
     };
+    // An instruction that Docker's classic builder does not have follows BuildKit's rules.
+    let extended = files.link || files.parents || mode.is_some() || !exclude.is_empty() || !texts.is_empty();
+    let classic = builder.options.classic && !extended;
+    let has_clean_source = sources.iter().any(|source| is_clean(source));
     let mut inputs = Vec::new();
     for source in &sources {
         inputs.push(match Remote::parse(source).map_err(Error::new)? {
@@ -65,11 +69,18 @@ pub fn copy(
                 if from == Source::Context {
                     check_ignored(builder, source, instruction);
                 }
-                local(source, files, from.clone())?
+                let input = local(source, files, from.clone())?;
+                if classic && input.is_pattern() && !is_clean(source) && has_clean_source {
+                    continue;
+                }
+                input
             }
             Some(Remote::Url(_)) if !files.add => return Err(Error::new("source can't be a URL for COPY")),
             Some(Remote::Git(_)) if !files.add => {
                 return Err(Error::new("source can't be a git ref for COPY"));
+            }
+            Some(Remote::Url(url)) if classic => {
+                fetched(Remote::Url(url.with_classic_name()), files, &checksum)?
             }
             Some(remote) => fetched(remote, files, &checksum)?,
         });
@@ -98,9 +109,6 @@ pub fn copy(
     history = history + " " + &destination + " # buildkit";
     builder.spend(history.len() + texts.iter().map(|text| text.content.len()).sum::<usize>())?;
 
-    // An instruction that Docker's classic builder does not have follows BuildKit's rules.
-    let extended = files.link || files.parents || mode.is_some() || !exclude.is_empty() || !texts.is_empty();
-    let classic = builder.options.classic && !extended;
     let into = destination.ends_with('/')
         || matches!(&*destination, "" | ".")
         || destination.ends_with("/.") && !classic;
@@ -121,6 +129,16 @@ pub fn copy(
         ..builder.step(state, cursor, instruction.lines)
     };
     builder.add(state, step, history)
+}
+
+/// The classic builder matches a pattern as written, so one with `..` or a trailing slash selects nothing. It fails if that
+/// leaves no source; we clean the patterns then.
+fn is_clean(source: &str) -> bool {
+    let source = source.strip_prefix('/').unwrap_or(source);
+    let source = source.strip_prefix("./").unwrap_or(source);
+    !source.contains(['*', '?', '['])
+        || source.contains("://")
+        || source.split('/').all(|name| !matches!(name, "" | "." | ".."))
 }
 
 /// A path cannot lead out of where it starts.

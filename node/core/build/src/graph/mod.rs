@@ -108,7 +108,7 @@ pub fn graph(stages: &Stages, images: &BTreeMap<ImageName, BaseImage>) -> Result
             .map_err(|error| builder.lint.attach(error))?;
     }
     let mut graph = builder.done()?;
-    graph.unused_args = unused(dockerfile, options);
+    graph.unused_args = unused(dockerfile, &tables, options);
     Ok(GraphOutcome::Graph(graph))
 }
 
@@ -131,10 +131,18 @@ impl Stages {
     }
 }
 
-fn unused(dockerfile: &Dockerfile, options: &Options) -> Vec<String> {
+/// ARGs count if they are run: those of triggers do, and those of stages after the target do not.
+fn unused(dockerfile: &Dockerfile, tables: &[StageTable], options: &Options) -> Vec<String> {
     let mut declared = BTreeSet::new();
-    let stages = dockerfile.stages.iter().flat_map(|stage| &stage.instructions);
-    for instruction in dockerfile.args.iter().chain(stages) {
+    let stages = tables.iter().flat_map(|table| &table.stages);
+    let run = stages
+        .filter(|stage| stage.needed)
+        .flat_map(|stage| &stage.instructions);
+    for instruction in dockerfile
+        .args
+        .iter()
+        .chain(run.map(|resolved| &resolved.instruction))
+    {
         if let Kind::Arg(args) = &instruction.kind {
             declared.extend(args.iter().map(|(name, _)| name));
         }

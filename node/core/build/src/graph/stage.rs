@@ -219,10 +219,15 @@ impl<'a> Builder<'a> {
                 );
             }
             let top = state.top;
+            let health = match instruction.kind {
+                Kind::Healthcheck(_) if self.options.classic => state.file.config.healthcheck.take(),
+                _ => None,
+            };
             cursor.in_trigger = resolved.trigger;
             self.instruction(&mut state, resolved, &mut cursor, &mut own_command)
                 .map_err(|error| error.at(instruction.lines))?;
             if self.options.classic {
+                classic::inherit_health_options(&mut state, health);
                 let step = state.top.filter(|_| state.top != top);
                 self.finish_classic_instruction(&mut state, resolved, step)
                     .map_err(|error| error.at(instruction.lines))?;
@@ -304,7 +309,7 @@ impl<'a> Builder<'a> {
         let written = Words::new(self, &state.scope, instruction).expand(written)?;
         let is_absolute = written.starts_with('/');
         if !std::mem::replace(&mut state.rooted, true) && !is_absolute {
-            let message = format!("{written} is below a directory that the base image names");
+            let message = format!("{written} is relative to the working directory of the base image");
             self.lint.warn(
                 "WorkdirRelativePath",
                 message,

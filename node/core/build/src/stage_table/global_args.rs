@@ -3,9 +3,10 @@
 use crate::dockerfile::{Dockerfile, Kind};
 use crate::environment::Environment;
 use crate::error::Error;
-use crate::expand::{Style, expand};
+use crate::expand::{LENGTH_MAX, Style, expand};
 use crate::options::Options;
 use shoal_node_core_image::Platform;
+use std::collections::BTreeMap;
 
 /// `given`: `--build-arg` counts, and not only the defaults.
 pub(crate) fn global_args(
@@ -35,24 +36,43 @@ pub(crate) fn global_args(
         &options.target
     };
     predefine("TARGETSTAGE", target);
+    let word = |text: &str, args: &Environment| expand(text, args, dockerfile.directives.escape, Style::Word);
     for instruction in &dockerfile.args {
         let Kind::Arg(list) = &instruction.kind else {
             continue;
         };
-        for (name, default) in list {
+        let too_large = || Error::new("the ARGs have more than 1 MiB").at(instruction.lines);
+        // The classic builder expands a whole instruction before it applies any of it.
+        let (mut early, mut bytes) = (BTreeMap::new(), 0);
+        for (at, (_, default)) in list.iter().enumerate().filter(|_| options.classic) {
+            let Some(default) = default else { continue };
+            let word = word(default, &args);
+            bytes += word.as_ref().map_or(0, |word| word.text.len());
+            if bytes > LENGTH_MAX {
+                return Err(too_large());
+            }
+            early.insert(at, word);
+        }
+        for (at, (name, default)) in list.iter().enumerate() {
+            let redeclared = args.is_declared(name);
             args.declare(name);
             let own = options.args.get(name).filter(|_| given);
             let value = match (own, default) {
                 (Some(value), _) => value.clone(),
                 (None, Some(default)) => {
-                    let word = expand(default, &args, dockerfile.directives.escape, Style::Word);
+                    let word = early.remove(&at).unwrap_or_else(|| word(default, &args));
                     word.map_err(|why| Error::new(why).at(instruction.lines))?.text
                 }
-                (None, None) => continue,
+                (None, None) => {
+                    if options.classic && redeclared {
+                        args.unset(name);
+                    }
+                    continue;
+                }
             };
             args.set(name, &value);
-            if args.size() > crate::expand::LENGTH_MAX {
-                return Err(Error::new("the ARGs have more than 1 MiB").at(instruction.lines));
+            if args.size() > LENGTH_MAX {
+                return Err(too_large());
             }
         }
     }

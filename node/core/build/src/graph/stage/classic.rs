@@ -10,6 +10,7 @@ use crate::graph::is_proxy;
 use crate::image::ImageName;
 use crate::stage_table::{Base, ResolvedInstruction, Stage};
 use crate::step::{Op, StepId};
+use shoal_api_types::container::HealthConfig;
 use shoal_node_core_image::History;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -116,7 +117,9 @@ impl Builder<'_> {
     ) -> Result<(), Error> {
         let mut defaults = Vec::new();
         for (_, default) in args {
-            defaults.push(default.as_ref().map(|text| self.word(state, text)).transpose()?);
+            let default = default.as_ref().map(|text| self.word(state, text)).transpose()?;
+            self.spend(default.as_ref().map_or(0, String::len))?;
+            defaults.push(default);
         }
         let mut history = "ARG".to_owned();
         for ((name, _), default) in args.iter().zip(defaults) {
@@ -267,6 +270,24 @@ impl Builder<'_> {
     }
 }
 
+/// A new HEALTHCHECK takes the options that it does not set from the one that it replaces.
+pub(super) fn inherit_health_options(state: &mut State, old: Option<HealthConfig>) {
+    let (Some(new), Some(old)) = (&mut state.file.config.healthcheck, old) else {
+        return;
+    };
+    for (new, old) in [
+        (&mut new.interval, old.interval),
+        (&mut new.timeout, old.timeout),
+        (&mut new.start_period, old.start_period),
+        (&mut new.start_interval, old.start_interval),
+        (&mut new.retries, old.retries),
+    ] {
+        if *new == 0 {
+            *new = old;
+        }
+    }
+}
+
 fn volumes(state: &State) -> impl Iterator<Item = String> {
     let paths = state.file.config.volumes.keys();
     paths.map(|path| below("/", path)).filter(|path| path != "/")
@@ -335,6 +356,21 @@ mod tests {
         let run = last_run(&graph);
         assert_eq!(*run.env, ["PATH=/bin"]);
         assert_eq!(run.proxies, ["no_proxy=lan"]);
+    }
+
+    #[test]
+    fn global_args_are_expanded_together_and_can_be_unset() {
+        let graph = classic(
+            "ARG A=1 C=3\nARG A=2 B=$A C\nFROM base\nARG A B C\nRUN make\n",
+            &[],
+        );
+        assert_eq!(history(&graph)[1], "|2 A=2 B=1 /bin/sh -c make");
+    }
+
+    #[test]
+    fn only_args_that_are_run_count_as_used() {
+        let text = "FROM base AS a\nONBUILD ARG A\nFROM a\nONBUILD ARG B\n";
+        assert_eq!(classic(text, &[("A", "1"), ("B", "2")]).unused_args, ["B"]);
     }
 
     #[test]
