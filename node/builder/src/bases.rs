@@ -1,5 +1,7 @@
 //! Base images: those that are here, else those of a registry.
 
+mod untagged;
+
 use std::time::SystemTime;
 
 use shoal_node_core_build::{BaseImage, ImageName};
@@ -9,6 +11,8 @@ use tokio::sync::mpsc;
 use crate::client::Client;
 use crate::error::{Error, Kind, Result, of_images};
 use crate::progress::{Event, Progress, Status};
+
+pub(crate) use untagged::Untagged;
 
 const LINES_MAX: usize = 64;
 
@@ -20,6 +24,8 @@ pub(crate) struct Search<'a> {
     pub pull: bool,
     /// The build's target platforms; none for the host's.
     pub platforms: &'a [Platform],
+    /// None for a name that has to be current, like that of a cache.
+    pub untagged: Option<&'a Untagged>,
 }
 
 impl Search<'_> {
@@ -28,6 +34,13 @@ impl Search<'_> {
         let (wanted, host) = (&name.platform, Platform::host());
         let fitting = self.images.get_for(&name.name, Some(wanted)).ok();
         if let Some(image) = fitting.filter(|image| !self.pull || is_id(&name.name, image)) {
+            return Ok(image);
+        }
+        if let Some(image) = self
+            .untagged
+            .filter(|_| !self.pull)
+            .and_then(|untagged| untagged.find(name))
+        {
             return Ok(image);
         }
         let local = self.images.get(&name.name).ok();
@@ -73,6 +86,9 @@ impl Search<'_> {
             }
         };
         let (pulled, ()) = tokio::join!(pulling, telling);
+        if let (Ok(image), Some(untagged), false) = (&pulled, self.untagged, tag) {
+            untagged.save(name, &reference, image);
+        }
         pulled.map_err(|error| {
             of_images(error).context(format_args!(
                 "{}: failed to resolve source metadata for {reference}",

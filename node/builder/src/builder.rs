@@ -11,6 +11,7 @@ use shoal_api_backend::BoxStream;
 use shoal_node_drivers_images::Images;
 use tokio::sync::Semaphore;
 
+use crate::bases::Untagged;
 use crate::cache::Cache;
 use crate::cache::peers::{Peers, StepOffer};
 use crate::cache_mounts::CacheMounts;
@@ -37,6 +38,7 @@ pub(crate) struct Inner {
     pub cache: Arc<Cache>,
     pub mounts: Arc<CacheMounts>,
     pub sources: Arc<Sources>,
+    pub untagged: Untagged,
     pub folders: Folders,
     pub failed: FailedSteps,
     pub flights: Flights,
@@ -98,6 +100,7 @@ impl Builder {
             cache: Cache::open(below("steps"), images.clone()).map_err(failed)?,
             mounts: CacheMounts::open(below("mounts"), mount_bytes_max).map_err(failed)?,
             sources: Sources::open(below("sources")).map_err(failed)?,
+            untagged: Untagged::open(below("bases"), images.clone()).map_err(failed)?,
             folders: Folders::open(below("contexts")).map_err(failed)?,
             failed: FailedSteps::new(runner.clone()),
             flights: Flights::default(),

@@ -173,6 +173,7 @@ impl Builder {
             progress: &*job.progress,
             pull: job.pull,
             platforms: &job.platforms,
+            untagged: Some(&self.inner.untagged),
         };
         let shown = shoal_node_drivers_images::Reference::parse(&name.name);
         let shown = shown.map_or(name.name.clone(), |reference| reference.or_latest().to_string());

@@ -81,7 +81,9 @@ impl Builder {
     /// Finds a base image as a build does, but pulls no layers.
     async fn base_config(&self, job: &Job, vertices: &Vertices, name: &ImageName) -> Result<BaseImage> {
         let images = &self.inner.images;
-        let is_local = !job.pull && images.get_for(&name.name, Some(&name.platform)).is_ok();
+        let is_local = !job.pull
+            && (images.get_for(&name.name, Some(&name.platform)).is_ok()
+                || self.inner.untagged.find(name).is_some());
         let reference = match Reference::parse(&name.name) {
             Ok(reference) if !is_local => reference.or_latest(),
             _ => return Ok(self.base(job, vertices, name).await?.1),

@@ -91,6 +91,7 @@ async fn named(images: &Images, job: &Job, name: &str, vertex: &str) -> Result<V
         progress: &*job.progress,
         pull: false,
         platforms: &job.platforms,
+        untagged: None,
     };
     let mut platforms = job.platforms.clone();
     if platforms.is_empty() {

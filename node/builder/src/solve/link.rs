@@ -10,14 +10,14 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use rustix::fs::{FileType, Stat, fstat};
 use rustix::io::Errno;
-use shoal_node_core_build::{Key, Op, Owner, Step};
+use shoal_node_core_build::{Key, Op, Owner, Patterns, Step};
 use shoal_node_drivers_images::{Digest, IncomingLayer, chain_id};
 use shoal_node_os::descriptor::kind;
 use shoal_node_os::root;
 
 use super::Solving;
 use crate::error::{Error, Kind, Result, of_images};
-use crate::files::{Files, walk};
+use crate::files::{Files, Object, resolve, select, walk};
 use crate::flights::Made;
 use crate::progress::Vertex;
 
@@ -29,9 +29,11 @@ impl Solving {
         parent: Option<Digest>,
         files: Vec<Arc<Files>>,
     ) -> Result<Made> {
-        if let Some(parent) = parent.as_ref().filter(|_| is_independent(step)) {
+        if let Some(parent) = parent.as_ref().filter(|_| is_independent(step))
+            && !needs_directory(step, &files).await?
+        {
             let stacked = match self.made(step, vertex, None, files.clone()).await {
-                // Several sources may go to a name that is a directory below.
+                // The destination may be a directory or a link below.
                 Err(error) if matches!(error.kind, Kind::Invalid | Kind::Failed) => None,
                 alone => self.stacked(step, vertex, alone?, parent).await?,
             };
@@ -87,6 +89,27 @@ impl Solving {
 /// Names in `--chown` are looked up in the layers below.
 fn is_independent(step: &Step) -> bool {
     matches!(&step.op, Op::Copy(copy) if copy.link && !Owner::needs_lookup(&copy.owner))
+}
+
+/// Whether several files go to a destination without a trailing slash. Only the layers below show whether that is a directory.
+async fn needs_directory(step: &Step, files: &[Arc<Files>]) -> Result<bool> {
+    let mut count = match &step.op {
+        Op::Copy(copy) if !copy.into => copy.texts.len(),
+        _ => return Ok(false),
+    };
+    let (inputs, files) = (step.inputs.clone(), files.to_vec());
+    crate::blocking(move || {
+        for (input, files) in inputs.iter().zip(&files) {
+            for selected in select(files.root(), input, &Patterns::default())? {
+                count += usize::from(matches!(
+                    resolve(files.root(), &selected.path),
+                    Ok(Object::Other { .. })
+                ));
+            }
+        }
+        Ok(count > 1)
+    })
+    .await
 }
 
 /// A path at which the upper layer does more than add files or replace them.

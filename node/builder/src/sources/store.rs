@@ -13,13 +13,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use rustix::fs::{FileType, OFlags, fsync};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
+use shoal_node_os::descriptor::{kind, reopen};
 use shoal_node_os::{file, tree};
 
 use crate::clock::now_unix;
 use crate::error::{Error, Result};
-use crate::files::Folder;
+use crate::files::{Folder, walk};
 
 const ABOUT: &str = "about.json";
 const ABOUT_BYTES_MAX: u64 = 256 << 10;
@@ -129,15 +131,19 @@ impl Sources {
         });
         let source = source.await?;
         let weak = Arc::downgrade(&source);
-        let directory = self.directory.clone();
         tokio::spawn(async move {
             tokio::time::sleep(SYNC_AFTER).await;
             tokio::task::spawn_blocking(move || {
-                if weak.strong_count() > 0
-                    && file::sync_file_system(&directory).is_ok()
-                    && let Some(source) = weak.upgrade()
-                {
-                    source.update(|usage| usage.unsynced_in = None);
+                // No strong reference meanwhile, which would keep the source from being pruned.
+                let Some(directory) = weak.upgrade().map(|source| source.directory.clone()) else {
+                    return;
+                };
+                match (sync_tree(&directory), weak.upgrade()) {
+                    (Ok(()), Some(source)) => source.update(|usage| usage.unsynced_in = None),
+                    (Err(error), Some(source)) => {
+                        tracing::warn!(id = source.id, %error, "could not sync a build source")
+                    }
+                    (_, None) => {}
                 }
             });
         });
@@ -202,6 +208,17 @@ impl Sources {
         drop(table);
         removed.map(discard).is_some()
     }
+}
+
+/// Syncs one source, and not the file system: that would also write the data of every container.
+fn sync_tree(top: &Path) -> io::Result<()> {
+    walk(File::open(top)?, |_, fd, stat| {
+        if matches!(kind(stat), FileType::RegularFile | FileType::Directory) {
+            fsync(reopen(fd, OFlags::RDONLY)?)?;
+        }
+        Ok(true)
+    })?;
+    file::sync_directory(top)
 }
 
 /// Deletes the files now, or when their last user is done. Blocks.

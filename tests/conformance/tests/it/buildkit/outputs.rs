@@ -216,11 +216,12 @@ fn rewritten_timestamps_make_the_same_image_again() {
 fn a_linked_layer_outlasts_a_change_below_it() {
     let engine = Engine::start();
     let dockerfile = "FROM IMAGE\nARG WORD\nRUN echo $WORD > /word && mkdir -m 1777 /open && ln -s open /link\n\
-        COPY --link a /new/\nCOPY --link a /open/\nCOPY --link a /link/b\n";
+        COPY --link a /new/\nCOPY --link a /open/\nCOPY --link a /link/b\nCOPY --link a Dockerfile /new\n";
     let Some(client) = client_of_ours(&engine, &[("Dockerfile", dockerfile), ("a", "a\n")]) else {
         return;
     };
-    client.typed("build --build-arg WORD=one .");
+    let said = client.typed("build --build-arg WORD=one .");
+    assert!(!said.contains("only the last one remains"), "{said}");
     let said = client.typed("build --build-arg WORD=two -t linked .");
     let step = said
         .lines()

@@ -95,10 +95,22 @@ fn a_build_for_another_platform_changes_no_other_tag() {
     assert_eq!(child(&base, ""), host);
     assert_eq!(architecture(&base), Some(host.clone()));
 
+    child(&base, " --platform linux/s390x");
+
     // The registry's tag has moved.
     publish(&base, &format!("{both} --label new=1"));
     let id = client.typed(&format!("images -q {base}"));
-    child(&base, " --platform linux/s390x --pull");
+    let is_new = |options: &str| {
+        child(&base, &format!(" --platform linux/s390x{options}"));
+        client
+            .typed("image inspect -f {{.Config.Labels}} child")
+            .contains("new:1")
+    };
+    assert!(
+        !is_new(""),
+        "the base that was pulled serves without the registry"
+    );
+    assert!(is_new(" --pull") && is_new(""));
     assert_eq!(client.typed(&format!("images -q {base}")), id);
 
     // The user's own choice stays, and does not decide the platform of a plain build.

@@ -143,6 +143,13 @@ fn git_checkouts_are_kept_and_use_the_proxy() {
     );
     let by_tag = format!("--keep-git-dir=true --checksum={commit} {url}#v1");
     assert_eq!(add(&e, &web, &by_tag, "ls /x/.git/refs/tags").0, "v1");
+    // A prefix does not identify a commit, so the server is still queried.
+    let by_prefix = format!("--keep-git-dir=true --checksum={} {url}#v1", &commit[..8]);
+    let (word, requests) = add(&e, &web, &by_prefix, "cat /x/word");
+    assert!(
+        word == "one" && requests.contains("info/refs"),
+        "{word} {requests}"
+    );
     let by_commit = format!("{url}?mtime=commit&submodules=false#{commit}");
     assert_eq!(add(&e, &web, &by_commit, "stat -c %Y /x/word").0, "1000000000");
 
