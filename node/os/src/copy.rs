@@ -34,6 +34,10 @@ pub struct Options<'a> {
     pub change_mode: Option<&'a dyn Fn(u32, bool) -> u32>,
     /// Times and extended attributes go along.
     pub attributes: bool,
+    /// With `attributes`: times are cut to whole seconds.
+    pub whole_seconds: bool,
+    /// With `attributes`: extended attributes are not read.
+    pub without_xattrs: bool,
     /// With `attributes`: selects extended attributes by name. The default is all of them.
     pub wanted_xattr: Option<&'a dyn Fn(&[u8]) -> bool>,
     /// Something may be there: a directory stays as it is and is filled, everything else is replaced. Nothing but a directory
@@ -285,9 +289,10 @@ impl<'a> Copier<'a> {
         let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
         let from = openat(source, name, flags, Mode::empty())?;
         let create = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let to = self.put(target, new, || {
-            openat(target, new, create, Mode::from_raw_mode(0o600))
-        })?;
+        let mode = self.mode(stat);
+        // Setuid and setgid wait for the owner.
+        let plain = mode - (Mode::SUID | Mode::SGID);
+        let to = self.put(target, new, || openat(target, new, create, plain))?;
         let mut left = u64::try_from(stat.st_size).unwrap_or(0);
         while left > 0 {
             let length = left.min(AT_ONCE) as usize;
@@ -307,7 +312,7 @@ impl<'a> Copier<'a> {
                 Err(error) => return Err(error),
             }
         }
-        self.dress(&from, &to, stat, self.mode(stat))
+        self.dress(&from, &to, stat, mode)
     }
 
     /// Opens the directory, and returns whether it had to be created.
@@ -348,15 +353,23 @@ impl<'a> Copier<'a> {
     /// Owner, mode, extended attributes and times, in the order in which none clears another.
     fn dress(&self, source: &OwnedFd, target: &OwnedFd, stat: &Stat, mode: Mode) -> Result<(), Errno> {
         let (uid, gid) = self.owner(stat);
-        fchown(target, uid, gid)?;
-        fchmod(target, mode)?;
-        if self.options.attributes {
+        // Each change is a write to the journal, and most new files need none.
+        let now = fstat(target)?;
+        if (uid, gid) != (Some(Uid::from_raw(now.st_uid)), Some(Gid::from_raw(now.st_gid))) {
+            fchown(target, uid, gid)?;
+        }
+        if now.st_mode & 0o7777 != mode.as_raw_mode() {
+            fchmod(target, mode)?;
+        }
+        if !self.options.attributes {
+            return Ok(());
+        }
+        if !self.options.without_xattrs {
             let wanted =
                 |(name, _): &&xattrs::Xattr| self.options.wanted_xattr.is_none_or(|wanted| wanted(name));
             xattrs::set(target, xattrs::all(source)?.iter().filter(wanted))?;
-            futimens(target, &times(stat))?;
         }
-        Ok(())
+        futimens(target, &self.times(stat))
     }
 
     /// The same for a link or device that was just made.
@@ -367,7 +380,7 @@ impl<'a> Copier<'a> {
             chmodat(target, name, self.mode(stat), AtFlags::empty())?;
         }
         if self.options.attributes {
-            utimensat(target, name, &times(stat), AtFlags::SYMLINK_NOFOLLOW)?;
+            utimensat(target, name, &self.times(stat), AtFlags::SYMLINK_NOFOLLOW)?;
         }
         Ok(())
     }
@@ -386,18 +399,16 @@ impl<'a> Copier<'a> {
                 .map_or(mode, |change| change(mode, directory)),
         )
     }
-}
 
-fn times(stat: &Stat) -> Timestamps {
-    Timestamps {
-        last_access: Timespec {
-            tv_sec: stat.st_atime,
-            tv_nsec: stat.st_atime_nsec as i64,
-        },
-        last_modification: Timespec {
-            tv_sec: stat.st_mtime,
-            tv_nsec: stat.st_mtime_nsec as i64,
-        },
+    fn times(&self, stat: &Stat) -> Timestamps {
+        let time = |tv_sec, nanos| Timespec {
+            tv_sec,
+            tv_nsec: if self.options.whole_seconds { 0 } else { nanos },
+        };
+        Timestamps {
+            last_access: time(stat.st_atime, stat.st_atime_nsec as i64),
+            last_modification: time(stat.st_mtime, stat.st_mtime_nsec as i64),
+        }
     }
 }
 
