@@ -8,9 +8,7 @@ use shoal_api_backend::{Class, Error, Forwarding, Networks, Result, Route, Swarm
 use shoal_api_http::escaped;
 use shoal_api_types::network::*;
 use shoal_api_types::{Filters, Slice};
-use shoal_node_engine::{
-    NameFilter, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL, unknown_network_driver,
-};
+use shoal_node_engine::{NameFilter, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL};
 use shoal_node_membership::Swarm;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -108,7 +106,8 @@ fn taken(name: &str) -> Error {
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T> {
-    serde_json::from_slice(body).map_err(|e| Error::system(format!("could not decode a manager's response: {e}")))
+    serde_json::from_slice(body)
+        .map_err(|e| Error::system(format!("could not decode a manager's response: {e}")))
 }
 
 #[async_trait]
@@ -189,7 +188,7 @@ impl Networks for AllNetworks {
         if let Some(ipam) = &request.ipam
             && !matches!(ipam.driver.as_str(), "" | "default")
         {
-            return Err(unknown_network_driver(&ipam.driver));
+            return Err(self.overlays.refuse_ipam_driver(&ipam.driver).await);
         }
         if request.driver != OVERLAY && !self.is_member().await {
             return Err(Error::forbidden(

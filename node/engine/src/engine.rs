@@ -94,6 +94,8 @@ impl Engine {
                 .await;
         }
         self.containers.save_states().await;
+        let networks = self.containers.actors.networks().clone();
+        let _ = tokio::task::spawn_blocking(move || networks.wait_for_plugins()).await;
         if let Err(error) = self.images.store().sync_layers().await {
             tracing::warn!("could not sync layers; the next start may unpack them again: {error}");
         }
@@ -187,6 +189,8 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
     let networks = shoal_node_networks::open(
         home.sid(),
         &config.data_root,
+        &config.exec_root,
+        config.plugins.clone(),
         &config.bridge,
         registry.clone(),
         config.cluster.clone(),
@@ -259,7 +263,10 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         directories,
     });
     actors.logs.resume_removed();
+    let trust = shoal_node_trust::Trust::open(&config.data_root, images.clone());
+    let trust = trust.map_err(io("read the trust policy in", config.data_root.display()))?;
     let creator = Creator {
+        trust: trust.clone(),
         checks: Checks {
             groups: groups.clone(),
             confinement: confinement.clone(),
@@ -299,7 +306,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         describer: Arc::new(describer),
         actors,
     };
-    let images = ImagesService::new(images, registry.clone(), events.clone(), &config.data_root);
+    let images = ImagesService::new(images, trust, registry.clone(), events.clone(), &config.data_root);
     let volumes = Volumes::new(volumes, registry.clone());
     let system = System {
         config: config.clone(),

@@ -68,7 +68,7 @@ pub use networks::{NameFilter, Networks, PruneFilter};
 pub use processes::{NewProcess, Processes};
 pub use shoal_node_networks::{
     AttachRequest, Attached, Bridge, Cluster, ClusterNetworks, DEFAULT_BRIDGE, Found, GATEWAY_BRIDGE, Grant,
-    OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, unknown_network_driver,
+    OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, gateway_bridge_request,
 };
 pub use state::{Handle, View};
 pub use system::System;

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 impl NetworkTable {
-    /// Allocates one address of each family that the network has.
+    /// Allocates one address of each family that the network has. The caller releases the endpoint on failure.
     pub(crate) fn take_addresses(
         &self,
         container: EndpointRequest<'_>,
@@ -32,42 +32,47 @@ impl NetworkTable {
             .containers
             .requested_addresses(&record.name, container.id);
         let l3 = matches!(endpoint.attach, Attach::Sub { kind: crate::endpoint::Sub::Ipvlan { mode, .. }, .. } if mode > 0);
-        let mut state = self.inner.state.lock();
-        let net = state
-            .networks
-            .get_mut(&record.id)
-            .ok_or_else(|| Error::not_found(format!("network {} not found", record.name)))?;
         let families = [Some(false), has_ipv6(container, endpoint).then_some(true)];
         for v6 in families.into_iter().flatten() {
-            let custom_gateway = net.record.default_gateway(v6);
-            let Some(taken) = take(
-                &mut net.pools,
-                v6,
-                endpoint_settings::address(settings, v6)?,
-                &requested,
-            ) else {
-                continue;
+            let wanted = endpoint_settings::address(settings, v6)?;
+            let taken = if record.ipam_plugin().is_some() {
+                self.request_plugin_address(record, endpoint, v6, wanted)?
+            } else {
+                let mut state = self.inner.state.lock();
+                let net = state
+                    .networks
+                    .get_mut(&record.id)
+                    .ok_or_else(|| Error::not_found(format!("network {} not found", record.name)))?;
+                let taken = take(&mut net.pools, v6, wanted, &requested)
+                    .transpose()
+                    .map_err(failed)?;
+                taken.map(|(address, pool)| (pool.with_length(address), pool.gateway()))
             };
-            let ip = taken.map(|(address, pool)| EndpointIp {
-                address,
-                prefix_len: pool.subnet().prefix_len(),
-                gateway: match pool.gateway() {
-                    _ if record.internal => None,
+            let ip = taken.map(|(net, gateway)| EndpointIp {
+                address: net.addr(),
+                prefix_len: net.prefix_len(),
+                gateway: match gateway {
+                    // A plugin reports its gateway in `Join`.
+                    _ if record.internal || record.network_plugin().is_some() => None,
                     // In L3 mode every destination is on-link.
                     Some(_) if l3 => Some(netplan::any_address(v6)),
-                    gateway => custom_gateway.or(gateway),
+                    gateway => record.default_gateway(v6).or(gateway),
                 },
             });
-            match ip {
-                Ok(ip) if v6 => endpoint.v6 = Some(ip),
-                Ok(ip) => endpoint.v4 = Some(ip),
-                Err(e) => {
-                    release_addresses(&mut state, endpoint);
-                    return Err(failed(e));
-                }
-            }
+            *(if v6 { &mut endpoint.v6 } else { &mut endpoint.v4 }) = ip;
         }
         Ok(())
+    }
+
+    /// Frees an endpoint's addresses, and schedules its removal from plugins. Does not block.
+    pub(crate) fn release_endpoint(&self, state: &mut State, endpoint: &Endpoint) {
+        for ip in endpoint.ips() {
+            let net = state.networks.get_mut(&endpoint.network_id);
+            if let Some(pool) = net.and_then(|n| n.pool_of(ip.address)) {
+                pool.release(ip.address);
+            }
+        }
+        self.inner.drivers.journal.release(&endpoint.endpoint_id);
     }
 }
 
@@ -92,13 +97,4 @@ fn take<'p>(
         }
     }
     failure
-}
-
-pub(crate) fn release_addresses(state: &mut State, endpoint: &Endpoint) {
-    for ip in endpoint.ips() {
-        let net = state.networks.get_mut(&endpoint.network_id);
-        if let Some(pool) = net.and_then(|n| n.pool_of(ip.address)) {
-            pool.release(ip.address);
-        }
-    }
 }

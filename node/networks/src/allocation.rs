@@ -1,6 +1,5 @@
 //! A container's addresses and ports, allocated and released in memory. Unused veths are deleted in the background.
 
-use crate::addresses::release_addresses;
 use crate::attached::{self, Grant, Grants};
 use crate::cleanup::Cleanup;
 use crate::driver::Driver;
@@ -65,7 +64,7 @@ impl NetworkTable {
         let mut state = self.inner.state.lock();
         held.endpoints
             .iter()
-            .for_each(|e| release_addresses(&mut state, e));
+            .for_each(|e| self.release_endpoint(&mut state, e));
         e.context("failed to set up container networking")
     }
 
@@ -140,10 +139,37 @@ impl NetworkTable {
             "" => None,
             mac => Some(parse_mac(mac)?),
         };
-        self.take_addresses(c, &record, settings, &mut endpoint)?;
-        let first = endpoint.ips().next().map(|ip| ip.address);
-        endpoint.mac = mac.unwrap_or_else(|| netplan::mac_of(first.unwrap_or([127, 0, 0, 1].into())));
+        if let Err(error) = self.complete_endpoint(c, record, settings, mac, &mut endpoint) {
+            self.release_endpoint(&mut self.inner.state.lock(), &endpoint);
+            return Err(error);
+        }
         Ok(endpoint)
+    }
+
+    /// Assigns the addresses and the MAC address, and creates the endpoint in its plugin.
+    fn complete_endpoint(
+        &self,
+        c: EndpointRequest<'_>,
+        record: Record,
+        settings: &EndpointSettings,
+        mac: Option<[u8; 6]>,
+        endpoint: &mut Endpoint,
+    ) -> Result<()> {
+        let (record, random_mac) = match record.uses_plugins() {
+            true => self.begin_plugin_endpoint(&record, &endpoint.endpoint_id)?,
+            false => (record, None),
+        };
+        endpoint.mac = mac.or(random_mac).unwrap_or_default();
+        self.take_addresses(c, &record, settings, endpoint)?;
+        if record.network_plugin().is_some() {
+            return self.create_plugin_endpoint(c, &record, settings, mac, endpoint);
+        }
+        let first = endpoint
+            .ips()
+            .next()
+            .map_or([127, 0, 0, 1].into(), |ip| ip.address);
+        endpoint.mac = endpoint.known_mac().unwrap_or_else(|| netplan::mac_of(first));
+        Ok(())
     }
 
     fn attach(&self, record: &Record, container: &str, endpoint: &str, icc: bool) -> Result<Attach> {
@@ -151,6 +177,10 @@ impl NetworkTable {
             Driver::Macvlan | Driver::Ipvlan => Attach::Sub {
                 parent: record.link.clone(),
                 kind: sub::kind(record)?,
+            },
+            Driver::Plugin(_) => Attach::Plugin {
+                sandbox: None,
+                gateway_service: false,
             },
             _ => Attach::Veth {
                 bridge: record.link.clone(),
@@ -280,10 +310,14 @@ impl NetworkTable {
             // Only once: a released address may already belong to another container.
             held.iter()
                 .flat_map(|h| &h.endpoints)
-                .for_each(|e| release_addresses(&mut state, e));
+                .for_each(|e| self.release_endpoint(&mut state, e));
             held
         };
         drop(held);
+        // A container that exited while the daemon was down has no allocation.
+        for endpoint in endpoints {
+            self.inner.drivers.journal.release(&endpoint.endpoint_id);
+        }
         for endpoint in endpoints.iter().filter(|e| e.attached) {
             self.release_grant(&endpoint.network_id, container);
         }

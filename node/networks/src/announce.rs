@@ -19,8 +19,12 @@ impl NetworkTable {
     /// Returns at once. The endpoints must be in the table already.
     pub(crate) fn announce(&self, container: &str, endpoints: &[Endpoint]) {
         // The cluster writes the neighbour entries of overlay networks, and MAC addresses on their gateway bridge never change.
-        let needed =
-            |e: &&Endpoint| e.has_interface() && e.driver != Driver::Overlay && e.network != GATEWAY_BRIDGE;
+        let needed = |e: &&Endpoint| {
+            !e.name.is_empty()
+                && !e.awaits_join()
+                && e.driver != Driver::Overlay
+                && e.network != GATEWAY_BRIDGE
+        };
         for endpoint in endpoints.iter().filter(needed) {
             // Earlier versions stored these options unchecked.
             let schedule = self.look(&endpoint.network_id, |record| {

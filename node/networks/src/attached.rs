@@ -2,7 +2,7 @@
 //! route goes through the gateway bridge, which is added implicitly and hidden from users.
 
 use crate::driver::Driver;
-use crate::endpoint::{Endpoint, default_routes};
+use crate::endpoint::{Attach, Endpoint, default_routes};
 use crate::endpoint_settings;
 use crate::overlay::GATEWAY_BRIDGE;
 use crate::record::{Record, Subnet};
@@ -11,9 +11,9 @@ use crate::table::NetworkTable;
 use async_trait::async_trait;
 use ipnet::IpNet;
 use shoal_api_backend::{Class, Result};
-use shoal_api_types::network::{EndpointIpamConfig, EndpointSettings};
+use shoal_api_types::network::{EndpointIpamConfig, EndpointSettings, NetworkCreateRequest};
 use shoal_node_core_host::names::short_id;
-use shoal_node_core_host::netplan;
+use shoal_node_core_host::{bridgeopts, netplan};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -231,10 +231,26 @@ impl NetworkTable {
             .filter(|e| e.network != GATEWAY_BRIDGE)
             .cloned()
             .collect();
-        let open = others.iter().any(|e| e.attached && !e.closed);
+        let open = others.iter().any(|e| {
+            e.attached && !e.closed
+                || matches!(
+                    e.attach,
+                    Attach::Plugin {
+                        gateway_service: true,
+                        ..
+                    }
+                )
+        });
         let wanted = open && default_routes(&others).0.is_none();
         match (wanted, at) {
             (true, None) => {
+                // Another start may create it at the same time.
+                if !self.exists(GATEWAY_BRIDGE)
+                    && let Err(error) = self.create(gateway_bridge_request())
+                    && error.class != Class::Conflict
+                {
+                    return Err(error);
+                }
                 let endpoint =
                     self.endpoint(container, GATEWAY_BRIDGE, &EndpointSettings::default(), endpoints)?;
                 endpoints.push(endpoint.clone());
@@ -243,6 +259,20 @@ impl NetworkTable {
             (false, Some(at)) => Ok((None, Some(endpoints.remove(at)))),
             _ => Ok((None, None)),
         }
+    }
+}
+
+/// The request that creates the gateway bridge. Containers cannot reach each other over it.
+pub fn gateway_bridge_request() -> NetworkCreateRequest {
+    let options = [(bridgeopts::ICC, "false"), (bridgeopts::MASQUERADE, "true")];
+    NetworkCreateRequest {
+        name: GATEWAY_BRIDGE.into(),
+        driver: Driver::Bridge.into(),
+        options: options
+            .into_iter()
+            .map(|(key, value)| (key.to_owned(), value.to_owned()))
+            .collect(),
+        ..NetworkCreateRequest::default()
     }
 }
 
@@ -273,11 +303,8 @@ fn aliases(id: &str, name: &str, mut names: Vec<String>) -> Vec<String> {
 /// Builds a record against which endpoint settings can be validated.
 fn record(found: Found) -> Record {
     let subnet = |net: IpNet| Subnet {
-        net,
-        range: None,
-        gateway: None,
-        aux: BTreeMap::new(),
         given: true,
+        ..Subnet::new(net)
     };
     Record {
         id: found.id,

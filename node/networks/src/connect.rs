@@ -1,10 +1,10 @@
 //! `docker network connect` and `disconnect` on a running container.
 
-use crate::addresses::release_addresses;
 use crate::attached::Grant;
 use crate::cleanup::Cleanup;
 use crate::endpoint::{Endpoint, default_routes};
 use crate::kernel::route;
+use crate::plugin::CLEANUP_TIMEOUT;
 use crate::request::EndpointRequest;
 use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
@@ -29,30 +29,73 @@ impl NetworkTable {
                 container.name, record.name
             )));
         }
-        let endpoint = self.granted_endpoint(container, network, settings, grant, &before)?;
-        let mut after = before.clone();
-        after.push(endpoint.clone());
-        let mut new = vec![endpoint];
-        let done = self
-            .update_gateway(container, &mut after)
-            .and_then(|(added, removed)| {
-                new.extend(added);
-                for endpoint in &new {
-                    self.attach_one(&netns, endpoint, (false, false))?;
-                }
-                let after = self.rearrange(container, &before, after)?;
-                self.enter_overlays(container.id, &netns, &after)?;
-                self.drop_gateway(&netns, removed);
-                self.announce(container.id, &new);
-                Ok(after)
-            });
-        if done.is_err() {
+        let endpoint = self.granted_endpoint(container, network, settings, grant, &before);
+        let extended = endpoint.and_then(|endpoint| self.extend(container, &netns, &before, Some(endpoint)));
+        extended.inspect_err(|_| self.wait_for_plugins_of(container))
+    }
+
+    /// Attaches a new endpoint, and those of `before` that await their plugin's `Join`. On failure, `before` remains.
+    pub(crate) fn extend(
+        &self,
+        container: EndpointRequest<'_>,
+        netns: &Arc<Netns>,
+        before: &[Endpoint],
+        endpoint: Option<Endpoint>,
+    ) -> Result<Vec<Endpoint>> {
+        let mut new = Vec::from_iter(endpoint);
+        let mut attach = || {
+            let mut after = [before, &new].concat();
+            let mut joined = Vec::new();
+            while let Some(at) = after.iter().position(Endpoint::awaits_join) {
+                let mut endpoint = after.remove(at);
+                self.join(container, netns, &mut endpoint, &after)?;
+                joined.push(endpoint.clone());
+                after.insert(at, endpoint);
+            }
+            let (added, removed) = self.update_gateway(container, &mut after)?;
+            new.extend(added);
             for endpoint in &new {
-                let _ = self.detach_one(&netns, endpoint);
-                release_addresses(&mut self.inner.state.lock(), endpoint);
+                self.attach_one(netns, endpoint, (false, false))?;
+            }
+            let after = self.rearrange(container, before, after)?;
+            self.enter_overlays(container.id, netns, &after)?;
+            self.program_connectivity(container, &after)?;
+            joined
+                .iter()
+                .for_each(|endpoint| self.query_plugin_endpoint(endpoint));
+            self.drop_gateway(netns, removed);
+            self.announce(container.id, &[&new[..], &joined].concat());
+            Ok(after)
+        };
+        let result = attach();
+        if result.is_err() {
+            let current = self.endpoints_of(container.id);
+            if current != before {
+                self.forget_names(container.id, &new);
+                // The ports that are reserved now move back with the default route.
+                let mut restored = before.to_vec();
+                restored
+                    .iter_mut()
+                    .for_each(|endpoint| endpoint.published.clear());
+                if let Some(first) = restored.first_mut() {
+                    first.published = current.iter().flat_map(|e| e.published.clone()).collect();
+                }
+                let restored = self.rearrange(container, &current, restored);
+                if let Err(error) =
+                    restored.and_then(|restored| self.program_connectivity(container, &restored))
+                {
+                    tracing::warn!(id = container.id, %error, "could not restore a container's routes");
+                    if let Some(allocation) = self.inner.state.lock().allocations.get_mut(container.id) {
+                        allocation.endpoints = before.to_vec();
+                    }
+                }
+            }
+            for endpoint in &new {
+                let _ = self.detach_one(netns, endpoint);
+                self.release_endpoint(&mut self.inner.state.lock(), endpoint);
             }
         }
-        done
+        result
     }
 
     /// Removes the endpoint on the gateway bridge, which no route uses any more.
@@ -61,7 +104,7 @@ impl NetworkTable {
         if let Err(error) = self.detach_one(netns, &endpoint) {
             tracing::warn!(%error, "could not remove an unused default route");
         }
-        release_addresses(&mut self.inner.state.lock(), &endpoint);
+        self.release_endpoint(&mut self.inner.state.lock(), &endpoint);
     }
 
     /// Returns the removed endpoint and the remaining ones. `container` no longer lists the network.
@@ -93,7 +136,13 @@ impl NetworkTable {
         self.enter_overlays(container.id, &netns, &left)?;
         self.detach_one(&netns, &gone)?;
         self.drop_gateway(&netns, removed);
-        release_addresses(&mut self.inner.state.lock(), &gone);
+        if let Err(error) = self.program_connectivity(container, &left) {
+            tracing::warn!(id = container.id, %error, "could not move external connectivity to a network plugin");
+        }
+        self.release_endpoint(&mut self.inner.state.lock(), &gone);
+        if let Ok(record) = self.find(network_id) {
+            self.inner.drivers.journal.wait(Some(&record), CLEANUP_TIMEOUT);
+        }
         Ok((gone, left))
     }
 
@@ -101,7 +150,11 @@ impl NetworkTable {
         let state = self.inner.state.lock();
         let held = state.allocations.get(container);
         held.and_then(|held| Some((held.endpoints.clone(), held.netns.clone()?)))
-            .ok_or_else(|| Error::system(format!("container {container} has no network of its own")))
+            .ok_or_else(|| {
+                Error::system(format!(
+                    "container {container} has no network namespace of its own"
+                ))
+            })
     }
 
     /// Updates routes, published ports and names for a new set of endpoints.
@@ -150,7 +203,7 @@ impl NetworkTable {
             }
             if let Err(error) = Links::set_default_route(&netns, v6, new.as_ref()) {
                 // The container may have reconfigured an interface that it had already, as VPN clients do.
-                if new.is_some_and(|route| before.iter().all(|e| e.name != route.name)) {
+                if new.is_some_and(|route| before.iter().all(|e| e.name != route.name || e.awaits_join())) {
                     return Err(undo(Error::internal(error)));
                 }
                 tracing::warn!(id = container.id, %error, "could not change the default route");

@@ -3,6 +3,7 @@
 use crate::driver::Driver;
 use crate::endpoint_settings::join_errors;
 use crate::open::insert;
+use crate::plugin::CLEANUP_TIMEOUT;
 use crate::record::{Record, Subnet, new_id, now};
 use crate::table::NetworkTable;
 use crate::{store, sub};
@@ -23,7 +24,18 @@ impl NetworkTable {
     /// Creates a local network. Blocks.
     pub fn create(&self, request: NetworkCreateRequest) -> Result<Record> {
         check_request(self, &request)?;
-        create(self, request)
+        let mut record = read(self, request)?;
+        let drivers = &self.inner.drivers;
+        if !record.uses_plugins() {
+            return create(self, &mut record).map(|()| record);
+        }
+        drivers.creating.lock().insert(record.id.clone());
+        let created = create(self, &mut record);
+        drivers.creating.lock().remove(&record.id);
+        if created.is_err() && drivers.journal.release(&record.id) {
+            drivers.journal.wait(Some(&record), CLEANUP_TIMEOUT);
+        }
+        created.map(|()| record)
     }
 }
 
@@ -48,14 +60,14 @@ fn check_request(table: &NetworkTable, request: &NetworkCreateRequest) -> Result
     }
     match Driver::from(request.driver.clone()) {
         _ if request.config_only => {}
-        Driver::Bridge | Driver::Macvlan | Driver::Ipvlan => {}
+        Driver::Bridge | Driver::Macvlan | Driver::Ipvlan | Driver::Plugin(_) => {}
         Driver::Host | Driver::Null => {
             return Err(Error::forbidden(format!(
                 "only one instance of {:?} network is allowed",
                 request.driver
             )));
         }
-        Driver::Overlay | Driver::Plugin(_) => return Err(crate::plugin::refusal(&request.driver)),
+        Driver::Overlay => return Err(Error::forbidden("an overlay network needs a swarm")),
     }
     if request.ingress && !request.config_only {
         return Err(Error::forbidden(
@@ -70,11 +82,10 @@ fn check_request(table: &NetworkTable, request: &NetworkCreateRequest) -> Result
     Ok(())
 }
 
-fn create(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record> {
-    let mut record = read(table, request)?;
+fn create(table: &NetworkTable, record: &mut Record) -> Result<()> {
     if !record.config_only {
         Schedule::parse(&record.options).map_err(Error::invalid)?;
-        check_pools(&record)?;
+        check_pools(record)?;
     }
     if record.driver == Driver::Bridge && !record.config_only {
         let options = BridgeOptions::parse(&record.options, record.internal).map_err(Error::invalid)?;
@@ -82,32 +93,41 @@ fn create(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record>
         record.link = options.name.unwrap_or_else(own);
         let there = table.inner.links.get(&record.link).map_err(Error::internal)?;
         record.link_of_user = there.is_some_and(|shown| !shown.is_made_here());
-        check_bridge_subnets(&record)?;
+        check_bridge_subnets(record)?;
     }
-    if sub::is_sub(&record) {
-        sub::choose_parent(table, &mut record)?;
-        sub::check(table, &record)?;
+    if sub::is_sub(record) {
+        sub::choose_parent(table, record)?;
+        sub::check(table, record)?;
     }
-    allocate_subnets(table, &mut record)?;
+    if record.uses_plugins() {
+        table.prepare_plugin_network(record)?;
+        if record.driver == Driver::Bridge {
+            check_bridge_subnets(record)?;
+        }
+    }
+    allocate_subnets(table, record)?;
     // The file comes first and goes last, so a daemon that is killed leaves no interface without a network.
-    let created = store::save(&table.inner.dir, &record).and_then(|()| {
-        table.ensure_link(&record)?;
-        if sub::is_sub(&record) {
-            sub::check_kernel(table, &record)?;
+    let created = table
+        .create_plugin_network(record)
+        .and_then(|()| store::save(&table.inner.dir, record));
+    let created = created.and_then(|()| {
+        table.ensure_link(record)?;
+        if sub::is_sub(record) {
+            sub::check_kernel(table, record)?;
         } else if record.plan().is_some() {
             table.converge(false)?;
-            table.add_to_firewall(&record);
+            table.add_to_firewall(record);
         }
         Ok(())
     });
     if let Err(error) = created {
         table.inner.state.lock().networks.remove(&record.id);
-        if let Err(error) = table.destroy(&record) {
+        if let Err(error) = table.destroy(record) {
             tracing::warn!(network = record.name, %error, "could not remove a partly created network");
         }
         return Err(error);
     }
-    Ok(record)
+    Ok(())
 }
 
 /// Builds the record from the request and its configuration-only network.
@@ -135,9 +155,6 @@ fn read(table: &NetworkTable, request: NetworkCreateRequest) -> Result<Record> {
     let (enable_ipv4, enable_ipv6) =
         bridgeopts::families(request.enable_ipv4, request.enable_ipv6, &mut options)
             .map_err(Error::invalid)?;
-    if !matches!(ipam.driver.as_str(), "" | "default" | "null") {
-        return Err(crate::plugin::refusal(&ipam.driver));
-    }
     let mut record = Record {
         id: new_id(),
         name: request.name.trim().to_owned(),
@@ -220,11 +237,8 @@ fn subnets(config: &[IpamConfig]) -> Result<Vec<Subnet>> {
         }
         let mut faults = Vec::new();
         let mut subnet = Subnet {
-            net,
-            range: None,
-            gateway: None,
-            aux: BTreeMap::new(),
             given: true,
+            ..Subnet::new(net)
         };
         if !one.ip_range.is_empty() {
             subnet.range = range_of(net, &one.ip_range, &mut faults);
@@ -304,6 +318,9 @@ fn check_pools(record: &Record) -> Result<()> {
                 "null ipam driver does not handle specific address pool requests",
             ));
         }
+        if record.network_plugin().is_some() {
+            return Ok(());
+        }
         let family = if record.enable_ipv4 { 4 } else { 6 };
         return Err(Error::invalid(format!("ipv{family} pool is empty")));
     }
@@ -365,10 +382,11 @@ fn allocate_subnets(table: &NetworkTable, record: &mut Record) -> Result<()> {
     }
     let theirs: Vec<IpNet> = others
         .iter()
-        .filter(|r| !r.config_only)
-        .flat_map(|r| r.used_subnets().map(|s| s.net).collect::<Vec<_>>())
+        .filter(|r| !r.config_only && r.ipam_plugin().is_none())
+        .flat_map(|r| r.used_subnets().map(|s| s.net))
         .collect();
-    for subnet in record.used_subnets() {
+    // An IPAM plugin has an address space of its own.
+    for subnet in record.used_subnets().filter(|subnet| subnet.assigned.is_none()) {
         if theirs.iter().any(|other| ipam::overlaps(*other, subnet.net)) {
             return Err(Error::forbidden(OVERLAPS));
         }
@@ -388,19 +406,17 @@ fn allocate_subnets(table: &NetworkTable, record: &mut Record) -> Result<()> {
         let mut used = inner.links.used_subnets(None).map_err(Error::internal)?;
         used.extend(&theirs);
         let net = ipam::pick_subnet(&inner.pools, &used, v6).map_err(Error::internal)?;
-        record.subnets.push(Subnet {
-            net,
-            range: None,
-            gateway: None,
-            aux: BTreeMap::new(),
-            given: false,
-        });
+        record.subnets.push(Subnet::new(net));
     }
     // A pool without a gateway reserves no address for it.
     let pools = record
         .pools()
         .map_err(|e| Error::from_source(Class::InvalidParameter, e))?;
-    for subnet in record.subnets.iter_mut().filter(|s| !s.given) {
+    for subnet in record
+        .subnets
+        .iter_mut()
+        .filter(|s| !s.given && s.assigned.is_none())
+    {
         let pool = pools.iter().find(|p| p.subnet() == subnet.net);
         subnet.gateway = pool.and_then(Pool::gateway);
     }

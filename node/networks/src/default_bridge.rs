@@ -89,6 +89,7 @@ pub(crate) fn make(table: &NetworkTable, config: &Bridge) -> Result<()> {
             gateway: Some(address.addr().into()),
             aux: custom_gateway(config.gateway.map(IpAddr::from)),
             given: false,
+            assigned: None,
         })
         .chain(six(table, config, before.as_ref())?)
         .collect(),
@@ -212,6 +213,7 @@ fn six(table: &NetworkTable, config: &Bridge, before: Option<&Record>) -> Result
         gateway: Pool::new(net, range, gateway).map_err(fail)?.gateway(),
         aux: custom_gateway(config.gateway_v6.map(IpAddr::from)),
         given: false,
+        assigned: None,
     }))
 }
 

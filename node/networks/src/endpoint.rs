@@ -56,6 +56,13 @@ pub enum Attach {
     },
     /// A macvlan or ipvlan subinterface of a host interface.
     Sub { parent: String, kind: Sub },
+    /// An interface that a network plugin provides.
+    Plugin {
+        /// The file in `exec-root/netns` that names the container's namespace; `None` before `Join`.
+        sandbox: Option<String>,
+        /// The plugin provides no default route and leaves it to the gateway bridge.
+        gateway_service: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,6 +125,22 @@ impl Endpoint {
         }
     }
 
+    pub(crate) fn sandbox(&self) -> Option<&str> {
+        match &self.attach {
+            Attach::Plugin { sandbox, .. } => sandbox.as_deref(),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn awaits_join(&self) -> bool {
+        matches!(self.attach, Attach::Plugin { sandbox: None, .. })
+    }
+
+    /// `None` without an interface, or if a plugin chooses the address and does not report it.
+    pub(crate) fn known_mac(&self) -> Option<[u8; 6]> {
+        Some(self.mac).filter(|mac| *mac != [0; 6])
+    }
+
     /// False on the networks `host` and `none`.
     pub fn has_interface(&self) -> bool {
         self.attach != Attach::None
@@ -158,7 +181,7 @@ impl Endpoint {
             global_ipv6_address: text(self.v6.map(|p| p.address)),
             global_ipv6_prefix_len: self.v6.map_or(0, |p| i64::from(p.prefix_len)),
             // An ipvlan interface has the MAC address of its parent.
-            mac_address: if self.attach == Attach::None || self.driver == Driver::Ipvlan {
+            mac_address: if self.known_mac().is_none() || self.driver == Driver::Ipvlan {
                 String::new()
             } else {
                 netplan::mac_text(self.mac)

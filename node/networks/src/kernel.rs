@@ -39,8 +39,12 @@ impl NetworkTable {
             let _ = self.inner.cleaning.send(Cleanup::Published(endpoints.to_vec()));
         }
         self.enter_overlays(container.id, &netns, endpoints)?;
-        self.sync_names(container, endpoints, Some(netns))?;
+        self.sync_names(container, endpoints, Some(netns.clone()))?;
         self.announce(container.id, endpoints);
+        if endpoints.iter().any(Endpoint::awaits_join) {
+            let extended = self.extend(container, &netns, endpoints, None);
+            extended.map_err(|e| e.context("failed to set up container networking"))?;
+        }
         Ok(())
     }
 
@@ -48,7 +52,7 @@ impl NetworkTable {
     pub(crate) fn attach_one(&self, netns: &Netns, endpoint: &Endpoint, ways: (bool, bool)) -> Result<()> {
         let inside = inside(endpoint, ways);
         match &endpoint.attach {
-            Attach::None => Ok(()),
+            Attach::None | Attach::Plugin { .. } => Ok(()),
             Attach::Veth {
                 bridge,
                 host_link,
@@ -102,6 +106,10 @@ impl NetworkTable {
                 .links
                 .remove_soon(host_link, Until::Unlisted)
                 .map_err(Error::internal),
+            Attach::Plugin { .. } => {
+                self.leave(endpoint);
+                Ok(())
+            }
             Attach::Sub { .. } => Links::detach_inside(netns, &endpoint.name).map_err(Error::internal),
         }
     }
@@ -298,7 +306,7 @@ fn sub_kind(kind: Sub) -> SubKind {
     }
 }
 
-fn inside(endpoint: &Endpoint, ways: (bool, bool)) -> Inside {
+pub(crate) fn inside(endpoint: &Endpoint, ways: (bool, bool)) -> Inside {
     let addresses = endpoint.ips().filter_map(|ip| ip.net());
     let gateway = |yes: bool, v6: bool| yes.then(|| endpoint.ip(v6).and_then(|ip| ip.gateway)).flatten();
     Inside {

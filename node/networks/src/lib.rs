@@ -1,4 +1,4 @@
-//! The networks of one node: bridges, macvlan, ipvlan, its part of the cluster's overlay networks, and the endpoints on them.
+//! The networks of one node: bridges, macvlan, ipvlan, plugins, its part of the cluster's overlay networks, and the endpoints on them.
 //!
 //! [`NetworkTable`] holds the state, `core/host` plans, and `drivers/network` changes the kernel. Most calls block. The crate
 //! knows a container only by its [`EndpointRequest`] and through [`Containers`]; it publishes no events.
@@ -37,7 +37,9 @@ mod table;
 mod watch;
 
 pub use allocation::parse_mac;
-pub use attached::{AttachRequest, Attached, Cluster, ClusterNetworks, Found, Grant, is_shown};
+pub use attached::{
+    AttachRequest, Attached, Cluster, ClusterNetworks, Found, Grant, gateway_bridge_request, is_shown,
+};
 pub use config::{Bridge, DEFAULT_BRIDGE};
 pub use driver::Driver;
 pub use endpoint::{Endpoint, port_map};
@@ -48,7 +50,6 @@ pub use ipv6::has_ipv6_loopback;
 pub use names::{HOST_FILE, dns_overrides, is_main_network, split_link};
 pub use open::{finish_recovery, open};
 pub use overlay::{GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL};
-pub use plugin::refusal as unknown_network_driver;
 pub use record::Record as NetworkRecord;
 pub use request::{Containers, EndpointRequest};
 pub use table::NetworkTable;

@@ -3,6 +3,7 @@
 use crate::attached::Cluster;
 use crate::config::Bridge;
 use crate::driver::Driver;
+use crate::plugin::PluginDrivers;
 use crate::record::{Record, new_id, now};
 use crate::request::Containers;
 use crate::table::{Net, NetworkTable};
@@ -13,6 +14,7 @@ use shoal_node_core_host::dns::Zone;
 use shoal_node_core_host::ipam;
 use shoal_node_core_host::netplan;
 use shoal_node_drivers_network::{Links, Nft, delete_orphans, table_name};
+use shoal_node_drivers_plugins::Plugins;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -20,12 +22,15 @@ use std::sync::Arc;
 pub fn open(
     sid: &str,
     data_root: &Path,
+    exec_root: &Path,
+    plugins: Plugins,
     config: &Bridge,
     containers: impl Containers,
     cluster: Option<Cluster>,
 ) -> Result<NetworkTable> {
     let dir = data_root.join("networks");
     let stored = store::load(&dir)?;
+    let drivers = PluginDrivers::open(plugins, &dir, exec_root, &stored)?;
     let links = Links::open().map_err(Error::internal)?;
     match delete_orphans(sid, &links) {
         Ok(gone) if gone.is_empty() => {}
@@ -52,7 +57,17 @@ pub fn open(
     if !pools.iter().any(|pool| ipam::is_v6(pool.base)) {
         pools.push(ipam::local_pool(sid));
     }
-    let table = NetworkTable::new(sid, links, nft, dir, pools, config, Box::new(containers), cluster)?;
+    let table = NetworkTable::new(
+        sid,
+        links,
+        nft,
+        dir,
+        pools,
+        config,
+        Box::new(containers),
+        cluster,
+        drivers,
+    )?;
     for record in stored {
         insert(&table, record)?;
     }
@@ -93,6 +108,7 @@ pub(crate) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
     let zone = Arc::new(RwLock::new(Zone::new(&record.name)));
     let bridge = record.plan();
     let net = Net {
+        _plugins: table.inner.drivers.hold(&record),
         record,
         bridge,
         pools,
@@ -105,6 +121,7 @@ pub(crate) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
 
 /// Converges the rules and deletes unused veths, after all containers are recovered.
 pub fn finish_recovery(table: &NetworkTable) -> Result<()> {
+    table.recover_plugins();
     table.inspect_other_engines()?;
     table.repair()?;
     // Before containers start. If it fails, `watch` reports it and retries.

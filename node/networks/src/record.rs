@@ -40,6 +40,11 @@ pub struct Record {
     pub link_of_user: bool,
     /// The parent is a VLAN interface that the daemon created. It is removed with the last network on it.
     pub owns_vlan: bool,
+    /// The network plugin needs no gateway address of this family.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_gateway_v4: bool,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_gateway_v6: bool,
 }
 
 impl Default for Record {
@@ -64,6 +69,8 @@ impl Default for Record {
             link: String::new(),
             link_of_user: false,
             owns_vlan: false,
+            skip_gateway_v4: false,
+            skip_gateway_v6: false,
         }
     }
 }
@@ -87,6 +94,29 @@ pub struct Subnet {
     /// Configured by the user, which allows static addresses.
     #[serde(default)]
     pub given: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assigned: Option<Assigned>,
+}
+
+/// A subnet's pool in an IPAM plugin.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assigned {
+    pub address_space: String,
+    pub pool_id: String,
+    pub gateway: Option<IpNet>,
+}
+
+impl Subnet {
+    pub fn new(net: IpNet) -> Subnet {
+        Subnet {
+            net,
+            range: None,
+            gateway: None,
+            aux: BTreeMap::new(),
+            given: false,
+            assigned: None,
+        }
+    }
 }
 
 /// A new id of a network or an endpoint.
@@ -104,6 +134,19 @@ impl Record {
         matches!(self.name.as_str(), "bridge" | "host" | "none")
     }
 
+    pub fn network_plugin(&self) -> Option<&str> {
+        matches!(self.driver, Driver::Plugin(_)).then(|| self.driver.as_str())
+    }
+
+    pub fn ipam_plugin(&self) -> Option<&str> {
+        Some(self.ipam_driver.as_str())
+            .filter(|name| !self.config_only && !matches!(*name, "default" | "null"))
+    }
+
+    pub fn uses_plugins(&self) -> bool {
+        self.network_plugin().or(self.ipam_plugin()).is_some()
+    }
+
     /// Returns the containers' gateway, if it is not the bridge's address.
     pub fn default_gateway(&self, v6: bool) -> Option<IpAddr> {
         let of_family = |s: &&Subnet| self.driver == Driver::Bridge && ipam::is_v6(s.net) == v6;
@@ -117,7 +160,7 @@ impl Record {
     }
 
     /// The subnets of the enabled families.
-    pub fn used_subnets(&self) -> impl Iterator<Item = &Subnet> {
+    pub fn enabled_subnets(&self) -> impl Iterator<Item = &Subnet> {
         self.subnets.iter().filter(|s| {
             if ipam::is_v6(s.net) {
                 self.enable_ipv6
@@ -127,29 +170,46 @@ impl Record {
         })
     }
 
+    /// The same without a /0, which leaves addresses to a plugin.
+    pub fn used_subnets(&self) -> impl Iterator<Item = &Subnet> {
+        self.enabled_subnets()
+            .filter(|subnet| subnet.net.prefix_len() > 0)
+    }
+
+    /// Whether no address of the subnet is reserved for a gateway.
+    pub fn needs_no_gateway(&self, subnet: &Subnet) -> bool {
+        let (options, v6) = (self.bridge_options(), ipam::is_v6(subnet.net));
+        let unneeded = match self.driver {
+            Driver::Bridge if options.mode(v6) == Mode::Isolated => return true,
+            // An internal network on which the host has no address needs no gateway either.
+            Driver::Bridge => self.internal && options.inhibit_v4 && !v6,
+            Driver::Plugin(_) if v6 => self.skip_gateway_v6,
+            Driver::Plugin(_) => self.skip_gateway_v4,
+            _ => self.internal,
+        };
+        unneeded && subnet.gateway.is_none()
+    }
+
     pub fn pools(&self) -> Result<Vec<Pool>, ipam::Error> {
-        if self.config_only {
-            return Ok(Vec::new());
-        }
-        let options = self.bridge_options();
-        self.used_subnets()
-            .map(|subnet| {
-                let mut pool = Pool::new(subnet.net, subnet.range, subnet.gateway)?;
-                for address in subnet.aux.values() {
-                    pool.keep(*address)?;
-                }
-                let isolated =
-                    self.driver == Driver::Bridge && options.mode(ipam::is_v6(subnet.net)) == Mode::Isolated;
-                // An internal network on which the host has no address needs no gateway either.
-                let unaddressed =
-                    self.driver != Driver::Bridge || options.inhibit_v4 && !ipam::is_v6(subnet.net);
-                let closed = unaddressed && self.internal && subnet.gateway.is_none();
-                Ok(if isolated || closed {
-                    pool.without_gateway()
-                } else {
-                    pool
-                })
+        let pool = |subnet: &Subnet| {
+            let gateway = match &subnet.assigned {
+                Some(assigned) => assigned
+                    .gateway
+                    .map(|net| net.addr())
+                    .filter(|ip| subnet.net.contains(ip)),
+                None => subnet.gateway,
+            };
+            let mut pool = Pool::new(subnet.net, subnet.range, gateway)?;
+            subnet.aux.values().try_for_each(|address| pool.keep(*address))?;
+            Ok(if self.needs_no_gateway(subnet) {
+                pool.without_gateway()
+            } else {
+                pool
             })
+        };
+        self.used_subnets()
+            .filter(|_| !self.config_only)
+            .map(pool)
             .collect()
     }
 

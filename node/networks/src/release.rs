@@ -1,6 +1,7 @@
 //! Takes networks out of the kernel: one that is deleted, or all when the daemon stops.
 
 use crate::config::DEFAULT_BRIDGE;
+use crate::plugin::CLEANUP_TIMEOUT;
 use crate::record::Record;
 use crate::table::NetworkTable;
 use crate::{store, sub};
@@ -16,6 +17,13 @@ const VETHS_WAIT: Duration = Duration::from_millis(500);
 impl NetworkTable {
     /// Removes a network that has no endpoints. Blocks.
     pub fn remove(&self, record: &Record) -> Result<()> {
+        let drivers = &self.inner.drivers;
+        if drivers.creating.lock().contains(&record.id) {
+            return Err(Error::conflict(format!(
+                "network {} is still being created",
+                record.name
+            )));
+        }
         let on = self.on(&record.id);
         if !on.is_empty() {
             let mut users: Vec<String> = on
@@ -41,7 +49,9 @@ impl NetworkTable {
         let net = {
             let mut state = self.inner.state.lock();
             let mut endpoints = state.allocations.values().flat_map(|held| &held.endpoints);
-            if endpoints.any(|endpoint| endpoint.network_id == record.id) {
+            if endpoints.any(|endpoint| endpoint.network_id == record.id)
+                || drivers.journal.has_endpoints(&record.id)
+            {
                 return Err(Error::forbidden(format!(
                     "error while removing network: network {} has active endpoints",
                     record.name
@@ -57,7 +67,9 @@ impl NetworkTable {
             self.configure_firewall()?;
             return Err(error);
         }
-
+        if drivers.journal.release(&record.id) {
+            drivers.journal.wait(Some(record), CLEANUP_TIMEOUT);
+        }
         Ok(())
     }
 

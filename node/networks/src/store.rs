@@ -11,6 +11,17 @@ use std::path::Path;
 
 const BYTES_MAX: u64 = 16 << 20;
 
+pub(crate) fn create_directory(dir: &Path) -> io::Result<()> {
+    if dir.exists() {
+        return Ok(());
+    }
+    std::fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)?;
+    dir.parent().map_or(Ok(()), file::sync_directory)
+}
+
 pub(crate) fn write_json(path: &Path, value: &impl Serialize) -> io::Result<()> {
     file::replace(path, &serde_json::to_vec(value)?, 0o600)
 }
@@ -23,8 +34,7 @@ pub(crate) fn read_json<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T
 
 /// Creates the directory if needed and reads its JSON files. Logs and skips those that cannot be read.
 pub(crate) fn load<T: DeserializeOwned>(dir: &Path) -> Result<Vec<T>> {
-    let created = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    let entries = created.and_then(|()| std::fs::read_dir(dir));
+    let entries = create_directory(dir).and_then(|()| std::fs::read_dir(dir));
     let entries = entries.map_err(|e| Error::internal(e).context(format!("open {}", dir.display())))?;
     let paths = entries.flatten().map(|entry| entry.path());
     let read = |path: std::path::PathBuf| {

@@ -10,6 +10,7 @@ use crate::forward::Forwarding;
 use crate::names::SharedZone;
 use crate::other_engines::OtherEngines;
 use crate::overlay;
+use crate::plugin::PluginDrivers;
 use crate::record::Record;
 use crate::request::Containers;
 use parking_lot::Mutex;
@@ -48,6 +49,7 @@ pub(crate) struct Inner {
     pub pools: Vec<AddressPool>,
     pub config: Bridge,
     pub forwarding: Forwarding,
+    pub drivers: PluginDrivers,
     pub containers: Box<dyn Containers>,
     pub cluster: Option<Cluster>,
     /// Held while a network's subnets are chosen, until it is in the table: no two get the same.
@@ -75,6 +77,7 @@ pub(crate) struct Net {
     /// One for each subnet. A bridge has one of each family; macvlan and ipvlan networks can have more.
     pub pools: Vec<Pool>,
     pub zone: SharedZone,
+    pub _plugins: Vec<shoal_node_drivers_plugins::Hold>,
 }
 
 /// The networks by id. Only a record's name changes while it is in the table.
@@ -132,6 +135,7 @@ impl NetworkTable {
         config: &Bridge,
         containers: Box<dyn Containers>,
         cluster: Option<Cluster>,
+        drivers: PluginDrivers,
     ) -> Result<Self> {
         let (cleaning, to_clean) = mpsc::channel();
         let inner = Arc::new(Inner {
@@ -148,6 +152,7 @@ impl NetworkTable {
             config: config.clone(),
             containers,
             cluster,
+            drivers,
             choosing: Mutex::new(()),
             overlay: overlay::State::open(sid).map_err(Error::internal)?,
             resolvers: Resolvers::start(tokio::runtime::Handle::current()).map_err(Error::internal)?,
@@ -223,6 +228,16 @@ impl NetworkTable {
             .collect()
     }
 
+    /// The endpoints of a container. A plugin's `Join` changes them after [`Self::allocate`].
+    pub fn endpoints_of(&self, container: &str) -> Vec<Endpoint> {
+        let state = self.inner.state.lock();
+        state
+            .allocations
+            .get(container)
+            .map(|allocation| allocation.endpoints.clone())
+            .unwrap_or_default()
+    }
+
     /// Lists the endpoints on a network, with their container ids.
     pub fn on(&self, network_id: &str) -> Vec<(String, Endpoint)> {
         let state = self.inner.state.lock();
@@ -276,7 +291,7 @@ impl NetworkTable {
     ) -> Result<shoal_node_drivers_network::Counters> {
         match &endpoint.attach {
             Attach::Veth { host_link, .. } => self.inner.links.counters(host_link).map_err(Error::internal),
-            Attach::Sub { .. } => {
+            Attach::Sub { .. } | Attach::Plugin { .. } => {
                 let netns = self
                     .netns_of_container(container)
                     .ok_or_else(|| Error::system("the container has no network namespace"))?;

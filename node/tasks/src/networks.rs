@@ -7,7 +7,9 @@ use shoal_api_types::network::{ConfigReference, NetworkCreateRequest};
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_node_core_host::task::TaskNetworks;
-use shoal_node_engine::{GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL};
+use shoal_node_engine::{
+    GATEWAY_BRIDGE, OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, gateway_bridge_request,
+};
 use shoal_raft_objects::{NodeNetwork, Task};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -80,20 +82,7 @@ pub async fn ensure_gateway(networks: &dyn Networks) -> Result<(), TaskError> {
     if networks.inspect(GATEWAY_BRIDGE, false, "local").await.is_ok() {
         return Ok(());
     }
-    let options = [
-        ("com.docker.network.bridge.enable_icc", "false"),
-        ("com.docker.network.bridge.enable_ip_masquerade", "true"),
-    ];
-    let request = NetworkCreateRequest {
-        name: GATEWAY_BRIDGE.into(),
-        driver: "bridge".into(),
-        options: options
-            .map(|(key, value)| (key.to_owned(), value.to_owned()))
-            .into_iter()
-            .collect(),
-        ..NetworkCreateRequest::default()
-    };
-    match networks.create(request).await {
+    match networks.create(gateway_bridge_request()).await {
         Ok(_) => Ok(()),
         // Another task was faster.
         Err(e) if e.class == Class::Conflict => Ok(()),
@@ -101,7 +90,7 @@ pub async fn ensure_gateway(networks: &dyn Networks) -> Result<(), TaskError> {
     }
 }
 
-/// Creates this host's instance of a bridge, macvlan or ipvlan network of swarm scope.
+/// Creates this host's instance of a network of swarm scope that is no overlay.
 async fn ensure_own(networks: &dyn Networks, wanted: &NodeNetwork) -> Result<(), TaskError> {
     if networks.inspect(&wanted.name, false, "local").await.is_ok() {
         return Ok(());

@@ -32,7 +32,7 @@ mod userland_proxy;
 pub use error::{Error, Result};
 pub use firewall::HostFirewall;
 pub use links::{
-    BridgePort, Counters, DefaultRoute, Inside, LinkWatch, Links, Shown, Sub, SubKind, Until, Veth,
+    BridgePort, Counters, DefaultRoute, Inside, LinkWatch, Links, Route, Shown, Sub, SubKind, Until, Veth,
     dockerd_runs,
 };
 pub use netns::Netns;

@@ -1,10 +1,12 @@
 //! A container's network namespace, held by descriptor.
 
 use std::fs::File;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 
 use parking_lot::Mutex;
+use rustix::io::Errno;
+use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_bind, mount_change, unmount};
 use rustix::thread::{LinkNameSpaceType, UnshareFlags, move_into_link_name_space};
 
 use crate::error::{Error, Result};
@@ -53,6 +55,39 @@ impl Netns {
         self.fd
             .try_clone()
             .map_err(|e| Error::io("duplicate network namespace", e))
+    }
+
+    /// Binds the namespace to a new file, which keeps it alive and names it in any PID namespace. The file's directory becomes a
+    /// shared mount, so that a plugin that has mounted it sees the file.
+    pub fn bind(&self, path: &Path) -> Result<()> {
+        static SHARING: Mutex<()> = Mutex::new(());
+        let bind = || -> std::io::Result<()> {
+            let dir = path.parent().unwrap_or(path);
+            let _sharing = SHARING.lock();
+            std::fs::create_dir_all(dir)?;
+            // EINVAL: not a mount point yet.
+            if mount_change(dir, MountPropagationFlags::SHARED) == Err(Errno::INVAL) {
+                mount_bind(dir, dir)?;
+                mount_change(dir, MountPropagationFlags::PRIVATE)?;
+                mount_change(dir, MountPropagationFlags::SHARED)?;
+            }
+            File::create_new(path)?;
+            Ok(mount_bind(
+                format!("/proc/self/fd/{}", self.fd.as_raw_fd()),
+                path,
+            )?)
+        };
+        bind().map_err(|e| Error::io(format!("bind a network namespace to {}", path.display()), e))
+    }
+
+    /// Removes a file of [`Netns::bind`]. A missing one is no error.
+    pub fn unbind(path: &Path) -> Result<()> {
+        // If it stays mounted, the unlink fails.
+        let _ = unmount(path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
+        match rustix::fs::unlink(path) {
+            Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(e) => Err(Error::io(format!("remove {}", path.display()), e)),
+        }
     }
 
     /// Runs `work` on a new thread inside the namespace and waits for it: for what has no descriptor to speak through.

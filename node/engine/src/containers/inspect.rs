@@ -179,7 +179,7 @@ impl Describer {
         let reached = view
             .endpoints
             .iter()
-            .any(|e| !matches!(e.driver, Driver::Host | Driver::Null));
+            .any(|e| !matches!(e.driver, Driver::Host | Driver::Null | Driver::Plugin(_)));
         let exposed: Vec<String> = if live && reached {
             exposed.collect()
         } else {
@@ -220,8 +220,10 @@ impl Describer {
 /// With the address that was asked for on its main network, where clients used to find it.
 fn config(record: &Record) -> Config {
     let mut config = record.config.clone();
-    let main = record.networks.get(&record.host.network_mode);
-    if let Some(asked) = main.or_else(|| record.networks.values().next())
+    let mode = record.host.network_mode.as_str();
+    if let Some(asked) = record.networks.get(mode)
+        && !matches!(mode, "host" | "none")
+        && !config.network_disabled
         && config.mac_address.is_empty()
         && !record.of_task
     {

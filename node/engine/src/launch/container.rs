@@ -13,7 +13,7 @@ use crate::views::Views;
 use crate::volumes::VolumeTable;
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_drivers_shim::Launcher;
-use shoal_node_networks::NetworkTable;
+use shoal_node_networks::{Driver, NetworkTable};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -62,6 +62,7 @@ impl Starter {
         let netns = network::netns(&self.networks, &network, mapped);
         let prepared = {
             let (preparer, record) = (self.preparer.clone(), record.clone());
+            let noted = noted.clone();
             let (dir, run_dir, network) = (dir.to_owned(), run_dir.to_owned(), network.clone());
             blocking(move || preparer.prepare(&record, &dir, &run_dir, network, &noted, &places))
         };
@@ -74,6 +75,19 @@ impl Starter {
             endpoints: &run.endpoints,
         };
         let started = start::to_gate(&self.launcher, prepared, netns, plug).await?;
+        // A network plugin's `Join` has added names, gateways or an endpoint, which a recovery needs.
+        if run
+            .endpoints
+            .iter()
+            .any(|e| matches!(e.driver, Driver::Plugin(_)))
+        {
+            run.endpoints = self.networks.endpoints_of(&record.id);
+            noted.endpoints.clone_from(&run.endpoints);
+            if let Err(error) = noted.save(dir) {
+                start::abandon(&started.shim).await;
+                return Err(io("write the state of container", &record.id)(error).into());
+            }
+        }
         waiting.connect(&started.shim).await;
         start::open_gate(&started.shim).await?;
         self.volumes.told(true, record);

@@ -5,7 +5,6 @@ use crate::clock;
 use crate::config::{Live, OWN_RUNTIMES, SeccompDefault};
 use crate::version::{SERVER_VERSION, STORAGE_DRIVER};
 use shoal_api_types::Slice;
-use shoal_node_drivers_plugins::kind;
 use shoal_api_types::system::{
     AddressPool, Commit, DeviceInfo, FirewallInfo, IndexInfo, Info, PluginsInfo, RegistryServiceConfig,
     Runtime,
@@ -13,6 +12,7 @@ use shoal_api_types::system::{
 use shoal_node_core_host::image_gc::Policy;
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_core_host::masked;
+use shoal_node_drivers_plugins::kind;
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -21,8 +21,15 @@ const HUB: &str = "https://index.docker.io/v1/";
 impl System {
     /// The built-in drivers of a kind, then the enabled managed plugins.
     fn with_managed(&self, kind: &str, built_in: &[&str]) -> Slice<String> {
-        let managed = self.config.plugins.managed(kind);
-        let names = built_in.iter().copied().chain(managed.iter().map(|plugin| plugin.name()));
+        let mut managed = self.config.plugins.managed(kind);
+        // Docker also lists the plain network plugins that it has used.
+        if kind == kind::NETWORK {
+            managed.extend(self.config.plugins.known(kind));
+        }
+        let names = built_in
+            .iter()
+            .copied()
+            .chain(managed.iter().map(|plugin| plugin.name()));
         names.map(str::to_owned).collect()
     }
 
@@ -108,23 +115,29 @@ impl System {
             .collect(),
             plugins: PluginsInfo {
                 volume: self.with_managed(kind::VOLUME, &["local"]),
-                network: self.with_managed(kind::NETWORK, &["bridge", "host", "ipvlan", "macvlan", "null", "overlay"]),
+                network: self.with_managed(
+                    kind::NETWORK,
+                    &["bridge", "host", "ipvlan", "macvlan", "null", "overlay"],
+                ),
                 authorization: if live.authorization_plugins.is_empty() {
                     Slice::nil()
                 } else {
                     live.authorization_plugins.clone().into()
                 },
-                log: self.with_managed(kind::LOG, &[
-                    "awslogs",
-                    "fluentd",
-                    "gcplogs",
-                    "gelf",
-                    "journald",
-                    "json-file",
-                    "local",
-                    "splunk",
-                    "syslog",
-                ]),
+                log: self.with_managed(
+                    kind::LOG,
+                    &[
+                        "awslogs",
+                        "fluentd",
+                        "gcplogs",
+                        "gelf",
+                        "journald",
+                        "json-file",
+                        "local",
+                        "splunk",
+                        "syslog",
+                    ],
+                ),
             },
             memory_limit: support.memory,
             kernel_memory: kernel_memory("limit_in_bytes"),

@@ -9,7 +9,6 @@ use ipnet::IpNet;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::overlay::{OverlayPlan, Segment};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 const MTU: &str = "com.docker.network.driver.mtu";
@@ -67,11 +66,9 @@ fn subnets(segment: &Segment) -> Vec<Subnet> {
         .six
         .map(|(net, gateway)| (IpNet::from(net), IpAddr::from(gateway)));
     let subnet = |(net, gateway)| Subnet {
-        net,
-        range: None,
         gateway: Some(gateway),
-        aux: BTreeMap::new(),
         given: true,
+        ..Subnet::new(net)
     };
     std::iter::once(four).chain(six).map(subnet).collect()
 }

@@ -6,7 +6,7 @@ use ipnet::IpNet;
 
 use super::{Counters, Links, UP, check_name, counters, link, link_head, parse, used};
 use crate::error::{Error, Result};
-use crate::netlink::Request;
+use crate::netlink::{Request, Socket};
 use crate::netns::Netns;
 
 /// The loopback interface has this number in every network namespace.
@@ -54,10 +54,9 @@ impl Links {
             _ => {}
         }
         let Some(route) = route else { return Ok(()) };
-        let shown = link(&mut socket, &route.name)?.as_ref().and_then(parse);
-        let shown = shown.ok_or_else(|| super::missing(&route.name))?;
+        let index = index_of(&mut socket, &route.name)?;
         let mut request = Request::new();
-        used::add_default_route(&mut request, shown.index, route.gateway);
+        used::add_default_route(&mut request, index, route.gateway);
         let what = |_| format!("add a default route via {} to {}", route.gateway, route.name);
         socket.exchange(&mut request, what).map(drop)
     }
@@ -66,6 +65,15 @@ impl Links {
     pub fn counters_inside(netns: &Netns, name: &str) -> Result<Counters> {
         counters(&mut netns.socket().lock(), name)
     }
+}
+
+/// Returns 0 for an empty name, which lets the kernel choose the interface of a route.
+pub(super) fn index_of(socket: &mut Socket, name: &str) -> Result<u32> {
+    if name.is_empty() {
+        return Ok(0);
+    }
+    let shown = link(socket, name)?.as_ref().and_then(parse);
+    Ok(shown.ok_or_else(|| super::missing(name))?.index)
 }
 
 /// One write inside: loopback and the interface up, with addresses and routes.

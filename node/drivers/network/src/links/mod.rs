@@ -4,6 +4,7 @@ mod announce;
 mod bridge;
 mod gone;
 mod inside;
+mod moved;
 mod other_engines;
 mod reattach;
 mod sub;
@@ -22,6 +23,7 @@ use crate::netlink::{Family, Message, Request, Socket};
 
 pub use gone::Until;
 pub use inside::{DefaultRoute, Inside};
+pub use moved::Route;
 pub use other_engines::dockerd_runs;
 pub use reattach::BridgePort;
 pub use sub::{Sub, SubKind};

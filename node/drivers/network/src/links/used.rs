@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use ipnet::IpNet;
 
 use crate::error::Result;
+use crate::expression::{address, octets};
 use crate::netlink::{Message, Request, Socket};
 
 const ADDRESS_HEAD_BYTES: usize = 8;
@@ -108,7 +109,13 @@ pub(super) fn remove_address(request: &mut Request, index: u32, address: IpNet) 
 
 /// A route to everywhere over `gateway`, or straight onto the link when there is none. It replaces the one that is there.
 pub(super) fn add_default_route(request: &mut Request, index: u32, gateway: IpAddr) {
+    let any = shoal_node_core_host::netplan::any_address(gateway.is_ipv6());
+    add_route(request, index, IpNet::new_assert(any, 0), gateway);
+}
+
+pub(super) fn add_route(request: &mut Request, index: u32, destination: IpNet, gateway: IpAddr) {
     let mut head = route_head(gateway);
+    head[1] = destination.prefix_len();
     if gateway.is_unspecified() && gateway.is_ipv4() {
         head[6] = libc::RT_SCOPE_LINK;
     }
@@ -117,6 +124,9 @@ pub(super) fn add_default_route(request: &mut Request, index: u32, gateway: IpAd
         libc::NLM_F_CREATE as u16 | libc::NLM_F_REPLACE as u16,
         &head,
     );
+    if destination.prefix_len() > 0 {
+        request.put(libc::RTA_DST, &octets(destination.addr()));
+    }
     if !gateway.is_unspecified() {
         request.put(libc::RTA_GATEWAY, &octets(gateway));
     }
@@ -151,21 +161,6 @@ fn family(address: IpAddr) -> u8 {
     match address {
         IpAddr::V4(_) => libc::AF_INET as u8,
         IpAddr::V6(_) => libc::AF_INET6 as u8,
-    }
-}
-
-fn octets(address: IpAddr) -> Vec<u8> {
-    match address {
-        IpAddr::V4(v4) => v4.octets().to_vec(),
-        IpAddr::V6(v6) => v6.octets().to_vec(),
-    }
-}
-
-fn address(octets: &[u8]) -> Option<IpAddr> {
-    match octets.len() {
-        4 => Some(<[u8; 4]>::try_from(octets).ok()?.into()),
-        16 => Some(<[u8; 16]>::try_from(octets).ok()?.into()),
-        _ => None,
     }
 }
 

@@ -34,6 +34,12 @@ impl Actor {
             }
             Effect::Release => {
                 self.release();
+                // As in Docker, plugins have normally released the endpoints when the exit becomes visible.
+                if self.services.networks().has_plugin_cleanup() {
+                    let (networks, record) = (self.services.networks().clone(), self.record.clone());
+                    let wait = move || networks.wait_for_plugins_of(record.endpoint_request());
+                    let _ = tokio::task::spawn_blocking(wait).await;
+                }
                 None
             }
             Effect::Persist => {
@@ -50,6 +56,9 @@ impl Actor {
 
     async fn launch(&mut self) -> Input {
         let run = self.run.state.exits;
+        if let Err(error) = self.complete_network_mode() {
+            tracing::warn!(id = %self.record.id, %error, "could not save the full ID of the container's network");
+        }
         if let Some(health) = &mut self.run.health {
             // What was seen in the last run is still shown.
             health.health = Default::default();
@@ -73,8 +82,10 @@ impl Actor {
             }
             Err(failure) => {
                 tracing::debug!(id = %self.record.id, error = %failure.error.message, "could not start container");
+                // As in Docker, a failure before the process exists keeps the code of a run that failed.
+                let earlier = Some(self.run.state.exit_code).filter(|code| *code != 0);
                 let input = Input::LaunchFailed {
-                    exit_code: failure.exit_code,
+                    exit_code: failure.exit_code.or(earlier).unwrap_or(128),
                     error: failure.error.message.clone(),
                 };
                 self.services.logs.end(&self.record.id);
