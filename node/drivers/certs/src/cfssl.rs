@@ -1,5 +1,6 @@
 //! An external CA that speaks cfssl's protocol: one JSON request over HTTPS for each certificate.
 
+use crate::error::Source;
 use crate::root::certificates;
 use crate::{Credentials, Error, Root, ou};
 use rustls::ClientConfig;
@@ -14,8 +15,6 @@ use std::time::Duration;
 /// For one server, from connecting to the end of its response.
 const TIMEOUT: Duration = Duration::from_secs(4);
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
-
-type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// The servers that sign for one root. They are asked in turn.
 pub struct Cfssl {
@@ -87,7 +86,7 @@ impl Cfssl {
         Err(last)
     }
 
-    async fn post(&self, url: &str, request: &Value) -> Result<String, Failure> {
+    async fn post(&self, url: &str, request: &Value) -> Result<String, Source> {
         let url: Uri = url.parse()?;
         if url.scheme_str() != Some("https") {
             return Err("the URL must begin with https://".into());

@@ -98,7 +98,7 @@ impl Files {
         let node = String::from_utf8_lossy(&node);
         let split = node
             .find("-----BEGIN CERTIFICATE-----")
-            .ok_or_else(|| Error::parse("node certificate", "the file holds no certificate"))?;
+            .ok_or_else(|| Error::parse("node certificate", "the file contains no certificate"))?;
         let (key_pem, certificate_pem) = node.split_at(split);
         Ok(Some(Issued {
             certificate_pem: certificate_pem.to_owned(),

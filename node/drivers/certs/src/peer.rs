@@ -86,7 +86,7 @@ async fn handshake<S: AsyncRead + AsyncWrite + Unpin>(
         Ok(done) => done,
         Err(_) => Err(io::Error::new(
             io::ErrorKind::TimedOut,
-            format!("connecting to {addr} took longer than {HANDSHAKE_TIMEOUT:?}"),
+            format!("connecting to {addr} timed out after {HANDSHAKE_TIMEOUT:?}"),
         )),
     }
 }

@@ -36,7 +36,7 @@ pub use compress::compress;
 pub use error::{Error, Result};
 pub use follow::Stop;
 pub use json::attributes;
-pub use options::{Format, OptionError, Rotation};
+pub use options::{Format, Rotation};
 pub use reader::{ReadOptions, Reader, last_number, read};
 pub use record::{Entry, Line, Partial, Stream, Time};
 pub use stamp::{parse_rfc3339, rfc3339_nano, rfc3339_nano_fixed};

@@ -94,7 +94,8 @@ impl Gcplogs {
             told["instance"][key] = json!(value);
         }
         Ok(Gcplogs {
-            endpoint: Endpoint::new(url, Trust::default(), proxies).ok_or("the service has no address")?,
+            endpoint: Endpoint::new(url, Trust::default(), proxies)
+                .ok_or("invalid URL of Google Cloud Logging")?,
             project,
             about: told,
             token: None,
@@ -171,7 +172,7 @@ fn account() -> io::Result<Account> {
     let path = std::env::var("GOOGLE_APPLICATION_CREDENTIALS").unwrap_or_default();
     if path.is_empty() {
         return Err(io::Error::other(
-            "no credentials for Google Cloud: have GOOGLE_APPLICATION_CREDENTIALS name a service account's file for the daemon",
+            "no credentials for Google Cloud: set GOOGLE_APPLICATION_CREDENTIALS in the daemon's environment to a service account's key file",
         ));
     }
     let wrong = |why: &dyn std::fmt::Display| io::Error::other(format!("cannot use {path}: {why}"));
@@ -188,8 +189,8 @@ impl Account {
             .find('/')
             .map_or(self.token_uri.len(), |slash| at + slash);
         let endpoint = Endpoint::new(&self.token_uri[..path], Trust::default(), proxies);
-        let endpoint = endpoint
-            .ok_or_else(|| io::Error::other(format!("{:?} is no address for tokens", self.token_uri)))?;
+        let endpoint =
+            endpoint.ok_or_else(|| io::Error::other(format!("invalid token_uri {:?}", self.token_uri)))?;
         let assertion = self.assertion(now)?;
         let body =
             format!("grant_type=urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer&assertion={assertion}");
