@@ -2,6 +2,8 @@
 //! records are sent: through its restarts, the daemon's restarts, and its removal.
 
 use super::losses::Losses;
+use super::options::is_plugin;
+use super::plugin::has_sessions;
 use super::progress::Progress;
 use super::sender::Sender;
 use super::spool::Spool;
@@ -9,12 +11,14 @@ use parking_lot::{Condvar, Mutex};
 use serde::{Deserialize, Serialize};
 use shoal_node_drivers_logs::delivery::{About, Proxies};
 use shoal_node_drivers_logs::{Stop, last_number};
+use shoal_node_drivers_plugins::{Hold, Plugins};
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 /// All that is needed to send a container's log, even without the container.
 #[derive(PartialEq, Serialize, Deserialize)]
@@ -22,12 +26,17 @@ pub(super) struct Job {
     pub driver: String,
     pub options: BTreeMap<String, String>,
     pub about: About,
+    /// Null for a built-in driver.
+    #[serde(default)]
+    pub plugin_info: serde_json::Value,
     /// Of the container's events.
     pub attributes: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
+    /// The sink is to be opened for a run that is about to begin.
+    Starting,
     Running,
     Stopped,
     /// `last` is the number of the log's last record.
@@ -53,6 +62,12 @@ pub(super) struct Control {
     state: Mutex<(Order, Option<Stop>)>,
     changed: Condvar,
     pub failing: AtomicBool,
+    /// The version of the last `Starting` order that was executed, and the sink's refusal.
+    pub opened: watch::Sender<Option<(u64, Option<String>)>>,
+    /// The plugin serves `ReadLogs`.
+    pub plugin_reads: AtomicBool,
+    /// Only while the container runs: a plugin that hangs can be disabled although logs wait for it.
+    hold: Mutex<Option<Hold>>,
 }
 
 impl Control {
@@ -91,16 +106,18 @@ impl Control {
 pub(super) struct Deliveries {
     pub losses: Losses,
     pub proxies: Proxies,
+    pub plugins: Plugins,
     spool: Spool,
     /// By container id.
     senders: Mutex<HashMap<String, Arc<Control>>>,
 }
 
 impl Deliveries {
-    pub fn new(losses: Losses, proxies: Proxies, data_root: &Path) -> Arc<Deliveries> {
+    pub fn new(losses: Losses, proxies: Proxies, plugins: Plugins, data_root: &Path) -> Arc<Deliveries> {
         Arc::new(Deliveries {
             losses,
             proxies,
+            plugins,
             spool: Spool::new(data_root),
             senders: Mutex::default(),
         })
@@ -109,8 +126,11 @@ impl Deliveries {
     /// Gives the container's sender this order, and starts one if there is none.
     pub fn order(self: &Arc<Self>, job: Job, path: PathBuf, phase: Phase) -> io::Result<()> {
         let (id, job) = (job.about.id.clone(), Arc::new(job));
+        let is_live = matches!(phase, Phase::Starting | Phase::Running);
+        let hold = (is_live && is_plugin(&job.driver)).then(|| self.plugins.hold(&job.driver));
         let mut senders = self.senders.lock();
         if let Some(control) = senders.get(&id) {
+            *control.hold.lock() = hold;
             control.change(|order| (order.job, order.path, order.phase) = (job, path, phase));
             return Ok(());
         }
@@ -125,6 +145,9 @@ impl Deliveries {
             state: Mutex::new((order, None)),
             changed: Condvar::new(),
             failing: AtomicBool::new(false),
+            opened: watch::Sender::new(None),
+            plugin_reads: AtomicBool::new(false),
+            hold: Mutex::new(hold),
         });
         let sender = Sender::new(self.clone(), control.clone(), job, progress);
         let thread = std::thread::Builder::new().name("log-delivery".into());
@@ -133,9 +156,34 @@ impl Deliveries {
         Ok(())
     }
 
+    /// Orders the sink to be opened. The future yields the sink's refusal.
+    pub fn open(
+        self: &Arc<Self>,
+        job: Job,
+        path: PathBuf,
+    ) -> io::Result<impl Future<Output = Option<String>> + use<>> {
+        let id = job.about.id.clone();
+        self.order(job, path, Phase::Starting)?;
+        let ordered = self
+            .control(&id)
+            .map(|control| (control.order().version, control.opened.subscribe()));
+        Ok(async move {
+            let (version, mut opened) = ordered?;
+            let done = opened
+                .wait_for(|done| done.as_ref().is_some_and(|done| done.0 == version))
+                .await;
+            done.ok().and_then(|done| done.as_ref()?.1.clone())
+        })
+    }
+
+    pub fn control(&self, id: &str) -> Option<Arc<Control>> {
+        self.senders.lock().get(id).cloned()
+    }
+
     /// The container's process has ended, and its log is complete.
     pub fn stopped(&self, id: &str) {
         if let Some(control) = self.senders.lock().get(id) {
+            *control.hold.lock() = None;
             control.change(|order| order.phase = Phase::Stopped);
         }
     }
@@ -143,14 +191,14 @@ impl Deliveries {
     /// At the daemon's start, for a container that does not run: sends what an earlier daemon did not.
     pub fn resume(self: &Arc<Self>, job: Job, path: PathBuf) -> io::Result<()> {
         let (last, mut progress) = (last_record(&path)?, Progress::open(&path)?);
-        if last > progress.sent() {
-            return self.order(job, path, Phase::Stopped);
-        }
         if last < progress.sent() {
             // A power cut took the end of the log. The next records get those numbers again, and must not be skipped.
             progress.set(last);
         }
-        Ok(())
+        match last > progress.sent() || has_sessions(&path) {
+            true => self.order(job, path, Phase::Stopped),
+            false => Ok(()),
+        }
     }
 
     /// Called before the container's directory is deleted: keeps what is not sent yet.

@@ -1,13 +1,10 @@
-//! Output that no log has kept or no service has received: counted, logged, and reported as the event `log_lost`.
+//! Output that no log has kept or no service has received: logged, and reported as the event `log_lost`.
 
 use crate::events::Events;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 pub(super) struct Losses {
     events: Events,
-    records: AtomicU64,
-    bytes: AtomicU64,
 }
 
 pub(super) struct Loss<'a> {
@@ -22,19 +19,7 @@ pub(super) struct Loss<'a> {
 
 impl Losses {
     pub fn new(events: Events) -> Losses {
-        Losses {
-            events,
-            records: AtomicU64::new(0),
-            bytes: AtomicU64::new(0),
-        }
-    }
-
-    /// Records and bytes since this daemon started.
-    pub fn totals(&self) -> (u64, u64) {
-        (
-            self.records.load(Ordering::Relaxed),
-            self.bytes.load(Ordering::Relaxed),
-        )
+        Losses { events }
     }
 
     /// `attributes` are those of all events of the container `id`.
@@ -48,8 +33,6 @@ impl Losses {
         if records == 0 {
             return;
         }
-        self.records.fetch_add(records, Ordering::Relaxed);
-        self.bytes.fetch_add(bytes, Ordering::Relaxed);
         tracing::warn!(
             id,
             records,

@@ -50,11 +50,6 @@ impl Maintenance {
         &self.inner.deliveries
     }
 
-    /// Records and bytes that containers printed and no log has kept, since this daemon started.
-    pub fn lost(&self) -> (u64, u64) {
-        self.inner.deliveries.losses.totals()
-    }
-
     /// The container's process has ended.
     pub fn end(&self, id: &str) {
         self.inner.deliveries.stopped(id);

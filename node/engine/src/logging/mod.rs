@@ -6,6 +6,8 @@ mod deliver;
 mod losses;
 mod maintenance;
 mod options;
+mod plugin;
+mod plugin_hooks;
 mod progress;
 mod retention;
 mod sender;
@@ -15,13 +17,15 @@ mod tag_functions;
 
 pub(crate) use maintenance::Maintenance;
 pub use options::check;
+pub(crate) use plugin::Records;
 #[cfg(test)]
 pub(crate) use tag::tag;
 
-use crate::containers::Record;
 use crate::error::{Error, Result, system};
-use options::NETWORK;
+use crate::state::Record;
+use options::{is_plugin, sends};
 use retention::Kept;
+use serde_json::{Value, json};
 use shoal_node_drivers_logs::Format;
 use shoal_node_drivers_logs::delivery::{self, About, Proxies};
 use shoal_node_drivers_shim::LogTarget;
@@ -44,11 +48,13 @@ pub struct LogSetup {
 
 /// Reads the configuration. Docker makes the driver at each start, so most mistakes are found here and not at the create.
 pub fn plan(record: &Record, dir: &Path) -> Result<LogSetup> {
-    understood(record, dir).map_err(|why| {
-        system(format!(
-            "failed to create task for container: failed to initialize logging driver: {why}"
-        ))
-    })
+    understood(record, dir).map_err(initialization_failed)
+}
+
+fn initialization_failed(reason: impl std::fmt::Display) -> Error {
+    system(format!(
+        "failed to create task for container: failed to initialize logging driver: {reason}"
+    ))
 }
 
 fn understood(record: &Record, dir: &Path) -> Result<LogSetup, String> {
@@ -61,7 +67,7 @@ fn understood(record: &Record, dir: &Path) -> Result<LogSetup, String> {
     };
     let get = |key: &str| log.config.get(key).map(String::as_str);
     let job = job(record)?;
-    if let Some(job) = &job {
+    if let Some(job) = job.as_ref().filter(|job| !is_plugin(&job.driver)) {
         delivery::sink(&job.driver, &job.options, job.about.clone(), &Proxies::default())?;
     }
     let (kept, attrs) = match format {
@@ -87,14 +93,26 @@ fn understood(record: &Record, dir: &Path) -> Result<LogSetup, String> {
 /// `None` for a driver that sends nothing.
 fn job(record: &Record) -> Result<Option<deliver::Job>, String> {
     let log = &record.host.log_config;
-    if !NETWORK.contains(&log.kind.as_str()) {
+    if !sends(&log.kind) {
         return Ok(None);
     }
+    let (about, plugin_info) = match is_plugin(&log.kind) {
+        // A plugin interprets `tag`, `labels` and `env` itself.
+        true => (
+            About {
+                id: record.id.clone(),
+                ..About::default()
+            },
+            plugin_info(record),
+        ),
+        false => (about(record)?, Value::Null),
+    };
     Ok(Some(deliver::Job {
         driver: log.kind.clone(),
         options: log.config.clone().into_map(),
-        about: about(record)?,
-        attributes: crate::containers::attributes(record),
+        about,
+        plugin_info,
+        attributes: crate::state::attributes(record),
     }))
 }
 
@@ -112,13 +130,34 @@ fn about(record: &Record) -> Result<About, String> {
         image_id: record.image_id.clone(),
         image_name: record.config.image.clone(),
         command: command.cloned().collect::<Vec<_>>().join(" "),
-        created: shoal_node_drivers_logs::rfc3339_nano(
-            std::time::UNIX_EPOCH + std::time::Duration::from_nanos(record.created.0.max(0).unsigned_abs()),
-        ),
+        created: created(record),
         hostname: crate::host::Host::name_now(),
         tag: tag::tag(record, wanted.map_or("{{.ID}}", String::as_str))?,
         extra: attributes::extra(record, str::to_owned)?,
     })
+}
+
+/// `Info` in the calls to a log plugin.
+fn plugin_info(record: &Record) -> Value {
+    json!({
+        "Config": record.host.log_config.config,
+        "ContainerID": record.id,
+        "ContainerName": format!("/{}", record.name),
+        "ContainerEntrypoint": record.path,
+        "ContainerArgs": record.args,
+        "ContainerImageID": record.image_id,
+        "ContainerImageName": record.config.image,
+        "ContainerCreated": created(record),
+        "ContainerEnv": record.config.env,
+        "ContainerLabels": record.config.labels,
+        "LogPath": "",
+        "DaemonName": "docker",
+    })
+}
+
+fn created(record: &Record) -> String {
+    let since_epoch = std::time::Duration::from_nanos(record.created.0.max(0).unsigned_abs());
+    shoal_node_drivers_logs::rfc3339_nano(std::time::UNIX_EPOCH + since_epoch)
 }
 
 /// What `docker logs` reads. `None` where the driver keeps nothing for it.
@@ -128,7 +167,7 @@ pub fn readable(record: &Record, dir: &Path) -> Option<(PathBuf, Format)> {
         .config
         .get("cache-disabled")
         .is_some_and(|text| retention::boolean(text) == Ok(true));
-    if disabled && NETWORK.contains(&log.kind.as_str()) {
+    if disabled && sends(&log.kind) {
         return None;
     }
     file(record, dir)
@@ -139,7 +178,7 @@ pub fn file(record: &Record, dir: &Path) -> Option<(PathBuf, Format)> {
     match record.host.log_config.kind.as_str() {
         "none" => None,
         "local" => Some((dir.join("local-logs").join(FILE), Format::Local)),
-        kind if NETWORK.contains(&kind) => Some((dir.join("cached-logs").join(FILE), Format::Local)),
+        kind if sends(kind) => Some((dir.join("cached-logs").join(FILE), Format::Local)),
         _ => Some((record.log_path(dir), Format::Json)),
     }
 }

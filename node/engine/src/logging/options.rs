@@ -6,9 +6,18 @@ use shoal_node_drivers_logs::delivery::{self, About, Proxies};
 use std::collections::BTreeMap;
 
 /// Drivers that send a log elsewhere.
-pub const NETWORK: [&str; 7] = [
+const NETWORK: [&str; 7] = [
     "gcplogs", "syslog", "gelf", "fluentd", "journald", "awslogs", "splunk",
 ];
+
+/// Whether the daemon sends the log elsewhere.
+pub fn sends(driver: &str) -> bool {
+    !matches!(driver, "" | "none" | "json-file" | "local")
+}
+
+pub fn is_plugin(driver: &str) -> bool {
+    sends(driver) && !NETWORK.contains(&driver)
+}
 
 /// Options of every driver.
 const COMMON: [&str; 6] = [
@@ -110,11 +119,8 @@ pub fn check(driver: &str, options: &BTreeMap<String, String>) -> Result<()> {
         "awslogs" => &AWSLOGS[..],
         "gcplogs" => &GCPLOGS[..],
         "splunk" => &SPLUNK[..],
-        other => {
-            return Err(invalid(format!(
-                "error looking up logging plugin {other}: plugin {other:?} not found"
-            )));
-        }
+        // A plugin checks its own options when the container starts.
+        _ => return common(options).map_err(invalid),
     };
     common(options).map_err(invalid)?;
     // Docker looks for the address before it looks at the names.
@@ -247,9 +253,9 @@ mod tests {
                 "failed to initialize logging driver: splunk: splunk-token is expected",
             ),
             (
-                "nosuch",
-                &[],
-                "error looking up logging plugin nosuch: plugin \"nosuch\" not found",
+                "plugin",
+                &[("x", "y"), ("mode", "odd")],
+                "logger: logging mode not supported: odd",
             ),
         ] {
             assert_eq!(check(driver, &map(options)).unwrap_err().message, want);

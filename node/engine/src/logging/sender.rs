@@ -3,6 +3,8 @@
 
 use super::deliver::{Control, Deliveries, Job, Order, Phase, last_record};
 use super::losses::Loss;
+use super::options::is_plugin;
+use super::plugin::PluginSink;
 use super::progress::Progress;
 use shoal_node_drivers_logs::delivery::{self, Sent, Sink};
 use shoal_node_drivers_logs::{Entry, Format, Line, ReadOptions, Reader, read};
@@ -59,26 +61,56 @@ impl Sender {
             let order = self.control.order();
             if order.job != self.job {
                 // A renamed container has another tag.
-                (self.job, self.sink) = (order.job.clone(), None);
+                self.close();
+                self.job = order.job.clone();
             }
             match self.send_log(&order) {
                 Err(error) => self.pause_or_give_up(&error),
                 Ok(()) if order.phase == Phase::Running => drop(self.control.wait(order.version, PAUSE_MAX)),
-                Ok(()) if self.deliveries.retire(&order) => return,
-                Ok(()) => {}
+                Ok(()) if order.phase == Phase::Starting => self.begin_run(order.version),
+                Ok(()) => {
+                    self.close();
+                    if self.deliveries.retire(&order) {
+                        return;
+                    }
+                }
             }
         }
+    }
+
+    /// Opens the sink for a new run, reports a refusal, and waits for the next order. Other errors are retried later.
+    fn begin_run(&mut self, version: u64) {
+        self.close();
+        let error = self.sink().and_then(|sink| sink.open()).err();
+        let refusal = error.filter(|error| error.kind() == io::ErrorKind::InvalidInput);
+        self.control
+            .opened
+            .send_replace(Some((version, refusal.map(|error| error.to_string()))));
+        while !self.control.wait(version, PAUSE_MAX) {}
+    }
+
+    fn close(&mut self) {
+        // A plugin's sink also stops the sessions of an earlier daemon.
+        if is_plugin(&self.job.driver)
+            && let Ok(sink) = self.sink()
+        {
+            sink.close();
+        }
+        self.sink = None;
     }
 
     /// Sends the log to its end; that of a running container until the order changes.
     fn send_log(&mut self, order: &Order) -> io::Result<()> {
         let last = match order.phase {
             Phase::Running => None,
-            Phase::Stopped => Some(last_record(&order.path)?),
+            Phase::Starting | Phase::Stopped => Some(last_record(&order.path)?),
             Phase::Removed { last, .. } => Some(last),
         };
         if last.is_some_and(|last| last <= self.progress.sent()) {
             return Ok(());
+        }
+        if last.is_none() {
+            self.sink()?.open()?;
         }
         let options = ReadOptions {
             follow: last.is_none(),
@@ -173,6 +205,11 @@ impl Sender {
         let job = &self.job;
         let sink = match self.sink.take() {
             Some(sink) => sink,
+            None if is_plugin(&job.driver) => Box::new(PluginSink::new(
+                self.deliveries.plugins.clone(),
+                job.clone(),
+                self.control.clone(),
+            )),
             None => delivery::sink(
                 &job.driver,
                 &job.options,

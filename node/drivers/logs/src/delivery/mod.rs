@@ -4,7 +4,9 @@
 mod aws_credentials;
 mod awslogs;
 mod datagram;
+mod fifo;
 mod fluentd;
+mod frame;
 mod gcplogs;
 mod gelf;
 mod http;
@@ -21,6 +23,8 @@ use std::io;
 use std::time::Duration;
 
 use crate::record::Entry;
+pub use fifo::{FIFO_DIRECTORY, Fifo};
+pub use frame::decode_frames;
 pub use shoal_api_outbound::Proxies;
 
 /// For connecting, and for a write that makes no progress.
@@ -50,6 +54,14 @@ pub trait Sink: Send {
     /// Sends one or more records from the start of `entries`, which is not empty, and returns when the service has them or
     /// has refused them for good. An error is temporary: the next call must start with the same records.
     fn send(&mut self, entries: &[Entry]) -> io::Result<Sent>;
+
+    /// Announces a run of the container, unless that has been done. An error of the kind `InvalidInput` is a refusal.
+    fn open(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Announces the end of a run.
+    fn close(&mut self) {}
 
     /// How long a record should wait for others to share a request with.
     fn batch_delay(&self) -> Duration {
