@@ -19,6 +19,7 @@ import os
 import shutil
 import signal
 import socket
+import struct
 import subprocess
 import sys
 import tarfile
@@ -114,6 +115,12 @@ class Engine:
             raise
         return stream
 
+    def signal_daemon(self, number: int) -> None:
+        with self.connect() as stream:
+            pid, _, _ = struct.unpack("3i", stream.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 12))
+        assert pid > 1, "the daemon is outside this PID namespace"
+        os.kill(pid, number)
+
     def request(
         self, method: str, path: str, body: Any = None, headers: Mapping[str, str] | None = None, timeout: float = 120
     ) -> Response:
@@ -158,11 +165,12 @@ class Engine:
             return thread.submit(enter_and_listen).result()
 
 
-def start_ours(*arguments: str) -> AbstractContextManager[Engine]:
-    """Starts the shoald in SHOAL_TEST_BIN."""
+def start_ours(*arguments: str, respawn: bool = False) -> AbstractContextManager[Engine]:
+    """Starts the shoald in SHOAL_TEST_BIN; with `respawn`, again whenever it exits."""
     if "SHOAL_TEST_BIN" not in os.environ:
         sys.exit("set SHOAL_TEST_BIN to the folder with shoald and shoal-shim")
-    return _start("ours", Path("/"), [str(Path(os.environ["SHOAL_TEST_BIN"], "shoald").absolute()), *arguments])
+    loop = ["bash", "-c", 'while true; do "$@"; sleep 0.1; done', "respawn"] if respawn else []
+    return _start("ours", Path("/"), [*loop, str(Path(os.environ["SHOAL_TEST_BIN"], "shoald").absolute()), *arguments])
 
 
 def start_reference(*arguments: str) -> AbstractContextManager[Engine]:

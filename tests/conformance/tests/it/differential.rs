@@ -4,11 +4,12 @@
 use shoal_tests_harness::{binary, run};
 use std::process::Command;
 
-fn matches_recordings(package: &str) {
+fn run_package(arguments: &[&str]) {
     let daemon = binary("shoald");
     let python = std::env::var("SHOAL_TEST_PYTHON").unwrap_or_else(|_| "python3".into());
     let out = run(Command::new(python)
-        .args(["-B", "-m", package, "quick"])
+        .args(["-B", "-m"])
+        .args(arguments)
         .current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../differential"))
         .env("SHOAL_TEST_BIN", daemon.parent().expect("the daemon's folder")));
     assert!(
@@ -21,10 +22,40 @@ fn matches_recordings(package: &str) {
 
 #[test]
 fn generated_builds_match_the_reference() {
-    matches_recordings("builds");
+    run_package(&["builds", "quick"]);
 }
 
 #[test]
 fn generated_calls_match_the_reference() {
-    matches_recordings("calls");
+    run_package(&["calls", "quick"]);
+}
+
+#[test]
+fn log_plugins_get_the_calls_of_the_reference() {
+    run_package(&["plugins", "quick", "log", "log-managed"]);
+}
+
+#[test]
+fn network_plugins_get_the_calls_of_the_reference() {
+    run_package(&["plugins", "quick", "network", "ipam", "network-managed"]);
+}
+
+#[test]
+fn network_plugins_are_cleaned_up_after_failures_and_restarts() {
+    run_package(&["plugins", "network-faults"]);
+}
+
+#[test]
+fn secret_providers_get_the_calls_of_the_reference() {
+    run_package(&["plugins", "quick", "secret"]);
+}
+
+#[test]
+fn authorization_and_metrics_plugins_get_the_reference_calls() {
+    run_package(&["plugins", "quick", "authorization", "metrics"]);
+}
+
+#[test]
+fn a_log_plugin_misses_nothing_across_restarts() {
+    run_package(&["plugins", "restarts"]);
 }

@@ -1,0 +1,1 @@
+"""One recording plugin of every kind, and the calls that it gets from each engine."""
