@@ -63,7 +63,7 @@ pub use export::{
     Annotation, AnnotationLevel, Destination, Directory, ExportResult, FileOptions, Image, ImageOptions,
     Output,
 };
-pub use files::FreeSpace;
+pub use files::{FreeSpace, unpack_context};
 pub use job::{CacheExport, CacheImport, CacheTarget, Context, Job};
 pub use progress::{Event, Log, Progress, Status, Stream, Vertex, Warning};
 pub use runner::Runner;

@@ -21,6 +21,7 @@ use crate::snapshot::Snapshot;
 pub(crate) use checksum::{Hashes, checksum};
 pub(crate) use filter::Filter;
 pub use free_space::FreeSpace;
+pub use receive::unpack_context;
 pub(crate) use receive::{Folder, Folders, receive, receive_with, unpacked};
 pub(crate) use select::{Object, Selected, follow, join, names, resolve, select, split};
 pub(crate) use walk::walk;

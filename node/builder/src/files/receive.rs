@@ -84,14 +84,7 @@ pub(crate) async fn receive_with(
     let folder = folders.make()?;
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     let path = folder.path().to_owned();
-    let work = crate::blocking(move || {
-        let mut source = BodyReader {
-            pieces,
-            rest: Bytes::new(),
-            space: FreeSpace::of(&path),
-        };
-        fill(&mut source, &path)
-    });
+    let work = crate::blocking(move || fill(&mut BodyReader::new(pieces, &path), &path));
     let feed = async move {
         let mut sender = Some(sender);
         while let Some(piece) = body.next().await {
@@ -128,10 +121,23 @@ pub(crate) fn unpacked(source: impl Read + Send, path: &Path) -> Result<()> {
         .map_err(|e| Error::wrap(Kind::Invalid, e).context("could not read the build context"))
 }
 
+/// Unpacks a context into `path` as its pieces arrive. Blocks.
+pub fn unpack_context(pieces: mpsc::Receiver<io::Result<Bytes>>, path: &Path) -> Result<()> {
+    unpacked(BodyReader::new(pieces, path), path)
+}
+
 struct BodyReader {
     pieces: mpsc::Receiver<io::Result<Bytes>>,
     rest: Bytes,
     space: FreeSpace,
+}
+
+impl BodyReader {
+    /// Reading fails when the file system of `path` runs out of space.
+    fn new(pieces: mpsc::Receiver<io::Result<Bytes>>, path: &Path) -> Self {
+        let (rest, space) = (Bytes::new(), FreeSpace::of(path));
+        Self { pieces, rest, space }
+    }
 }
 
 impl Read for BodyReader {

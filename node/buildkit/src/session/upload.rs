@@ -2,13 +2,10 @@
 
 use super::Session;
 use crate::files::contexts::{Contexts, Lease};
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use shoal_api_buildkit::upload::BytesMessage;
-use shoal_node_builder::{Error, FreeSpace, Result};
-use shoal_node_drivers_archive::{ClientPath, Options, unpack};
-use std::fs::File;
-use std::io::{self, Read};
-use std::os::fd::AsFd;
+use shoal_node_builder::{Error, Result, unpack_context};
+use std::io;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -34,7 +31,7 @@ pub(super) async fn pull(session: &Session, id: &str, contexts: &Arc<Contexts>) 
     let contexts = contexts.clone();
     let unpacked = tokio::task::spawn_blocking(move || unpacked(&contexts, receiver));
     while let Some(piece) = pieces.message().await.map_err(failed)? {
-        if sender.send(piece.data).await.is_err() {
+        if sender.send(Ok(piece.data)).await.is_err() {
             break;
         }
     }
@@ -42,45 +39,13 @@ pub(super) async fn pull(session: &Session, id: &str, contexts: &Arc<Contexts>) 
     unpacked.await.map_err(|error| Error::system(error.to_string()))?
 }
 
-fn unpacked(contexts: &Arc<Contexts>, pieces: mpsc::Receiver<Bytes>) -> Result<Lease> {
+fn unpacked(contexts: &Arc<Contexts>, pieces: mpsc::Receiver<io::Result<Bytes>>) -> Result<Lease> {
     let failed = |error: io::Error| Error::system(format!("could not read the build context: {error}"));
     let lease = contexts
         .change("", Vec::new())
         .map_err(failed)?
         .complete(|| None)
         .map_err(failed)?;
-    let root = File::open(lease.root()).map_err(failed)?;
-    let source = UploadReader {
-        pieces,
-        rest: Bytes::new(),
-        space: FreeSpace::of(&lease.root()),
-    };
-    let options = Options {
-        owner: Some((0, 0)),
-        ..Options::default()
-    };
-    unpack(root.as_fd(), &ClientPath::new("/"), source, options)
-        .map_err(|error| Error::invalid(format!("could not read the build context: {error}")))?;
+    unpack_context(pieces, &lease.root())?;
     Ok(lease)
-}
-
-struct UploadReader {
-    pieces: mpsc::Receiver<Bytes>,
-    rest: Bytes,
-    space: FreeSpace,
-}
-
-impl Read for UploadReader {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        while self.rest.is_empty() {
-            match self.pieces.blocking_recv() {
-                Some(piece) => self.rest = piece,
-                None => return Ok(0),
-            }
-        }
-        self.space.check()?;
-        let count = buffer.len().min(self.rest.len());
-        self.rest.copy_to_slice(&mut buffer[..count]);
-        Ok(count)
-    }
 }

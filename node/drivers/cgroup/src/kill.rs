@@ -34,7 +34,6 @@ pub(crate) fn processes(dir: &Dir) -> Result<Vec<i32>> {
 /// outrun us; a frozen process dies only when thawed.
 pub(crate) fn kill_v1(dir: &Dir, freezer: Option<&Dir>) -> Result<()> {
     let begin = Instant::now();
-    let mut pause_us = 100;
     for round in 0.. {
         let pids = match processes(dir) {
             Ok(pids) => pids,
@@ -60,23 +59,14 @@ pub(crate) fn kill_v1(dir: &Dir, freezer: Option<&Dir>) -> Result<()> {
         if alive == 0 {
             return Ok(());
         }
-        if begin.elapsed() > Duration::from_millis(KILL_MS_MAX) {
-            return Err(Error::Timeout {
-                what: "kill",
-                path: dir.path().to_owned(),
-                waited_ms: KILL_MS_MAX,
-            });
-        }
-        sleep(Duration::from_micros(pause_us));
-        pause_us = (pause_us * 2).min(10_000);
+        pause(dir, begin, round)?;
     }
     Ok(())
 }
 
 pub(crate) fn kill_v2(dir: &Dir) -> Result<()> {
     let begin = Instant::now();
-    let mut pause_us = 100;
-    loop {
+    for round in 0.. {
         // Kernels before 5.14 have no cgroup.kill.
         match dir.write_if_there("cgroup.kill", "1") {
             Ok(true) => {}
@@ -96,16 +86,22 @@ pub(crate) fn kill_v2(dir: &Dir) -> Result<()> {
         if !populated {
             return Ok(());
         }
-        if begin.elapsed() > Duration::from_millis(KILL_MS_MAX) {
-            return Err(Error::Timeout {
-                what: "kill",
-                path: dir.path().to_owned(),
-                waited_ms: KILL_MS_MAX,
-            });
-        }
-        sleep(Duration::from_micros(pause_us));
-        pause_us = (pause_us * 2).min(10_000);
+        pause(dir, begin, round)?;
     }
+    Ok(())
+}
+
+/// Waits before the next round, twice as long each time, or fails once the time is up.
+fn pause(dir: &Dir, begin: Instant, round: u32) -> Result<()> {
+    if begin.elapsed() > Duration::from_millis(KILL_MS_MAX) {
+        return Err(Error::Timeout {
+            what: "kill",
+            path: dir.path().to_owned(),
+            waited_ms: KILL_MS_MAX,
+        });
+    }
+    sleep(Duration::from_micros((100u64 << round.min(7)).min(10_000)));
+    Ok(())
 }
 
 /// Sends SIGKILL; answers whether the process was there.

@@ -138,6 +138,14 @@ fn nfproto(v6: bool) -> u8 {
     if v6 { NFPROTO_IPV6 } else { NFPROTO_IPV4 }
 }
 
+/// The inverse of [`octets`].
+pub(crate) fn address(octets: &[u8]) -> Option<IpAddr> {
+    match octets.len() {
+        4 => Some(<[u8; 4]>::try_from(octets).ok()?.into()),
+        _ => Some(<[u8; 16]>::try_from(octets).ok()?.into()),
+    }
+}
+
 pub(crate) fn octets(address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(v4) => v4.octets().to_vec(),

@@ -1,13 +1,12 @@
 //! Published ports as elements of maps, two for each family: by port, and by address and port.
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
 use shoal_node_core_host::netplan::{Protocol, Published};
 
 use super::message::{HEAD_BYTES, Kind, begin};
 use crate::error::Result;
-use crate::expression::{DATA_VALUE, octets};
+use crate::expression::{DATA_VALUE, address, octets};
 use crate::netlink::{Attributes, Request, Socket};
 
 pub(super) struct Map {
@@ -201,11 +200,4 @@ fn parse(element: Attributes<'_>, map: &Map) -> Option<Published> {
         container_ip: address(data.get(..bytes)?)?,
         container_port: u16::from_be_bytes([port[0], port[1]]),
     })
-}
-
-fn address(octets: &[u8]) -> Option<IpAddr> {
-    match octets.len() {
-        4 => Some(<[u8; 4]>::try_from(octets).ok()?.into()),
-        _ => Some(<[u8; 16]>::try_from(octets).ok()?.into()),
-    }
 }

@@ -22,12 +22,12 @@ mod table;
 mod tunnel;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
 use parking_lot::Mutex;
 use shoal_node_core_host::overlay::{Key, OverlayPlan, link_prefixes};
 
 use crate::error::{Error, Result};
+use crate::expression::address;
 use crate::netlink::{Family, Socket};
 use bypass::Bypass;
 use relay::Relays;
@@ -265,13 +265,5 @@ fn family(v6: bool) -> u8 {
         libc::AF_INET6 as u8
     } else {
         libc::AF_INET as u8
-    }
-}
-
-/// Of four bytes or of sixteen.
-fn address(bytes: &[u8]) -> Option<IpAddr> {
-    match bytes.len() {
-        4 => Some(<[u8; 4]>::try_from(bytes).ok()?.into()),
-        _ => Some(<[u8; 16]>::try_from(bytes).ok()?.into()),
     }
 }
