@@ -2,19 +2,13 @@
 
 use super::Containers;
 use crate::error::Result;
+use crate::metrics::METRICS;
 use async_trait::async_trait;
 use shoal_api_backend as api;
 use shoal_api_backend::*;
 use shoal_api_types::Filters;
 use shoal_api_types::container::*;
 use std::sync::Arc;
-
-impl Containers {
-    /// Counts how long it takes, for who measures.
-    async fn timed<T>(&self, action: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
-        self.events.metrics().timed(action, work).await
-    }
-}
 
 #[async_trait]
 impl api::Containers for Containers {
@@ -25,7 +19,10 @@ impl api::Containers for Containers {
         !self.creator.checks.confinement.host.cgroup_v2
     }
     async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
-        self.timed("create", Containers::create(self, request)).await
+        METRICS
+            .actions
+            .time("create", Containers::create(self, request))
+            .await
     }
     async fn list(&self, options: ListContainers) -> Result<Vec<Arc<Listed>>> {
         Containers::list(self, options).await
@@ -34,7 +31,7 @@ impl api::Containers for Containers {
         Containers::inspect(self, id, size).await
     }
     async fn start(&self, id: &str) -> Result<()> {
-        self.timed("start", Containers::start(self, id)).await
+        METRICS.actions.time("start", Containers::start(self, id)).await
     }
     async fn stop(&self, id: &str, options: StopContainer) -> Result<()> {
         Containers::stop(self, id, options).await
@@ -55,7 +52,10 @@ impl api::Containers for Containers {
         Containers::rename(self, id, name).await
     }
     async fn remove(&self, id: &str, options: RemoveContainer) -> Result<()> {
-        self.timed("delete", Containers::remove(self, id, options)).await
+        METRICS
+            .actions
+            .time("delete", Containers::remove(self, id, options))
+            .await
     }
     async fn wait(&self, id: &str, condition: WaitCondition) -> Result<BoxStream<Result<WaitResponse>>> {
         Containers::wait(self, id, condition).await
@@ -79,10 +79,16 @@ impl api::Containers for Containers {
         Containers::update(self, id, config).await
     }
     async fn changes(&self, id: &str) -> Result<Vec<FilesystemChange>> {
-        Containers::changes(self, id).await
+        METRICS
+            .actions
+            .time("changes", Containers::changes(self, id))
+            .await
     }
     async fn commit(&self, request: CommitContainer) -> Result<String> {
-        Containers::commit(self, request).await
+        METRICS
+            .actions
+            .time("commit", Containers::commit(self, request))
+            .await
     }
     async fn export(&self, id: &str) -> Result<BoxStream<Result<Bytes>>> {
         Containers::export(self, id).await

@@ -236,7 +236,7 @@ fn lists_filter() {
     assert!(ask(true, &[("name", "(")]).is_empty());
     assert!(ask(true, &[("label", "tier=back")]).is_empty());
     let mut filters = Filters::new();
-    filters.add("wat", "x");
+    filters.add("is-task", "x");
     let bad = lab.run(async |e| {
         e.containers
             .list(ListContainers {
@@ -245,5 +245,5 @@ fn lists_filter() {
             })
             .await
     });
-    assert_eq!(bad.expect_err("unknown").message, "invalid filter 'wat'");
+    assert_eq!(bad.expect_err("invalid").message, "invalid filter 'is-task=[x]'");
 }
