@@ -68,8 +68,8 @@ pub fn is_closed_output(error: &anyhow::Error) -> bool {
 }
 
 /// What only Docker's own command line does. It talks to the same daemon.
-const DOCKER_ONLY: [&str; 7] = [
-    "builder", "buildx", "compose", "context", "manifest", "stack", "trust",
+const DOCKER_ONLY: [&str; 6] = [
+    "builder", "buildx", "compose", "context", "manifest", "stack",
 ];
 
 /// Ends the program as clap would, but does not take Docker's words for misspelled ones of ours.
@@ -177,6 +177,7 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         .iter()
         .find(|l| l.path == path || l.also.iter().any(|a| **a == path))
         .ok_or_else(|| anyhow!("shoal: {:?} is not a command", path.join(" ")))?;
+    commands::trust::refuse_content_trust(leaf.path, at)?;
     if let Some(folder) = matches.get_one::<String>("config") {
         settings::set_folder(folder.into());
     }

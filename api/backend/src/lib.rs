@@ -13,10 +13,12 @@ mod images;
 mod listed;
 mod log_lines;
 mod networks;
+mod plugins;
 mod remote;
 mod stream;
 mod swarm;
 mod system;
+mod trust;
 mod user_agent;
 mod volumes;
 
@@ -30,10 +32,12 @@ pub use images::*;
 pub use listed::Listed;
 pub use log_lines::{LogLine, LogSplitter};
 pub use networks::*;
+pub use plugins::{Plugins, PullPlugin};
 pub use remote::*;
 pub use stream::{Attached, BoxStream, Duplex};
 pub use swarm::*;
 pub use system::*;
+pub use trust::Trust;
 pub use user_agent::{user_agent, with_user_agent};
 pub use volumes::*;
 

@@ -1,7 +1,7 @@
 //! The implementations behind the API.
 
 use shoal_api_backend::{
-    BuildKit, Builds, Containers, Execs, Forwarding, Images, Networks, Remote, Swarm, System, Volumes,
+    BuildKit, Builds, Containers, Execs, Forwarding, Images, Networks, Plugins, Remote, Swarm, System, Trust, Volumes,
 };
 use std::sync::Arc;
 
@@ -15,8 +15,10 @@ pub struct Backends {
     pub buildkit: Arc<dyn BuildKit>,
     pub networks: Arc<dyn Networks>,
     pub volumes: Arc<dyn Volumes>,
+    pub plugins: Arc<dyn Plugins>,
     pub system: Arc<dyn System>,
     pub swarm: Arc<dyn Swarm>,
+    pub trust: Arc<dyn Trust>,
     pub forwarding: Arc<dyn Forwarding>,
     /// Without it only this node's containers are served.
     pub remote: Option<Arc<dyn Remote>>,

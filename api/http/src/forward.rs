@@ -28,6 +28,7 @@ pub(crate) fn is_cluster_call(method: &Method, path: &str) -> bool {
     match (parts.next().unwrap_or_default(), parts.next()) {
         ("swarm", None) => method == Method::GET,
         ("swarm", Some("update" | "join-token" | "unlockkey" | "networks" | "doctor")) => true,
+        ("shoal", Some("trust")) => parts.next() == Some("policy") && method != Method::GET,
         ("nodes" | "services" | "tasks" | "secrets" | "configs", _) => true,
         _ => false,
     }

@@ -17,6 +17,7 @@ mod service;
 mod shared_args;
 mod swarm;
 mod system;
+pub mod trust;
 mod upload;
 mod volume;
 
@@ -38,6 +39,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(node::leaves());
         all.extend(service::leaves());
         all.extend(secret::leaves());
+        all.extend(trust::leaves());
         all
     });
     &ALL
@@ -56,6 +58,8 @@ pub fn noun(name: &str) -> &'static str {
         "swarm" => "Manage the cluster",
         "node" => "Manage cluster nodes",
         "service" => "Manage services",
+        "trust" => "Decide which images may run",
+        "policy" => "Manage the trust policy",
         "secret" => "Manage secrets",
         "config" => "Manage configs",
         _ => "",

@@ -9,7 +9,10 @@ use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{Config, ImageReport, NodeDescription, Secret, Task, TaskId, Time};
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
+
+/// Selects services by id.
+pub type ServiceFilter<'a> = dyn Fn(&str) -> bool + Sync + 'a;
 
 /// Why an act did not succeed.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -86,6 +89,16 @@ pub trait Executor: Send + Sync + 'static {
     /// This host, as the scheduler shall see it. Trust information is filled in by the agent.
     async fn describe(&self) -> NodeDescription;
 
+    /// Signals that [`describe`](Self::describe) has another result. Other changes are found by polling.
+    fn description_changes(&self) -> watch::Receiver<()> {
+        watch::channel(()).1
+    }
+
+    /// Removes the plugins that services have installed, except those for whose service id `keep` is true.
+    async fn remove_plugins(&self, _keep: &ServiceFilter<'_>) -> Result<(), TaskError> {
+        Ok(())
+    }
+
     /// Applies the update to the cluster's networks on this host, and returns once the kernel has it. Each entry comes once,
     /// whether or not the call succeeds. An update without entries compares the whole host with what it should have. A network
     /// that cannot be had here makes the tasks on it fail, and not this call. After an error there is another call soon.
@@ -112,6 +125,9 @@ pub trait Executor: Send + Sync + 'static {
 
     /// Called when this node begins to leave its cluster, while the managers are still connected.
     async fn leaving(&self) {}
+
+    /// Enforces the cluster's image trust policy from now on, also after a restart; an empty text removes it. Blocks if it changes.
+    fn set_trust_policy(&self, _policy: &str) {}
 
     /// Responds to a manager that resolves the image name of a service.
     async fn query_image(&self, _query: &ImageQuery) -> ImageReport {

@@ -201,6 +201,7 @@ impl Session {
     async fn once(&self, addr: &str) -> Result<(), SessionError> {
         let mut renewed = self.credentials.renewed();
         renewed.mark_unchanged();
+        let mut changes = self.shared.executor.description_changes();
         let mut described = self.describe().await;
         let Opened {
             channel,
@@ -252,6 +253,7 @@ impl Session {
                     tokio::select! {
                         _ = checks.tick() => {}
                         Ok(()) = images_addr.changed() => {}
+                        Ok(()) = changes.changed() => {}
                     }
                 } => {
                     let before = std::mem::replace(&mut described, self.describe().await);
@@ -274,7 +276,11 @@ impl Session {
     }
 
     fn welcomed(&self, welcome: &dispatcher::Welcome) {
-        let cluster = codec::decode(&welcome.cluster).unwrap_or_default();
+        let cluster: shoal_raft_objects::Cluster = codec::decode(&welcome.cluster).unwrap_or_default();
+        // Before the tasks arrive. A message without a cluster must not remove the policy.
+        if !cluster.id.is_empty() {
+            self.shared.executor.set_trust_policy(&cluster.trust_policy);
+        }
         self.peers.set_worker_forwarding(welcome.worker_forwarding);
         self.managers.set(|known| {
             known.worker_forwarding = welcome.worker_forwarding;

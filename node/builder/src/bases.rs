@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use shoal_node_core_build::{BaseImage, ImageName};
 use shoal_node_drivers_images::{Digest, Image, Images, Platform, Progress as Pulled, Reference, Sink};
+use shoal_node_trust::{Subject, Trust};
 use tokio::sync::mpsc;
 
 use crate::client::Client;
@@ -62,6 +63,20 @@ impl Search<'_> {
             Err(error) if !self.pull && error.kind != Kind::Canceled => fallback.ok_or(error),
             pulled => pulled,
         }
+    }
+
+    /// Applies the trust policy to an image that was found, and returns its warning.
+    pub async fn admit(&self, trust: &Trust, name: &str, image: &Image) -> Result<Option<String>> {
+        if !trust.is_enabled() {
+            return Ok(None);
+        }
+        let login = match Reference::parse(name) {
+            Ok(reference) if !is_id(name, image) => self.client.login(reference.domain()).await?,
+            _ => None,
+        };
+        let subject = Subject::image(name, Digest::parse(&image.id).map_err(of_images)?);
+        let admitted = trust.admit(&subject.with_auth(login)).await;
+        admitted.map_err(|error| Error::wrap(Kind::Failed, error))
     }
 
     async fn pull(&self, name: &ImageName, tag: bool, vertex: &str) -> Result<Image> {

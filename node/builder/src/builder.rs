@@ -32,6 +32,7 @@ pub struct Builder {
 
 pub(crate) struct Inner {
     pub images: Images,
+    pub trust: shoal_node_trust::Trust,
     pub runner: Arc<dyn Runner>,
     pub peers: Arc<dyn Peers>,
     pub config: Config,
@@ -84,6 +85,7 @@ impl Builder {
     pub async fn open(
         config: Config,
         images: Images,
+        trust: shoal_node_trust::Trust,
         runner: Arc<dyn Runner>,
         peers: Arc<dyn Peers>,
     ) -> Result<Builder> {
@@ -110,6 +112,7 @@ impl Builder {
             sums: Mutex::default(),
             is_collecting: AtomicBool::new(false),
             images,
+            trust,
             runner,
             peers,
             config,

@@ -4,10 +4,11 @@ use futures_util::{StreamExt, TryStreamExt};
 use shoal_node_drivers_images::{
     ConfigFile, Digest, Document, Images, IncomingLayer, Manifest, Platform, Sealed,
 };
+use shoal_node_trust::{Subject, Trust};
 
 use crate::cache::import::document;
 use crate::client::BlobStore;
-use crate::error::{Error, Result, of_images};
+use crate::error::{Error, Kind, Result, of_images};
 
 /// Indexes within indexes.
 const DEPTH_MAX: usize = 4;
@@ -15,11 +16,15 @@ const DEPTH_MAX: usize = 4;
 /// Its configuration and its uppermost layer. Only layers that are not here are read.
 pub(crate) async fn read(
     images: &Images,
+    trust: &Trust,
     layout: &dyn BlobStore,
     digest: &Digest,
     platform: &Platform,
 ) -> Result<(ConfigFile, Option<Sealed>)> {
     let manifest = manifest(layout, digest.clone(), platform).await?;
+    let id = &manifest.config.digest;
+    let admitted = trust.admit(&Subject::image(id.as_str(), id.clone())).await;
+    admitted.map_err(|error| Error::wrap(Kind::Failed, error))?;
     let config = ConfigFile::parse(&document(layout, &manifest.config.digest).await?).map_err(of_images)?;
     if config.rootfs.diff_ids.len() != manifest.layers.len() {
         return Err(Error::invalid(format!(

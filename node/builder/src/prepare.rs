@@ -181,9 +181,15 @@ impl Builder {
             0 | 1 => format!("[internal] load metadata for {shown}"),
             _ => format!("[{} internal] load metadata for {shown}", name.platform),
         };
-        let image = vertices
-            .within(&loading, search.find(name, &vertices.id(&loading)))
-            .await?;
+        let vertex = vertices.id(&loading);
+        let admitted = async {
+            let image = search.find(name, &vertex).await?;
+            if let Some(warning) = search.admit(&self.inner.trust, &name.name, &image).await? {
+                vertices.log(&vertex, format!("WARNING: {warning}\n")).await;
+            }
+            Ok(image)
+        };
+        let image = vertices.within(&loading, admitted).await?;
         let described = bases::described(&name.name, &image);
         let base = Base {
             top: image.layers.last().cloned(),
@@ -220,7 +226,7 @@ impl Builder {
             }
             Context::Layout { store, digest } => {
                 let layout = job.client.layout(store).await?;
-                let (file, layers) = oci_layout::read(&self.inner.images, &*layout, digest, platform).await?;
+                let (file, layers) = oci_layout::read(&self.inner.images, &self.inner.trust, &*layout, digest, platform).await?;
                 let material = Material {
                     uri: format!("pkg:oci/{name}"),
                     digest: digest.to_string(),

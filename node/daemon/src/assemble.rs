@@ -19,7 +19,7 @@ use shoal_node_engine::Engine;
 use shoal_node_membership::{Config as SwarmConfig, Swarm};
 use shoal_node_peers::{OfferedImages, PeerCaches};
 use shoal_node_remote::RemoteContainers;
-use shoal_node_tasks::{Attachments, TaskRunner, VolumeDrivers};
+use shoal_node_tasks::{Attachments, Inventory, TaskRunner};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,14 +48,29 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     {
         engine.registry_certificates.push(beside.join("certs.d"));
     }
-    let attachments = Attachments::new(shoal_node_membership::is_member(&config.data_root.join("swarm")));
+    let is_member = shoal_node_membership::is_member(&config.data_root.join("swarm"));
+    let attachments = Attachments::new(is_member);
     engine.cluster = Some(attachments.as_cluster());
     let registry = engine.plugins.clone();
     let engine = Engine::open(engine).await.map_err(|e| anyhow!("{e}"))?;
     host_shutdown::save_data_root(config);
+    engine.images.trust().set_host_policy(config.trust_policy().as_deref());
+    if !is_member {
+        // The daemon may have been killed while it left its swarm.
+        engine.images.trust().set_cluster_policy("");
+    }
     let managed = crate::plugins::open(&engine, registry.clone(), config, &sockets).await?;
     let engine = engine.recover().await.map_err(|e| anyhow!("{e}"))?;
-    let ended = serve_with(engine.clone(), registry, managed, attachments, signals, &loaded, sockets).await;
+    let ended = serve_with(
+        engine.clone(),
+        registry,
+        managed,
+        attachments,
+        signals,
+        &loaded,
+        sockets,
+    )
+    .await;
     // Also when the daemon could not serve.
     engine.release().await;
     ended
@@ -75,7 +90,7 @@ async fn serve_with(
     attachments.serve(&engine);
     let oldest = config.min_api_version().map_err(anyhow::Error::msg)?;
     engine.system.serve_from(&format!("1.{oldest}"));
-    let runner = Arc::new(task_runner(&engine, attachments, config)?);
+    let runner = Arc::new(task_runner(&engine, attachments, &plugins, &managed, config)?);
     let authorization = Authorization::new(plugins.clone(), config.authorization_plugins.clone());
     authorization.check().await?;
     let trust = config.builder.cluster_cache;
@@ -86,6 +101,7 @@ async fn serve_with(
     let builder = builds::open(&engine, config, Arc::new(peer_caches)).await?;
     let offered = OfferedImages::new(
         engine.images.exchange().clone(),
+        engine.images.trust().clone(),
         runner.others.clone(),
         config.cluster_access,
     );
@@ -95,11 +111,12 @@ async fn serve_with(
         events: Arc::new(SwarmEvents(engine.events.clone())),
         images: Arc::new(offered.with_build_cache(&builder, trust)),
         default_advertise_addr: config.swarm_default_advertise_addr.clone().unwrap_or_default(),
+        plugins: plugins.clone(),
         timing: Default::default(),
     })
     .await;
     let warnings = Warnings::default();
-    let api = router(backends(&engine, builder, &swarm, &warnings, config)?)
+    let api = router(backends(&engine, &managed, builder, &swarm, &warnings, config)?)
         .serving_from(oldest)
         .authorized_by(Arc::new(authorization.clone()));
     swarm.serve_with(Arc::new(TunnelledApi {
@@ -145,7 +162,13 @@ async fn serve_with(
     Ok(())
 }
 
-fn task_runner(engine: &Engine, attachments: Attachments, config: &Config) -> Result<TaskRunner> {
+fn task_runner(
+    engine: &Engine,
+    attachments: Attachments,
+    plugins: &Plugins,
+    managed: &shoal_node_plugins::Manager,
+    config: &Config,
+) -> Result<TaskRunner> {
     Ok(TaskRunner {
         containers: Arc::new(engine.containers.clone()),
         files: engine.containers.task_files(),
@@ -154,7 +177,8 @@ fn task_runner(engine: &Engine, attachments: Attachments, config: &Config) -> Re
         networks: Arc::new(engine.networks.clone()),
         overlays: engine.overlays.clone(),
         attachments,
-        volume_drivers: VolumeDrivers::new(engine.volumes.clone()),
+        inventory: Inventory::new(engine.volumes.clone(), plugins.clone()),
+        managed_plugins: Arc::new(managed.clone()),
         generic: generic::parse(&config.node_generic_resources).map_err(anyhow::Error::msg)?,
         allowed: AllowList::parse(&config.service_allow).map_err(anyhow::Error::msg)?,
         credential_helpers: shoal_node_tasks::CredentialHelpers::parse(&config.credential_helpers)
@@ -167,6 +191,7 @@ fn task_runner(engine: &Engine, attachments: Attachments, config: &Config) -> Re
 /// The implementations behind the API.
 fn backends(
     engine: &Engine,
+    managed: &shoal_node_plugins::Manager,
     builder: Builder,
     swarm: &Swarm,
     warnings: &Warnings,
@@ -207,6 +232,7 @@ fn backends(
             config.experimental,
         )),
         swarm: Arc::new(swarm.clone()),
+        trust: Arc::new(engine.images.trust().clone()),
         forwarding: Arc::new(swarm.clone()),
         remote: Some(remote.clone()),
     })
@@ -234,6 +260,7 @@ async fn handle_signals(
                         crate::logging::reload(&config);
                         authorization.set(live.authorization_plugins.clone());
                         engine.reload(live);
+                        engine.images.trust().set_host_policy(config.trust_policy().as_deref());
                         crate::reload::emit_event(engine, &config);
                     }
                     Err(e) => tracing::error!("could not reload the configuration: {e:#}"),

@@ -26,7 +26,7 @@ pub async fn open(engine: &Engine, daemon: &Daemon, peers: Arc<dyn Peers>) -> Re
     let runner = Arc::new(Steps {
         engine: engine.clone(),
     });
-    let builder = Builder::open(config, images, runner, peers).await;
+    let builder = Builder::open(config, images, engine.images.trust().clone(), runner, peers).await;
     builder.context("could not open the builder")
 }
 

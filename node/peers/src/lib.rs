@@ -6,6 +6,7 @@
 mod access;
 mod build_cache;
 mod client;
+mod evidence;
 mod server;
 mod wire;
 

@@ -12,12 +12,14 @@ use shoal_api_wire::images::{
 use shoal_node_agent::{BlobPieces, BuildCache, ImageAccess, ImageCaller, ImageSource};
 use shoal_node_builder::Builder;
 use shoal_node_drivers_images::{Error, Exchange, Piece as Part};
+use shoal_node_trust::Trust;
 use shoal_raft_objects::NodeId;
 use std::sync::Arc;
 use tonic::Status;
 
 pub struct OfferedImages {
     exchange: Arc<Exchange>,
+    trust: Trust,
     peers: CurrentPeers,
     access: ImageAccessRules,
     build_cache: Option<Arc<dyn BuildCache>>,
@@ -25,9 +27,10 @@ pub struct OfferedImages {
 
 impl OfferedImages {
     /// Without `cluster_access` every request is refused.
-    pub fn new(exchange: Arc<Exchange>, peers: CurrentPeers, cluster_access: bool) -> Self {
+    pub fn new(exchange: Arc<Exchange>, trust: Trust, peers: CurrentPeers, cluster_access: bool) -> Self {
         Self {
             exchange,
+            trust,
             peers,
             access: ImageAccessRules::new(cluster_access),
             build_cache: None,
@@ -70,10 +73,14 @@ impl ImageSource for OfferedImages {
     }
 
     async fn resolve(&self, request: ResolveRequest) -> Result<ResolveResponse, Status> {
-        let offer = self.exchange.resolve(&request.name).await;
+        let offer = self.exchange.resolve(&request.name).await.map_err(status)?;
+        let evidence = match &offer {
+            Some(offer) if request.with_evidence => self.trust.evidence(&offer.image_id).await,
+            _ => Vec::new(),
+        };
         Ok(ResolveResponse {
-            evidence: Default::default(),
-            offer: offer.map_err(status)?.map(wire::offer),
+            offer: offer.map(wire::offer),
+            evidence: evidence.into(),
         })
     }
 

@@ -7,6 +7,7 @@ use shoal_node_core_host::task::image_name;
 use shoal_node_drivers_images::{Digest, Pin, Platform, Reference};
 use shoal_node_engine::ImagesService;
 use shoal_node_peers::PeerNodes;
+use shoal_node_trust::Subject;
 use shoal_raft_objects::{
     HELD_IMAGES_MAX, PlatformImage, ResolvedImage, ServiceImage, TagOrigin, Task, held_image,
 };
@@ -38,10 +39,29 @@ pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<Option<String>, 
             with_logins(runner, name, auth, bring).await.map(|()| None)
         }
     };
-    brought.map_err(|error| {
+    let id = brought.map_err(|error| {
         tracing::warn!(image = %spec.image, %error, "could not get the image of a task");
         TaskError::Fatal(format!("No such image: {}: {error}", spec.image))
-    })
+    })?;
+    let auth = spec.pull_auth.as_deref().and_then(decode);
+    admit(runner, name, id.as_deref(), auth).await.map_err(TaskError::Fatal)?;
+    Ok(id)
+}
+
+/// Applies the trust policy with the task's login. The engine does so again when it creates the container, but has no login
+/// with which to fetch signatures.
+async fn admit(runner: &TaskRunner, name: &str, id: Option<&str>, auth: Option<AuthConfig>) -> Result<(), String> {
+    let trust = runner.images.trust();
+    if !trust.is_enabled() {
+        return Ok(());
+    }
+    let image = runner.images.find(id.unwrap_or(name)).map_err(|error| error.to_string())?;
+    let subject = Subject::image(name, Digest::parse(&image.id).map_err(|error| error.to_string())?);
+    let attempt = |auth| {
+        let subject = subject.clone().with_auth(auth);
+        async move { trust.admit(&subject).await }
+    };
+    with_logins(runner, name, auth, attempt).await.map(drop)
 }
 
 async fn bring_resolved(

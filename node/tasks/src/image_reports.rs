@@ -33,7 +33,14 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
                     .for_each(|image| image.origin = TagOrigin::Cached);
             }
         }
-        ImageQueryKind::Trust => {}
+        ImageQueryKind::Trust => {
+            let (name, trust) = (image_name(&query.name), runner.images.trust());
+            let admit = |auth| trust.admit_service(name, &query.image_id, auth);
+            match with_logins(runner, name, decode(&query.auth), admit).await {
+                Ok(warning) => report.warning = warning.unwrap_or_default(),
+                Err(error) => report.error = error,
+            }
+        }
         ImageQueryKind::Fetch => {
             let (images, id) = (runner.images.clone(), query.name.clone());
             let others = Arc::new(PeerNodes::new(runner.peers()));

@@ -4,7 +4,7 @@
 //! here and every act may be asked for twice.
 
 use crate::attachments::Attachments;
-use crate::{VolumeDrivers, health, image, image_reports, listening, logs, networks};
+use crate::{Inventory, description, health, image, image_reports, listening, logs, networks, plugin_tasks};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use shoal_api_backend::{
@@ -15,7 +15,9 @@ use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::swarm::AllowList;
 use shoal_api_wire::dispatcher::ImageQuery;
-use shoal_node_agent::{Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, Started, TaskError};
+use shoal_node_agent::{
+    Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, ServiceFilter, Started, TaskError,
+};
 use shoal_node_core_host::overlay::NetworkUpdate;
 use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options};
 use shoal_node_engine::{ImagesService, OverlayNetworks, TaskFiles};
@@ -25,7 +27,7 @@ use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{ImageReport, NodeDescription, Task, TaskId};
 use std::sync::Arc;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 
 /// The engine as tasks need it.
 #[derive(Clone)]
@@ -38,7 +40,8 @@ pub struct TaskRunner {
     pub networks: Arc<dyn Networks>,
     pub overlays: OverlayNetworks,
     pub attachments: Attachments,
-    pub volume_drivers: VolumeDrivers,
+    pub inventory: Inventory,
+    pub managed_plugins: Arc<dyn shoal_api_backend::Plugins>,
     /// What a user says that this host has.
     pub generic: Vec<GenericResource>,
     /// The options of `docker run` that services may use here.
@@ -131,52 +134,15 @@ fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
 #[async_trait]
 impl Executor for TaskRunner {
     async fn describe(&self) -> NodeDescription {
-        let info = self.system.info().await.unwrap_or_default();
-        let commit = self.system.version().await.unwrap_or_default().git_commit;
-        // As build metadata, which tools that compare Docker versions ignore.
-        let engine_version = format!(
-            "{}+shoal.{}.{commit}",
-            info.server_version,
-            env!("CARGO_PKG_VERSION")
-        );
-        let labels = info.labels.0.clone().unwrap_or_default();
-        let pair = |l: &String| l.split_once('=').map(|(k, v)| (k.to_owned(), v.to_owned()));
-        let plugins = ["bridge", "host", "null", "overlay"]
-            .iter()
-            .map(|n| ("Network".to_owned(), (*n).to_owned()));
-        let logs = info
-            .plugins
-            .log
-            .0
-            .clone()
-            .unwrap_or_default()
-            .into_iter()
-            .map(|n| ("Log".to_owned(), n));
-        let mut held = [image::held(&self.images), self.volume_drivers.held()].concat();
-        held.sort_unstable();
-        let volumes = self.volume_drivers.names().await;
-        let volumes = std::iter::once("local".to_owned()).chain(volumes);
-        let volumes = volumes.map(|name| ("Volume".to_owned(), name));
-        let gpus = run_options::offered_gpus(info.discovered_devices.iter().map(|device| device.id.as_str()));
-        NodeDescription {
-            hostname: info.name,
-            os: info.os_type,
-            architecture: info.architecture,
-            nano_cpus: info.n_cpu.saturating_mul(1_000_000_000),
-            memory_bytes: info.mem_total,
-            engine_version,
-            engine_labels: labels.iter().filter_map(pair).collect(),
-            plugins: logs
-                .chain(plugins)
-                .chain(volumes)
-                .chain(self.allowed.as_plugins())
-                .collect(),
-            lists_volume_drivers: true,
-            images: held,
-            generic: self.generic.iter().cloned().chain(gpus).collect(),
-            data_path_key: self.overlays.key(),
-            ..NodeDescription::default()
-        }
+        description::of(self).await
+    }
+
+    fn description_changes(&self) -> watch::Receiver<()> {
+        self.inventory.plugins.changes()
+    }
+
+    async fn remove_plugins(&self, keep: &ServiceFilter<'_>) -> Result<(), TaskError> {
+        plugin_tasks::remove_unused(self, keep).await.map_err(fatal)
     }
 
     async fn apply_networks(&self, update: NetworkUpdate) -> Result<(), TaskError> {
@@ -212,11 +178,16 @@ impl Executor for TaskRunner {
         self.images
             .keep_for(Arc::new(image_reports::ClusterServices(peers.clone())));
         self.others.set(peers);
+        self.images.trust().set_peers(Arc::new(self.others.clone()));
         self.attachments.joined(managers);
     }
 
     async fn leaving(&self) {
         self.attachments.leave().await;
+    }
+
+    fn set_trust_policy(&self, policy: &str) {
+        self.images.trust().set_cluster_policy(policy);
     }
 
     async fn query_image(&self, query: &ImageQuery) -> ImageReport {
@@ -228,6 +199,9 @@ impl Executor for TaskRunner {
         task: &Task,
         secrets_and_configs: &SecretsAndConfigs,
     ) -> Result<Option<String>, TaskError> {
+        if let Some(spec) = &task.spec.plugin_spec {
+            return plugin_tasks::install(self, task, spec).await.map(|()| None);
+        }
         // What cannot be had is told before anything is fetched or made.
         run_options::admit(task, &self.allowed).map_err(fatal)?;
         files(task, secrets_and_configs)?;
@@ -241,7 +215,7 @@ impl Executor for TaskRunner {
     }
 
     async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError> {
-        if self.containers.contains(&task.name()) {
+        if task.spec.plugin_spec.is_some() || self.containers.contains(&task.name()) {
             return Ok(());
         }
         let created = self.create(task, image_id).await;
@@ -259,6 +233,11 @@ impl Executor for TaskRunner {
         task: &Task,
         secrets_and_configs: &SecretsAndConfigs,
     ) -> Result<Started, TaskError> {
+        if let Some(spec) = &task.spec.plugin_spec {
+            return plugin_tasks::start(self, task, spec)
+                .await
+                .map(|()| Started::default());
+        }
         // The daemon may have restarted with a shorter list since the container was created.
         run_options::admit(task, &self.allowed).map_err(fatal)?;
         let supplied = self.files.supply(&task.name(), files(task, secrets_and_configs)?);
@@ -278,6 +257,9 @@ impl Executor for TaskRunner {
     }
 
     async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {
+        if task.spec.plugin_spec.is_some() {
+            return Ok(());
+        }
         let container = self.inspect(task).await?;
         if health::is_checked(&container) {
             return health::await_healthy(self.system.as_ref(), self.containers.as_ref(), &task.name()).await;
@@ -287,6 +269,9 @@ impl Executor for TaskRunner {
     }
 
     async fn wait(&self, task: &Task) -> Result<Exit, TaskError> {
+        if let Some(spec) = &task.spec.plugin_spec {
+            return Err(plugin_tasks::wait(self, task, spec).await);
+        }
         let name = task.name();
         let mut end = self
             .containers

@@ -153,4 +153,8 @@ pub struct Cluster {
     pub revoked: Vec<(String, Time)>,
     pub unlock_key: Option<UnlockKeyText>,
     pub required_levels: RequiredLevels,
+    /// The image trust policy as JSON text, so that a node sees fields that it does not know; empty for none. Needs feature
+    /// level 2 on all nodes.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub trust_policy: String,
 }

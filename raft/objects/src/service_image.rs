@@ -72,8 +72,11 @@ pub struct ImageReport {
     pub images: Vec<PlatformImage>,
     /// The digests that they have in the name's repository. In response to a registry query: the current digest.
     pub digests: Vec<String>,
-    /// Why a registry query failed.
+    /// Why a registry query failed, or why the trust policy refuses the image.
     pub error: String,
+    /// Why a trust policy in the mode `warn` would refuse the image.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub warning: String,
     /// Other nodes cannot copy images from this node.
     pub private: bool,
     /// The node's wall clock.

@@ -5,6 +5,7 @@
 mod requests;
 mod serve;
 mod services;
+mod signer;
 mod uploads;
 
 use std::collections::HashMap;
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 pub use services::{Missing, SERVICES, Service};
+pub use signer::{Format, Signer};
 
 /// The user who may push, and pull private images.
 pub const USER: &str = "me";
@@ -159,16 +161,21 @@ impl Registry {
 
     /// Serves on a free port until the test ends; returns `127.0.0.1:port` and a handle to change its mind.
     pub fn serve(self) -> (String, Arc<Mutex<Registry>>) {
+        self.serve_at("127.0.0.1")
+    }
+
+    /// The same at another address of the calling thread's network namespace.
+    pub fn serve_at(self, ip: &str) -> (String, Arc<Mutex<Registry>>) {
         let shared = Arc::new(Mutex::new(self));
         // Content that is kept elsewhere has an address of its own.
-        let storage = listen(&shared, "");
-        let address = listen(&shared, &storage);
+        let storage = listen(&shared, ip, "");
+        let address = listen(&shared, ip, &storage);
         (address, shared)
     }
 }
 
-fn listen(registry: &Arc<Mutex<Registry>>, storage: &str) -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("bind");
+fn listen(registry: &Arc<Mutex<Registry>>, ip: &str, storage: &str) -> String {
+    let listener = TcpListener::bind((ip, 0)).expect("bind");
     let address = listener.local_addr().expect("address").to_string();
     let (registry, addresses) = (registry.clone(), serve::Addresses::new(&address, storage));
     std::thread::spawn(move || {

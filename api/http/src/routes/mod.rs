@@ -2,6 +2,7 @@
 
 mod build;
 mod buildkit;
+mod checkpoints;
 mod cluster_networks;
 mod containers;
 mod execs;
@@ -15,6 +16,7 @@ mod services;
 mod streams;
 mod swarm;
 mod system;
+mod trust;
 mod volumes;
 
 use crate::backends::Backends;
@@ -42,6 +44,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(networks::routes())
         .merge(volumes::routes())
         .merge(swarm::routes())
+        .merge(trust::routes())
         .merge(cluster_networks::routes())
         .merge(nodes::routes())
         .merge(services::routes())
@@ -49,6 +52,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(build::routes())
         .merge(buildkit::routes())
         .merge(plugins::routes())
+        .merge(checkpoints::routes())
         .fallback(async || reply::page_not_found())
         .method_not_allowed_fallback(async || reply::page_not_found())
         .with_state(backends)

@@ -1,4 +1,4 @@
-//! The description of images: names, digests, platforms, manifests and configuration files.
+//! The description of images: names, digests, platforms, manifests and configuration files; and the trust policy.
 //!
 //! It never opens a file or reads a clock. `core/build` writes configurations. The drivers `store`, `registry` and `images`
 //! share these types and the error.
@@ -11,6 +11,7 @@ pub mod manifest;
 #[cfg(test)]
 mod mutated;
 pub mod platform;
+pub mod policy;
 mod reference;
 
 pub use config::{ConfigFile, History, RootFs};

@@ -44,6 +44,9 @@ pub fn check(config: &Config) -> Result<(), String> {
     shoal_api_types::swarm::AllowList::parse(&config.service_allow)?;
     shoal_node_tasks::CredentialHelpers::parse(&config.credential_helpers)?;
     config.builder.history.limits()?;
+    if let Some(policy) = config.trust_policy() {
+        shoal_node_trust::validate(&policy).map_err(|error| error.to_string())?;
+    }
     for mirror in &config.registry_mirrors {
         check_mirror(mirror)?;
     }

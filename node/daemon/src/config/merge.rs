@@ -9,7 +9,7 @@ use shoal_node_core_host::masked;
 use std::path::Path;
 
 /// Objects that are a value. Others only group keys: `{"proxies": {"http-proxy": …}}` is `http-proxy`.
-const FLAT: [&str; 7] = [
+const FLAT: [&str; 8] = [
     "builder",
     "default-network-opts",
     "default-ulimits",
@@ -17,6 +17,7 @@ const FLAT: [&str; 7] = [
     "log-opts",
     "nri-opts",
     "runtimes",
+    "trust-policy",
 ];
 /// May be given as flags and in the file, which adds to them.
 const ADDED_UP: [&str; 1] = ["runtimes"];

@@ -115,6 +115,7 @@ pub struct Config {
     pub image_gc_spare: i64,
     pub image_gc_every: i64,
     pub builder: builder::Builder,
+    pub trust_policy: Option<Value>,
 }
 
 /// An OCI runtime that containers may ask for by name.
@@ -213,6 +214,7 @@ impl Default for Config {
             image_gc_spare: 600,
             image_gc_every: 60,
             builder: builder::Builder::default(),
+            trust_policy: None,
         }
     }
 }
@@ -278,6 +280,10 @@ fn read_bounded(path: &Path) -> std::io::Result<String> {
 }
 
 impl Config {
+    pub fn trust_policy(&self) -> Option<String> {
+        self.trust_policy.as_ref().map(Value::to_string)
+    }
+
     /// `default-shm-size`: bytes, or a size with a unit.
     pub fn shm_bytes(&self) -> Result<i64, String> {
         let Some(value) = &self.default_shm_size else {

@@ -106,6 +106,8 @@ const IMAGES: &[Known] = &[
         "Concurrent uploads for each push (default 5)"),
     works("max-download-attempts", "max-download-attempts", Number,
         "Attempts for each layer of a pull (default 5)"),
+    file_works("trust-policy", Map,
+        "Which images may run on this host, and whose signatures they need; applies in addition to the cluster's policy"),
     file_works("builder", Map,
         "Space for the build cache (`gc`; default at most 60% of the disk, with 20% of it free), what `--allow` may grant (`entitlements`), how many finished builds are kept and how long (`history`: `maxEntries`, `maxAge`), and whose cache this node uses (`clusterCache`: all, managers or off; default all)"),
 ];

@@ -63,7 +63,7 @@ impl Images {
                 names: child.name.into_iter().collect(),
                 parent: Digest::parse(&parent.id).ok(),
             };
-            let id = compose(store, &mut lease, composition)?;
+            let id = compose(store, &mut lease, composition, false)?;
             lease.done();
             Ok(id.to_string())
         })

@@ -25,11 +25,11 @@ pub struct Composition {
 }
 
 impl Images {
-    /// Makes an image, and returns its id. Durable when it returns.
+    /// Makes an image for the builder, and returns its id. Durable when it returns.
     pub async fn compose(&self, composition: Composition) -> Result<String> {
         let mut lease = Lease::building(&self.store);
         self.blocking(move |store| {
-            let id = compose(store, &mut lease, composition)?;
+            let id = compose(store, &mut lease, composition, true)?;
             lease.done();
             Ok(id.to_string())
         })
@@ -37,7 +37,12 @@ impl Images {
     }
 }
 
-pub(crate) fn compose(store: &ImageStore, lease: &mut Lease, made: Composition) -> Result<Digest> {
+pub(crate) fn compose(
+    store: &ImageStore,
+    lease: &mut Lease,
+    made: Composition,
+    built: bool,
+) -> Result<Digest> {
     let layers = pin_layers(store, lease, made.top.as_ref())?;
     let raw = keep_config(store, lease, made.config, &layers)?;
     let blobs: Vec<Descriptor> = layers.iter().map(|layer| layer.blob.clone()).collect();
@@ -45,6 +50,7 @@ pub(crate) fn compose(store: &ImageStore, lease: &mut Lease, made: Composition) 
     store.keep_blob(lease, &text)?;
     let record = ImageRecord {
         parent: made.parent,
+        built,
         ..record(&raw, manifest, &layers)
     };
     let names = Names {
@@ -101,5 +107,6 @@ pub(crate) fn record(config: &[u8], manifest: Descriptor, layers: &[LayerRecord]
         packed: Vec::new(),
         parent: None,
         added: now(),
+        built: false,
     }
 }

@@ -78,7 +78,7 @@ impl Images {
                 names: name.into_iter().collect(),
                 parent: None,
             };
-            let id = compose(store, &mut lease, composition)?;
+            let id = compose(store, &mut lease, composition, false)?;
             lease.done();
             Ok(id.to_string())
         });

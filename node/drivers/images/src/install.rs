@@ -135,6 +135,7 @@ impl Images {
             packed: Vec::new(),
             parent: None,
             added: now(),
+            built: false,
         };
         self.blocking(move |store| store.commit(record, image.raw_config, &names))
             .await

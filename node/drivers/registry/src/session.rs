@@ -26,6 +26,7 @@ use super::refusal::{Purpose, Refusal};
 
 /// Pages of tags; a page has a hundred or more.
 const TAG_PAGES_MAX: usize = 200;
+const REFERRER_PAGES_MAX: usize = 8;
 /// Of an answer that is an error.
 const ERROR_MAX: u64 = 64 * 1024;
 
@@ -253,10 +254,50 @@ impl Session {
         struct Page {
             tags: Option<Vec<String>>,
         }
-        let mut uri = self.uri(&format!("/v2/{}/tags/list", self.name.path()))?;
-        let mut all = Vec::new();
-        for _ in 0..TAG_PAGES_MAX {
-            let response = self.get(uri.clone(), HeaderMap::new()).await?;
+        let uri = self.uri(&format!("/v2/{}/tags/list", self.name.path()))?;
+        let (first, mut all) = (self.get(uri.clone(), HeaderMap::new()).await?, Vec::new());
+        self.read_pages(uri, first, TAG_PAGES_MAX, |text| {
+            let page: Page = serde_json::from_slice(&text)
+                .map_err(|e| Error::Corrupt(format!("the registry's list of tags cannot be read: {e}")))?;
+            all.extend(page.tags.unwrap_or_default());
+            Ok(())
+        })
+        .await?;
+        Ok(all)
+    }
+
+    /// The pages of the index of manifests whose subject is `digest`; `None` if the registry has no referrers API.
+    pub async fn referrers(&self, digest: &Digest) -> Result<Option<Vec<Vec<u8>>>> {
+        let uri = self.uri(&format!("/v2/{}/referrers/{digest}", self.name.path()))?;
+        let response = self.exchange(Ask::new(Method::GET, uri.clone())).await?;
+        // The specification says 404, but registries also answer an unknown route with 400, 401, 405 or a web page.
+        let kind = response.headers().get(header::CONTENT_TYPE);
+        let is_html = kind.is_some_and(|kind| kind.as_bytes().starts_with(b"text/html"));
+        match response.status() {
+            status if status.is_success() && !is_html => {}
+            status if status.is_server_error() && status != StatusCode::NOT_IMPLEMENTED => {
+                return Err(self.refused(response).await);
+            }
+            _ => return Ok(None),
+        }
+        let mut pages = Vec::new();
+        self.read_pages(uri, response, REFERRER_PAGES_MAX, |text| {
+            pages.push(text);
+            Ok(())
+        })
+        .await?;
+        Ok(Some(pages))
+    }
+
+    /// Reads a response and those that its `Link` headers lead to.
+    async fn read_pages(
+        &self,
+        mut uri: Uri,
+        mut response: Response<Incoming>,
+        pages_max: usize,
+        mut each: impl FnMut(Vec<u8>) -> Result<()>,
+    ) -> Result<()> {
+        for _ in 0..pages_max {
             let next = response
                 .headers()
                 .get(header::LINK)
@@ -264,22 +305,21 @@ impl Session {
                 .filter(|link| link.contains("rel=\"next\"") || link.contains("rel=next"))
                 .and_then(|link| link.split_once('<')?.1.split_once('>'))
                 .map(|(next, _)| next.to_owned());
-            let text = body::small(response.into_body(), MANIFEST_MAX, self.idle).await?;
-            let page: Page = serde_json::from_slice(&text)
-                .map_err(|e| Error::Corrupt(format!("the registry's list of tags cannot be read: {e}")))?;
-            all.extend(page.tags.unwrap_or_default());
+            each(body::small(response.into_body(), MANIFEST_MAX, self.idle).await?)?;
             let Some(next) = next else {
-                return Ok(all);
+                return Ok(());
             };
             let following = resolved(&uri, &next)?;
             if !same_server(&following, &uri) {
                 break;
             }
             uri = following;
+            response = self.get(uri.clone(), HeaderMap::new()).await?;
         }
-        Err(Error::Corrupt(
-            "the registry's tag list has too many pages, or continues on another server".to_owned(),
-        ))
+        Err(Error::Corrupt(format!(
+            "the list at {} has too many pages, or continues on another server",
+            uri.path()
+        )))
     }
 
     /// A small blob, checked against what was promised.

@@ -5,7 +5,7 @@ use super::modes::{HOST_AND_LINKS, known_container};
 use super::validate::Checks;
 use super::{Containers, image_config, mounts};
 use crate::blocking::blocking;
-use crate::error::{Error, Result, invalid, io};
+use crate::error::{Result, invalid, io};
 use crate::roots::Roots;
 use crate::state::{MountRecord, Record, Registry, Run, attributes};
 use crate::volumes::{Fill, VolumeTable};
@@ -26,6 +26,7 @@ pub struct Creator {
     pub checks: Checks,
     pub registry: Registry,
     pub images: Images,
+    pub trust: shoal_node_trust::Trust,
     pub networks: NetworkTable,
     pub volumes: VolumeTable,
     pub roots: Roots,
@@ -81,6 +82,7 @@ impl Creator {
         }
         let image = image_id.as_ref().unwrap_or(&config.image);
         let image = crate::images::find_for(&self.images, image, platform.as_ref())?;
+        warnings.extend(crate::images::admit(&self.trust, &config.image, &image).await?);
         if platform.is_none() {
             warnings.extend(crate::images::foreign(&image));
         }
@@ -225,10 +227,8 @@ impl Creator {
             let asked = shoal_node_networks::requested_endpoint(asked.unwrap_or_default());
             // One that is not there yet may be when the container starts.
             let network = self.networks.find_any(&name).await.ok();
-            shoal_node_networks::check_endpoint(&asked, network.as_ref()).map_err(|e| {
-                let text = format!("invalid config for network {name}: {}", e.message);
-                Error::new(e.class, text)
-            })?;
+            shoal_node_networks::check_endpoint(&asked, network.as_ref())
+                .map_err(|e| e.context(format!("invalid config for network {name}")))?;
             out.insert(network.map_or(name, |network| network.name), asked);
         }
         Ok(out)
@@ -249,6 +249,7 @@ impl Creator {
         layer?;
         for mount in record.mounts.iter().filter(|m| !m.layer.is_empty()) {
             let image = crate::images::find(&self.images, &mount.image)?;
+            crate::images::admit(&self.trust, &mount.point.name, &image).await?;
             let layer = self.images.prepare(&mount.layer, &image).await;
             layer.map_err(crate::images::error)?;
         }

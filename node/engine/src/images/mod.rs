@@ -17,6 +17,7 @@ use crate::events::Events;
 use shoal_api_backend::Class;
 use shoal_api_types::image::{ImageConfig, OciPlatform};
 use shoal_node_drivers_images::{self as driver, Image};
+use shoal_node_trust::{Subject, Trust};
 use std::sync::Arc;
 
 pub use driver::{Exchange, Images as Store};
@@ -29,6 +30,7 @@ pub use services::ServiceImages;
 #[derive(Clone)]
 pub struct ImagesService {
     store: Store,
+    trust: Trust,
     registry: crate::state::Registry,
     events: Events,
     exchange: Arc<Exchange>,
@@ -39,6 +41,7 @@ pub struct ImagesService {
 impl ImagesService {
     pub(crate) fn new(
         store: Store,
+        trust: Trust,
         registry: crate::state::Registry,
         events: Events,
         data_root: &std::path::Path,
@@ -48,9 +51,14 @@ impl ImagesService {
             services: Arc::default(),
             exchange: Exchange::new(store.clone()),
             store,
+            trust,
             registry,
             events,
         }
+    }
+
+    pub fn trust(&self) -> &Trust {
+        &self.trust
     }
 
     /// By reference, id, or the start of an id.
@@ -99,6 +107,15 @@ pub fn foreign(image: &Image) -> Option<String> {
              platform was requested"
         )
     })
+}
+
+/// Applies the trust policy to an image that is used as `name`, and returns its warning.
+pub async fn admit(trust: &Trust, name: &str, image: &Image) -> Result<Option<String>> {
+    if !trust.is_enabled() {
+        return Ok(None);
+    }
+    let id = driver::Digest::parse(&image.id).map_err(error)?;
+    trust.admit(&Subject::image(name, id)).await
 }
 
 pub fn config_of(image: &Image) -> &ImageConfig {

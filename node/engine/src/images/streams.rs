@@ -120,7 +120,7 @@ impl ImagesService {
         let name = match request.tag.as_str() {
             "" => name,
             digest if digest.contains(':') => {
-                name.with_digest(driver::Digest::parse(digest).map_err(|e| error(e.into()))?)
+                name.with_digest(driver::Digest::parse(digest).map_err(error)?)
             }
             tag => name.with_tag(tag).map_err(error)?,
         };
@@ -129,9 +129,9 @@ impl ImagesService {
         let (this, store, auth) = (self.clone(), self.store_for_client(), request.auth);
         Ok(progress(move |sink| async move {
             let pulled = if all {
-                store.pull_all(&name, platform, auth, &sink).await
+                store.pull_all(&name, platform.clone(), auth.clone(), &sink).await
             } else {
-                let done = store.pull(&name, platform, auth, &sink).await;
+                let done = store.pull(&name, platform.clone(), auth.clone(), &sink).await;
                 done.map(|()| vec![name.or_latest()])
             };
             let names = pulled.map_err(|error| match error {
@@ -141,6 +141,13 @@ impl ImagesService {
             })?;
             for name in names {
                 this.emit("pull", &name.familiar(), &name.familiar_name());
+                if this.trust.is_enabled() {
+                    let image = store.get_for(&name.to_string(), platform.as_ref())?;
+                    let subject = shoal_node_trust::Subject::image(&name.familiar(), driver::Digest::parse(&image.id)?);
+                    if let Some(warning) = this.trust.after_pull(&subject.with_auth(auth.clone())).await {
+                        sink.status("", format!("WARNING: {warning}")).await;
+                    }
+                }
             }
             Ok(())
         }))
@@ -221,7 +228,7 @@ fn message(line: Progress) -> JsonMessage {
             ..ProgressDetail::default()
         }),
     };
-    let shown = detail.as_ref().map(bar).unwrap_or_default();
+    let shown = detail.as_ref().map(ProgressDetail::bar).unwrap_or_default();
     JsonMessage {
         id: line.id,
         status: line.status,
@@ -230,59 +237,5 @@ fn message(line: Progress) -> JsonMessage {
         progress: shown,
         aux: line.aux,
         ..JsonMessage::default()
-    }
-}
-
-/// The line that old clients print: `[====>      ]  1.2MB/3.4MB`.
-fn bar(detail: &ProgressDetail) -> String {
-    const WIDTH: i64 = 50;
-    let size = |n: i64| {
-        let mut value = n as f64;
-        let mut unit = "B";
-        for next in ["kB", "MB", "GB", "TB"] {
-            if value < 1000.0 {
-                break;
-            }
-            value /= 1000.0;
-            unit = next;
-        }
-        let text = format!("{value:.4}");
-        let text = text
-            .get(..5)
-            .unwrap_or(&text)
-            .trim_end_matches('0')
-            .trim_end_matches('.');
-        format!("{text}{unit}")
-    };
-    if detail.total <= 0 {
-        return size(detail.current);
-    }
-    let done = (detail.current.clamp(0, detail.total) * WIDTH / detail.total) as usize;
-    let rest = WIDTH as usize - done;
-    let arrow = if rest > 0 { ">" } else { "" };
-    let line = format!(
-        "[{}{arrow}{}]",
-        "=".repeat(done),
-        " ".repeat(rest.saturating_sub(arrow.len()))
-    );
-    format!("{line} {:>7}/{}", size(detail.current), size(detail.total))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn bars_fill() {
-        let at = |current, total| {
-            bar(&ProgressDetail {
-                current,
-                total,
-                ..ProgressDetail::default()
-            })
-        };
-        assert!(at(0, 100).starts_with("[>  "));
-        assert!(at(100, 100).starts_with(&format!("[{}]", "=".repeat(50))));
-        assert_eq!(at(1500, 0), "1.5kB");
     }
 }

@@ -54,10 +54,10 @@ impl Services for Control {
         }
         let id = ServiceId::draw(&mut Ids);
         let decide = |state| self.creation(state, &id, spec.clone());
-        deploy::write_service(&self.manager.images, decide).await?;
+        let warning = deploy::write_service(&self.manager.images, decide).await?;
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
-            warnings: labels::service_warnings(&spec, None),
+            warnings: with_warning(labels::service_warnings(&spec, None), warning),
         })
     }
 
@@ -69,12 +69,12 @@ impl Services for Control {
     ) -> Result<api::ServiceUpdateResponse> {
         let old = find_service(&self.manager.ledger.state(), id).ok();
         let decide = |state| self.change(state, id, &options, spec.clone());
-        deploy::write_service(&self.manager.images, decide).await?;
+        let warning = deploy::write_service(&self.manager.images, decide).await?;
         Ok(api::ServiceUpdateResponse {
-            warnings: match options.rollback.as_str() {
+            warnings: with_warning(match options.rollback.as_str() {
                 "previous" => Slice::nil(),
                 _ => labels::service_warnings(&spec, old.as_ref().map(|old| &old.spec)),
-            },
+            }, warning),
         })
     }
 
@@ -191,6 +191,13 @@ impl Control {
     }
 }
 
+fn with_warning(mut warnings: Slice<String>, warning: Option<String>) -> Slice<String> {
+    if let Some(warning) = warning {
+        warnings.0.get_or_insert_default().push(warning);
+    }
+    warnings
+}
+
 fn is_job(spec: &ServiceSpec) -> bool {
     matches!(
         spec.mode.kind(),
@@ -205,12 +212,8 @@ fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
     }
     let mut old = old.clone();
     defaults::complete(&mut old);
-    if let (Some(old), Some(new)) = (
-        &mut old.task_template.container_spec,
-        &new.task_template.container_spec,
-    ) {
-        old.pull_auth.clone_from(&new.pull_auth);
-    }
+    old.task_template
+        .set_pull_auth(new.task_template.pull_auth().cloned());
     let same = old.task_template == new.task_template && old.mode == new.mode;
     if !same && old.task_template.force_update == new.task_template.force_update {
         new.task_template.force_update = new.task_template.force_update.wrapping_add(1);
@@ -227,6 +230,9 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
     });
     if !same_tasks {
         validate::task(&spec.task_template).map_err(|e| invalid_argument(&e.to_string()))?;
+        if spec.task_template.plugin_spec.is_some() {
+            return feature_level::require(ledger, Scope::Nodes, FeatureLevel::V2, "a plugin service").await;
+        }
         shoal_node_core_host::task::check(spec).map_err(|why| invalid_argument(&why))?;
         validate::references(state, &spec.task_template).map_err(|e| invalid_argument(&e.to_string()))?;
         if api::run_options::settings(&spec.task_template).is_ok_and(|all| !all.is_empty()) {
@@ -278,7 +284,7 @@ fn wanted(service: &Service, filters: &Filters) -> bool {
     filters.matches_prefix("id", service.id.as_str())
         && filters.matches_prefix("name", &service.spec.name)
         && filters.matches("mode", mode)
-        && filters.matches("runtime", "container")
+        && super::matches_runtime(filters, &service.spec.task_template)
         && filters.matches_labels("label", label(&service.spec.labels))
 }
 

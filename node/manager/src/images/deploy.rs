@@ -3,6 +3,7 @@
 use super::Resolver;
 use super::adopt::adopt;
 use super::lookup::{Timeouts, resolve};
+use super::trust;
 use crate::feature_level::{self, Scope};
 use crate::ledger::Ledger;
 use parking_lot::Mutex;
@@ -16,6 +17,12 @@ use std::time::Duration;
 /// How long a request waits for the nodes, and for the whole resolution, before it leaves the rest to the background.
 const NODES_TIMEOUT: Duration = Duration::from_millis(250);
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// With a trust policy the response depends on the image, so the request waits longer.
+const TRUST_TIMEOUTS: Timeouts = Timeouts {
+    query: Duration::from_secs(3),
+    silent_until: None,
+    registry: Some(Duration::from_secs(10)),
+};
 
 /// The image of a version that deploys the name in `spec`: pending, unless the name is exact or a manager could not store it.
 pub(crate) async fn unresolved(
@@ -23,7 +30,8 @@ pub(crate) async fn unresolved(
     state: &State,
     spec: &ServiceSpec,
 ) -> Result<Option<Arc<ServiceImage>>> {
-    let resolves = !is_exact(image_of(&spec.task_template))
+    let resolves = spec.task_template.container_spec.is_some()
+        && !is_exact(image_of(&spec.task_template))
         && feature_level::enable(ledger, state, Scope::Managers, FeatureLevel::V2).await?;
     Ok(resolves.then(|| Arc::new(ServiceImage::Pending)))
 }
@@ -36,14 +44,14 @@ pub(crate) fn carried_over(image: &Option<Arc<ServiceImage>>) -> Option<Arc<Serv
     }
 }
 
-/// Writes the service that `decide` makes, with its image resolved if that is quick.
+/// Writes the service that `decide` makes, with its image resolved if that is quick. Returns the trust policy's warning.
 ///
 /// `decide` runs before the queries, so an invalid request causes none, and again after them if the state has moved on.
-pub(crate) async fn write_service<F>(resolver: &Resolver, decide: impl Fn(State) -> F) -> Result<()>
+pub(crate) async fn write_service<F>(resolver: &Resolver, decide: impl Fn(State) -> F) -> Result<Option<String>>
 where
     F: Future<Output = Result<Write>>,
 {
-    let (mut found, mut decided) = (None, None);
+    let (mut found, mut decided, mut warning) = (None, None, None);
     let state = resolver.ledger.state();
     let index = state.applied();
     if resolver.ledger.leads()
@@ -59,8 +67,17 @@ where
             adopt(resolver, &service.id, *version).await;
         }
         if let Some(service) = pending_service(&mut draft) {
-            let image = resolve_briefly(resolver, service).await;
+            let image = match trust::applies(resolver, service) {
+                true => resolve(resolver, service, &TRUST_TIMEOUTS).await,
+                false => resolve_briefly(resolver, service).await,
+            };
             found = image.map(|image| (image_of(&service.spec.task_template).to_owned(), Arc::new(image)));
+        }
+        if let Write::Create(Object::Service(service)) | Write::Spec { object: Object::Service(service), .. } = &draft
+            && trust::applies(resolver, service)
+        {
+            let image = found.as_ref().map(|(_, image)| image).or(service.image.as_ref());
+            warning = trust::check(resolver, service, image.map(Arc::as_ref)).await?;
         }
         decided = Some(draft);
     }
@@ -80,7 +97,8 @@ where
             Ok(write)
         }
     };
-    resolver.ledger.decide_and_write(with_image).await.map(drop)
+    resolver.ledger.decide_and_write(with_image).await?;
+    Ok(warning)
 }
 
 async fn resolve_briefly(resolver: &Resolver, service: &Service) -> Option<ServiceImage> {

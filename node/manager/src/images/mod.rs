@@ -9,6 +9,7 @@ pub(crate) mod deploy;
 mod lookup;
 mod queries;
 mod slow_registries;
+mod trust;
 
 use crate::dispatch::Sessions;
 use crate::ledger::Ledger;

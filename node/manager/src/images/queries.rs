@@ -156,7 +156,9 @@ fn decode(encoded: &[u8], sent: Time, received: Time) -> ImageReport {
     for image in &mut report.images {
         image.tagged_at = Time(image.tagged_at.0.saturating_sub(skew));
     }
-    report.error = report.error.chars().take(ERROR_CHARS_MAX).collect();
+    for text in [&mut report.error, &mut report.warning] {
+        *text = text.chars().take(ERROR_CHARS_MAX).collect();
+    }
     report
 }
 

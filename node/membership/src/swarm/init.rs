@@ -179,6 +179,7 @@ impl Swarm {
         if let Err(error) = blocking(move || home.clear()).await {
             tracing::error!(%error, "could not remove the files of a failed swarm init or join");
         }
+        self.inner.executor.set_trust_policy("");
     }
 }
 

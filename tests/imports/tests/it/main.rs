@@ -21,20 +21,20 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-tasks",
-        &[
+        &["node-trust",
             "api-types",
             "api-backend",
             "api-wire",
             "raft-objects",
             "node-agent",
             "node-peers",
-            "node-core-host",
+            "node-core-host", "node-drivers-plugins",
             "node-drivers-images",
             "node-engine",
         ],
     ),
-    ("node-peers", &["api-backend", "api-wire", "raft-objects", "node-agent", "node-builder", "node-drivers-images"]),
-    ("node-membership", &["node-os", "api-types", "api-backend", "api-wire", "raft-objects", "raft-consensus", "node-agent", "node-manager", "node-core-cluster", "node-core-host", "node-drivers-certs"]),
+    ("node-peers", &["node-trust","api-backend", "api-wire", "raft-objects", "node-agent", "node-builder", "node-drivers-images"]),
+    ("node-membership", &["node-os", "api-types", "api-backend", "api-wire", "raft-objects", "raft-consensus", "node-agent", "node-manager", "node-core-cluster", "node-core-host", "node-drivers-plugins", "node-drivers-certs"]),
     (
         "node-manager",
         &[
@@ -45,7 +45,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "raft-store",
             "raft-consensus",
             "node-core-cluster",
-            "node-core-host",
+            "node-core-host", "node-drivers-plugins",
             "node-drivers-certs",
         ],
     ),
@@ -62,7 +62,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-engine",
-        &[
+        &["node-trust",
             "node-networks",
             "node-os",
             "api-types",
@@ -94,7 +94,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-builder",
-        &[
+        &["node-trust",
             "api-types",
             "api-backend",
             "api-buildkit",
@@ -161,7 +161,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-drivers-registry",
-        &["node-core-host", "node-core-image", "api-tls", "api-types"],
+        &["node-core-image", "api-outbound", "api-tls", "api-types"],
     ),
     ("node-drivers-signatures", &["node-core-image"]),
     (

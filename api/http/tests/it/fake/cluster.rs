@@ -42,6 +42,23 @@ impl Swarm for Fake {
 impl ControlPlane for Fake {}
 
 #[async_trait]
+impl shoal_api_backend::Trust for Fake {
+    fn policies(&self) -> shoal_api_types::trust::Policies {
+        Default::default()
+    }
+    fn validate(&self, _: &str) -> Result<()> {
+        Ok(())
+    }
+    async fn verify(
+        &self,
+        _: shoal_api_types::trust::VerifyRequest,
+        _: Option<shoal_api_types::auth::AuthConfig>,
+    ) -> Result<shoal_api_types::trust::Verdict> {
+        Ok(Default::default())
+    }
+}
+
+#[async_trait]
 impl ClusterSettings for Fake {
     async fn inspect(&self) -> Result<swarm::Cluster> {
         Err(no_swarm())

@@ -6,6 +6,7 @@ mod cluster;
 mod containers;
 mod images;
 mod node;
+mod plugins;
 
 use crate::wire::golden;
 use async_trait::async_trait;
@@ -63,7 +64,9 @@ impl Fake {
             buildkit: all.clone(),
             networks: all.clone(),
             volumes: all.clone(),
+            plugins: all.clone(),
             system: all.clone(),
+            trust: all.clone(),
             swarm: all,
             forwarding,
             remote: None,

@@ -199,7 +199,10 @@ impl Writer<'_> {
             .media_types
             .manifest(&config, &blobs, &image.annotations)?;
         let manifest = self.keep(manifest, &text)?;
-        let record = record(&config, manifest.clone(), &layers);
+        let record = ImageRecord {
+            built: true,
+            ..record(&config, manifest.clone(), &layers)
+        };
         let content = ImageContent {
             config,
             manifest,

@@ -19,6 +19,8 @@ pub(crate) struct Names {
     pub names: Vec<Reference>,
     pub index: Option<Descriptor>,
     pub origin: Origin,
+    /// The registry has just served or accepted the digests in them.
+    pub confirmed: bool,
 }
 
 /// Tags that meant other images before.
@@ -38,11 +40,17 @@ impl ImageStore {
         let id = record.id.clone();
         // An image that is pulled, loaded or built again keeps its parent.
         record.parent = record.parent.take().or_else(|| self.view().parent_of(&id));
+        record.built |= self
+            .view()
+            .images
+            .get(&id)
+            .is_some_and(|known| known.record.built);
         let same = |known: &Arc<Entry>| {
             let known = &known.record;
             known.manifest.digest == record.manifest.digest
                 && known.layers == record.layers
                 && known.parent == record.parent
+                && known.built == record.built
         };
         let known = self.view().images.get(&id).is_some_and(same);
         if known && self.is_named(&id, names) {
@@ -93,6 +101,7 @@ impl ImageStore {
         let before = self.view().references.clone();
         let mut after = before.clone();
         let result = change(&mut after)?;
+        after.unconfirmed.retain(|name| after.digests.contains_key(name));
         if after != before {
             let bytes = encode(&after, &self.references_path)?;
             self.step("before-references");
@@ -113,7 +122,16 @@ impl ImageStore {
     }
 
     /// Whether all these names mean the image already, given by hands or from a registry. So nothing is to be written.
-    pub fn is_named(&self, id: &Digest, Names { names, index, origin }: &Names) -> bool {
+    pub fn is_named(
+        &self,
+        id: &Digest,
+        Names {
+            names,
+            index,
+            origin,
+            confirmed,
+        }: &Names,
+    ) -> bool {
         let state = self.view();
         let References { tags, digests, .. } = &state.references;
         let known = |index: &Descriptor| state.indexes.contains_key(&index.digest);
@@ -123,7 +141,9 @@ impl ImageStore {
             Some(digest) => {
                 let whole = index.as_ref().is_some_and(|index| index.digest == *digest);
                 let target = if whole { meant } else { id };
-                digests.get(&name.with_digest(digest.clone()).to_string()) == Some(target)
+                let name = name.with_digest(digest.clone()).to_string();
+                digests.get(&name) == Some(target)
+                    && !(*confirmed && state.references.unconfirmed.contains(&name))
             }
             None => tags.get(&name.to_string()).is_some_and(|tagged| {
                 let same_origin = (tagged.origin == Some(Origin::Built)) == (*origin == Origin::Built);
@@ -150,14 +170,27 @@ impl ImageStore {
             }
         };
         let (names, index, origin) = (names.to_vec(), None, Origin::Pulled);
-        self.is_named(&id, &Names { names, index, origin })
+        self.is_named(
+            &id,
+            &Names {
+                names,
+                index,
+                origin,
+                confirmed: true,
+            },
+        )
     }
 
     fn name_in(
         &self,
         references: &mut References,
         id: &Digest,
-        Names { names, index, origin }: &Names,
+        Names {
+            names,
+            index,
+            origin,
+            confirmed,
+        }: &Names,
     ) -> Result<Moved> {
         let state = self.view();
         // Forgetting takes the same lock as writing names does.
@@ -173,7 +206,12 @@ impl ImageStore {
                     let whole = index.as_ref().is_some_and(|index| index.digest == *digest);
                     let target = if whole { meant } else { id };
                     let name = name.with_digest(digest.clone()).to_string();
-                    references.digests.insert(name, target.clone());
+                    let old = references.digests.insert(name.clone(), target.clone());
+                    if *confirmed {
+                        references.unconfirmed.remove(&name);
+                    } else if old.as_ref() != Some(target) {
+                        references.unconfirmed.insert(name);
+                    }
                 }
                 None => {
                     let tagged = Tagged {

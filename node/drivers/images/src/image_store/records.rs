@@ -1,6 +1,6 @@
 //! What is written down of images and their names, as JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use shoal_node_core_image::Digest;
@@ -24,6 +24,9 @@ pub(crate) struct ImageRecord {
     pub parent: Option<Digest>,
     /// RFC 3339.
     pub added: String,
+    /// This node's builder made it. Releases before 0.3.0 did not record that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub built: bool,
 }
 
 impl ImageRecord {
@@ -42,6 +45,9 @@ pub(crate) struct References {
     /// By full name with digest, which is an index's or a manifest's: the image that is meant unless another
     /// platform's is asked for.
     pub digests: BTreeMap<String, Digest>,
+    /// The keys of `digests` that no pull or push has confirmed. An archive can claim any name.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub unconfirmed: BTreeSet<String>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]

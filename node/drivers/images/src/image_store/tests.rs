@@ -47,6 +47,7 @@ fn image(store: &Arc<ImageStore>) -> (Digest, Digest) {
         packed: Vec::new(),
         parent: None,
         added: now(),
+        built: false,
     };
     let committed = store.commit(record, raw.into_bytes(), &Names::default());
     committed.expect("commit");

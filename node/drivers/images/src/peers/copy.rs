@@ -57,6 +57,7 @@ pub(super) async fn copy(
         names: given,
         index: offer.index.clone(),
         origin: Origin::Pulled,
+        confirmed: false,
     };
     let (known, again) = (id.clone(), names.clone());
     let present = images.blocking(move |store| {

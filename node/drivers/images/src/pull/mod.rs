@@ -191,6 +191,7 @@ impl Images {
             names: names(&named, &digest)?,
             index,
             origin: Origin::Pulled,
+            confirmed: true,
         };
         let given = names.clone();
         let present = self.blocking(move |store| {

@@ -147,6 +147,7 @@ impl Images {
             names: vec![name.with_digest(top.digest.clone())],
             index: plan.index,
             origin: Origin::Pushed,
+            confirmed: true,
         };
         self.blocking(move |store| {
             let _lease = lease;

@@ -1,0 +1,191 @@
+//! `shoal trust`: the policy that decides which images may run.
+
+use crate::app::{Leaf, Session};
+use crate::commands::parse::{list, many, name, one, required, text};
+use crate::format::align_to;
+use crate::{credentials, settings};
+use anyhow::{Context, Result, bail};
+use clap::ArgMatches;
+use http::Method;
+use serde_json::Value as Json;
+use shoal_api_client::{Body, query};
+use shoal_api_types::trust::{Policies, Verdict, VerifyRequest};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+const POLICY: &str = "/shoal/trust/policy";
+/// How long `set` and `rm` wait for the change to reach the node that they talk to.
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+const KEY_HELP: &str = "Read the policy's key NAME from a PEM file (NAME=FILE)";
+const POLICY_HELP: &str = "Check against the policy in this file instead of the one in force";
+
+pub fn leaves() -> Vec<Leaf> {
+    vec![
+        Leaf {
+            path: &["trust", "policy", "set"],
+            also: &[],
+            about: "Set the cluster's trust policy from a JSON file (- for standard input)",
+            args: |c| name(c, "FILE").arg(many("key", KEY_HELP)),
+            run: |s, m| Box::pin(async move { change(s, Some(read(required(m, "name")?, m)?)).await }),
+        },
+        Leaf {
+            path: &["trust", "policy", "show"],
+            also: &[],
+            about: "Print the trust policies that this node enforces",
+            args: |c| c,
+            run: |s, _| Box::pin(show(s)),
+        },
+        Leaf {
+            path: &["trust", "policy", "rm"],
+            also: &[],
+            about: "Remove the cluster's trust policy",
+            args: |c| c,
+            run: |s, _| Box::pin(change(s, None)),
+        },
+        Leaf {
+            path: &["trust", "verify"],
+            also: &[],
+            about: "Check an image against the trust policy, without pulling it",
+            args: |c| name(c, "IMAGE").arg(one("policy", "file", POLICY_HELP)).arg(many("key", KEY_HELP).requires("policy")),
+            run: |s, m| Box::pin(verify(s, m)),
+        },
+        Leaf {
+            path: &["trust", "audit"],
+            also: &[],
+            about: "List the running containers of all nodes that the trust policy would refuse",
+            args: |c| c.arg(one("policy", "file", POLICY_HELP)).arg(many("key", KEY_HELP).requires("policy")),
+            run: |s, m| Box::pin(audit(s, m)),
+        },
+    ]
+}
+
+/// Refuses a command for which the docker CLI would consult a Notary server: ignoring the variable would run unsigned images.
+pub fn refuse_content_trust(path: &[&str], m: &ArgMatches) -> Result<()> {
+    let is_affected = match path {
+        ["container", "run" | "create"] | ["image", "pull" | "push"] | [.., "build"] => true,
+        ["service", "create"] | ["plugin", "install" | "upgrade" | "push"] => true,
+        ["service", "update"] => m.try_contains_id("image").unwrap_or(false),
+        _ => false,
+    };
+    // Like the docker CLI, any value that is not a "false" turns it on.
+    let is_off = |value: String| ["0", "f", "F", "false", "False", "FALSE"].contains(&value.as_str());
+    let flag = "disable-content-trust";
+    let is_waived = m.try_get_one::<bool>(flag).ok().flatten() == Some(&true)
+        && m.value_source(flag) == Some(clap::parser::ValueSource::CommandLine);
+    if is_affected && !is_waived && !settings::env("DOCKER_CONTENT_TRUST").is_none_or(is_off) {
+        bail!(
+            "DOCKER_CONTENT_TRUST is set, but shoal does not check Notary v1 signatures: use the docker CLI, or unset the \
+             variable and let the daemon check signatures with a trust policy (shoal trust policy set)"
+        );
+    }
+    Ok(())
+}
+
+fn read(path: &str, m: &ArgMatches) -> Result<Json> {
+    let text = match path {
+        "-" => std::io::read_to_string(std::io::stdin()),
+        path => std::fs::read_to_string(path),
+    };
+    let text = text.with_context(|| format!("could not read {path}"))?;
+    let mut policy: Json = serde_json::from_str(&text).with_context(|| format!("invalid JSON in {path}"))?;
+    if !policy.is_object() || !(policy["keys"].is_object() || policy["keys"].is_null()) {
+        bail!("invalid trust policy in {path}: the policy and its \"keys\" must be JSON objects");
+    }
+    for key in list(m, "key") {
+        let (name, file) = key.split_once('=').with_context(|| format!("invalid --key {key:?}: expected NAME=FILE"))?;
+        let pem = std::fs::read_to_string(file).with_context(|| format!("could not read {file}"))?;
+        if pem.contains("PRIVATE KEY") {
+            bail!("{file} contains a private key; give the public key");
+        }
+        policy["keys"][name] = pem.into();
+    }
+    Ok(policy)
+}
+
+async fn change(s: &Session, policy: Option<Json>) -> Result<u8> {
+    let info: Json = s.client.get("/info").await?;
+    if info["Swarm"]["LocalNodeState"] == "inactive" {
+        bail!("this node is not part of a swarm: on a single host, the policy is \"trust-policy\" in daemon.json");
+    }
+    match &policy {
+        Some(policy) => s.client.plain(Method::PUT, POLICY, Body::json(policy)?).await?,
+        None => s.client.delete(POLICY).await?,
+    }
+    let deadline = Instant::now() + APPLY_TIMEOUT;
+    while s.client.get::<Policies>(POLICY).await?.cluster != policy {
+        if Instant::now() > deadline {
+            eprintln!("WARNING: the cluster has stored the change, but this node has not received it yet");
+            break;
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Ok(0)
+}
+
+async fn show(s: &Session) -> Result<u8> {
+    let Policies { cluster, host } = s.client.get(POLICY).await?;
+    if cluster.is_none() && host.is_none() {
+        bail!("no trust policy is set");
+    }
+    for (source, policy) in [("the cluster", cluster), ("daemon.json", host)] {
+        if let Some(policy) = policy {
+            // On standard error, so that the output can be edited and set again.
+            eprintln!("Policy of {source}:");
+            println!("{policy:#}");
+        }
+    }
+    Ok(0)
+}
+
+async fn check(s: &Session, image: &str, id: &str, policy: &Option<Json>) -> Result<Verdict> {
+    let request = VerifyRequest {
+        image: image.to_owned(),
+        image_id: id.to_owned(),
+        policy: policy.clone(),
+    };
+    let auth = credentials::header(&credentials::registry_of(image));
+    let verdict = s.client.json_with(Method::POST, "/shoal/trust/verify", Body::json(&request)?, auth);
+    Ok(verdict.await?)
+}
+
+async fn verify(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let policy = text(m, "policy").map(|path| read(path, m)).transpose()?;
+    let image = required(m, "name")?;
+    let verdict = check(s, image, "", &policy).await?;
+    if !verdict.trusted || verdict.image_id.is_empty() {
+        bail!("{image} is not trusted: {}", verdict.reason);
+    }
+    println!("{image} is trusted: {}", verdict.reason);
+    Ok(0)
+}
+
+/// Exits with 1 if it lists a container.
+async fn audit(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let policy = text(m, "policy").map(|path| read(path, m)).transpose()?;
+    if policy.is_none() && s.client.get::<Policies>(POLICY).await? == Policies::default() {
+        bail!("no trust policy is set; name one with --policy");
+    }
+    let info: Json = s.client.get("/info").await?;
+    let filters = match info["Swarm"]["LocalNodeState"].as_str() {
+        Some("active") => r#"{"node":["all"]}"#,
+        _ => "{}",
+    };
+    let path = query("/containers/json", &[("filters", filters)]);
+    let containers: Vec<Json> = super::cluster_list::get(s, &path).await?;
+    let mut users: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    for container in &containers {
+        let [image, id, name] = [&container["Image"], &container["ImageID"], &container["Names"][0]]
+            .map(|field| field.as_str().unwrap_or_default());
+        users.entry((image, id)).or_default().push(name.trim_start_matches('/'));
+    }
+    let mut rows = vec!["CONTAINER\tIMAGE\tREASON".to_owned()];
+    for ((image, id), names) in users {
+        let verdict = check(s, image, id, &policy).await?;
+        if !verdict.trusted {
+            let image = image.split('@').next().unwrap_or(image);
+            rows.extend(names.iter().map(|name| format!("{name}\t{image}\t{}", verdict.reason)));
+        }
+    }
+    print!("{}", align_to(0, &rows));
+    Ok(u8::from(rows.len() > 1))
+}

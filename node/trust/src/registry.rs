@@ -1,0 +1,165 @@
+//! Evidence from a registry: the documents that lead to an image's ID, and their signatures.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use serde::Deserialize;
+use shoal_node_core_image::manifest::{self, Index, Manifest};
+use shoal_node_core_image::{Digest, Error, Platform, Result};
+use shoal_node_drivers_images::Images;
+use shoal_node_drivers_registry::Session;
+use shoal_node_drivers_signatures::{Failure, SIGNATURE_BYTES_MAX, Signature, may_be_signature};
+
+use crate::evidence::{Evidence, SIGNATURES_MAX, Signed};
+
+/// Manifests and indexes that are read in search of one image.
+const DOCUMENTS_MAX: usize = 32;
+const DEPTH_MAX: usize = 5;
+/// Referrers of one digest that are fetched.
+const REFERRERS_MAX: usize = 64;
+
+#[derive(Deserialize)]
+struct Referrers {
+    #[serde(default)]
+    manifests: Vec<Referrer>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Referrer {
+    digest: String,
+    #[serde(default)]
+    artifact_type: String,
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
+}
+
+pub(crate) struct Repository<'a> {
+    pub session: Session,
+    pub images: &'a Images,
+}
+
+impl Repository<'_> {
+    /// Follows a tag or digest to the image `wanted`, or else to the image that fits this machine best. Returns its ID and the
+    /// documents on the way.
+    pub async fn find(&self, which: &str, wanted: Option<&Digest>) -> Result<Option<(Digest, Vec<String>)>> {
+        let local = wanted.and_then(|id| self.images.get(id.as_str()).ok());
+        let platform = local.map_or_else(Platform::machine, |image| image.config.platform());
+        let mut left = VecDeque::from([(which.to_owned(), Vec::new())]);
+        for _ in 0..DOCUMENTS_MAX {
+            let Some((which, mut documents)) = left.pop_front() else {
+                break;
+            };
+            // The first document must come from the registry, which thereby confirms that it has the image.
+            let stored = match Digest::parse(&which) {
+                Ok(digest) if !documents.is_empty() => self.images.stored_manifest(&digest).await,
+                _ => None,
+            };
+            let bytes = match stored {
+                Some(bytes) => bytes,
+                None => self.manifest(&which).await?,
+            };
+            let (manifest, index) = (Manifest::of_anything(&bytes), manifest::read::<Index>(&bytes));
+            let Ok(text) = String::from_utf8(bytes) else {
+                continue;
+            };
+            documents.push(text);
+            match (manifest, index) {
+                (Ok(Manifest { config, .. }), _) if wanted.is_none_or(|id| *id == config.digest) => {
+                    return Ok(Some((config.digest, documents)));
+                }
+                (Err(_), Ok(Index { mut manifests, .. })) if documents.len() < DEPTH_MAX => {
+                    manifests.retain(|listed| listed.attests().is_none());
+                    manifests.sort_by_key(|listed| {
+                        let rank = listed.platform.as_ref().and_then(|own| platform.rank(own));
+                        rank.unwrap_or(u32::MAX)
+                    });
+                    let next = manifests.iter().take(DOCUMENTS_MAX - left.len());
+                    left.extend(next.map(|listed| (listed.digest.to_string(), documents.clone())));
+                }
+                _ => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// The signatures of the first document. An error is returned beside what was found in spite of it.
+    pub async fn signatures(&self, documents: &[String]) -> (Evidence, Option<Error>) {
+        let mut signed = Signed {
+            documents: documents.to_vec(),
+            signatures: Vec::new(),
+        };
+        let (digest, mut evidence) = (signed.digest(), Evidence::default());
+        let tag = format!("sha256-{}", digest.hex());
+        let (mut manifests, mut error) = match self.referrers(&digest, &tag).await {
+            Ok(referrers) => (referrers, None),
+            Err(error) => (Vec::new(), Some(error)),
+        };
+        manifests.insert(0, format!("{tag}.sig"));
+        for which in manifests {
+            match self
+                .read_layers(&which, &mut signed.signatures, &mut evidence.unusable)
+                .await
+            {
+                Ok(()) | Err(Error::NotFound(_)) => {}
+                Err(other) => error = Some(other),
+            }
+        }
+        if !signed.signatures.is_empty() {
+            evidence.signed.push(signed);
+        }
+        (evidence, error)
+    }
+
+    /// The digests of the referrers that may be signatures.
+    async fn referrers(&self, digest: &Digest, fallback_tag: &str) -> Result<Vec<String>> {
+        let pages = match self.session.referrers(digest).await? {
+            Some(pages) => pages,
+            None => match self.manifest(fallback_tag).await {
+                Err(Error::NotFound(_)) => Vec::new(),
+                other => vec![other?],
+            },
+        };
+        let mut found = Vec::new();
+        for page in pages {
+            let page: Referrers = manifest::read(&page)
+                .map_err(|error| Error::Corrupt(format!("invalid list of referrers of {digest}: {error}")))?;
+            let wanted = page.manifests.into_iter().filter(|listed| {
+                let predicate = listed.annotations.get("dev.sigstore.bundle.predicateType");
+                Digest::parse(&listed.digest).is_ok()
+                    && may_be_signature(&listed.artifact_type, predicate.map(String::as_str))
+            });
+            found.extend(wanted.map(|listed| listed.digest));
+        }
+        // Tools append, so the newest are last.
+        Ok(found.into_iter().rev().take(REFERRERS_MAX).collect())
+    }
+
+    async fn read_layers(
+        &self,
+        which: &str,
+        found: &mut Vec<Signature>,
+        unusable: &mut Option<Failure>,
+    ) -> Result<()> {
+        let manifest = Manifest::of_anything(&self.manifest(which).await?)?;
+        for layer in manifest.layers.iter().rev().take(SIGNATURES_MAX - found.len()) {
+            match Signature::of_layer(layer) {
+                Some(Ok(signature)) => {
+                    let content = self.session.small_blob(layer, SIGNATURE_BYTES_MAX).await?;
+                    let content = String::from_utf8_lossy(&content).into_owned();
+                    found.push(Signature { content, ..signature });
+                }
+                Some(Err(failure)) => *unusable = unusable.take().max(Some(failure)),
+                None => {}
+            }
+        }
+        Ok(())
+    }
+
+    async fn manifest(&self, which: &str) -> Result<Vec<u8>> {
+        let (bytes, _) = self.session.manifest(which).await?;
+        match Digest::parse(which) {
+            Ok(digest) if digest != Digest::of(&bytes) => Err(Error::manifest_mismatch(digest)),
+            _ => Ok(bytes),
+        }
+    }
+}
