@@ -4,6 +4,10 @@ use crate::go::{Dict, Slice, empty};
 use crate::time::Timestamp;
 use serde::{Deserialize, Serialize};
 
+/// The refusal of `ClusterVolumeSpec` and of mounts of type `cluster`.
+pub const NO_CLUSTER_VOLUMES: &str =
+    "CSI cluster volumes are not supported: use a volume plugin or an NFS volume instead";
+
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Volume {

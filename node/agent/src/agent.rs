@@ -6,6 +6,7 @@ use crate::managers::{ClusterView, ManagerPeer, Managers};
 use crate::network_state::NetworkState;
 use crate::orders::Orders;
 use crate::peers::Peers;
+use crate::provided_secrets::SecretProviders;
 use crate::renewal::Renewal;
 use crate::reporter::Reporter;
 use crate::runner::Shared;
@@ -87,9 +88,10 @@ impl Agent {
             managers.clone(),
             config.own_manager.clone(),
         );
-        config.executor.joined(peers.clone(), attachments);
+        config.executor.joined(peers.clone(), attachments.clone());
         let shared = Arc::new(Shared {
             executor: config.executor,
+            secret_providers: SecretProviders::new(attachments),
             reporter: Reporter::default(),
             orders: Orders::new(),
             networks: NetworkState::load(&config.state_dir),
@@ -233,6 +235,9 @@ impl Agent {
             }
         });
         futures_util::future::join_all(removals).await;
+        if let Err(error) = self.shared.executor.remove_plugins(&|_| false).await {
+            tracing::warn!(%error, "could not remove a plugin of the swarm from this host");
+        }
         let nothing = NetworkUpdate::Whole(NodeId::default(), NetworkEntries::new());
         if let Err(error) = self.shared.executor.apply_networks(nothing).await {
             tracing::warn!(%error, "could not remove the cluster's networks from this host");

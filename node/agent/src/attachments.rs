@@ -93,7 +93,10 @@ impl Attachments {
     }
 
     /// What one manager says counts, unless it says that it cannot say.
-    async fn call<T, F>(&self, ask: impl Fn(DispatcherClient<Channel>) -> F) -> Result<T, CallError>
+    pub(crate) async fn call<T, F>(
+        &self,
+        ask: impl Fn(DispatcherClient<Channel>) -> F,
+    ) -> Result<T, CallError>
     where
         F: Future<Output = Result<tonic::Response<T>, Status>>,
     {

@@ -21,6 +21,7 @@ mod managers;
 mod network_state;
 mod orders;
 mod peers;
+mod provided_secrets;
 mod renewal;
 mod reporter;
 mod runner;
@@ -30,7 +31,9 @@ mod worker;
 
 pub use agent::{Agent, Config, OnDialBack};
 pub use attachments::{Attachments, CallError};
-pub use executor::{Executor, Exit, LogLine, LogOptions, LogStream, SecretsAndConfigs, Started, TaskError};
+pub use executor::{
+    Executor, Exit, LogLine, LogOptions, LogStream, SecretsAndConfigs, ServiceFilter, Started, TaskError,
+};
 pub use image_source::{BlobPieces, BuildCache, ImageAccess, ImageCaller, ImageSource};
 pub use managers::{ClusterView, ManagerPeer};
 pub use peers::Peers;

@@ -3,6 +3,7 @@
 use crate::executor::{Executor, SecretsAndConfigs, TaskError};
 use crate::network_state::NetworkState;
 use crate::orders::Orders;
+use crate::provided_secrets::SecretProviders;
 use crate::reporter::Reporter;
 use parking_lot::Mutex;
 use shoal_node_core_host::taskstep::{self, Act, Outcome, Report};
@@ -40,6 +41,7 @@ impl Wanted {
 /// Shared by all runners of a node.
 pub(crate) struct Shared {
     pub executor: Arc<dyn Executor>,
+    pub secret_providers: SecretProviders,
     pub reporter: Reporter,
     pub orders: Orders,
     pub networks: NetworkState,
@@ -67,6 +69,8 @@ pub(crate) struct Runner {
     pub shared: Arc<Shared>,
     pub wanted: watch::Receiver<Wanted>,
     pub status: Arc<Mutex<TaskStatus>>,
+    /// With the values from secret providers, from the first attempt to prepare until the start: each is requested once.
+    pub provided: Option<Arc<SecretsAndConfigs>>,
 }
 
 /// Why an act ended early.
@@ -101,6 +105,9 @@ impl Runner {
         loop {
             let wanted = self.wanted.borrow_and_update().clone();
             let state = self.status.lock().state;
+            if state >= TaskState::Running {
+                self.provided = None;
+            }
             let step = taskstep::step(state, wanted.desired(), wanted.assigned);
             let reported = step.report.is_some();
             if let Some(report) = step.report {
@@ -165,6 +172,12 @@ impl Runner {
     async fn attempt(&mut self, wanted: Wanted, act: Act) -> Result<Done, Failure> {
         let (shared, executor) = (self.shared.clone(), self.shared.executor.clone());
         let (task, files) = (wanted.task, wanted.secrets_and_configs);
+        // Before the permit: a provider that hangs must not delay other tasks.
+        if matches!(act, Act::Prepare | Act::Start) && self.provided.is_none() {
+            let complete = shared.secret_providers.complete(&task, &files);
+            self.provided = self.unless_changed(act, complete).await??.map(Arc::new);
+        }
+        let files = self.provided.clone().unwrap_or(files);
         let permit = self.permit(act).await?;
         match act {
             Act::Prepare => {

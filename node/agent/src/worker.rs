@@ -8,7 +8,7 @@ use shoal_raft_objects::{Config, Secret, Task, TaskId, TaskState, TaskStatus};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -17,6 +17,9 @@ const SAVE_DELAY: Duration = Duration::from_millis(50);
 
 /// Pause before a file that could not be written is written again.
 pub(crate) const SAVE_RETRY: Duration = Duration::from_secs(1);
+
+/// Pause before another attempt to remove a plugin that is in use.
+const PLUGIN_RETRY: Duration = Duration::from_secs(5);
 
 /// One change of what is assigned.
 pub(crate) enum Change {
@@ -45,6 +48,8 @@ pub(crate) struct Worker {
     tables: Mutex<Tables>,
     saved: SavedTasks,
     runners: TaskTracker,
+    /// A plugin may have lost its last task.
+    plugins_unused: Notify,
     stop: CancellationToken,
 }
 
@@ -56,6 +61,7 @@ impl Worker {
             tables: Mutex::default(),
             saved,
             runners: TaskTracker::new(),
+            plugins_unused: Notify::new(),
             stop,
         });
         for (task, status) in worker.saved.load() {
@@ -63,6 +69,11 @@ impl Worker {
         }
         let saver = worker.clone();
         worker.runners.spawn(async move { saver.save_on_change().await });
+        let remover = worker
+            .stop
+            .clone()
+            .run_until_cancelled_owned(worker.clone().remove_unused_plugins());
+        worker.runners.spawn(remover);
         worker
     }
 
@@ -118,6 +129,7 @@ impl Worker {
                 self.remove_orphan(orphan);
             }
         }
+        self.plugins_unused.notify_one();
     }
 
     pub fn change(self: &Arc<Self>, change: Change) {
@@ -191,6 +203,7 @@ impl Worker {
             shared: self.shared.clone(),
             wanted: receiver,
             status: status.clone(),
+            provided: None,
         };
         tables.entries.insert(id.clone(), Entry { wanted, status });
         drop(tables);
@@ -200,7 +213,10 @@ impl Worker {
                 () = worker.stop.cancelled() => return,
                 () = runner.run() => {}
             }
-            worker.tables.lock().entries.remove(&id);
+            let entry = worker.tables.lock().entries.remove(&id);
+            if entry.is_some_and(|entry| entry.wanted.borrow().task.spec.plugin_spec.is_some()) {
+                worker.plugins_unused.notify_one();
+            }
             worker.shared.changed.notify_one();
         });
         self.shared.changed.notify_one();
@@ -223,6 +239,27 @@ impl Worker {
                 () = work => {}
             }
         });
+    }
+
+    /// A service's plugin outlives each single task, and is removed once this node has none of them.
+    async fn remove_unused_plugins(self: Arc<Self>) {
+        let has_task = |service: &str| {
+            let tables = self.tables.lock();
+            tables
+                .entries
+                .values()
+                .any(|entry| entry.wanted.borrow().task.service_id.as_str() == service)
+        };
+        loop {
+            self.plugins_unused.notified().await;
+            let mut logged = false;
+            while let Err(error) = self.shared.executor.remove_plugins(&has_task).await {
+                if !std::mem::replace(&mut logged, true) {
+                    tracing::warn!(%error, "could not remove the plugin of a removed service; retrying");
+                }
+                let _ = tokio::time::timeout(PLUGIN_RETRY, self.plugins_unused.notified()).await;
+            }
+        }
     }
 
     async fn save_on_change(self: Arc<Self>) {
@@ -272,8 +309,8 @@ impl Worker {
 /// Without credentials: they come again with the orders, and do not lie on this disk.
 fn without_credentials(task: &Task) -> Task {
     let mut task = task.clone();
-    if let Some(container) = &mut Arc::make_mut(&mut task.spec).container_spec {
-        container.pull_auth = None;
+    if task.spec.pull_auth().is_some() {
+        Arc::make_mut(&mut task.spec).set_pull_auth(None);
     }
     task
 }

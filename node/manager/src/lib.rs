@@ -29,6 +29,7 @@ mod ledger;
 mod logbroker;
 mod manager;
 mod peers;
+mod secret_provider;
 pub mod serve;
 mod session;
 mod start;

@@ -13,6 +13,7 @@ use shoal_api_wire::membership::ProbeRequest;
 use shoal_api_wire::membership::membership_client::MembershipClient;
 use shoal_node_core_cluster::roles;
 use shoal_node_drivers_certs::{Identity, KnownManagers};
+use shoal_node_drivers_plugins::Plugins;
 use shoal_raft_consensus::{Member, Peer};
 use shoal_raft_objects::node::ManagerStatus;
 use shoal_raft_objects::{Node, NodeId, NodeState, RaftId, Refusal, Role, Write};
@@ -37,6 +38,7 @@ pub struct Manager {
     pub(crate) examiner: Examiner,
     pub(crate) images: Arc<Resolver>,
     pub(crate) tickets: Tickets,
+    pub(crate) plugins: Plugins,
     pub(crate) stop: CancellationToken,
     pub(crate) http: Arc<OnceLock<Arc<dyn Http>>>,
     pub(crate) loops: TaskTracker,

@@ -8,6 +8,7 @@ use crate::leader;
 use crate::ledger::Ledger;
 use crate::logbroker::Broker;
 use crate::manager::Manager;
+use shoal_node_drivers_plugins::Plugins;
 use std::sync::{Arc, OnceLock};
 
 impl Manager {
@@ -16,6 +17,7 @@ impl Manager {
         autolock: Autolock,
         http: Arc<OnceLock<Arc<dyn Http>>>,
         events: Arc<dyn Events>,
+        plugins: Plugins,
     ) -> Arc<Self> {
         let sessions = Arc::<Sessions>::default();
         let manager = Arc::new(Self {
@@ -23,6 +25,7 @@ impl Manager {
             examiner: Default::default(),
             images: Arc::new(Resolver::new(ledger.clone(), sessions.clone())),
             tickets: Default::default(),
+            plugins,
             ledger,
             autolock,
             sessions,

@@ -44,18 +44,28 @@ pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<Option<String>, 
         TaskError::Fatal(format!("No such image: {}: {error}", spec.image))
     })?;
     let auth = spec.pull_auth.as_deref().and_then(decode);
-    admit(runner, name, id.as_deref(), auth).await.map_err(TaskError::Fatal)?;
+    admit(runner, name, id.as_deref(), auth)
+        .await
+        .map_err(TaskError::Fatal)?;
     Ok(id)
 }
 
 /// Applies the trust policy with the task's login. The engine does so again when it creates the container, but has no login
 /// with which to fetch signatures.
-async fn admit(runner: &TaskRunner, name: &str, id: Option<&str>, auth: Option<AuthConfig>) -> Result<(), String> {
+async fn admit(
+    runner: &TaskRunner,
+    name: &str,
+    id: Option<&str>,
+    auth: Option<AuthConfig>,
+) -> Result<(), String> {
     let trust = runner.images.trust();
     if !trust.is_enabled() {
         return Ok(());
     }
-    let image = runner.images.find(id.unwrap_or(name)).map_err(|error| error.to_string())?;
+    let image = runner
+        .images
+        .find(id.unwrap_or(name))
+        .map_err(|error| error.to_string())?;
     let subject = Subject::image(name, Digest::parse(&image.id).map_err(|error| error.to_string())?);
     let attempt = |auth| {
         let subject = subject.clone().with_auth(auth);

@@ -9,6 +9,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 /// The driver of networks that span nodes.
 pub const OVERLAY: &str = "overlay";
+/// Any other driver is a plugin.
+pub const BUILT_IN_DRIVERS: [&str; 6] = ["bridge", "host", "ipvlan", "macvlan", "null", OVERLAY];
 /// Behind the id of a deleted network in its name.
 const DELETED: &str = ".deleted";
 /// What every node has of its own and services may name: no objects of the cluster.

@@ -2,6 +2,7 @@
 
 use crate::id::{ConfigId, SecretId};
 use crate::meta::{Annotations, Meta};
+use crate::service::Driver;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,6 +22,9 @@ pub struct SecretSpec {
     pub data: Vec<u8>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub templating: Option<Templating>,
+    /// The plugin that provides the value for each task; `data` is empty then. Needs feature level 2 on all nodes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub driver: Option<Driver>,
 }
 
 // Secrets are never in logs, so the data must not come out of `{:?}` either.

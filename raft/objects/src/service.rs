@@ -13,9 +13,9 @@ pub use shoal_api_types::Empty;
 pub use shoal_api_types::mount::{Driver, Mount};
 pub use shoal_api_types::swarm::{
     AllowList, ConfigReference, ContainerSpec, EndpointSpec, Limit, ModeKind, NetworkAttachmentConfig,
-    Placement, Platform, PortConfig, ReplicatedJob, ReplicatedMode, ResourceRequirements, Resources,
-    RestartCondition, RestartPolicy, SecretFile, SecretReference, ServiceMode, ServiceSpec, TaskSpec,
-    UpdateConfig, run_options,
+    Placement, Platform, PluginSpec, PortConfig, ReplicatedJob, ReplicatedMode, ResourceRequirements,
+    Resources, RestartCondition, RestartPolicy, SecretFile, SecretReference, ServiceMode, ServiceSpec,
+    TaskSpec, UpdateConfig, run_options,
 };
 
 /// The endpoint as allocated: the spec it was made from and the ports that were given.

@@ -12,8 +12,8 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use http::{HeaderMap, StatusCode};
-use shoal_api_backend::Error;
-use shoal_api_types::volume::{VolumeCreateRequest, VolumeListResponse};
+use shoal_api_backend::{Class, Error};
+use shoal_api_types::volume::{NO_CLUSTER_VOLUMES, VolumeCreateRequest, VolumeListResponse};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -74,7 +74,8 @@ async fn inspect(State(api): Api, Path(name): Path<String>) -> Answer {
 async fn create(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     let request: VolumeCreateRequest = body::json_or_default(&headers, body).await?;
     if request.cluster_volume_spec.is_some() {
-        // There are no cluster volumes here; the words are Docker's of a node that is no manager.
+        refuse_cluster_volumes(&api.swarm.info().await)?;
+        // Outside a swarm, Docker's text.
         return Err(Error::unavailable(
             "This node is not a swarm manager. Use \"docker swarm init\" or \"docker swarm join\" to connect this node to swarm and try again.",
         )
@@ -91,7 +92,8 @@ async fn remove(State(api): Api, Path(name): Path<String>, params: Params) -> An
     Ok(reply::no_content())
 }
 
-async fn update(Path(_): Path<String>) -> Answer {
+async fn update(State(api): Api, Path(_): Path<String>) -> Answer {
+    refuse_cluster_volumes(&api.swarm.info().await)?;
     Err(Error::unavailable("volume update only valid for cluster volumes, but swarm is unavailable").into())
 }
 
@@ -102,4 +104,11 @@ async fn prune(State(api): Api, Version(version): Version, params: Params) -> An
         filters.add("all", "true");
     }
     Ok(reply::json(&api.volumes.prune(filters).await?))
+}
+
+fn refuse_cluster_volumes(swarm: &shoal_api_types::swarm::Info) -> Result<(), Error> {
+    match swarm.local_node_state.as_str() {
+        "inactive" => Ok(()),
+        _ => Err(Error::new(Class::NotImplemented, NO_CLUSTER_VOLUMES)),
+    }
 }

@@ -6,6 +6,7 @@ mod common;
 mod container_spec;
 mod explanation;
 mod node;
+mod plugin_spec;
 pub mod run_options;
 mod secret;
 mod service;
@@ -29,6 +30,7 @@ pub use node::{
     EngineDescription, ManagerStatus, Node, NodeDescription, NodeResources, NodeSpec, NodeStatus, Platform,
     PluginDescription,
 };
+pub use plugin_spec::{GrantedPrivilege, PluginSpec};
 pub use secret::{Config, ConfigSpec, Secret, SecretSpec};
 pub use service::{
     Endpoint, EndpointSpec, JobStatus, ModeKind, PortConfig, ReplicatedJob, ReplicatedMode, Service,

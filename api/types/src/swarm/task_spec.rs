@@ -2,6 +2,7 @@
 
 use super::container_spec::ContainerSpec;
 use super::node::Platform;
+use super::plugin_spec::PluginSpec;
 use super::stored::{Unknown, keeps_unknown};
 use crate::go::empty;
 use crate::mount::{Driver, Mount};
@@ -15,7 +16,7 @@ pub struct TaskSpec {
     #[serde(skip_serializing_if = "empty")]
     pub container_spec: Option<ContainerSpec>,
     #[serde(skip_serializing_if = "empty")]
-    pub plugin_spec: Option<serde_json::Value>,
+    pub plugin_spec: Option<Box<PluginSpec>>,
     #[serde(skip_serializing_if = "empty")]
     pub network_attachment_spec: Option<NetworkAttachmentSpec>,
     #[serde(skip_serializing_if = "empty")]
@@ -39,6 +40,30 @@ pub struct TaskSpec {
 keeps_unknown!(TaskSpec);
 
 impl TaskSpec {
+    /// The registry credentials of the container or the plugin.
+    pub fn pull_auth(&self) -> Option<&String> {
+        let container = self.container_spec.as_ref().map(|container| &container.pull_auth);
+        container
+            .or(self.plugin_spec.as_ref().map(|plugin| &plugin.pull_auth))?
+            .as_ref()
+    }
+
+    pub fn set_pull_auth(&mut self, auth: Option<String>) {
+        if let Some(container) = &mut self.container_spec {
+            container.pull_auth = auth;
+        } else if let Some(plugin) = &mut self.plugin_spec {
+            plugin.pull_auth = auth;
+        }
+    }
+
+    /// `container` or `plugin`.
+    pub fn runtime_name(&self) -> &'static str {
+        match self.plugin_spec {
+            Some(_) => "plugin",
+            None => "container",
+        }
+    }
+
     pub fn mounts(&self) -> impl Iterator<Item = &Mount> {
         self.container_spec.iter().flat_map(|container| &container.mounts)
     }

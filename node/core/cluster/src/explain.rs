@@ -77,6 +77,7 @@ fn verdicts(state: &State, service: &Service, bindings: &[Binding]) -> Vec<NodeV
         service_id: service.id.clone(),
         spec: service.spec.task_template.clone().into(),
         ports: allocator::ports_of(service),
+        node_networks: allocator::node_networks(state, service),
         ..Task::default()
     };
     let pipeline = Pipeline::new(&next);

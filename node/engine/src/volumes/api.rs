@@ -26,11 +26,6 @@ impl Volumes {
         Volumes { table, registry }
     }
 
-    /// Names of the volume plugins that are installed on this host.
-    pub async fn plugins(&self) -> Vec<String> {
-        self.table.foreign().installed().await
-    }
-
     /// The volumes that are not anonymous, as far as they are known without asking a plugin.
     pub fn named(&self) -> Vec<Volume> {
         let all = self.table.list();
@@ -39,17 +34,17 @@ impl Volumes {
     }
 
     fn show(&self, volume: &table::Volume) -> Volume {
-        let dict = |map: &BTreeMap<String, String>| match map.is_empty() {
+        let dict = |map: &BTreeMap<String, String>, sent: bool| match map.is_empty() && !sent {
             true => Dict::nil(),
             false => map.clone().into(),
         };
         Volume {
             created_at: volume.created_at.parse().unwrap_or_default(),
             driver: volume.driver.clone(),
-            labels: dict(&volume.labels),
+            labels: dict(&volume.labels, volume.sent.labels),
             mountpoint: volume.mountpoint.clone(),
             name: volume.name.clone(),
-            options: dict(&volume.options),
+            options: dict(&volume.options, volume.sent.options),
             scope: LOCAL.into(),
             ..Volume::default()
         }
@@ -178,10 +173,10 @@ impl api::Volumes for Volumes {
     }
 
     async fn create(&self, request: VolumeCreateRequest) -> Result<Volume> {
-        let mut labels = request.labels.into_map();
+        let mut wanted = VolumeRequest::new(request.driver, request.labels, request.driver_opts);
         let name = match request.name.as_str() {
             "" => {
-                labels.insert(ANONYMOUS.into(), String::new());
+                wanted.labels.insert(ANONYMOUS.into(), String::new());
                 ids::new()
             }
             name => name.to_string(),
@@ -191,12 +186,7 @@ impl api::Volumes for Volumes {
             .get(&name)
             .map(|volume| volume.labels)
             .unwrap_or_default();
-        labels::check(Place::Volume, &labels, &stored).map_err(invalid)?;
-        let wanted = VolumeRequest {
-            driver: request.driver,
-            labels,
-            options: request.driver_opts.into_map(),
-        };
+        labels::check(Place::Volume, &wanted.labels, &stored).map_err(invalid)?;
         let (volume, _) = self.table.create(&name, wanted).await?;
         let mut shown = self.show(&volume);
         if volume.driver != LOCAL {

@@ -44,6 +44,7 @@ pub struct Known {
     pub options: BTreeMap<String, String>,
     /// Whether a task that asks for other options is refused. Set when this node has created the volume with `options`.
     pub checks_options: bool,
+    pub sent: shoal_node_drivers_volumes::Sent,
 }
 
 /// What the plugin says of one.
@@ -147,12 +148,6 @@ impl Foreign {
         })
     }
 
-    /// All that are installed.
-    pub async fn installed(&self) -> Vec<String> {
-        let found = self.plugins.all(INTERFACE).await;
-        found.iter().map(|plugin| plugin.name().to_owned()).collect()
-    }
-
     /// The plugin makes it unless it has it; then it is written down.
     pub async fn create(&self, name: &str, mut known: Known) -> Result<()> {
         let _hold = self.plugins.hold(&known.driver);
@@ -194,7 +189,10 @@ impl Foreign {
     /// Where a volume that is mounted is on the host.
     pub async fn mountpoint(&self, name: &str, driver: &str) -> Option<PathBuf> {
         let plugin = self.plugin(driver).await.ok()?;
-        let seen = get(&plugin, name).await.ok()?.filter(|seen| seen.mountpoint.starts_with('/'))?;
+        let seen = get(&plugin, name)
+            .await
+            .ok()?
+            .filter(|seen| seen.mountpoint.starts_with('/'))?;
         host_path(plugin, seen.mountpoint).await.ok()
     }
 
@@ -212,7 +210,8 @@ impl Foreign {
 
     /// The volumes of every installed plugin, ours or not, and a warning for each plugin that could not list its own.
     pub async fn list(&self) -> (Vec<(String, Seen)>, Vec<String>) {
-        let mut drivers = self.installed().await;
+        let installed = self.plugins.all(INTERFACE).await;
+        let mut drivers: Vec<String> = installed.iter().map(|plugin| plugin.name().to_owned()).collect();
         drivers.extend(self.known.lock().values().map(|known| known.driver.clone()));
         drivers.sort();
         drivers.dedup();
@@ -285,11 +284,18 @@ impl Foreign {
 }
 
 fn holds(plugins: &Plugins, volumes: &BTreeMap<String, Known>) -> Vec<Hold> {
-    volumes.values().map(|known| plugins.hold(&known.driver)).collect()
+    volumes
+        .values()
+        .map(|known| plugins.hold(&known.driver))
+        .collect()
 }
 
 async fn host_path(plugin: Plugin, path: String) -> Result<PathBuf> {
-    let resolve = move || plugin.host_path(&path).map_err(io("resolve the plugin's path", &path));
+    let resolve = move || {
+        plugin
+            .host_path(&path)
+            .map_err(io("resolve the plugin's path", &path))
+    };
     crate::blocking::blocking(resolve).await
 }
 

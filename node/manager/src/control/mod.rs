@@ -16,6 +16,7 @@ mod volume_options;
 use crate::manager::Manager;
 use shoal_api_backend::{ControlPlane, Error, Result};
 use shoal_api_types::Filters;
+use shoal_raft_objects::TaskSpec;
 use std::sync::Arc;
 
 #[derive(Clone)]
@@ -29,6 +30,14 @@ fn known_values(filters: &Filters, key: &str, known: &[&str]) -> Result<()> {
     match filters.get(key).find(|value| !known.contains(value)) {
         Some(value) => Err(Error::invalid(format!("Invalid {key} filter: '{value}'"))),
         None => Ok(()),
+    }
+}
+
+/// As in Docker, plugins are listed only on request: clients expect a container in every spec.
+fn matches_runtime(filters: &Filters, spec: &TaskSpec) -> bool {
+    match filters.contains("runtime") {
+        true => filters.matches("runtime", spec.runtime_name()),
+        false => spec.plugin_spec.is_none(),
     }
 }
 

@@ -15,8 +15,9 @@ use shoal_api_types::network::{
 use shoal_api_types::{Dict, Filters, Slice};
 use shoal_node_core_cluster::allocator::networks::{self as allocate, Error as Impossible};
 use shoal_node_core_cluster::{allocator, is_over, validate};
+use shoal_node_drivers_plugins::kind;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::network::PREDEFINED;
+use shoal_raft_objects::network::{BUILT_IN_DRIVERS, PREDEFINED};
 use shoal_raft_objects::{FeatureLevel, Kind, Network, NetworkId, Refusal, ServiceSpec, TaskState, Write};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -75,6 +76,16 @@ impl ClusterNetworks for Control {
             )));
         }
         validate::network(&spec).map_err(|e| invalid_argument(&e.to_string()))?;
+        if !BUILT_IN_DRIVERS.contains(&spec.driver.as_str()) {
+            let found = self.manager.plugins.get(&spec.driver, kind::NETWORK).await;
+            found.map_err(|error| {
+                invalid_argument(&format!(
+                    "could not load the network driver on the leader: {error}"
+                ))
+            })?;
+            let feature = "a network of swarm scope with a plugin as its driver";
+            feature_level::require(&self.manager.ledger, Scope::Nodes, FeatureLevel::V2, feature).await?;
+        }
         if spec.node_settings().is_some() {
             let feature = "a network of swarm scope with options or subnets";
             feature_level::require(&self.manager.ledger, Scope::Nodes, FeatureLevel::V2, feature).await?;

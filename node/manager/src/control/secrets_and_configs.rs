@@ -5,6 +5,7 @@ use super::{Control, label, only};
 use crate::convert::service::invalid_argument;
 use crate::convert::{annotations_from, secrets_and_configs as convert};
 use crate::error;
+use crate::feature_level::{self, Scope};
 use crate::ids::Ids;
 use async_trait::async_trait;
 use shoal_api_backend::{Configs, Result, Secrets};
@@ -12,8 +13,11 @@ use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::secret_versions::{self, Versioned};
 use shoal_node_core_cluster::validate;
+use shoal_node_drivers_plugins::kind;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Annotations, Config, ConfigId, Refusal, Secret, SecretId, Write};
+use shoal_raft_objects::{
+    Annotations, Config, ConfigId, FeatureLevel, Object, Refusal, Secret, SecretId, Write,
+};
 
 macro_rules! secrets_and_configs {
     ($Trait:ident, $list:ident, $one:ident, $create:ident, $update:ident, $remove:ident,
@@ -45,9 +49,7 @@ macro_rules! secrets_and_configs {
                     spec,
                     ..Default::default()
                 };
-                self.manager
-                    .ledger
-                    .write(vec![Write::Create(object.into())])
+                self.write_checked(vec![Write::Create(object.into())])
                     .await?;
                 Ok(id.to_string())
             }
@@ -66,9 +68,8 @@ macro_rules! secrets_and_configs {
                 labels::check_change(Place::$Object, &given.spec.annotations.labels, stored)?;
                 given.id = $Id::draw(&mut Ids);
                 let same_data = given.spec.data == known.spec.data;
-                let writes = update(&state, known, version, given, same_data)?;
-                self.manager.ledger.write(writes).await?;
-                Ok(())
+                self.write_checked(update(&state, known, version, given, same_data)?)
+                    .await
             }
 
             async fn $remove(&self, id: &str) -> Result<()> {
@@ -109,6 +110,29 @@ secrets_and_configs!(
     config_from,
     configs
 );
+
+impl Control {
+    /// Checks the driver of a new secret before it writes.
+    async fn write_checked(&self, writes: Vec<Write>) -> Result<()> {
+        let ledger = &self.manager.ledger;
+        for write in &writes {
+            if let Write::Create(Object::Secret(secret)) = write
+                && let Some(driver) = &secret.spec.driver
+            {
+                let found = self.manager.plugins.get(&driver.name, kind::SECRET).await;
+                found.map_err(|error| {
+                    invalid_argument(&format!(
+                        "could not load the secret driver on the leader: {error}"
+                    ))
+                })?;
+                // An older agent would give the task an empty file.
+                feature_level::require(ledger, Scope::Nodes, FeatureLevel::V2, "a secret driver").await?;
+            }
+        }
+        ledger.write(writes).await?;
+        Ok(())
+    }
+}
 
 /// `given` has a fresh id, in case it becomes a new version.
 fn update<T: Versioned>(

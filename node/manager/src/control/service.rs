@@ -71,10 +71,13 @@ impl Services for Control {
         let decide = |state| self.change(state, id, &options, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
         Ok(api::ServiceUpdateResponse {
-            warnings: with_warning(match options.rollback.as_str() {
-                "previous" => Slice::nil(),
-                _ => labels::service_warnings(&spec, old.as_ref().map(|old| &old.spec)),
-            }, warning),
+            warnings: with_warning(
+                match options.rollback.as_str() {
+                    "previous" => Slice::nil(),
+                    _ => labels::service_warnings(&spec, old.as_ref().map(|old| &old.spec)),
+                },
+                warning,
+            ),
         })
     }
 

@@ -90,6 +90,7 @@ fn wanted(state: &State, task: &Task, filters: &Filters) -> bool {
     filters.matches_prefix("id", task.id.as_str())
         && (!filters.contains("name") || filters.matches_prefix("name", &task.name()))
         && filters.matches("desired-state", desired)
+        && super::matches_runtime(filters, &task.spec)
         && (!filters.contains("_up-to-date")
             || filters.matches("_up-to-date", if up_to_date() { "true" } else { "false" }))
         && filters.matches_labels("label", label(&task.service.labels))

@@ -1,5 +1,6 @@
 //! `/secrets` and `/configs`.
 
+use super::service::invalid_argument;
 use super::{annotations, annotations_from, meta};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -9,7 +10,7 @@ use shoal_api_types::mount::Driver;
 use shoal_api_types::swarm as api;
 use shoal_raft_objects::{Config, ConfigSpec, Secret, SecretSpec, Templating};
 
-const SECRET_BYTES_MAX: usize = 500 * 1024;
+pub(crate) const SECRET_BYTES_MAX: usize = 500 * 1024;
 const CONFIG_BYTES_MAX: usize = 1000 * 1024;
 
 /// Without its data, which the API never shows.
@@ -20,18 +21,25 @@ pub fn secret(secret: &Secret) -> api::Secret {
         spec: api::SecretSpec {
             annotations: annotations(&secret.spec.annotations),
             templating: secret.spec.templating.as_ref().map(driver),
+            driver: secret.spec.driver.clone(),
             ..Default::default()
         },
     }
 }
 
 pub fn secret_from(given: &api::SecretSpec) -> Result<SecretSpec> {
-    if given.driver.is_some() {
-        return Err(Error::not_implemented("a secret driver"));
-    }
+    let data = match &given.driver {
+        None => data(&given.data, "secret", SECRET_BYTES_MAX)?,
+        Some(driver) if driver.name.is_empty() => {
+            return Err(invalid_argument("secret driver must have a name"));
+        }
+        Some(_) if given.data.is_empty() => Vec::new(),
+        Some(_) => return Err(invalid_argument("a secret with a driver cannot have data")),
+    };
     Ok(SecretSpec {
         annotations: annotations_from(&given.annotations),
-        data: data(&given.data, "secret", SECRET_BYTES_MAX)?,
+        data,
+        driver: given.driver.clone(),
         templating: given.templating.as_ref().map(templating),
     })
 }
@@ -78,7 +86,7 @@ fn data(text: &str, what: &str, max: usize) -> Result<Vec<u8>> {
         .decode(text)
         .map_err(|e| Error::invalid(format!("{what} data is not base64: {e}")))?;
     if bytes.is_empty() || bytes.len() > max {
-        return Err(super::service::invalid_argument(&format!(
+        return Err(invalid_argument(&format!(
             "{what} data must be larger than 0 and less than or equal to {max} bytes"
         )));
     }

@@ -5,7 +5,7 @@ use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::{defaults, validate};
 use shoal_raft_objects::service::{ModeKind, UpdateState};
-use shoal_raft_objects::{ContainerSpec, Service, ServiceSpec, TaskSpec, UpdateStatus};
+use shoal_raft_objects::{Service, ServiceSpec, TaskSpec, UpdateStatus};
 
 /// A client's spec with what Docker fills in when a service is written.
 pub fn spec_from(mut given: ServiceSpec, pull_auth: Option<String>) -> Result<ServiceSpec> {
@@ -22,31 +22,40 @@ pub fn spec_from(mut given: ServiceSpec, pull_auth: Option<String>) -> Result<Se
         // One spelling of the default: the stock CLI sends back the word that a listing shows, and a spec that says
         // the same must compare as the same, or every scaling would restart the tasks.
         "" | "container" => given.task_template.runtime.clear(),
-        "plugin" => return Err(Error::not_implemented("a service of plugins")),
+        "plugin" => {}
         _ => return Err(Error::invalid("unsupported runtime")),
     }
-    if let Some(container) = &given.task_template.container_spec {
-        if given.task_template.network_attachment_spec.is_some() || given.task_template.plugin_spec.is_some()
-        {
-            return Err(Error::invalid(
-                "only one of ContainerSpec, PluginSpec and NetworkAttachmentSpec may be set",
-            ));
-        }
-        let image = container.image.as_str();
-        if image.is_empty() {
+    let task = &given.task_template;
+    let kinds = [
+        task.container_spec.is_some(),
+        task.plugin_spec.is_some(),
+        task.network_attachment_spec.is_some(),
+    ];
+    if kinds.iter().filter(|set| **set).count() > 1 {
+        return Err(Error::invalid(
+            "only one of ContainerSpec, PluginSpec and NetworkAttachmentSpec may be set",
+        ));
+    }
+    match (task.runtime.as_str(), &task.container_spec, &task.plugin_spec) {
+        ("", Some(container), _) if container.image.is_empty() => {
             return Err(invalid_argument(
                 "ContainerSpec: image reference must be provided",
             ));
         }
-    } else {
-        return Err(Error::invalid("mismatched Runtime and *Spec fields"));
+        ("", Some(_), _) => {}
+        ("plugin", _, Some(_)) => {
+            let mode = &mut given.mode;
+            if mode.replicated.is_some() || mode.replicated_job.is_some() || mode.global_job.is_some() {
+                return Err(Error::invalid("plugins must be run in global mode"));
+            }
+            mode.global.get_or_insert_default();
+        }
+        _ => return Err(Error::invalid("mismatched Runtime and *Spec fields")),
     }
     validate::choices(&given).map_err(|e| Error::invalid(e.to_string()))?;
     let mut spec = as_stored(&given)?;
     defaults::complete(&mut spec);
-    if let Some(container) = &mut spec.task_template.container_spec {
-        container.pull_auth = pull_auth;
-    }
+    spec.task_template.set_pull_auth(pull_auth);
     Ok(spec)
 }
 
@@ -97,18 +106,18 @@ pub fn spec(spec: &ServiceSpec, insert_defaults: bool) -> ServiceSpec {
         false => defaults::complete(&mut spec),
     }
     spec.task_template = task_spec(spec.task_template);
-    spec.task_template.runtime = "container".into();
+    spec.task_template.runtime = spec.task_template.runtime_name().into();
     spec
 }
 
 /// The template as a client sees it: without registry credentials.
 pub fn task_spec(mut spec: TaskSpec) -> TaskSpec {
     defaults::complete_task(&mut spec);
-    if let Some(container) = &mut spec.container_spec {
-        container.pull_auth = None;
-        if container.isolation.is_empty() {
-            container.isolation = "default".into();
-        }
+    spec.set_pull_auth(None);
+    if let Some(container) = &mut spec.container_spec
+        && container.isolation.is_empty()
+    {
+        container.isolation = "default".into();
     }
     spec
 }
@@ -163,11 +172,10 @@ pub fn pull_auth(given: String, from: &str, service: &Service) -> Result<Option<
     if !given.is_empty() {
         return Ok(Some(given));
     }
-    let of = |container: Option<&ContainerSpec>| container.and_then(|c| c.pull_auth.clone());
     match from {
-        "" | "spec" => Ok(of(service.spec.task_template.container_spec.as_ref())),
+        "" | "spec" => Ok(service.spec.task_template.pull_auth().cloned()),
         "previous-spec" => match &service.previous_spec {
-            Some(previous) => Ok(of(previous.task_template.container_spec.as_ref())),
+            Some(previous) => Ok(previous.task_template.pull_auth().cloned()),
             None => Err(Error::invalid("service does not have a previous spec")),
         },
         other => Err(Error::invalid(format!(
@@ -257,6 +265,26 @@ mod tests {
         assert!(back.unknown.is_empty(), "a request brings no unknown member");
         carry_over(&stored, &mut back);
         assert_eq!(back, stored);
+    }
+
+    #[test]
+    fn a_plugin_service_is_global_and_hides_its_credentials() {
+        let template = json!({"Runtime": "plugin", "PluginSpec": {"remote": "r:5000/log"}});
+        let stored = spec_from(given(json!({"TaskTemplate": template})), Some("login".into())).unwrap();
+        assert_eq!(stored.mode.kind(), ModeKind::Global);
+        assert_eq!(stored.task_template.pull_auth().unwrap(), "login");
+        let shown = serde_json::to_value(spec(&stored, false).task_template).unwrap();
+        assert_eq!(
+            (&shown["Runtime"], &shown["PluginSpec"]),
+            (&template["Runtime"], &template["PluginSpec"])
+        );
+        assert!(
+            spec_from(
+                given(json!({"TaskTemplate": template, "Mode": {"Replicated": {}}})),
+                None
+            )
+            .is_err()
+        );
     }
 
     #[test]

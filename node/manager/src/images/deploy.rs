@@ -47,7 +47,10 @@ pub(crate) fn carried_over(image: &Option<Arc<ServiceImage>>) -> Option<Arc<Serv
 /// Writes the service that `decide` makes, with its image resolved if that is quick. Returns the trust policy's warning.
 ///
 /// `decide` runs before the queries, so an invalid request causes none, and again after them if the state has moved on.
-pub(crate) async fn write_service<F>(resolver: &Resolver, decide: impl Fn(State) -> F) -> Result<Option<String>>
+pub(crate) async fn write_service<F>(
+    resolver: &Resolver,
+    decide: impl Fn(State) -> F,
+) -> Result<Option<String>>
 where
     F: Future<Output = Result<Write>>,
 {
@@ -73,7 +76,11 @@ where
             };
             found = image.map(|image| (image_of(&service.spec.task_template).to_owned(), Arc::new(image)));
         }
-        if let Write::Create(Object::Service(service)) | Write::Spec { object: Object::Service(service), .. } = &draft
+        if let Write::Create(Object::Service(service))
+        | Write::Spec {
+            object: Object::Service(service),
+            ..
+        } = &draft
             && trust::applies(resolver, service)
         {
             let image = found.as_ref().map(|(_, image)| image).or(service.image.as_ref());

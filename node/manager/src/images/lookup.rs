@@ -101,10 +101,7 @@ async fn query_registry(resolver: &Resolver, spec: &TaskSpec, limit: Duration) -
         .take(OTHER_CLIENTS_MAX)
         .map(|node| node.id.clone())
         .collect();
-    let login = spec
-        .container_spec
-        .as_ref()
-        .and_then(|container| container.pull_auth.clone());
+    let login = spec.pull_auth().cloned();
     let mut measured = resolver.slow_registries.measure(image_of(spec));
     let first_failed = CancellationToken::new();
     let mut responses = FuturesUnordered::new();

@@ -16,7 +16,9 @@ const TIMEOUT: Duration = Duration::from_secs(40);
 /// Whether there is a policy, and `service` would get new tasks that it applies to.
 pub(super) fn applies(resolver: &Resolver, service: &Service) -> bool {
     let (state, template) = (resolver.ledger.state(), &service.spec.task_template);
-    state.cluster().is_some_and(|cluster| !cluster.trust_policy.is_empty())
+    state
+        .cluster()
+        .is_some_and(|cluster| !cluster.trust_policy.is_empty())
         && template.container_spec.is_some()
         && state.service(&service.id).is_none_or(|old| {
             let (mut old, mut new) = (old.spec.clone(), service.spec.clone());
@@ -27,9 +29,16 @@ pub(super) fn applies(resolver: &Resolver, service: &Service) -> bool {
 }
 
 /// Returns the warning of a policy in the mode `warn`.
-pub(super) async fn check(resolver: &Resolver, service: &Service, image: Option<&ServiceImage>) -> Result<Option<String>> {
+pub(super) async fn check(
+    resolver: &Resolver,
+    service: &Service,
+    image: Option<&ServiceImage>,
+) -> Result<Option<String>> {
     let template = &service.spec.task_template;
-    let login = template.container_spec.as_ref().and_then(|spec| spec.pull_auth.clone());
+    let login = template
+        .container_spec
+        .as_ref()
+        .and_then(|spec| spec.pull_auth.clone());
     let resolved = image.and_then(ServiceImage::resolved);
     let name = match resolved {
         Some(image) if !image.digest.is_empty() => format!("{}@{}", image_of(template), image.digest),
@@ -55,7 +64,10 @@ pub(super) async fn check(resolver: &Resolver, service: &Service, image: Option<
         let mut report = ask(&me, id).await.unwrap_or_default();
         // A node that shares no images is the only one that knows how it got its own.
         if !report.error.is_empty() && *holder != me && !holder.is_empty() {
-            report = ask(holder, id).await.filter(|own| own.error.is_empty()).unwrap_or(report);
+            report = ask(holder, id)
+                .await
+                .filter(|own| own.error.is_empty())
+                .unwrap_or(report);
         }
         if !report.error.is_empty() {
             return Err(Error::forbidden(report.error));

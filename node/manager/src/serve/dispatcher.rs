@@ -2,11 +2,11 @@
 
 use super::{ServerState, to_status};
 use crate::control::Control;
-use crate::session;
+use crate::{secret_provider, session};
 use shoal_api_wire::dispatcher::dispatcher_server::Dispatcher;
 use shoal_api_wire::dispatcher::{
     AttachRequest, AttachResponse, DetachRequest, DetachResponse, FindRequest, FindResponse, FromAgent,
-    FromManager, NeededImagesRequest, NeededImagesResponse,
+    FromManager, GetSecretRequest, GetSecretResponse, NeededImagesRequest, NeededImagesResponse,
 };
 use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_raft_objects::{AttachedContainer, codec};
@@ -54,6 +54,24 @@ impl Dispatcher for Service {
             images = needed(manager.ledger.current().await.map_err(to_status)?);
         }
         Ok(Response::new(NeededImagesResponse { images }))
+    }
+
+    async fn get_secret(
+        &self,
+        request: Request<GetSecretRequest>,
+    ) -> Result<Response<GetSecretResponse>, Status> {
+        let (caller, manager) = self.0.known_caller(request.extensions()).await?;
+        let GetSecretRequest { task_id, secret_id } = request.into_inner();
+        let state = manager.ledger.current().await.map_err(to_status)?;
+        let value = secret_provider::get(
+            &manager.plugins,
+            &state,
+            &caller.node,
+            &task_id.into(),
+            &secret_id.into(),
+        )
+        .await?;
+        Ok(Response::new(GetSecretResponse { value: value.into() }))
     }
 
     async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindResponse>, Status> {

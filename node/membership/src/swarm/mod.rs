@@ -29,6 +29,7 @@ use shoal_api_backend::{BoxStream, ControlPlane, Error, Forwarding, RestoreSwarm
 use shoal_api_types::swarm::{Info, InitRequest, JoinRequest, UnlockRequest};
 use shoal_node_agent::{Executor, ImageSource};
 use shoal_node_drivers_certs::UnlockKey;
+use shoal_node_drivers_plugins::Plugins;
 use shoal_node_manager::Control;
 use shoal_node_manager::host::{Events, Http};
 use shoal_raft_consensus::Timing;
@@ -51,6 +52,8 @@ pub struct Config {
     pub images: Arc<dyn ImageSource>,
     /// The address or interface that this host is known by in a cluster, if `init` or `join` names none; may be empty.
     pub default_advertise_addr: String,
+    /// A manager calls secret providers, and checks network drivers.
+    pub plugins: Plugins,
     pub timing: Timing,
 }
 
@@ -60,6 +63,7 @@ pub(crate) struct Inner {
     events: Arc<dyn Events>,
     images: Arc<dyn ImageSource>,
     default_advertise_addr: String,
+    plugins: Plugins,
     timing: Timing,
     http: Arc<OnceLock<Arc<dyn Http>>>,
     membership: RwLock<Option<Arc<Membership>>>,
@@ -95,6 +99,7 @@ impl Swarm {
             events: config.events,
             images: config.images,
             default_advertise_addr: config.default_advertise_addr,
+            plugins: config.plugins,
             timing: config.timing,
             http: Arc::default(),
             membership: RwLock::new(None),

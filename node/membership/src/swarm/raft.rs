@@ -82,7 +82,13 @@ impl RunningManager {
         server.state.mount_raft(&consensus);
         let ledger = Ledger::new(consensus.clone(), membership.peers.clone());
         let autolock = Autolock::new(membership.files.clone(), &parts.home.raft(), membership.renewer());
-        let manager = Manager::start(ledger, autolock, parts.http.clone(), parts.events.clone());
+        let manager = Manager::start(
+            ledger,
+            autolock,
+            parts.http.clone(),
+            parts.events.clone(),
+            parts.plugins.clone(),
+        );
         server.state.open(manager.clone());
         Self {
             manager,

@@ -30,6 +30,8 @@ pub enum Life {
 pub struct FakeHost {
     name: String,
     pub containers: Mutex<BTreeMap<TaskId, watch::Sender<Life>>>,
+    /// The values of the secrets that its tasks were started with.
+    pub secrets: Mutex<Vec<Vec<u8>>>,
     /// The other nodes, once the agent has said.
     pub peers: Mutex<Option<Peers>>,
     /// Lines that were taken of the logs of containers from the image `loud`, which never stops talking.
@@ -43,6 +45,7 @@ impl FakeHost {
         Self {
             name: name.to_owned(),
             containers: Mutex::default(),
+            secrets: Mutex::default(),
             peers: Mutex::default(),
             taken: Arc::default(),
             connections: Arc::default(),
@@ -108,7 +111,14 @@ impl Executor for FakeHost {
         Ok(())
     }
 
-    async fn start(&self, task: &Task, _: &SecretsAndConfigs) -> Result<Started, TaskError> {
+    async fn start(&self, task: &Task, files: &SecretsAndConfigs) -> Result<Started, TaskError> {
+        let own = files
+            .secrets
+            .iter()
+            .filter(|secret| task.spec.secret_ids().any(|id| id == secret.id.as_str()));
+        self.secrets
+            .lock()
+            .extend(own.map(|secret| secret.spec.data.clone()));
         match self.containers.lock().get(&task.id) {
             Some(life) => {
                 life.send_replace(Life::Running);

@@ -7,6 +7,7 @@ use shoal_api_backend::{ControlPlane, Duplex, Error, LogStream, Logs, Swarm as _
 use shoal_api_types::Filters;
 use shoal_api_types::swarm::{InitRequest, JoinRequest, Service, ServiceSpec, Task};
 use shoal_api_wire::pipe::Pipe;
+use shoal_node_drivers_plugins::{Directories, Plugins};
 use shoal_node_membership::host::{Caller, Events, Http};
 use shoal_node_membership::{Config, Swarm};
 use std::collections::BTreeMap;
@@ -137,6 +138,10 @@ async fn open(name: &str, host: &Arc<FakeHost>, dir: &std::path::Path) -> Swarm 
         events: Arc::new(Quiet),
         images: host.clone(),
         default_advertise_addr: String::new(),
+        plugins: Plugins::new(Directories {
+            sockets: vec![dir.to_owned()],
+            descriptions: Vec::new(),
+        }),
         timing: Default::default(),
     })
     .await;

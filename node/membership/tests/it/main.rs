@@ -16,5 +16,6 @@ mod networks;
 mod refusals;
 mod removal;
 mod replaced;
+mod secret_providers;
 mod services;
 mod storage;

@@ -23,5 +23,5 @@ pub(crate) use acknowledgements::Acknowledgements;
 pub(crate) use addresses::Pools;
 pub(crate) use deleted::forget_deleted;
 pub(crate) use drain::{drain, is_draining};
-pub(crate) use services::{allocate, nodes};
+pub(crate) use services::{allocate, nodes, of_nodes as node_networks};
 pub(crate) use tasks::{attach, needs_addresses};

@@ -38,7 +38,7 @@ pub(super) fn networks(state: &State, service: &Service) -> Result<Vec<(Arc<Netw
 }
 
 /// The networks that each node makes for itself, as the service's tasks need to know them.
-pub(super) fn of_nodes(state: &State, service: &Service) -> Vec<NodeNetwork> {
+pub(crate) fn of_nodes(state: &State, service: &Service) -> Vec<NodeNetwork> {
     let found = named(service).filter_map(|wanted| {
         let network = state.network(&NetworkId::from(wanted.target.as_str()))?;
         let spec = &network.spec;

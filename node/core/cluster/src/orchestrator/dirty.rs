@@ -1,8 +1,7 @@
 //! Whether a task must be replaced for its service's present spec.
 
 use crate::{allocator, constraint, defaults};
-use shoal_raft_objects::{ContainerSpec, Node, Service, Task, TaskSpec, TaskState};
-use std::borrow::Cow;
+use shoal_raft_objects::{Node, Service, Task, TaskSpec, TaskState};
 
 /// Structural: a spec that says the same is the same, whatever version it has and whether or not it spells defaults out.
 /// Two kinds of change touch no task: placement that the task's node satisfies as well, and how the image is pulled once
@@ -28,15 +27,7 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
         wanted.placement.clone_from(&made.placement);
     }
     if task.status.state >= TaskState::Ready {
-        pull_as(&mut wanted, &made);
+        wanted.set_pull_auth(made.pull_auth().cloned());
     }
     wanted != made
-}
-
-/// Takes over how the image is pulled, which is the credentials alone: another image is another container.
-fn pull_as(wanted: &mut TaskSpec, made: &TaskSpec) {
-    let made: Option<Cow<'_, ContainerSpec>> = made.container_spec.as_ref().map(Cow::Borrowed);
-    if let (Some(wanted), Some(made)) = (&mut wanted.container_spec, made) {
-        wanted.pull_auth.clone_from(&made.pull_auth);
-    }
 }

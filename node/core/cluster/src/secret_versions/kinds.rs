@@ -18,7 +18,7 @@ pub trait Versioned: Row {
 }
 
 macro_rules! versioned {
-    ($kind:ident, $word:literal, $plural:ident, $id:ident, $name:ident) => {
+    ($kind:ident, $word:literal, $plural:ident, $id:ident, $name:ident, content: $($content:ident),+) => {
         impl Versioned for $kind {
             const WORD: &'static str = $word;
 
@@ -32,7 +32,7 @@ macro_rules! versioned {
                 &mut self.spec.annotations
             }
             fn same_content(&self, other: &Self) -> bool {
-                self.spec.data == other.spec.data && self.spec.templating == other.spec.templating
+                $(self.spec.$content == other.spec.$content)&&+
             }
             fn references(spec: &TaskSpec) -> impl Iterator<Item = (&str, &str)> {
                 let all = spec.container_spec.iter().flat_map(|c| c.$plural.iter());
@@ -49,5 +49,5 @@ macro_rules! versioned {
     };
 }
 
-versioned!(Secret, "secret", secrets, secret_id, secret_name);
-versioned!(Config, "config", configs, config_id, config_name);
+versioned!(Secret, "secret", secrets, secret_id, secret_name, content: data, templating, driver);
+versioned!(Config, "config", configs, config_id, config_name, content: data, templating);

@@ -1,6 +1,7 @@
 //! The container inside a service.
 
 use super::{Invalid, invalid};
+use shoal_api_types::volume::NO_CLUSTER_VOLUMES;
 use shoal_raft_objects::service::{ContainerSpec, SecretFile};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,6 +67,9 @@ fn mounts(spec: &ContainerSpec) -> Result<(), Invalid> {
     let mut targets = BTreeSet::new();
     for mount in &spec.mounts {
         let target = &mount.target;
+        if mount.kind.as_str() == "cluster" {
+            return invalid(format!("ContainerSpec: mount {target}: {NO_CLUSTER_VOLUMES}"));
+        }
         if target.is_empty() {
             return invalid("ContainerSpec: mount target must not be empty");
         }
@@ -113,7 +117,7 @@ fn targets<'a>(
 }
 
 /// `[host[:port]/]path[:tag][@digest]`, by form alone.
-fn is_reference(image: &str) -> bool {
+pub(super) fn is_reference(image: &str) -> bool {
     let (rest, digest) = match image.split_once('@') {
         Some((rest, digest)) => (rest, Some(digest)),
         None => (image, None),

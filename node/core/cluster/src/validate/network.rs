@@ -6,9 +6,6 @@ use shoal_node_core_host::netplan::announce::Schedule;
 use shoal_raft_objects::NetworkSpec;
 use shoal_raft_objects::network::OVERLAY;
 
-/// Drivers of networks that each node makes for itself.
-const OF_NODES: [&str; 3] = ["bridge", "macvlan", "ipvlan"];
-
 /// Everything that can be said of a spec alone.
 pub fn network(spec: &NetworkSpec) -> Result<(), Invalid> {
     object_name(&spec.annotations.name)?;
@@ -44,8 +41,10 @@ pub fn network(spec: &NetworkSpec) -> Result<(), Invalid> {
 /// Checks a network that each node creates for itself, from the spec or from a configuration network of that node.
 fn of_nodes(spec: &NetworkSpec) -> Result<(), Invalid> {
     let driver = &spec.driver;
-    if !OF_NODES.contains(&driver.as_str()) {
-        return invalid(format!("driver {driver:?} does not make networks of a cluster"));
+    if matches!(driver.as_str(), "host" | "null") {
+        return invalid(format!(
+            "driver {driver:?} does not support networks of swarm scope"
+        ));
     }
     if spec.ingress {
         return invalid("an ingress network needs the overlay driver");

@@ -6,7 +6,7 @@ use crate::orchestrator::update::progress_deadline;
 use crate::port_options;
 use crate::scheduler::volumes::Affinity;
 use shoal_raft_objects::node::GenericResource;
-use shoal_raft_objects::service::{ModeKind, ResourceRequirements, run_options};
+use shoal_raft_objects::service::{ModeKind, PluginSpec, ResourceRequirements, run_options};
 use shoal_raft_objects::{EndpointSpec, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig};
 use std::collections::BTreeSet;
 
@@ -38,13 +38,15 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
     }
 }
 
-/// What an update may not change. Texts are Docker's.
+/// What an update may not change. The first two texts are Docker's.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Fixed {
     #[error("renaming services is not supported")]
     Name,
     #[error("service mode change is not allowed")]
     Mode,
+    #[error("service runtime change is not allowed")]
+    Runtime,
 }
 
 pub fn change(old: &Service, new: &ServiceSpec) -> Result<(), Fixed> {
@@ -54,6 +56,9 @@ pub fn change(old: &Service, new: &ServiceSpec) -> Result<(), Fixed> {
     }
     if kind(&old.spec) != kind(new) {
         return Err(Fixed::Mode);
+    }
+    if old.spec.task_template.runtime_name() != new.task_template.runtime_name() {
+        return Err(Fixed::Runtime);
     }
     Ok(())
 }
@@ -69,10 +74,39 @@ pub fn task(spec: &TaskSpec) -> Result<(), Invalid> {
     if let Some(placement) = &spec.placement {
         constraint::parse_all(&placement.constraints).map_err(|error| Invalid(error.to_string()))?;
     }
-    match &spec.container_spec {
-        None => invalid("ContainerSpec: missing in service spec"),
-        Some(container) => container::check(container),
+    match (&spec.container_spec, &spec.plugin_spec) {
+        (Some(container), _) => container::check(container),
+        (None, Some(plugin)) => plugin_template(spec, plugin),
+        (None, None) => invalid("ContainerSpec: missing in service spec"),
     }
+}
+
+fn plugin_template(spec: &TaskSpec, plugin: &PluginSpec) -> Result<(), Invalid> {
+    if !container::is_reference(&plugin.remote) {
+        return invalid(format!(
+            "PluginSpec: remote {:?} is not a valid repository/tag",
+            plugin.remote
+        ));
+    }
+    if plugin.name.contains('@') || !container::is_reference(plugin.local_name()) {
+        return invalid(format!(
+            "PluginSpec: {:?} is not a valid plugin name",
+            plugin.name
+        ));
+    }
+    if let Some(variable) = plugin.env.iter().find(|variable| !variable.contains('=')) {
+        return invalid(format!(
+            "PluginSpec: invalid variable {variable:?}: expected KEY=value"
+        ));
+    }
+    let has_limits = spec
+        .resources
+        .as_ref()
+        .is_some_and(|resources| resources.limits.is_some());
+    if has_limits || !spec.networks.is_empty() || spec.log_driver.is_some() {
+        return invalid("PluginSpec: a plugin service cannot have networks, resource limits or a log driver");
+    }
+    Ok(())
 }
 
 fn quantities(resources: &ResourceRequirements) -> Result<(), Invalid> {
@@ -126,6 +160,13 @@ fn restart(policy: &RestartPolicy) -> Result<(), Invalid> {
 }
 
 fn mode(spec: &ServiceSpec) -> Result<(), Invalid> {
+    let has_ports = spec
+        .endpoint_spec
+        .as_ref()
+        .is_some_and(|endpoint| !endpoint.ports.is_empty());
+    if spec.task_template.plugin_spec.is_some() && has_ports {
+        return invalid("PluginSpec: a plugin service cannot publish ports");
+    }
     let job = matches!(
         spec.mode.kind(),
         ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob

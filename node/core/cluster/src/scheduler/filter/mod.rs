@@ -5,10 +5,10 @@ pub mod constraints;
 pub mod host_ports;
 pub mod max_replicas;
 pub mod platform;
+pub mod plugins;
 pub mod ready;
 mod refusals;
 pub mod resources;
-pub mod volume_drivers;
 
 use super::fleet::Load;
 use refusals::Refusals;
@@ -36,7 +36,7 @@ impl Pipeline {
             resources::filter(task),
             constraints::filter(task),
             platform::filter(task),
-            volume_drivers::filter(task),
+            plugins::filter(task),
             host_ports::filter(task),
             max_replicas::filter(task),
         ];
