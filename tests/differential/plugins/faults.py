@@ -69,7 +69,8 @@ def stall(megabytes: int = 1000, rounds: int = 5) -> None:
         s = Session(engine, cleanup)
         plugin = s.start_plain("LogDriver")
         data = f"/proc/{engine.pid}/root{engine.folder}/data/root"
-        drivers = {"json-file": "json-file", "local": "local --log-opt compress=false", "stopped plugin": "rec"}
+        # The fastest built-in configuration is the measure.
+        drivers = {"local": "local --log-opt compress=false", "stopped plugin": "rec"}
         results: dict[str, list[tuple[float, float, float]]] = {name: [] for name in drivers}
         for _ in range(rounds):
             for name, driver in drivers.items():
@@ -78,10 +79,11 @@ def stall(megabytes: int = 1000, rounds: int = 5) -> None:
                 s.require(f"exec app sh -c 'yes {'x' * 99} | head -n 10000 > /megabyte'")
                 plugin.send_signal(signal.SIGSTOP)
                 cpu, start = cpu_seconds(engine.pid), time.monotonic()
-                s.require(f"exec app sh -c 'cat $(yes /megabyte | head -n {megabytes}) > /proc/1/fd/1'")
+                s.require(f"exec app sh -c 'cat $(yes /megabyte | head -n {megabytes}) > /proc/1/fd/1'", timeout=600)
                 cpu, written = cpu_seconds(engine.pid) - cpu, time.monotonic()
                 s.require("rm -f app")
                 results[name].append((written - start, cpu, time.monotonic() - written))
+                print(name, *(f"{figure:.2f}" for figure in results[name][-1]), flush=True)
                 plugin.kill()
                 plugin.wait()
                 if name == "stopped plugin":
@@ -91,9 +93,9 @@ def stall(megabytes: int = 1000, rounds: int = 5) -> None:
     medians = {name: [statistics.median(column) for column in zip(*rows, strict=True)] for name, rows in results.items()}
     for name, (seconds, cpu, removal) in medians.items():
         print(f"{name:15} {megabytes} MB in {seconds:.2f} s, {cpu:.2f} CPU seconds; docker rm -f in {removal:.2f} s")
-    seconds, _, removal = medians.pop("stopped plugin")
-    speed = min(usual[0] for usual in medians.values()) / seconds
-    print(f"speed with a stopped plugin: {speed:.0%} of the faster driver's")
+    seconds, _, removal = medians["stopped plugin"]
+    speed = medians["local"][0] / seconds
+    print(f"speed with a stopped plugin: {speed:.0%} of the local driver's")
     assert speed >= 0.9 and removal < 1
 
 

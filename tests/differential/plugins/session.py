@@ -88,16 +88,16 @@ class Session:
                 archive.add(path, f"rootfs{path}")
         self.engine.require("POST", "/plugins/create?name=rec", packed.getvalue())
 
-    def run(self, command: str) -> subprocess.CompletedProcess[str]:
+    def run(self, command: str, timeout: float = TIMEOUT) -> subprocess.CompletedProcess[str]:
         """Runs the docker CLI without adding a step."""
         environment = {"DOCKER_HOST": self.engine.url, "DOCKER_API_VERSION": API_VERSION, "DOCKER_CONFIG": str(self.engine.folder)}
         arguments = [os.environ["DOCKER"], *shlex.split(command)]
         return subprocess.run(
-            arguments, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=TIMEOUT, check=False
+            arguments, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=timeout, check=False
         )
 
-    def require(self, command: str) -> str:
-        result = self.run(command)
+    def require(self, command: str, timeout: float = TIMEOUT) -> str:
+        result = self.run(command, timeout)
         if result.returncode != 0:
             raise RuntimeError(f"docker {command}: {result.stderr}")
         return result.stdout
