@@ -1,7 +1,8 @@
 //! The implementations behind the API.
 
 use shoal_api_backend::{
-    BuildKit, Builds, Containers, Execs, Forwarding, Images, Networks, Plugins, Remote, Swarm, System, Trust, Volumes,
+    BuildKit, Builds, Containers, Execs, Forwarding, Images, Networks, Plugins, Remote, Swarm, System, Trust,
+    Volumes,
 };
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
-//! Authorization plugins (Docker's protocol `authz`): each is asked about each call and each answer, in their order. One
-//! that says no, fails or does not answer ends the call: there is no way around a plugin that is configured.
+//! Authorization plugins (Docker's protocol `authz`). Each is asked in turn about every request and every response. A denial,
+//! an error or a timeout ends the request.
+//!
+//! As in Docker, disabling a managed plugin takes it out of the chain, since nothing could enable it again otherwise. The
+//! plugin itself has allowed that request. It rejoins the chain when it is enabled.
 
 use async_trait::async_trait;
 use base64::Engine as _;
@@ -7,13 +10,12 @@ use base64::prelude::BASE64_STANDARD;
 use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 use shoal_api_backend::{Authorizer, Call, CallAnswer, Error, Result};
-use shoal_node_drivers_plugins::{Call as PluginCall, Plugins};
-use std::collections::BTreeMap;
+use shoal_node_drivers_plugins::{Call as PluginCall, Error as PluginError, Plugin, Plugins, kind};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-const INTERFACE: &str = "authz";
 const REQUEST: &str = "AuthZPlugin.AuthZReq";
 const ANSWER: &str = "AuthZPlugin.AuthZRes";
 /// A plugin that has not decided by then has failed.
@@ -30,6 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct Authorization {
     plugins: Plugins,
     names: Arc<RwLock<Vec<String>>>,
+    /// Managed plugins that were last seen disabled. They may also be removed.
+    disabled: Arc<RwLock<BTreeSet<String>>>,
 }
 
 /// Docker's `authorization.Request`.
@@ -69,6 +73,7 @@ impl Authorization {
         let new = Self {
             plugins,
             names: Arc::default(),
+            disabled: Arc::default(),
         };
         new.set(names);
         new
@@ -90,26 +95,45 @@ impl Authorization {
     pub async fn check(&self) -> anyhow::Result<()> {
         let names = self.names.read().clone();
         for name in names {
-            if let Err(error) = self.plugins.get(&name, INTERFACE).await {
+            if let Err(error) = self.plugins.get(&name, kind::AUTHZ).await {
                 tracing::warn!(
                     "error validating authorization plugin: {error}; waiting for it for {START_TIMEOUT:?}"
                 );
-                let later = self.plugins.get_within(&name, INTERFACE, START_TIMEOUT).await;
+                let later = self.plugins.get_within(&name, kind::AUTHZ, START_TIMEOUT).await;
                 later.map_err(|error| anyhow::anyhow!("error validating authorization plugin: {error}"))?;
             }
         }
         Ok(())
     }
 
+    /// `None` for a managed plugin that has been disabled.
+    async fn find(&self, name: &str) -> Result<Option<Plugin>, PluginError> {
+        match self.plugins.get(name, kind::AUTHZ).await {
+            Ok(plugin) => {
+                self.disabled.write().remove(name);
+                Ok(Some(plugin))
+            }
+            Err(PluginError::Disabled(_)) => {
+                if self.disabled.write().insert(name.to_owned()) {
+                    tracing::warn!(
+                        plugin = name,
+                        "authorization plugin is disabled; requests are not checked by it"
+                    );
+                }
+                Ok(None)
+            }
+            Err(PluginError::NotFound(_)) if self.disabled.read().contains(name) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     async fn ask(&self, method: &str, question: &Question<'_>) -> Result<()> {
         let names = self.names.read().clone();
         for name in names {
             let failed = |reason: String| Error::system(format!("plugin {name} failed with error: {reason}"));
-            let plugin = self
-                .plugins
-                .get(&name, INTERFACE)
-                .await
-                .map_err(|e| failed(e.to_string()))?;
+            let Some(plugin) = self.find(&name).await.map_err(|e| failed(e.to_string()))? else {
+                continue;
+            };
             let verdict: Verdict = plugin
                 .call(method, question, TIMEOUT)
                 .await

@@ -37,7 +37,11 @@ pub async fn serve(address: &str, engine: Engine, end: CancellationToken) -> Res
         .await
         .with_context(|| format!("failed to start metrics server: listen tcp {address}"))?;
     tracing::info!(address, "metrics listening");
-    serve_connections(stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(socket, _)| socket).map(Some)), engine, end);
+    serve_connections(
+        stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(socket, _)| socket).map(Some)),
+        engine,
+        end,
+    );
     Ok(())
 }
 
@@ -46,7 +50,8 @@ pub fn serve_on_socket(path: &Path, engine: Engine) -> io::Result<()> {
     shoal_node_os::file::remove(path)?;
     let listener = UnixListener::bind(path)?;
     std::fs::set_permissions(path, Permissions::from_mode(0o600))?;
-    let connections = stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(socket, _)| socket).map(Some));
+    let connections =
+        stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(socket, _)| socket).map(Some));
     serve_connections(connections, engine, CancellationToken::new());
     Ok(())
 }

@@ -10,6 +10,9 @@ pub enum Error {
     /// No socket, no description of that name.
     #[error("plugin {0:?} not found")]
     NotFound(String),
+    /// A managed plugin that is installed but not enabled.
+    #[error("plugin {0} found but disabled")]
+    Disabled(String),
     /// It is there but serves other interfaces.
     #[error(
         "Plugin does not implement the requested driver: plugin {name:?} does not implement {interface:?}"
@@ -19,11 +22,11 @@ pub enum Error {
     #[error("plugin {name:?}: {why}")]
     Description { name: String, why: String },
     /// Nobody answers.
-    #[error("cannot reach plugin {name:?} at {address}: {why}")]
+    #[error("cannot reach plugin {name:?} at {address}: {source}")]
     Unreachable {
         name: String,
         address: String,
-        why: String,
+        source: shoal_api_outbound::Error,
     },
     /// It took the request, and has not answered in time.
     #[error("plugin {name:?} has not answered {method} within {limit:?}")]
@@ -46,4 +49,10 @@ pub enum Error {
         method: String,
         why: String,
     },
+}
+
+impl Error {
+    pub fn is_not_found(&self) -> bool {
+        matches!(self, Error::NotFound(_))
+    }
 }

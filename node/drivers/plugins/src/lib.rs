@@ -1,22 +1,24 @@
-//! Programs of others that serve Docker's plugin protocol on a socket: found by name, asked once what they implement
-//! (`Plugin.Activate`), then called by method, JSON in and JSON out.
+//! Docker's plugin protocol: finds a plugin by name and kind, and calls its methods with JSON.
 //!
-//! It knows no interface: what `VolumeDriver.Mount` or `AuthZPlugin.AuthZReq` mean is the caller's business. It starts
-//! no plugin, keeps no connection open between calls, and never waits without a limit or reads an answer without a
-//! bound.
+//! A plugin is either managed (`node/plugins` runs it and publishes it here) or a plain socket, which is asked once what it
+//! implements (`Plugin.Activate`). The daemon has one [`Plugins`], which every user of plugins shares.
 //!
-//! Called by `node/engine` (volume drivers) and `node/daemon` (authorization).
+//! The meaning of a method is the caller's business. This crate starts no plugin, keeps no connection open between calls,
+//! and bounds every wait and every response.
 
 mod address;
 mod connect;
 mod discovery;
 mod error;
+pub mod kind;
+mod managed;
 mod plugin;
 mod registry;
-mod tls;
 
 pub use address::{Address, Tls};
 pub use discovery::Directories;
 pub use error::{Error, Result};
+pub use managed::Managed;
 pub use plugin::{Call, Plugin};
-pub use registry::Plugins;
+pub use registry::{Hold, Plugins};
+pub use shoal_api_outbound::Body;

@@ -1,20 +1,21 @@
 //! A plugin that was found and asked what it implements.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::Request;
-use http_body_util::Full;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shoal_api_outbound::{Body, Request};
 
 use crate::address::Address;
 use crate::connect;
 use crate::error::{Error, Result};
+use crate::managed::Managed;
 
 /// Docker's version of the protocol.
 const MIME: &str = "application/vnd.docker.plugins.v1.2+json";
+const RESPONSE_MAX: usize = 32 << 20;
 /// While a plugin is being started its socket may refuse for a moment.
 const PAUSE: Duration = Duration::from_millis(200);
 
@@ -47,6 +48,7 @@ struct Inner {
     name: String,
     address: Address,
     implements: Vec<String>,
+    managed: Option<Managed>,
 }
 
 #[derive(Deserialize)]
@@ -69,6 +71,7 @@ impl Plugin {
                 name: name.to_owned(),
                 address: address.clone(),
                 implements: Vec::new(),
+                managed: None,
             }),
         };
         let answer: Activated = asked
@@ -79,8 +82,34 @@ impl Plugin {
                 name: name.to_owned(),
                 address,
                 implements: answer.implements.unwrap_or_default(),
+                managed: None,
             }),
         })
+    }
+
+    /// A managed plugin is not activated: its configuration lists its kinds.
+    pub fn from_managed(managed: Managed) -> Plugin {
+        Plugin {
+            inner: Arc::new(Inner {
+                name: managed.name.clone(),
+                address: Address::Unix(managed.socket.clone()),
+                implements: managed.kinds.clone(),
+                managed: Some(managed),
+            }),
+        }
+    }
+
+    pub fn is_managed(&self) -> bool {
+        self.inner.managed.is_some()
+    }
+
+    /// Maps a path that the plugin sees to the host. A managed plugin's path is resolved in its propagated mount or its
+    /// root, and need not exist. Blocks on the file system.
+    pub fn host_path(&self, path: impl AsRef<Path>) -> std::io::Result<PathBuf> {
+        match &self.inner.managed {
+            Some(managed) => managed.host_path(path.as_ref()),
+            None => Ok(path.as_ref().to_owned()),
+        }
     }
 
     pub fn name(&self) -> &str {
@@ -93,7 +122,10 @@ impl Plugin {
 
     /// `VolumeDriver`, `authz`, …
     pub fn implements(&self, interface: &str) -> bool {
-        self.inner.implements.iter().any(|i| i == interface)
+        self.inner
+            .implements
+            .iter()
+            .any(|i| i.eq_ignore_ascii_case(interface))
     }
 
     /// Calls `method` (`VolumeDriver.Create`). An `Err` in an answer of status 200 is for the caller to look at.
@@ -102,65 +134,83 @@ impl Plugin {
         Q: Serialize + ?Sized,
         A: DeserializeOwned,
     {
-        let body = serde_json::to_vec(request).map_err(|e| self.answer(method, e))?;
-        let body = Bytes::from(body);
-        let asked = tokio::time::timeout(call.limit, self.send(method, body, call.again)).await;
-        let timed_out = || Error::TimedOut {
-            name: self.inner.name.clone(),
-            method: method.to_owned(),
-            limit: call.limit,
+        let called = async {
+            let body = self.read(self.send(method, request, call.again).await?).await?;
+            decode(&body).map_err(|e| self.answer(method, e))
         };
-        let answer = asked.map_err(|_| timed_out())??;
-        let status = answer.status().as_u16();
-        let body = answer.into_body();
-        if status != 200 {
-            let message = match decode::<ErrorAnswer>(&body) {
-                Ok(answer) if !answer.err.is_empty() => answer.err,
-                _ => String::from_utf8_lossy(&body[..body.len().min(4096)])
-                    .trim()
-                    .to_owned(),
-            };
-            return Err(Error::Refused {
-                method: method.to_owned(),
-                status,
-                message,
-            });
-        }
-        decode(&body).map_err(|e| self.answer(method, e))
+        let called = tokio::time::timeout(call.limit, called).await;
+        called.unwrap_or_else(|_| Err(self.timed_out(method, call)))
     }
 
-    async fn send(&self, method: &str, body: Bytes, again: bool) -> Result<http::Response<Bytes>> {
-        let inner = &self.inner;
-        let unreachable = |why: String| Error::Unreachable {
-            name: inner.name.clone(),
-            address: inner.address.to_string(),
-            why,
-        };
-        let stream = loop {
-            match connect::open(&inner.address).await {
-                Ok(stream) => break stream,
-                Err(why) if !again => return Err(unreachable(why)),
-                Err(why) => {
-                    tracing::debug!(
-                        plugin = inner.name,
-                        why,
-                        "could not connect to a plugin; retrying"
-                    );
+    /// Calls a method whose response is a stream (`LogDriver.ReadLogs`). The timeout ends with the response's head.
+    pub async fn stream<Q: Serialize + ?Sized>(&self, method: &str, request: &Q, call: Call) -> Result<Body> {
+        let called = tokio::time::timeout(call.limit, self.send(method, request, call.again)).await;
+        called.unwrap_or_else(|_| Err(self.timed_out(method, call)))
+    }
+
+    /// Returns the body of a response with status 200.
+    async fn send<Q: Serialize + ?Sized>(&self, method: &str, request: &Q, again: bool) -> Result<Body> {
+        let body = serde_json::to_vec(request).map_err(|e| self.answer(method, e))?;
+        let connection = loop {
+            match connect::open(self.address()).await {
+                Ok(connection) => break connection,
+                Err(error) if !again => return Err(self.unreachable(error)),
+                Err(error) => {
+                    tracing::debug!(plugin = self.name(), %error, "could not connect to a plugin; retrying");
                     tokio::time::sleep(PAUSE).await;
                 }
             }
         };
-        let host = match &inner.address {
+        let host = match self.address() {
             Address::Unix(_) => "plugin",
-            Address::Tcp(host) | Address::Tls(host, _) => host,
+            Address::Tcp(host) | Address::Tls(host, _) => host.as_str(),
         };
         let request = Request::post(format!("/{method}"))
             .header("Host", host)
             .header("Accept", MIME)
-            .header("Content-Type", "application/json")
-            .body(Full::new(body))
-            .map_err(|e| unreachable(e.to_string()))?;
-        connect::exchange(stream, request).await.map_err(unreachable)
+            .header("Content-Type", "application/json");
+        let response = connection
+            .send(request, body)
+            .await
+            .map_err(|e| self.unreachable(e))?;
+        let status = response.status().as_u16();
+        if status == 200 {
+            return Ok(response.into_body());
+        }
+        let body = self.read(response.into_body()).await?;
+        let message = match decode::<ErrorAnswer>(&body) {
+            Ok(answer) if !answer.err.is_empty() => answer.err,
+            _ => String::from_utf8_lossy(&body[..body.len().min(4096)])
+                .trim()
+                .to_owned(),
+        };
+        Err(Error::Refused {
+            method: method.to_owned(),
+            status,
+            message,
+        })
+    }
+
+    async fn read(&self, body: Body) -> Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        let read = body.read_to_end(&mut bytes, RESPONSE_MAX).await;
+        read.map(|()| bytes).map_err(|e| self.unreachable(e))
+    }
+
+    fn unreachable(&self, source: shoal_api_outbound::Error) -> Error {
+        Error::Unreachable {
+            name: self.inner.name.clone(),
+            address: self.inner.address.to_string(),
+            source,
+        }
+    }
+
+    fn timed_out(&self, method: &str, call: Call) -> Error {
+        Error::TimedOut {
+            name: self.inner.name.clone(),
+            method: method.to_owned(),
+            limit: call.limit,
+        }
     }
 
     fn answer(&self, method: &str, why: serde_json::Error) -> Error {

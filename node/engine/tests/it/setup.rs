@@ -74,7 +74,7 @@ impl Lab {
             .expect("a runtime");
         self.engine = Some(
             runtime
-                .block_on(Engine::start(self.config.clone()))
+                .block_on(async { Engine::open(self.config.clone()).await?.recover().await })
                 .expect("the engine starts"),
         );
         self.runtime = Some(runtime);

@@ -1,24 +1,33 @@
-//! `shoal plugin …`: what the daemon answers. There are no managed plugins yet, and it says so.
+//! `shoal plugin …`.
 
-use crate::app::{Leaf, Session};
+mod cluster;
+mod install;
+mod publish;
+
+use crate::app::Leaf;
 use crate::commands::container_shared::inspect;
 use crate::commands::parse::*;
 use crate::format::{Column, Listing, short_id};
-use anyhow::{Result, bail};
-use clap::ArgMatches;
-use http::Method;
+use clap::Arg;
 use serde_json::{Value as Json, json};
-use shoal_api_client::{Body, query};
+use shoal_api_client::query;
 
 pub fn leaves() -> Vec<Leaf> {
-    vec![
+    let mut all = vec![
         Leaf {
             path: &["plugin", "ls"],
             also: &[&["plugin", "list"]],
             about: "List plugins",
-            args: Listing::args,
+            args: |c| {
+                Listing::args(c).arg(cluster::arg(
+                    "List the plugins of the swarm, with their state on each node",
+                ))
+            },
             run: |s, m| {
                 Box::pin(async move {
+                    if on(m, "cluster") {
+                        return cluster::ls(s, m).await;
+                    }
                     let path = query("/plugins", &[("filters", &filters(m)?)]);
                     let found: Vec<Json> = s.client.get(&path).await?;
                     let whole = m.get_flag("no-trunc");
@@ -58,14 +67,21 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["plugin", "remove"]],
             about: "Delete plugins",
             args: |c| {
-                names(c, "PLUGIN").arg(switch("force", "Delete a plugin even if it is enabled").short('f'))
+                names(c, "PLUGIN")
+                    .arg(switch("force", "Delete a plugin even if it is enabled").short('f'))
+                    .arg(cluster::arg(
+                        "Delete plugins that were installed with --cluster, on every node",
+                    ))
             },
             run: |s, m| {
                 Box::pin(async move {
+                    if on(m, "cluster") {
+                        return cluster::rm(s, m).await;
+                    }
                     let force = if on(m, "force") { "1" } else { "" };
                     each(&list(m, "names"), |name| async move {
                         let path = query(&format!("/plugins/{name}"), &[("force", force)]);
-                        s.client.plain(Method::DELETE, &path, Body::Empty).await
+                        s.client.delete(&path).await
                     })
                     .await
                 })
@@ -75,12 +91,18 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["plugin", "enable"],
             also: &[],
             about: "Enable a plugin",
-            args: |c| names(c, "PLUGIN"),
+            args: |c| {
+                names(c, "PLUGIN")
+                    .arg(one("timeout", "int", "Seconds to wait for the plugin's socket").default_value("30"))
+            },
             run: |s, m| {
                 Box::pin(async move {
                     each(&list(m, "names"), |name| async move {
-                        let path = query(&format!("/plugins/{name}/enable"), &[("timeout", "30")]);
-                        s.client.plain(Method::POST, &path, Body::Empty).await
+                        let path = query(
+                            &format!("/plugins/{name}/enable"),
+                            &[("timeout", text(m, "timeout").unwrap_or_default())],
+                        );
+                        s.client.post(&path).await
                     })
                     .await
                 })
@@ -98,40 +120,34 @@ pub fn leaves() -> Vec<Leaf> {
                     let force = if on(m, "force") { "1" } else { "" };
                     each(&list(m, "names"), |name| async move {
                         let path = query(&format!("/plugins/{name}/disable"), &[("force", force)]);
-                        s.client.plain(Method::POST, &path, Body::Empty).await
+                        s.client.post(&path).await
                     })
                     .await
                 })
             },
         },
         Leaf {
-            path: &["plugin", "install"],
+            path: &["plugin", "set"],
             also: &[],
-            about: "Install a plugin",
+            about: "Change the settings of a disabled plugin",
             args: |c| {
-                name(c, "PLUGIN").arg(switch(
-                    "grant-all-permissions",
-                    "Accept the plugin's privileges without asking",
-                ))
+                name(c, "PLUGIN").arg(
+                    Arg::new("settings")
+                        .value_name("KEY=VALUE")
+                        .num_args(1..)
+                        .required(true),
+                )
             },
-            run: |s, m| Box::pin(install(s, m)),
+            run: |s, m| {
+                Box::pin(async move {
+                    let path = format!("/plugins/{}/set", required(m, "name")?);
+                    s.client.post_json(&path, &list(m, "settings")).await?;
+                    Ok(0)
+                })
+            },
         },
-    ]
-}
-
-async fn install(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let remote = required(m, "name")?;
-    let asked: Json = s
-        .client
-        .get(&query("/plugins/privileges", &[("remote", remote)]))
-        .await?;
-    if asked.as_array().is_some_and(|all| !all.is_empty()) && !on(m, "grant-all-permissions") {
-        bail!("plugin {remote} asks for {asked}: grant that with --grant-all-permissions");
-    }
-    let pull = query("/plugins/pull", &[("remote", remote), ("name", remote)]);
-    s.client.plain(Method::POST, &pull, Body::json(&asked)?).await?;
-    let enable = query(&format!("/plugins/{remote}/enable"), &[("timeout", "30")]);
-    s.client.plain(Method::POST, &enable, Body::Empty).await?;
-    println!("Installed plugin {remote}");
-    Ok(0)
+    ];
+    all.extend(install::leaves());
+    all.extend(publish::leaves());
+    all
 }
