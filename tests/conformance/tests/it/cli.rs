@@ -84,7 +84,7 @@ fn disk_usage_and_plugins_as_docker_shows_them() {
     let refused = [
         (vec!["plugin", "rm", "nope"], "plugin \"nope\" not found"),
         (vec!["plugin", "inspect", "nope"], "plugin \"nope\" not found"),
-        (vec!["plugin", "install", "nope"], "plugins"),
+        (vec!["plugin", "install", "Nope"], "invalid reference format"),
         (
             vec!["checkpoint", "create", &*name, "one"],
             "This experimental feature is disabled by default.",
