@@ -23,6 +23,11 @@ pub fn ellipsis(text: &str, width: usize) -> String {
     }
 }
 
+/// Not `sum`, which gives -0.0 for no items, and that is printed as `-0B`.
+pub fn total_size(sizes: impl Iterator<Item = f64>) -> f64 {
+    sizes.fold(0.0, |total, size| total + size)
+}
+
 /// Parses a size such as `64m` or `1.5g`.
 pub fn bytes_of(text: &str) -> Result<i64> {
     let bytes = sizes::bytes(text.trim()).filter(|_| !text.contains('-'));

@@ -1,6 +1,6 @@
 //! `image ls --tree`: each image, and below it one line for each platform that is here.
 
-use crate::format::{human_size_short, short_id};
+use crate::format::{human_size_short, short_id, total_size};
 use crate::json::JsonExt;
 use serde_json::Value as Json;
 
@@ -22,7 +22,7 @@ pub fn print(images: &[Json], whole: bool) {
                 .as_array()
                 .is_some_and(|c| !c.is_empty())
         };
-        let sum = |key: &str| own.iter().filter_map(|m| m["Size"][key].as_f64()).sum::<f64>();
+        let sum = |key: &str| total_size(own.iter().filter_map(|m| m["Size"][key].as_f64()));
         let mut names: Vec<&str> = image["RepoTags"].texts().collect();
         if names.is_empty() {
             names.push("<untagged>");

@@ -3,7 +3,9 @@
 use crate::app::{Leaf, Session};
 use crate::commands::container_shared::ls;
 use crate::commands::parse::*;
-use crate::format::{Column, Listing, ago, created_at, human_size, human_size_short, render, short_id};
+use crate::format::{
+    Column, Listing, ago, created_at, human_size, human_size_short, render, short_id, total_size,
+};
 use crate::json::JsonExt;
 use anyhow::Result;
 use clap::ArgMatches;
@@ -27,7 +29,7 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
     client.at_most(51);
     let usage: Json = client.get("/system/df").await?;
     let list_of = |key: &str| usage[key].as_array().cloned().unwrap_or_default();
-    let sum = |items: &[Json], size: &dyn Fn(&Json) -> f64| items.iter().map(size).sum::<f64>();
+    let sum = |items: &[Json], size: &dyn Fn(&Json) -> f64| total_size(items.iter().map(size));
     if on(m, "verbose") {
         return verbose(&usage, text(m, "format"));
     }
@@ -40,7 +42,7 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
     let volume_size = |v: &Json| v["UsageData"]["Size"].number().max(0.0);
     let row = |kind: &str, total: usize, active: usize, size: f64, free: f64| json!({"Type": kind, "TotalCount": total.to_string(), "Active": active.to_string(), "Size": human_size(size), "Reclaimable": if size > 0.0 { format!("{} ({}%)", human_size(free), (free * 100.0 / size) as i64) } else { human_size(free) }});
     let unused = |items: &[Json], used: &dyn Fn(&Json) -> bool, size: &dyn Fn(&Json) -> f64| {
-        items.iter().filter(|i| !used(i)).map(size).sum::<f64>()
+        total_size(items.iter().filter(|i| !used(i)).map(size))
     };
     let caches = list_of("BuildCache");
     // What images have too is counted with them.
@@ -51,7 +53,7 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
     let layers = usage["LayersSize"].as_f64().unwrap_or(sum(&images, &image_size));
     // What is shared goes with the last image that has it.
     let own = |i: &Json| image_size(i) - i["SharedSize"].number().max(0.0);
-    let needed: f64 = images.iter().filter(|i| image_used(i)).map(own).sum();
+    let needed = total_size(images.iter().filter(|i| image_used(i)).map(own));
     let rows = vec![
         row(
             "Images",
@@ -123,7 +125,7 @@ fn verbose(usage: &Json, format: Option<&str>) -> Result<u8> {
     let mut caches = list_of("BuildCache");
     caches.sort_by_key(|cache| (seconds(&cache["LastUsedAt"]), cache["ID"].to_string()));
     let own = caches.iter().filter(|cache| cache["Shared"] != true);
-    let own: f64 = own.map(|cache| cache["Size"].number()).sum();
+    let own = total_size(own.map(|cache| cache["Size"].number()));
     let caches: Vec<Json> = caches.iter().map(|cache| cache_row(cache, whole)).collect();
     if let Some(format) = format {
         let all =
