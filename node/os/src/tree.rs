@@ -77,7 +77,7 @@ fn move_up(from: &OwnedFd, name: &CString, top: &OwnedFd, last_number: &mut u64)
     }
 }
 
-/// Bytes of all regular files below a directory, one with several names once. What is gone by now counts nothing.
+/// Bytes of the regular files and symbolic links below a directory, as Docker counts them. Hard links count once.
 pub fn size(top: impl AsFd) -> Result<u64, Errno> {
     let mut levels = vec![directory(top).and_then(Listing::open)?];
     let mut seen = HashSet::new();
@@ -99,7 +99,9 @@ pub fn size(top: impl AsFd) -> Result<u64, Errno> {
                 let below = subdirectory(&level.fd, name.to_bytes()).and_then(Listing::open);
                 levels.extend(below);
             }
-            FileType::RegularFile if stat.st_nlink == 1 || seen.insert((stat.st_dev, stat.st_ino)) => {
+            FileType::RegularFile | FileType::Symlink
+                if stat.st_nlink == 1 || seen.insert((stat.st_dev, stat.st_ino)) =>
+            {
                 sum += u64::try_from(stat.st_size).unwrap_or(0);
             }
             _ => {}
@@ -140,9 +142,9 @@ mod tests {
         fs::write(at("other/kept"), "12345").unwrap();
         fs::write(at("tree/a/b/f"), "123").unwrap();
         fs::hard_link(at("tree/a/b/f"), at("tree/again")).unwrap();
-        symlink(at("other"), at("tree/link")).unwrap();
+        symlink("../other", at("tree/link")).unwrap();
         let top = fs::File::open(dir.path()).unwrap();
-        assert_eq!(size(subdirectory(&top, b"tree").unwrap()).unwrap(), 3);
+        assert_eq!(size(subdirectory(&top, b"tree").unwrap()).unwrap(), 3 + 8);
         remove(&top, b"tree").unwrap();
         remove(&top, b"tree").unwrap();
         assert!(!at("tree").exists() && at("other/kept").exists());

@@ -137,7 +137,10 @@ fn main_endpoint(request: &mut CreateRequest) -> Option<&mut EndpointSettings> {
 
 /// The address moved from the container to the endpoint in 1.44. The old field is ignored since 1.52.
 fn mac_address(request: &mut CreateRequest, version: ApiVersion) -> Result<Option<String>, Error> {
-    let wide = std::mem::take(&mut request.config.mac_address);
+    let wide = request.config.mac_address.clone();
+    if version.at_least(44) {
+        request.config.mac_address.clear();
+    }
     if wide.is_empty() || version.at_least(52) {
         return Ok(None);
     }

@@ -113,6 +113,24 @@ impl Machine {
     }
 }
 
+/// Whether the profile has neither a default action nor rules, as `{}`. Docker then applies no filter. Unlike there, a
+/// profile with other fields is not empty: a misspelled field must not turn the filter off.
+pub fn is_empty(profile: &str) -> bool {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "camelCase", deny_unknown_fields)]
+    struct Bare {
+        default_action: Option<String>,
+        syscalls: Option<[(); 0]>,
+    }
+    profile.trim_start().starts_with('{')
+        && serde_json::from_str(profile).is_ok_and(
+            |Bare {
+                 default_action,
+                 syscalls: _rules,
+             }| { default_action.is_none_or(|action| action.is_empty()) },
+        )
+}
+
 /// Names the filter that `resolve` would give: same key, same filter. Hex SHA-256.
 pub fn key(profile: &str, host: Host<'_>) -> String {
     let mut names: Vec<String> = host.caps.iter().map(|c| caps::name(*c)).collect();

@@ -64,7 +64,7 @@ pub fn unpack(
     let mut tar = Tar::new(decompress(source).map_err(read_error)?);
     let mut unpacker = Unpacker {
         top,
-        destination: path.clean().to_owned(),
+        destination: followed(root, path.clean().as_bytes())?,
         shift: Shifted::new(&options.shift, root),
         options,
         parent: None,

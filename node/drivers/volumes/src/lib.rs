@@ -20,4 +20,4 @@ mod volumes;
 
 pub use error::{Error, Result};
 pub use options::size;
-pub use volumes::{Quota, Volume, Volumes};
+pub use volumes::{Quota, Sent, Volume, Volumes};

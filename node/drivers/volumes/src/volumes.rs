@@ -35,6 +35,15 @@ pub struct Volume {
     pub mountpoint: PathBuf,
     /// False for a volume of an earlier build, which services may be using with other options than it has.
     pub checks_options: bool,
+    pub sent: Sent,
+}
+
+/// The maps that the client sent when it created the volume. Docker shows such a map as `{}` if it is empty, others as `null`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Sent {
+    pub labels: bool,
+    pub options: bool,
 }
 
 /// What stands in `volume.json`.
@@ -46,6 +55,7 @@ struct Record {
     labels: BTreeMap<String, String>,
     options: BTreeMap<String, String>,
     checks_options: bool,
+    sent: Sent,
 }
 
 /// A cheap handle.
@@ -108,6 +118,7 @@ impl Volumes {
         name: &str,
         labels: BTreeMap<String, String>,
         options: BTreeMap<String, String>,
+        sent: Sent,
     ) -> Result<Volume> {
         name::check(name)?;
         let mut known = self.known.lock();
@@ -126,6 +137,7 @@ impl Volumes {
             labels,
             options,
             checks_options: true,
+            sent,
         };
         let draft = self.root.join(format!("{UNFINISHED}new-{name}"));
         let made = self.make(&draft, &record).and_then(|()| {
@@ -284,6 +296,7 @@ impl Volumes {
             labels: record.labels,
             options: record.options,
             checks_options: record.checks_options,
+            sent: record.sent,
             mountpoint: self.root.join(name).join("_data"),
         }
     }

@@ -175,12 +175,7 @@ impl Describer {
         let record = &view.record;
         let live = view.phase().is_live();
         let exposed = record.config.exposed_ports.keys().cloned();
-        // Where there is a network to reach them by.
-        let reached = view
-            .endpoints
-            .iter()
-            .any(|e| !matches!(e.driver, Driver::Host | Driver::Null | Driver::Plugin(_)));
-        let exposed: Vec<String> = if live && reached {
+        let exposed: Vec<String> = if shows_exposed_ports(view) {
             exposed.collect()
         } else {
             Vec::new()
@@ -215,6 +210,12 @@ impl Describer {
         });
         out
     }
+}
+
+/// Exposed ports are shown while a network can reach them.
+pub(super) fn shows_exposed_ports(view: &View) -> bool {
+    let mut drivers = view.endpoints.iter().map(|endpoint| &endpoint.driver);
+    view.phase().is_live() && drivers.any(|d| !matches!(d, Driver::Host | Driver::Null | Driver::Plugin(_)))
 }
 
 /// With the address that was asked for on its main network, where clients used to find it.

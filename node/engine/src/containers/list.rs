@@ -174,6 +174,7 @@ impl<'a> Filter<'a> {
         let held = |e: &Endpoint| e.network == network || e.network_id.starts_with(network);
         let names = &view.record.networks;
         !network.is_empty()
+            && !view.record.config.network_disabled
             && (names.contains_key(network) || view.endpoints.iter().any(held) || names.keys().any(known))
     }
 

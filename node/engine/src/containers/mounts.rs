@@ -314,11 +314,7 @@ impl Resolver<'_> {
     async fn typed_volume(&mut self, mount: &Mount, destination: String) -> Result<()> {
         let options = mount.volume_options.clone().unwrap_or_default();
         let config = options.driver_config.clone().unwrap_or_default();
-        let request = VolumeRequest {
-            driver: config.name,
-            labels: options.labels.clone().into_map().into_iter().collect(),
-            options: config.options.into_map().into_iter().collect(),
-        };
+        let request = VolumeRequest::new(config.name, options.labels.clone(), config.options);
         let anonymous = mount.source.is_empty();
         let bind = Bind {
             source: mount.source.clone(),

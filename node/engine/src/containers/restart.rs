@@ -4,7 +4,7 @@ use super::Containers;
 use super::stop::{parse, timeout_ms};
 use crate::error::{Result, conflict};
 use crate::state::Input;
-use shoal_api_backend::StopContainer;
+use shoal_api_backend::{Class, StopContainer};
 use shoal_node_core_host::lifecycle::{Refusal, Then};
 
 impl Containers {
@@ -30,10 +30,13 @@ impl Containers {
             then,
             reply,
         };
-        let verdict = handle
-            .ask(stop)
-            .await
-            .map_err(|e| e.context(format!("Cannot restart container {reference}")))?;
+        let verdict = handle.ask(stop).await.map_err(|mut e| {
+            // A missing network or volume: clients would take a 404 for a missing container.
+            if e.class == Class::NotFound {
+                e.class = Class::System;
+            }
+            e.context(format!("Cannot restart container {reference}"))
+        })?;
         match verdict {
             Ok(()) => Ok(()),
             Err(Refusal::Removing) => Err(conflict(format!(

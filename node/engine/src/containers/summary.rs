@@ -114,7 +114,7 @@ fn ports_of(view: &View) -> Vec<Port> {
             kind: p.protocol.clone(),
         })
         .collect();
-    if view.phase().is_live() {
+    if super::inspect::shows_exposed_ports(view) {
         for port in view.record.config.exposed_ports.keys() {
             let Ok((number, protocol)) = ports::parse(port) else {
                 continue;

@@ -39,9 +39,6 @@ impl Checks {
         if !config.stop_signal.is_empty() && signals::number(&config.stop_signal).is_none() {
             return Err(invalid(format!("invalid signal: {}", config.stop_signal)));
         }
-        if !config.mac_address.is_empty() {
-            shoal_node_networks::parse_mac(&config.mac_address)?;
-        }
         health(config)?;
         for port in config.exposed_ports.keys() {
             ports::parse_exposed(port).map_err(invalid)?;

@@ -49,6 +49,16 @@ mod tests {
     }
 
     #[test]
+    fn duplicate_variables_stay_and_all_get_the_new_value() {
+        let mut config = ImageConfig {
+            env: ["A=1", "B=1", "A=2", "B=2"].map(String::from).to_vec().into(),
+            ..ImageConfig::default()
+        };
+        apply(&mut config, &["ENV A=3 N=$A".into()]).expect("valid");
+        assert_eq!(&config.env[..], ["A=3", "B=1", "A=3", "B=2", "N=2"]);
+    }
+
+    #[test]
     fn a_trigger_is_stored_without_being_parsed() {
         let mut config = ImageConfig::default();
         let changes = ["ONBUILD /opt/hook --now", "ONBUILD COPY --newer a b"];

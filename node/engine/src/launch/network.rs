@@ -2,7 +2,7 @@
 
 use super::namespaces::Network;
 use crate::blocking::blocking;
-use crate::error::Result;
+use crate::error::{Result, invalid};
 use crate::state::Record;
 use shoal_node_drivers_network::Netns;
 use shoal_node_networks::{Endpoint, NetworkTable};
@@ -10,6 +10,12 @@ use std::sync::Arc;
 
 /// Addresses and ports on all networks of the record, those of the cluster included. Nothing is kept where it fails.
 pub async fn addresses(networks: &NetworkTable, record: &Arc<Record>) -> Result<Vec<Endpoint>> {
+    if record.networks.contains_key("host") && record.host.network_mode != "host" && record.networks.len() > 1
+    {
+        return Err(invalid(
+            "failed to set up container networking: cannot connect container to host network - container must be created in host network mode",
+        ));
+    }
     let grants = networks.grants(record.endpoint_request()).await?;
     let taken = grants.clone();
     let allocated = {

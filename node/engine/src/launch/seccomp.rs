@@ -51,14 +51,15 @@ impl Profiles {
     /// The text of the container's profile; none when it is unconfined.
     fn profile<'a>(&'a self, record: &'a Record) -> Option<&'a str> {
         let own = option(&record.host.security_opt, "seccomp").filter(|profile| !profile.is_empty());
-        match (own, &self.default) {
+        let profile = match (own, &self.default) {
             (Some("unconfined"), _) | (None, SeccompDefault::Unconfined) => None,
             // It goes without the daemon's profile, not without one of its own.
             (None, _) if record.host.privileged => None,
             (Some("builtin"), _) | (None, SeccompDefault::Builtin) => Some(seccomp::DEFAULT),
             (Some(profile), _) => Some(profile),
-            (None, SeccompDefault::Profile { text, .. }) => Some(text),
-        }
+            (None, SeccompDefault::Profile { text, .. }) => Some(text.as_str()),
+        };
+        profile.filter(|profile| !seccomp::is_empty(profile))
     }
 
     fn host<'a>(&self, caps: &'a [Capability]) -> Host<'a> {
@@ -145,7 +146,16 @@ mod tests {
         };
         assert_eq!(profiles.profile(&record(&[], false)), Some(DEFAULT));
         assert_eq!(profiles.profile(&record(&[], true)), None);
-        assert_eq!(profiles.profile(&record(&["seccomp={}"], true)), Some("{}"));
+        for (profile, applies) in [
+            (r#"{"defaultAction":"SCMP_ACT_LOG"}"#, true),
+            (r#"{"syscalls":[{}]}"#, true),
+            (r#"{"defaultActon":"SCMP_ACT_ERRNO"}"#, true),
+            (r#"{"defaultAction":"","syscalls":[]}"#, false),
+            ("{}", false),
+        ] {
+            let record = record(&[&format!("seccomp={profile}")], true);
+            assert_eq!(profiles.profile(&record), applies.then_some(profile));
+        }
         assert_eq!(profiles.profile(&record(&["seccomp=unconfined"], true)), None);
     }
 }

@@ -129,14 +129,15 @@ pub struct Started {
 
 /// Nothing of the attempt is left but what is held of the networks.
 pub struct Failure {
-    pub exit_code: i32,
+    /// Set if the runtime has tried to create the process.
+    pub exit_code: Option<i32>,
     pub error: Error,
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
         Failure {
-            exit_code: 128,
+            exit_code: None,
             error,
         }
     }
@@ -195,11 +196,13 @@ fn not_started(error: shim::Error) -> Failure {
                 system(message)
             };
             Failure {
-                exit_code: reason.code,
+                exit_code: Some(reason.code),
                 error,
             }
         }
-        other => system(format!("failed to create task for container: {other}")).into(),
+        other => internal(other)
+            .context("failed to create task for container")
+            .into(),
     }
 }
 

@@ -4,14 +4,15 @@ use super::mounted::Users;
 use super::plugin::{Foreign, Known};
 use super::view::View;
 use crate::blocking::blocking;
-use crate::error::{Result, conflict, failed, internal, invalid, not_found};
+use crate::error::{Result, conflict, failed, internal, invalid, not_found, rejected};
 use crate::events::Events;
 use crate::state::{Handle, MountRecord, Registry};
 use rustix::fs::OFlags;
+use shoal_api_types::Dict;
 use shoal_api_types::mount::MountType;
 use shoal_node_core_host::binds;
 use shoal_node_drivers_shim::Rootfs;
-use shoal_node_drivers_volumes::Volumes as Driver;
+use shoal_node_drivers_volumes::{Sent, Volumes as Driver};
 use shoal_node_os::layers::Layers;
 use shoal_node_os::root;
 use std::collections::BTreeMap;
@@ -51,6 +52,7 @@ pub struct Volume {
     pub mountpoint: String,
     /// Whether a task that asks for other options is refused.
     pub checks_options: bool,
+    pub sent: Sent,
 }
 
 impl From<shoal_node_drivers_volumes::Volume> for Volume {
@@ -63,6 +65,7 @@ impl From<shoal_node_drivers_volumes::Volume> for Volume {
             labels: volume.labels,
             options: volume.options,
             checks_options: volume.checks_options,
+            sent: volume.sent,
         }
     }
 }
@@ -74,6 +77,21 @@ pub struct VolumeRequest {
     pub driver: String,
     pub labels: BTreeMap<String, String>,
     pub options: BTreeMap<String, String>,
+    pub sent: Sent,
+}
+
+impl VolumeRequest {
+    pub fn new(driver: String, labels: Dict<String>, options: Dict<String>) -> Self {
+        VolumeRequest {
+            driver,
+            sent: Sent {
+                labels: !labels.is_nil(),
+                options: !options.is_nil(),
+            },
+            labels: labels.into_map(),
+            options: options.into_map(),
+        }
+    }
 }
 
 /// A volume that gets what the image has at its place, if it is empty.
@@ -183,7 +201,7 @@ impl VolumeTable {
             let (driver, owned) = (self.driver.clone(), name.to_string());
             let made = move || {
                 driver
-                    .create(&owned, request.labels, request.options)
+                    .create(&owned, request.labels, request.options, request.sent)
                     .map_err(error)
             };
             Volume::from(blocking(made).await?)
@@ -193,6 +211,7 @@ impl VolumeTable {
                 labels: request.labels,
                 options: request.options,
                 checks_options: false,
+                sent: request.sent,
             };
             let made = self.foreign.create(name, known.clone()).await;
             made.map_err(|e| e.context(format!("create {name}")))?;
@@ -391,6 +410,7 @@ fn foreign(name: &str, known: Known) -> Volume {
         options: known.options,
         mountpoint: String::new(),
         checks_options: known.checks_options,
+        sent: known.sent,
     }
 }
 
@@ -398,8 +418,8 @@ fn foreign(name: &str, known: Known) -> Volume {
 pub(super) fn error(e: shoal_node_drivers_volumes::Error) -> crate::error::Error {
     use shoal_node_drivers_volumes::Error as E;
     match &e {
-        E::NotFound(_) => not_found(e.to_string()),
-        E::InvalidParameter(_) => invalid(e.to_string()),
+        E::NotFound(_) => not_found(e.to_string()).with_source(e),
+        E::InvalidParameter(_) => rejected(e),
         E::Storage { .. } | E::Mount { .. } => internal(e),
     }
 }

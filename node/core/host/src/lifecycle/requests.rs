@@ -41,14 +41,8 @@ pub(super) fn stop(
         }
         Phase::Running | Phase::Paused => {
             let signal = signal.unwrap_or_else(|| rules.signal_to_stop());
-            let mut effects = Vec::new();
-            if s.phase == Phase::Paused {
-                s.phase = Phase::Running;
-                effects.push(Effect::Thaw);
-            }
             s.manually_stopped |= then == Then::Stay;
-            effects.push(Effect::Signal(signal));
-            effects.push(Effect::Emit(Action::Kill { signal }));
+            let mut effects = end_with(&mut s, Effect::Signal(signal), signal);
             if then == Then::Stay {
                 // A daemon that does not live to see the end must not start it again.
                 effects.push(Effect::Persist);
@@ -65,6 +59,16 @@ pub(super) fn stop(
     }
 }
 
+/// Sends a signal that is meant to end the process. A paused container is resumed, so that it can handle the signal.
+fn end_with(s: &mut State, send: Effect, signal: i32) -> Vec<Effect> {
+    let kill = Effect::Emit(Action::Kill { signal });
+    if s.phase != Phase::Paused {
+        return vec![send, kill];
+    }
+    s.phase = Phase::Running;
+    vec![send, Effect::Thaw, kill, Effect::Emit(Action::Unpause)]
+}
+
 /// As a user's restart, but counted with the restarts that nobody asked for. Whoever is stopping it already goes first.
 pub(super) fn unhealthy(mut s: State, rules: &Rules, timeout_ms: Option<u64>, now: Now) -> Answer {
     if !rules.restart_unhealthy || s.phase != Phase::Running || s.is_stopping() || s.remove_on_exit {
@@ -77,21 +81,15 @@ pub(super) fn unhealthy(mut s: State, rules: &Rules, timeout_ms: Option<u64>, no
 pub(super) fn kill(mut s: State, rules: &Rules, signal: i32) -> Answer {
     match s.phase {
         Phase::Running | Phase::Paused => {
-            let mut effects = Vec::new();
             let fatal = signal == SIGKILL || signal == 0 || signal == rules.stop_signal;
             let signal = if signal == 0 { SIGKILL } else { signal };
-            if fatal {
-                s.manually_stopped = true;
+            if !fatal {
+                let effects = vec![Effect::Signal(signal), Effect::Emit(Action::Kill { signal })];
+                return Ok((s, effects));
             }
-            effects.push(Effect::Signal(signal));
-            if s.phase == Phase::Paused && fatal {
-                s.phase = Phase::Running;
-                effects.push(Effect::Thaw);
-            }
-            effects.push(Effect::Emit(Action::Kill { signal }));
-            if fatal {
-                effects.push(Effect::Persist);
-            }
+            s.manually_stopped = true;
+            let mut effects = end_with(&mut s, Effect::Signal(signal), signal);
+            effects.push(Effect::Persist);
             Ok((s, effects))
         }
         Phase::Restarting if signal == SIGKILL || signal == 0 || signal == rules.stop_signal => {
@@ -140,12 +138,7 @@ pub(super) fn remove(mut s: State, force: bool) -> Answer {
         Phase::Running | Phase::Paused => {
             s.manually_stopped = true;
             s.remove_on_exit = true;
-            let mut effects = vec![Effect::KillAll];
-            if s.phase == Phase::Paused {
-                s.phase = Phase::Running;
-                effects.push(Effect::Thaw);
-            }
-            effects.push(Effect::Emit(Action::Kill { signal: SIGKILL }));
+            let effects = end_with(&mut s, Effect::KillAll, SIGKILL);
             Ok((s, effects))
         }
         Phase::Created | Phase::Exited | Phase::Restarting | Phase::Dead => {

@@ -6,7 +6,7 @@ use std::os::fd::AsFd;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
 use std::path::Path;
 
-use shoal_node_drivers_volumes::{Error, Volumes};
+use shoal_node_drivers_volumes::{Error, Sent, Volumes};
 
 fn map(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
     pairs
@@ -21,10 +21,23 @@ fn are_remembered_with_labels_and_options() {
     let volumes = Volumes::open(&root.path().join("volumes")).expect("open");
     let options = map(&[("type", "tmpfs"), ("device", "tmpfs"), ("o", "size=1m")]);
     let made = volumes
-        .create("data", map(&[("a", "b")]), options.clone())
+        .create(
+            "data",
+            map(&[("a", "b")]),
+            options.clone(),
+            Sent {
+                labels: true,
+                options: true,
+            },
+        )
         .expect("create");
     assert_eq!(made.mountpoint, root.path().join("volumes/data/_data"));
-    assert_eq!(volumes.create("data", map(&[]), map(&[])).expect("again"), made);
+    assert_eq!(
+        volumes
+            .create("data", map(&[]), map(&[]), Sent::default())
+            .expect("again"),
+        made
+    );
     let again = Volumes::open(&root.path().join("volumes")).expect("open");
     assert_eq!(again.list(), std::slice::from_ref(&made));
     assert_eq!((made.labels, made.options), (map(&[("a", "b")]), options));
@@ -64,7 +77,9 @@ fn bad_names_and_options_are_refused() {
             "create ok: missing required option: \"device\"",
         ),
     ] {
-        let error = volumes.create(name, map(&[]), options).expect_err(want);
+        let error = volumes
+            .create(name, map(&[]), options, Sent::default())
+            .expect_err(want);
         assert!(
             matches!(error, Error::InvalidParameter(_)) && error.to_string().contains(want),
             "{error}"
@@ -112,7 +127,7 @@ fn an_empty_volume_is_filled_from_an_image() {
 
     let volumes = Volumes::open(&root.path().join("volumes")).expect("open");
     let data = volumes
-        .create("data", map(&[]), map(&[]))
+        .create("data", map(&[]), map(&[]), Sent::default())
         .expect("create")
         .mountpoint;
     let source = File::open(&image).expect("image");
@@ -142,7 +157,10 @@ fn an_empty_volume_is_filled_from_an_image() {
         xattr::get(data.join("sub"), "trusted.overlay.opaque").expect("xattr"),
         None
     );
-    assert_eq!(volumes.usage("data").expect("usage"), 4);
+    assert_eq!(
+        volumes.usage("data").expect("usage"),
+        4 + "/etc/passwd".len() as u64
+    );
 
     fs::write(image.join("new"), b"later").expect("file");
     assert!(!volumes.copy_up(source.as_fd(), "data").expect("not empty"));

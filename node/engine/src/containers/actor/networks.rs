@@ -17,12 +17,15 @@ impl Actor {
         let found = self.services.networks().find_any(network).await?;
         check_endpoint(&asked, Some(&found))?;
         let mode = self.record.host.network_mode.as_str();
-        if mode == "host" || mode.starts_with("container:") {
+        let live = self.run.state.phase.is_live();
+        // A stopped container in host mode may leave the host network and return to it.
+        let returns_to_host = mode == "host" && found.driver == Driver::Host && !live;
+        if (mode == "host" && !returns_to_host) || mode.starts_with("container:") {
             return Err(invalid(
                 "container sharing network namespace with another container or host cannot be connected to any other network",
             ));
         }
-        if found.driver == Driver::Host {
+        if found.driver == Driver::Host && !returns_to_host {
             return Err(invalid(
                 "cannot connect container to host network - container must be created in host network mode",
             ));
@@ -36,7 +39,6 @@ impl Actor {
                 "container cannot be connected to multiple networks with one of the networks in private (none) mode",
             ));
         }
-        let live = self.run.state.phase.is_live();
         let known = self.record.networks.contains_key(&found.name);
         if known && live && found.driver == Driver::Overlay {
             return Err(conflict(format!(
@@ -78,6 +80,14 @@ impl Actor {
             );
             if let (Err(_), Some(network)) = (&done, network) {
                 self.services.networks().release_grant(&network, &self.record.id);
+            }
+            if done.is_err() {
+                // The rollback may have reserved other ephemeral ports.
+                let current = self.services.networks().endpoints_of(&self.record.id);
+                if !current.is_empty() && current != before {
+                    self.run.endpoints = current;
+                    self.changed(&before);
+                }
             }
             self.run.endpoints = done?;
             written
@@ -132,7 +142,7 @@ impl Actor {
                 self.record.id
             )));
         };
-        if found.as_ref().is_some_and(|f| f.driver == Driver::Host) {
+        if self.run.state.phase.is_live() && found.as_ref().is_some_and(|f| f.driver == Driver::Host) {
             return Err(invalid(
                 "cannot disconnect container from host network - container was created in host network mode",
             ));
@@ -169,6 +179,20 @@ impl Actor {
                 .endpoint("disconnect", &endpoint, &self.record.id);
         }
         Ok(())
+    }
+
+    /// Replaces a prefix of a network's ID by the full ID, which no later network can make ambiguous.
+    pub(super) fn complete_network_mode(&mut self) -> Result<()> {
+        let mode = self.record.host.network_mode.as_str();
+        let abbreviates = |id: &str, name: &str| id != mode && name != mode && id.starts_with(mode);
+        let networks = self.services.networks();
+        let full = networks.look(mode, |found| {
+            abbreviates(&found.id, &found.name).then(|| found.id.clone())
+        });
+        let Ok(Some(id)) = full else { return Ok(()) };
+        let mut record = (*self.record).clone();
+        record.host.network_mode = id;
+        self.keep(record.into())
     }
 
     /// A container that was renamed is looked up by its new name.
