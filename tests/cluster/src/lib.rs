@@ -166,7 +166,8 @@ impl Cluster {
             "--replicas",
             &count,
         ];
-        args.extend(["--restart-delay", "200ms"]);
+        // As PID 1, `sleep` ignores SIGTERM: each stop would wait 10 s.
+        args.extend(["--restart-delay", "200ms", "--stop-signal", "KILL"]);
         args.extend(options);
         args.extend([IMAGE, "sleep", "100000"]);
         self.hosts[asked].docker_ok(&args);

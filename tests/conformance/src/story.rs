@@ -3,7 +3,8 @@
 //! A story is a file in `stories/`. A line that starts with a method is a request; the lines below it, indented, say more:
 //! a JSON body, `tar NAME=TEXT` for an archive as body, `@Header: value`, `>name=Member` to keep a member of the answer for
 //! `{name}` in later lines, `shape` where only members and kinds of values can be compared, `since V` and `until V` for
-//! versions. `! pause MS` waits. `{p}` is the prefix of everything that the story makes, `{now}` the time in seconds.
+//! versions. `! pause MS` waits, and `! await TARGET TEXT` repeats an unrecorded GET until its answer contains the text.
+//! `{p}` is the prefix of everything that the story makes, `{now}` the time in seconds.
 //! A member to keep may be a path (`0/Version/Index`). `await TEXT` repeats a request until its answer contains the text.
 //! `{large}` is 1,200,000 bytes in base64.
 
@@ -26,6 +27,7 @@ pub struct Step {
     until: u32,
     pause: u64,
     awaited: String,
+    unrecorded: bool,
 }
 
 pub struct Story {
@@ -83,6 +85,19 @@ impl Story {
             if let Some(ms) = line.strip_prefix("! pause ") {
                 let pause = ms.trim().parse().expect("milliseconds");
                 steps.push(Step { pause, ..fresh });
+                continue;
+            }
+            if let Some((target, text)) = line
+                .strip_prefix("! await ")
+                .and_then(|rest| rest.split_once(' '))
+            {
+                steps.push(Step {
+                    method: "GET".into(),
+                    target: target.into(),
+                    awaited: text.into(),
+                    unrecorded: true,
+                    ..fresh
+                });
                 continue;
             }
             let Some(more) = line.strip_prefix(' ') else {
@@ -162,6 +177,9 @@ impl Story {
             let answer = eventually(&step.title(), std::time::Duration::from_secs(60), || {
                 Some(ask()).filter(|answer| answer.text().contains(&step.awaited))
             });
+            if step.unrecorded {
+                continue;
+            }
             seen(step, &answer);
             for (name, member) in &step.keep {
                 let value = serde_json::from_slice::<serde_json::Value>(&answer.body).unwrap_or_default();

@@ -10,7 +10,8 @@ GET /containers/{s}/stats?stream=0&one-shot=1
   shape
 GET /containers/{s}/changes
 POST /containers/{s}/start
-! pause 1200
+! await /containers/{s}/logs?stdout=1 three
+! await /containers/{s}/changes "/d"
 GET /containers/{s}/logs
 GET /containers/{s}/logs?stdout=1
 GET /containers/{s}/logs?stderr=1

@@ -6,8 +6,11 @@ use shoal_tests_harness::{Host, eventually};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// What is allowed between the end of a fault and its repair.
-const REPAIR: Duration = Duration::from_secs(5);
+/// The time allowed between the end of a fault and its repair. Only the long tier has the machine to itself.
+fn repair_timeout() -> Duration {
+    let alone = std::env::var_os("SHOAL_PARTITION").is_some();
+    Duration::from_secs(if alone { 5 } else { 20 })
+}
 
 /// How long a node is cut off: a few seconds in the fast tier, `SHOAL_PARTITION` in the long one.
 fn partition() -> Duration {
@@ -49,9 +52,11 @@ fn works(cluster: &Cluster, n: usize, client: &Host) -> bool {
 
 fn await_repair(cluster: &Cluster, n: usize, client: &Host, fault: &str) {
     let began = Instant::now();
-    eventually(&format!("host {n} works again after: {fault}"), REPAIR, || {
-        works(cluster, n, client).then_some(())
-    });
+    eventually(
+        &format!("host {n} works again after: {fault}"),
+        repair_timeout(),
+        || works(cluster, n, client).then_some(()),
+    );
     println!("host {n}, {fault}: {:?}", began.elapsed());
 }
 

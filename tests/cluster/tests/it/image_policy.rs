@@ -45,6 +45,7 @@ fn a_task_goes_where_its_image_is() {
             "create",
             "--detach",
             "--no-resolve-image",
+            "--stop-signal=KILL",
             "--name",
             &name,
             LOCAL,

@@ -32,7 +32,7 @@ pub fn global(c: &Cluster, asked: usize, name: &str, image: &str, options: &[&st
     let mut args = vec![
         "service", "create", "--detach", "--mode", "global", "--name", name,
     ];
-    args.extend(["--restart-delay", "500ms"]);
+    args.extend(["--restart-delay", "500ms", "--stop-signal", "KILL"]);
     args.extend(options);
     args.extend([image, "sleep", "100000"]);
     let out = c.hosts[asked].docker(&args);

@@ -4,6 +4,16 @@ use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::eventually;
 use std::time::{Duration, Instant};
 
+/// Returns when the host runs a new task, and so has received all earlier assignments.
+fn await_caught_up(c: &Cluster, host: usize) {
+    let constraint = format!("--constraint=node.hostname==host{}", c.hosts[host].number);
+    c.sleepers(0, "marker", 1, &[&constraint]);
+}
+
+fn containers_of_s(c: &Cluster, host: usize, flags: &str) -> String {
+    c.hosts[host].docker_ok(&["ps", flags, "--filter", "label=com.docker.swarm.service.name=s"])
+}
+
 #[test]
 fn a_crashed_hosts_tasks_run_elsewhere_and_it_returns_clean() {
     let mut c = Cluster::form(3, 1);
@@ -25,10 +35,10 @@ fn a_crashed_hosts_tasks_run_elsewhere_and_it_returns_clean() {
     }
     c.hosts[3].start();
     c.await_ready(4);
-    std::thread::sleep(Duration::from_secs(1));
+    await_caught_up(&c, 3);
     assert_eq!(c.spread(0, "s").values().sum::<usize>(), 8);
     assert_eq!(
-        c.hosts[3].docker_ok(&["ps", "-q"]),
+        containers_of_s(&c, 3, "-q"),
         "",
         "what it ran is no longer its own"
     );
@@ -68,6 +78,7 @@ fn a_frozen_host_starts_nothing_stale() {
         "--no-resolve-image",
         "--name",
         "s",
+        "--stop-signal=KILL",
         "--replicas",
         "8",
         shoal_tests_cluster::IMAGE,
@@ -78,10 +89,10 @@ fn a_frozen_host_starts_nothing_stale() {
     c.hosts[0].docker_ok(&["service", "rm", "s"]);
     c.hosts[3].freeze(false);
     c.await_ready(4);
-    std::thread::sleep(Duration::from_secs(1));
-    assert_eq!(
-        c.hosts[3].docker_ok(&["ps", "-aq"]),
-        "",
-        "nothing of the removed service was started"
+    await_caught_up(&c, 3);
+    eventually(
+        "nothing of the removed service is left",
+        Duration::from_secs(20),
+        || containers_of_s(&c, 3, "-aq").is_empty().then_some(()),
     );
 }

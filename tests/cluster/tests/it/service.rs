@@ -78,6 +78,7 @@ fn global_constraints_and_drain() {
         "--no-resolve-image",
         "--mode",
         "global",
+        "--stop-signal=KILL",
         "--name",
         "g",
         IMAGE,
@@ -157,12 +158,12 @@ fn a_failing_task_is_restarted_and_history_is_bounded() {
         let tasks = c.tasks(0, "f");
         (tasks.iter().filter(|t| t.state.starts_with("Failed")).count() >= 4).then_some(())
     });
-    std::thread::sleep(Duration::from_secs(2));
-    assert!(
-        c.tasks(0, "f").len() <= 7,
-        "five old ones are kept: {:?}",
-        c.tasks(0, "f")
-    );
+    let mut seen = std::collections::BTreeSet::new();
+    eventually("five old tasks are kept of twelve", SOON, || {
+        let tasks = c.tasks(0, "f");
+        seen.extend(tasks.iter().map(|task| task.id.clone()));
+        (seen.len() >= 12 && tasks.len() <= 7).then_some(())
+    });
     c.hosts[0].docker_ok(&[
         "service",
         "create",
@@ -258,6 +259,7 @@ fn ticks(host: &Host) -> u64 {
 #[test]
 fn an_image_that_cannot_be_had_is_tried_again_at_dockers_pace() {
     let c = Cluster::form(1, 0);
+    let began = std::time::Instant::now();
     c.hosts[0].docker_ok(&[
         "service",
         "create",
@@ -268,18 +270,21 @@ fn an_image_that_cannot_be_had_is_tried_again_at_dockers_pace() {
         "127.0.0.1:9/nosuch:1",
     ]);
     let before = ticks(&c.hosts[0]);
-    std::thread::sleep(Duration::from_secs(12));
-    let used = ticks(&c.hosts[0]) - before;
-    let tasks = c.tasks(0, "s");
     // The first and its replacement at once, then one every five seconds.
-    assert!((3..=4).contains(&tasks.len()), "after 12 s: {tasks:#?}");
+    eventually("three tasks are rejected", SOON, || {
+        let tasks = c.tasks(0, "s");
+        let rejected = tasks.iter().filter(|t| t.state.starts_with("Rejected"));
+        std::thread::sleep(Duration::from_millis(500));
+        (rejected.count() >= 3).then_some(())
+    });
+    let (used, tasks) = (ticks(&c.hosts[0]) - before, c.tasks(0, "s"));
+    let seconds = began.elapsed().as_secs() + 1;
     assert!(
-        tasks.iter().all(|t| t.state.starts_with("Rejected")),
-        "{tasks:#?}"
+        tasks.len() as u64 <= 2 + seconds / 5,
+        "after {seconds} s: {tasks:#?}"
     );
-    eprintln!("the daemon used {used} ticks in 12 s");
     assert!(
-        used < 240,
-        "the daemon used {used} ticks in 12 s, a fifth of a core"
+        used < 20 * seconds,
+        "the daemon used {used} ticks in {seconds} s, over a fifth of a core"
     );
 }

@@ -1,6 +1,7 @@
 //! Attaching: through a websocket, and letting go by the detach keys.
 
 use shoal_tests_conformance::{Engine, IMAGE};
+use shoal_tests_harness::eventually;
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -11,6 +12,12 @@ fn websocket(e: &Engine, name: &str, query: &str) -> WebSocket<UnixStream> {
     stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     let url = format!("ws://d/v1.51/containers/{name}/attach/ws?{query}");
     tungstenite::client(url, stream).unwrap().0
+}
+
+fn await_log(e: &Engine, name: &str, text: &str) {
+    eventually(text, Duration::from_secs(20), || {
+        e.ok(&["logs", name]).contains(text).then_some(())
+    });
 }
 
 /// Reads messages until `done`, or the end.
@@ -58,7 +65,7 @@ fn a_websocket_replays_the_log_first() {
         "-c",
         "echo before; sleep 100",
     ]);
-    std::thread::sleep(Duration::from_millis(500));
+    await_log(&e, &name, "before");
     let mut socket = websocket(&e, &name, "stream=1&logs=1&stdout=1");
     let (text, _) = read_until(&mut socket, |t| t.contains('\n'));
     assert_eq!(text, "before\r\n");
@@ -142,14 +149,14 @@ fn lets_go(mut stream: UnixStream) {
 }
 
 /// Shows what reaches it, with control characters made visible by `cat -v`.
-const SHOW: &str = "stty -echo; while read -r line; do printf '<%s>\\n' \"$line\" | cat -v; done";
+const SHOW: &str = "stty -echo; echo ready; while read -r line; do printf '<%s>\\n' \"$line\" | cat -v; done";
 
 #[test]
 fn the_detach_keys_let_go_of_attach_and_exec_and_half_of_them_is_typed() {
     let e = Engine::start();
     let name = e.name("keys");
     e.ok(&["run", "-dit", "--name", &name, IMAGE, "sh", "-c", SHOW]);
-    std::thread::sleep(Duration::from_millis(300));
+    await_log(&e, &name, "ready");
     lets_go(hijack(
         &e,
         &format!("/containers/{name}/attach?stream=1&stdin=1&stdout=1"),
@@ -161,8 +168,8 @@ fn the_detach_keys_let_go_of_attach_and_exec_and_half_of_them_is_typed() {
     });
     let made = e.api("POST", &format!("/v1.51/containers/{name}/exec"), Some(&body));
     let id = made.json()["Id"].as_str().unwrap().to_owned();
-    let stream = hijack(&e, &format!("/exec/{id}/start"), r#"{"Tty":true}"#);
-    std::thread::sleep(Duration::from_millis(300));
+    let mut stream = hijack(&e, &format!("/exec/{id}/start"), r#"{"Tty":true}"#);
+    read_to(&mut stream, "ready");
     lets_go(stream);
     std::thread::sleep(Duration::from_millis(100));
     let exec = e.api("GET", &format!("/v1.51/exec/{id}/json"), None).json();

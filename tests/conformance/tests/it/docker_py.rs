@@ -119,7 +119,7 @@ try:
             seen.append(event["Action"])
             if event["Action"] == "die": break
     t = threading.Thread(target=watch); t.start()
-    import time; time.sleep(0.5)
+    import time
     c.pause(); c.unpause(); c.rename(p + "renamed"); c.kill(); t.join(20)
     print(seen)
     c.update(mem_limit="96m", memswap_limit="96m"); c.reload(); print(c.attrs["HostConfig"]["Memory"] >> 20)

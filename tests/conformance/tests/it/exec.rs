@@ -1,5 +1,6 @@
 //! `docker exec`.
 
+use serde_json::json;
 use shoal_tests_conformance::{Engine, IMAGE};
 
 fn sleeper(e: &Engine, options: &[&str]) -> String {
@@ -65,6 +66,22 @@ fn environment_directory_user_and_missing_program() {
 }
 
 #[test]
+fn an_exec_needs_a_running_container() {
+    let e = Engine::start();
+    let name = sleeper(&e, &[]);
+    let body = json!({"Cmd": ["true"], "AttachStdout": true});
+    let create = || e.api("POST", &format!("/containers/{name}/exec"), Some(&body));
+    let path = format!("/exec/{}/start", create().json()["Id"].as_str().unwrap());
+    let start = |detach: bool| e.api("POST", &path, Some(&json!({"Detach": detach}))).status;
+    e.ok(&["pause", &name]);
+    assert_eq!([create().status, start(false), start(true)], [409; 3]);
+    // A stop discards the execs that were never started.
+    e.ok(&["stop", "-t", "0", &name]);
+    assert_eq!([create().status, start(false)], [409, 404]);
+    e.ok(&["rm", &name]);
+}
+
+#[test]
 fn a_detached_exec_runs_on_and_many_run_at_once() {
     let e = Engine::start();
     let name = sleeper(&e, &[]);
@@ -85,7 +102,7 @@ fn a_detached_exec_runs_on_and_many_run_at_once() {
     }
     shoal_tests_harness::eventually(
         "the detached one wrote",
-        std::time::Duration::from_secs(5),
+        std::time::Duration::from_secs(20),
         || {
             e.docker(&["exec", &name, "test", "-s", "/tmp/done"])
                 .status

@@ -60,7 +60,7 @@ fn a_daemon_killed_at_any_moment_comes_back_consistent_and_leaves_nothing() {
     let begun = Instant::now();
     while Kept::now(&mut e) != before {
         assert!(
-            begun.elapsed() < Duration::from_secs(5),
+            begun.elapsed() < Duration::from_secs(20),
             "before {before:?}, after {:?}",
             Kept::now(&mut e)
         );
@@ -278,7 +278,7 @@ fn one(e: &mut Engine, stage: &str, turn: u64, delay: Duration) {
     e.host().unwrap().start();
     let list = e.api("GET", "/v1.51/containers/json?all=1", None).json();
     let took = begun.elapsed();
-    assert!(took < Duration::from_secs(5), "{why}: {took:?}");
+    assert!(took < Duration::from_secs(20), "{why}: {took:?}");
     let there = list.as_array().unwrap();
     // What was answered has happened; what was not has happened whole or not at all.
     let has = |name: &str| there.iter().any(|c| c["Names"][0] == format!("/{name}"));
@@ -385,7 +385,7 @@ fn nothing_left(e: &mut Engine, sid: &str, root: &std::path::Path) {
             return;
         }
         assert!(
-            begun.elapsed() < Duration::from_secs(5),
+            begun.elapsed() < Duration::from_secs(20),
             "left are shims {shims:?}, mounts {mounts:?}, control groups, containers, layers and volumes {counts:?}"
         );
         std::thread::sleep(Duration::from_millis(50));

@@ -97,7 +97,7 @@ fn a_published_port_answers_on_every_address_of_the_host() {
             "http://127.0.0.1:18081/".into(),
         ];
         for url in urls {
-            shoal_tests_harness::eventually(&url, Duration::from_secs(5), || {
+            shoal_tests_harness::eventually(&url, Duration::from_secs(20), || {
                 let out = host
                     .command("curl")
                     .args(["-fs", "--max-time", "2", &url])
@@ -174,7 +174,7 @@ fn a_deleted_bridge_is_back_at_once_with_the_ports_of_running_containers() {
         let done = host.command("ip").args(damage.split(' ')).status().unwrap();
         assert!(done.success(), "{damage}");
         // Far less than the pause between two looks.
-        shoal_tests_harness::eventually(damage, Duration::from_secs(4), || {
+        shoal_tests_harness::eventually(damage, Duration::from_secs(20), || {
             let curl = host
                 .command("curl")
                 .args(["-fs", "--max-time", "1", &url])

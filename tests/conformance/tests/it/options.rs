@@ -138,11 +138,12 @@ fn an_init_reaps_and_is_process_one() {
     let e = Engine::start();
     let out = e.sh(
         &["--init"],
-        "cat /proc/1/comm; (sleep 0.1 &) ; sleep 0.3; ps | grep -c '\\[sleep\\]' || true",
+        "cat /proc/1/comm; orphan=/proc/$(sleep 0.1 >/dev/null & echo $!); \
+         for _ in $(seq 200); do [ -e $orphan ] && sleep 0.1; done; [ -e $orphan ] || echo reaped",
     );
     let mut lines = out.lines();
     assert!(lines.next().unwrap().contains("init"), "{out}");
-    assert_eq!(lines.next_back(), Some("0"), "{out}");
+    assert_eq!(lines.next_back(), Some("reaped"), "{out}");
 }
 
 #[test]

@@ -139,12 +139,11 @@ fn a_volume_of_a_plugin_from_create_to_remove() {
         std::fs::read_to_string(plugin.root.join(&name).join("f")).expect("written"),
         "hi\n"
     );
-    for _ in 0..50 {
-        if plugin.asked("Unmount") == 1 {
-            break;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
+    shoal_tests_harness::eventually(
+        "the volume is unmounted",
+        std::time::Duration::from_secs(20),
+        || (plugin.asked("Unmount") > 0).then_some(()),
+    );
     assert_eq!(
         (
             plugin.asked("Mount"),
@@ -278,12 +277,11 @@ fn a_daemon_that_was_killed_knows_its_plugins_volumes_again() {
     e.ok(&["exec", &id, "touch", "/v/still"]);
     assert!(plugin.root.join(&name).join("still").exists());
     e.ok(&["rm", "-f", &id]);
-    for _ in 0..50 {
-        if plugin.asked("Unmount") == 1 {
-            break;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
+    shoal_tests_harness::eventually(
+        "the volume is unmounted",
+        std::time::Duration::from_secs(20),
+        || (plugin.asked("Unmount") > 0).then_some(()),
+    );
     assert_eq!((plugin.asked("Mount"), plugin.asked("Unmount")), (1, 1));
     e.ok(&["volume", "rm", &name]);
 }

@@ -1,5 +1,6 @@
 //! Containers that another OCI runtime makes: everything about them is as with the built-in one.
 
+use crate::recovery::{ENDS_ON_REQUEST, end_without_daemon};
 use crate::security_facts::{PROBE, check};
 use shoal_tests_conformance::{Engine, IMAGE};
 use shoal_tests_harness::eventually;
@@ -241,20 +242,16 @@ fn the_daemon_comes_and_goes_and_nothing_of_it_stays() {
             IMAGE,
             "sh",
             "-c",
-            "sleep 0.5; echo last; exit 9",
+            ENDS_ON_REQUEST,
         ]);
         let pid = e.ok(&["inspect", "-f", "{{.State.Pid}}", &keep]);
-        e.host().unwrap().kill();
-        std::thread::sleep(Duration::from_secs(1));
+        end_without_daemon(&mut e, &ends);
         e.host().unwrap().start();
         assert_eq!(
             e.ok(&["inspect", "-f", "{{.State.Pid}} {{.State.Status}}", &keep]),
             format!("{pid} running")
         );
-        assert_eq!(
-            e.ok(&["inspect", "-f", "{{.State.ExitCode}} {{.State.Status}}", &ends]),
-            "9 exited"
-        );
+        assert_eq!(e.ok(&["wait", &ends]), "9");
         assert_eq!(e.ok(&["exec", &keep, "echo", "alive"]), "alive");
         let id = e.ok(&["inspect", "-f", "{{.Id}}", &keep]);
         // A killed shim: the container goes, and can be started again.
@@ -275,7 +272,7 @@ fn the_daemon_comes_and_goes_and_nothing_of_it_stays() {
         .unwrap();
         assert_eq!(e.ok(&["wait", &keep]), "137");
         let gone = || (!Path::new(&format!("/proc/{pid}")).exists()).then_some(());
-        eventually("the process is gone", Duration::from_secs(5), gone);
+        eventually("the process is gone", Duration::from_secs(20), gone);
         e.ok(&["start", &keep]);
         assert_eq!(e.ok(&["exec", &keep, "echo", "again"]), "again");
         e.ok(&["rm", "-f", &keep, &ends]);

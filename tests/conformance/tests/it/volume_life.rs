@@ -2,6 +2,8 @@
 
 use serde_json::{Value, json};
 use shoal_tests_conformance::{Engine, IMAGE};
+use shoal_tests_harness::eventually;
+use std::time::Duration;
 
 fn create(e: &Engine, body: Value) -> (u16, Value) {
     let answer = e.api("POST", "/v1.44/volumes/create", Some(&body));
@@ -83,13 +85,9 @@ fn a_tmpfs_volume_lives_as_long_as_somebody_uses_it() {
     );
     e.ok(&["rm", "-f", &first]);
     // The last user is gone, and what was in memory with it.
-    for _ in 0..50 {
-        if e.sh(&["-v", &at], "ls /v").is_empty() {
-            break;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(100));
-    }
-    assert_eq!(e.sh(&["-v", &at], "ls /v"), "");
+    eventually("the volume is empty", Duration::from_secs(20), || {
+        e.sh(&["-v", &at], "ls /v").is_empty().then_some(())
+    });
     e.ok(&["volume", "rm", &name]);
 }
 
@@ -154,9 +152,10 @@ fn a_bound_directory_stays_when_its_volume_goes() {
     assert_eq!(e.sh(&["-v", &at], "cat /v/precious"), "gold");
     e.ok(&["rm", "-f", &running]);
     e.ok(&["volume", "rm", &name]);
-    std::thread::sleep(std::time::Duration::from_millis(300));
-    let mounts = std::fs::read_to_string("/proc/self/mounts").expect("mounts");
-    assert!(!mounts.contains(&format!("/{name}/_data")), "a mount is left");
+    eventually("no mount is left", Duration::from_secs(20), || {
+        let mounts = std::fs::read_to_string("/proc/self/mounts").expect("mounts");
+        (!mounts.contains(&format!("/{name}/_data"))).then_some(())
+    });
     assert_eq!(
         std::fs::read_to_string(dir.join("precious")).expect("still there"),
         "gold\n"

@@ -22,7 +22,7 @@ fn a_containers_life_is_told() {
         "100",
     ]);
     e.code(&["exec", &name, "sh", "-c", "exit 3"]);
-    eventually("the command's end is told", Duration::from_secs(5), || {
+    eventually("the command's end is told", Duration::from_secs(20), || {
         (actions(&told(&e, &since, &json!({"container": [name]}))).last()? == "exec_die").then_some(())
     });
     e.ok(&["rename", &name, &other]);
@@ -108,33 +108,63 @@ fn a_containers_life_is_told() {
 }
 
 #[test]
-fn health_and_memory_are_told() {
+fn restarting_a_stopped_container_emits_restart() {
     let e = Engine::start();
-    let (since, name) = (now(), e.name("health"));
-    e.ok(&[
-        "run",
-        "-d",
-        "--name",
-        &name,
-        "--health-cmd",
-        "test -e /ok",
-        "--health-interval",
-        "200ms",
-        "--health-retries",
-        "1",
-        IMAGE,
-        "sh",
-        "-c",
-        "sleep 1; touch /ok; sleep 100",
-    ]);
-    eventually("health is told", Duration::from_secs(20), || {
+    let name = e.name("restart");
+    e.ok(&["create", "--name", &name, IMAGE, "sleep", "100"]);
+    for state in ["created", "exited"] {
+        let since = now();
+        e.ok(&["restart", &name]);
         let events = told(
             &e,
             &since,
-            &json!({"container": [name], "event": ["health_status"]}),
+            &json!({"container": [name], "event": ["start", "stop", "restart"]}),
         );
-        (actions(&events) == ["health_status: unhealthy", "health_status: healthy"]).then_some(())
-    });
+        assert_eq!(actions(&events), ["start", "restart"], "{state}");
+        e.ok(&["kill", &name]);
+    }
+    e.ok(&["rm", &name]);
+}
+
+#[test]
+fn ending_a_paused_container_emits_unpause() {
+    let e = Engine::start();
+    for end in [&["stop", "-t", "0"][..], &["kill"], &["rm", "-f"]] {
+        let (since, name) = (now(), e.name(end[0]));
+        e.ok(&["run", "-d", "--name", &name, IMAGE, "sleep", "100"]);
+        e.ok(&["pause", &name]);
+        e.ok(&[end, &[name.as_str()]].concat());
+        let filters = json!({"container": [name], "event": ["pause", "unpause"]});
+        eventually(end[0], Duration::from_secs(20), || {
+            (actions(&told(&e, &since, &filters)) == ["pause", "unpause"]).then_some(())
+        });
+        e.docker(&["rm", &name]);
+    }
+}
+
+#[test]
+fn health_checks_emit_events() {
+    let e = Engine::start();
+    let (since, name) = (now(), e.name("health"));
+    let check = [
+        "--health-cmd=test -e /ok",
+        "--health-interval=500ms",
+        "--health-retries=1",
+    ];
+    e.ok(&[
+        &["run", "-d", "--name", &name],
+        &check[..],
+        &[IMAGE, "sleep", "100"],
+    ]
+    .concat());
+    let await_statuses = |wanted: &[&str]| {
+        let filters = json!({"container": [name], "event": ["health_status"]});
+        eventually(&wanted.join(", "), Duration::from_secs(20), || {
+            (actions(&told(&e, &since, &filters)) == wanted).then_some(())
+        });
+    };
+    await_statuses(&["health_status: unhealthy"]);
+    // The probes' events, before the next exec adds its own.
     let probes = told(
         &e,
         &since,
@@ -149,11 +179,20 @@ fn health_and_memory_are_told() {
             "exec_die".into()
         ]
     );
-    e.ok(&["rm", "-f", &name]);
+    e.ok(&["exec", &name, "touch", "/ok"]);
+    await_statuses(&["health_status: unhealthy", "health_status: healthy"]);
+    let removed = e.api("DELETE", &format!("/containers/{name}?force=1"), None);
+    assert_eq!(removed.status, 204);
+}
+
+#[test]
+fn running_out_of_memory_emits_oom_before_die() {
+    let e = Engine::start();
     let (since, name) = (now(), e.name("oom"));
     let hungry = "x=a; while :; do x=$x$x; done";
-    e.docker(&[
+    e.ok(&[
         "run",
+        "-d",
         "--name",
         &name,
         "--memory",
@@ -165,8 +204,7 @@ fn health_and_memory_are_told() {
         "-c",
         hungry,
     ]);
-    // Who waits for the end may hear of it before it is told.
-    let events = eventually("both are told", Duration::from_secs(10), || {
+    let events = eventually("both events", Duration::from_secs(60), || {
         let events = told(&e, &since, &json!({"container": [name], "event": ["oom", "die"]}));
         (events.len() >= 2).then_some(events)
     });

@@ -2,7 +2,6 @@
 
 use super::{Lab, on};
 use shoal_tests_conformance::{Engine, IMAGE};
-use std::time::Duration;
 
 #[test]
 fn a_running_container_joins_and_leaves_networks() {
@@ -77,14 +76,13 @@ fn a_running_container_joins_and_leaves_networks() {
         code != 0 && err.contains(&format!("container {id} is not connected to network {b}")),
         "{err}"
     );
-    // `--until` has whole seconds.
-    std::thread::sleep(Duration::from_millis(1100));
+    let until = e.ok(&["info", "-f", "{{.SystemTime}}"]);
     let told = e.ok(&[
         "events",
         "--since",
         &since,
         "--until",
-        "0s",
+        &until,
         "--filter",
         "type=network",
         "--filter",

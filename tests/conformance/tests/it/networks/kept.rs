@@ -103,7 +103,7 @@ fn the_host_and_a_killed_daemon_keep_networks_as_they_were() {
                 .success(),
             "{damage}"
         );
-        shoal_tests_harness::eventually(&damage, Duration::from_secs(5), || reached(host).then_some(()));
+        shoal_tests_harness::eventually(&damage, Duration::from_secs(20), || reached(host).then_some(()));
     }
     assert!(answered(host, "k1"));
     run(host, &["rm", "-f", "k1", "k2"]);

@@ -71,7 +71,7 @@ fn names_are_answered_inside() {
     // A server of the container's own on port 53 has it to itself.
     lab.exec(
         &b,
-        "nc -l -p 53 >/dev/null 2>&1 & sleep 0.2; echo x | nc -w 1 127.0.0.1 53",
+        "nc -l -p 53 >/dev/null 2>&1 & for _ in $(seq 200); do echo x | nc -w 1 127.0.0.1 53 && exit; sleep 0.1; done; false",
     );
     e.ok(&["rm", "-f", &a]);
     assert_eq!(

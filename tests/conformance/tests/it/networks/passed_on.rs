@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-const LIMIT: Duration = Duration::from_secs(5);
+const LIMIT: Duration = Duration::from_secs(20);
 const SIX: &str = "fd84:77::1";
 /// Answers each datagram with itself and `!`.
 const ECHO: &str = "

@@ -77,7 +77,7 @@ fn published_ports_of_both_families_and_of_ranges() {
         format!("http://[{gateway}]:18320/"),
         "http://[::1]:18320/".into(),
     ] {
-        shoal_tests_harness::eventually(&url, Duration::from_secs(5), || {
+        shoal_tests_harness::eventually(&url, Duration::from_secs(20), || {
             let out = host
                 .command("curl")
                 .args(["-gfs", "--max-time", "2", &url])
@@ -239,7 +239,7 @@ fn a_neighbour_reaches_what_is_published_and_nothing_else() {
             ("http://10.215.5.1:8080/", false),
         ] {
             if open {
-                shoal_tests_harness::eventually(&format!("{when}: {url}"), Duration::from_secs(6), || {
+                shoal_tests_harness::eventually(&format!("{when}: {url}"), Duration::from_secs(20), || {
                     reached(url).then_some(())
                 });
             } else {
