@@ -211,6 +211,7 @@ impl NewCluster {
             &asked,
         )?;
         new.cluster.required_levels = original.required_levels;
+        new.cluster.trust_policy.clone_from(&original.trust_policy);
         Ok(new)
     }
 
