@@ -22,10 +22,15 @@ impl NetworkTable {
         settings: &EndpointSettings,
         endpoint: &mut Endpoint,
     ) -> Result<()> {
-        let failed = |e: ipam::Error| match e {
-            ipam::Error::InUse => Error::conflict(e.to_string()),
-            ipam::Error::Exhausted { .. } => Error::conflict(format!("{e}: {} ({})", record.name, record.id)),
-            e => Error::invalid(e.to_string()),
+        let failed = |e: ipam::Error| {
+            let error = match e {
+                ipam::Error::InUse => Error::conflict(e.to_string()),
+                ipam::Error::Exhausted { .. } => {
+                    Error::conflict(format!("{e}: {} ({})", record.name, record.id))
+                }
+                _ => Error::invalid(e.to_string()),
+            };
+            error.with_source(e)
         };
         let requested = self
             .inner

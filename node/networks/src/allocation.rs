@@ -287,8 +287,8 @@ impl NetworkTable {
             let taken = self.inner.ports.reserve_for(&wanted, &targets).map_err(|e| {
                 let on = on_v4.as_ref().or(on_v6.as_ref());
                 let endpoint = on.map_or("", |(endpoint, _)| endpoint.endpoint_id.as_str());
-                Error::system(format!(
-                    "driver failed programming external connectivity on endpoint {} ({endpoint}): {e}",
+                Error::internal(e).context(format!(
+                    "driver failed programming external connectivity on endpoint {} ({endpoint})",
                     c.name
                 ))
             })?;

@@ -69,33 +69,42 @@ impl NetworkTable {
         };
         let result = attach();
         if result.is_err() {
-            let current = self.endpoints_of(container.id);
-            if current != before {
-                self.forget_names(container.id, &new);
-                // The ports that are reserved now move back with the default route.
-                let mut restored = before.to_vec();
-                restored
-                    .iter_mut()
-                    .for_each(|endpoint| endpoint.published.clear());
-                if let Some(first) = restored.first_mut() {
-                    first.published = current.iter().flat_map(|e| e.published.clone()).collect();
-                }
-                let restored = self.rearrange(container, &current, restored);
-                if let Err(error) =
-                    restored.and_then(|restored| self.program_connectivity(container, &restored))
-                {
-                    tracing::warn!(id = container.id, %error, "could not restore a container's routes");
-                    if let Some(allocation) = self.inner.state.lock().allocations.get_mut(container.id) {
-                        allocation.endpoints = before.to_vec();
-                    }
-                }
-            }
+            self.forget_names(container.id, &new);
+            self.restore(container, before);
             for endpoint in &new {
                 let _ = self.detach_one(netns, endpoint);
                 self.release_endpoint(&mut self.inner.state.lock(), endpoint);
             }
         }
         result
+    }
+
+    /// Returns routes, ports and names to the endpoints of `before`, after a change has failed.
+    fn restore(&self, container: EndpointRequest<'_>, before: &[Endpoint]) {
+        let current = self.endpoints_of(container.id);
+        if current == before {
+            return;
+        }
+        // The ports that are reserved now move back with the default route.
+        let mut restored = before.to_vec();
+        restored
+            .iter_mut()
+            .for_each(|endpoint| endpoint.published.clear());
+        if let Some(first) = restored.first_mut() {
+            first.published = current.iter().flat_map(|e| e.published.clone()).collect();
+        }
+        let result = match self.rearrange(container, &current, restored) {
+            Ok(restored) => self.program_connectivity(container, &restored),
+            Err(error) => {
+                if let Some(allocation) = self.inner.state.lock().allocations.get_mut(container.id) {
+                    allocation.endpoints = before.to_vec();
+                }
+                Err(error)
+            }
+        };
+        if let Err(error) = result {
+            tracing::warn!(id = container.id, %error, "could not restore a container's routes and ports");
+        }
     }
 
     /// Removes the endpoint on the gateway bridge, which no route uses any more.
@@ -131,7 +140,9 @@ impl NetworkTable {
             other.published.extend(gone.published.iter().cloned());
         }
         // Routes and names stop using it before it is removed.
-        let left = self.rearrange(container, &before, after)?;
+        let left = self
+            .rearrange(container, &before, after)
+            .inspect_err(|_| self.restore(container, &before))?;
         self.forget_names(container.id, std::slice::from_ref(&gone));
         self.enter_overlays(container.id, &netns, &left)?;
         self.detach_one(&netns, &gone)?;
@@ -157,7 +168,7 @@ impl NetworkTable {
             })
     }
 
-    /// Updates routes, published ports and names for a new set of endpoints.
+    /// Updates routes, published ports and names for a new set of endpoints. After a failure the caller restores them.
     fn rearrange(
         &self,
         container: EndpointRequest<'_>,
@@ -180,19 +191,12 @@ impl NetworkTable {
             }
             self.update_proxies(&mut held.guards, &after);
         }
-        let undo = |e: Error| {
-            let mut state = self.inner.state.lock();
-            if let Some(held) = state.allocations.get_mut(container.id) {
-                held.endpoints = before.to_vec();
-            }
-            e
-        };
         let published = |all: &[Endpoint]| all.iter().any(|e| !e.published.is_empty());
         let moved = default_routes(before).0.map(|at| &before[at].endpoint_id)
             != default_routes(&after).0.map(|at| &after[at].endpoint_id)
             || before.len() > after.len();
         if (published(before) || published(&after)) && moved || self.inner.containers.any_linked() {
-            self.converge(false).map_err(undo)?;
+            self.converge(false)?;
             let _ = self.inner.cleaning.send(Cleanup::Published(after.clone()));
         }
         // The route of a family that does not change stays: the container may have set its own.
@@ -204,12 +208,12 @@ impl NetworkTable {
             if let Err(error) = Links::set_default_route(&netns, v6, new.as_ref()) {
                 // The container may have reconfigured an interface that it had already, as VPN clients do.
                 if new.is_some_and(|route| before.iter().all(|e| e.name != route.name || e.awaits_join())) {
-                    return Err(undo(Error::internal(error)));
+                    return Err(Error::internal(error));
                 }
                 tracing::warn!(id = container.id, %error, "could not change the default route");
             }
         }
-        self.sync_names(container, &after, None).map_err(undo)?;
+        self.sync_names(container, &after, None)?;
         Ok(after)
     }
 }

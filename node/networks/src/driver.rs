@@ -56,3 +56,25 @@ impl fmt::Display for Driver {
         f.write_str(self.as_str())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::Driver;
+
+    #[test]
+    fn drivers_are_stored_by_their_names() {
+        for name in [
+            "bridge",
+            "host",
+            "null",
+            "macvlan",
+            "ipvlan",
+            "overlay",
+            "weave:latest",
+        ] {
+            let driver: Driver = serde_json::from_value(name.into()).unwrap();
+            assert_eq!(matches!(driver, Driver::Plugin(_)), name == "weave:latest");
+            assert_eq!(serde_json::to_value(driver).unwrap(), name);
+        }
+    }
+}

@@ -11,7 +11,7 @@ RUN = "run --network none"
 STOPPED = "LogDriver.StopLogging"
 # Exits at SIGTERM.
 IDLE = "busybox sh -c 'trap exit TERM; echo ready; sleep 1000 & wait'"
-SHOW_NETWORK = "sh -c 'ip -o -4 addr | awk \"{print \\$2, \\$4}\"; ip route | sort'"
+SHOW_NETWORK = "sh -c 'ip -o -4 addr | awk \"{print \\$2, \\$4}\" | sort; ip route | sort'"
 
 
 def init_swarm(s: Session) -> None:

@@ -11,7 +11,7 @@ pub(crate) use open::{OpenRoot, Show, overlay, process};
 
 pub(crate) use workdir::make_working_dir;
 
-use crate::error::{Error, internal, invalid, not_found};
+use crate::error::{Error, internal, not_found, rejected};
 use crate::launch::Confinement;
 use crate::roots::Roots;
 use crate::state::Registry;
@@ -35,7 +35,7 @@ pub(crate) fn error(error: driver::Error, path: &str, container: &str) -> Error 
         driver::Error::NotFound(_) => {
             not_found(format!("Could not find the file {path} in container {container}"))
         }
-        driver::Error::NotADirectory => invalid(error.to_string()),
+        driver::Error::NotADirectory => rejected(error),
         other => internal(other),
     }
 }

@@ -188,10 +188,7 @@ impl Actor {
 
     async fn update(&mut self, update: UpdateConfig) -> Result<()> {
         let mut record = (*self.record).clone();
-        let cannot = |e: Error| {
-            let text = format!("Cannot update container {}: {}", self.record.id, e.message);
-            Error::new(e.class, text)
-        };
+        let cannot = |e: Error| e.context(format!("Cannot update container {}", self.record.id));
         if matches!(
             self.run.state.phase,
             lifecycle::Phase::Removing | lifecycle::Phase::Dead
