@@ -8,7 +8,7 @@ use nix::unistd::Pid;
 use serde_json::{Value, json};
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, World, binary, busybox_tar, eventually, run};
-use shoal_tests_registry::{Format, Registry, Signer};
+use shoal_tests_registry::{Format, Registry, Signer, digest_of};
 use std::sync::Mutex;
 
 pub fn set_policy(c: &Cluster, asked: usize, policy: &Value) {
@@ -40,14 +40,20 @@ pub fn refused(host: &Host, line: &str, reason: &str) {
 #[track_caller]
 fn shoal_err(host: &Host, line: &str, variables: &[(&str, &str)]) -> String {
     let mut command = host.command(binary("shoal"));
-    let out = run(command.args(["-H", &host.url()]).args(words(line)).envs(variables.iter().copied()));
+    let out = run(command
+        .args(["-H", &host.url()])
+        .args(words(line))
+        .envs(variables.iter().copied()));
     assert!(!out.status.success(), "{line} succeeded");
     String::from_utf8_lossy(&[out.stdout, out.stderr].concat()).into_owned()
 }
 
 fn sign(registry: &Mutex<Registry>, signer: &Signer, repository: &str, digest: &str) {
     let envelope = signer.envelope(Format::Bundle, digest);
-    registry.lock().expect("lock").attach(repository, digest, Format::Bundle, envelope);
+    registry
+        .lock()
+        .expect("lock")
+        .attach(repository, digest, Format::Bundle, envelope);
 }
 
 fn require(scope: &str, signer: &Signer) -> Value {
@@ -95,35 +101,63 @@ fn a_host_refuses_unsigned_images_however_they_arrived() {
 
     let audit = shoal_err(&host, "trust audit", &[]);
     assert!(audit.lines().count() == 2 && audit.contains("\nold "), "{audit}");
-    has(&shoal(&host, &format!("trust verify {good}")), "is signed by key \"ci\"");
-    has(&shoal_err(&host, &format!("trust verify {bad}"), &[]), "no signature");
+    has(
+        &shoal(&host, &format!("trust verify {good}")),
+        "is signed by key \"ci\"",
+    );
+    has(
+        &shoal_err(&host, &format!("trust verify {bad}"), &[]),
+        "no signature",
+    );
     ok(&host, "rm -f old");
     ok(&host, &format!("rmi {good} {bad}"));
     ok(&host, &format!("load -i {archive}"));
     ok(&host, &format!("run --name first {good} true"));
     refused(&host, &format!("create {bad}"), "no signature");
     ok(&host, &format!("rmi {bad}"));
-    has(&ok(&host, &format!("pull {bad}")), "WARNING: the trust policy refuses");
+    has(
+        &ok(&host, &format!("pull {bad}")),
+        "WARNING: the trust policy refuses",
+    );
     refused(&host, &format!("create {bad} true"), "no signature");
     refused(&host, &format!("create {bad_id} true"), "no signature");
     let mount = json!({"Type": "image", "Source": bad, "Target": "/m"});
     let request = json!({"Image": good, "Cmd": ["true"], "HostConfig": {"Mounts": [mount]}});
     assert_eq!(host.api("POST", "/containers/create", Some(&request)).status, 403);
     let tar = busybox_tar().display().to_string();
-    for arrival in [format!("tag {bad}"), format!("import {tar}"), "commit first".to_owned()] {
+    for arrival in [
+        format!("tag {bad}"),
+        format!("import {tar}"),
+        "commit first".to_owned(),
+    ] {
         ok(&host, &format!("{arrival} {renamed}"));
         refused(&host, &format!("create {renamed} true"), "no signature");
     }
 
-    for dockerfile in [format!("FROM {bad}"), format!("FROM {good}\nCOPY --from={bad} /bin /x")] {
-        has(&classic_build(&host, "own", &dockerfile), "the trust policy refuses");
+    for dockerfile in [
+        format!("FROM {bad}"),
+        format!("FROM {good}\nCOPY --from={bad} /bin /x"),
+    ] {
+        has(
+            &classic_build(&host, "own", &dockerfile),
+            "the trust policy refuses",
+        );
     }
     let context = host.dir().join("context");
-    for step in [format!("FROM {bad}"), format!("RUN --mount=from={bad},target=/m true")] {
+    for step in [
+        format!("FROM {bad}"),
+        format!("RUN --mount=from={bad},target=/m true"),
+    ] {
         std::fs::write(context.join("Dockerfile"), format!("FROM {good}\n{step}")).expect("a Dockerfile");
-        has(&shoal_err(&host, &format!("build {}", context.display()), &[]), "the trust policy refuses");
+        has(
+            &shoal_err(&host, &format!("build {}", context.display()), &[]),
+            "the trust policy refuses",
+        );
     }
-    has(&classic_build(&host, "own", &format!("FROM {good}\nENV A=1")), "Successfully tagged");
+    has(
+        &classic_build(&host, "own", &format!("FROM {good}\nENV A=1")),
+        "Successfully tagged",
+    );
     refused(&host, "create own true", "built locally");
     policy["local-builds"] = "accept".into();
     reload(&host, &policy);
@@ -131,11 +165,53 @@ fn a_host_refuses_unsigned_images_however_they_arrived() {
 
     policy["mode"] = "warn".into();
     reload(&host, &policy);
-    let created = host.api("POST", "/containers/create", Some(&json!({"Image": bad, "Cmd": ["true"]})));
+    let created = host.api(
+        "POST",
+        "/containers/create",
+        Some(&json!({"Image": bad, "Cmd": ["true"]})),
+    );
     has(&created.json()["Warnings"].to_string(), "would refuse");
     for line in [format!("pull {good}"), format!("run {good} true")] {
-        has(&shoal_err(&host, &line, &[("DOCKER_CONTENT_TRUST", "1")]), "shoal trust policy set");
+        has(
+            &shoal_err(&host, &line, &[("DOCKER_CONTENT_TRUST", "1")]),
+            "shoal trust policy set",
+        );
     }
+}
+
+#[test]
+fn a_plugin_is_installed_only_once_it_is_signed() {
+    let mut world = World::new();
+    let mut host = world.host();
+    std::fs::write(host.dir().join("daemon.json"), "{}").expect("a configuration file");
+    host.start();
+    let (address, registry) = host.within(|| Registry::default().serve());
+    let (signer, plugin, source) = (
+        Signer::generate(),
+        format!("{address}/plugin:1"),
+        host.dir().join("plugin"),
+    );
+    std::fs::create_dir_all(source.join("rootfs")).expect("a directory");
+    std::fs::write(source.join("rootfs/run"), "").expect("a file");
+    let interface = json!({"types": ["docker.volumedriver/1.0"], "socket": "plugin.sock"});
+    let config = json!({"entrypoint": ["/run"], "interface": interface});
+    std::fs::write(source.join("config.json"), config.to_string()).expect("a configuration");
+    let create = format!("plugin create {plugin} {}", source.display());
+    for line in [
+        &create,
+        &format!("plugin push {plugin}"),
+        &format!("plugin rm {plugin}"),
+    ] {
+        ok(&host, line);
+    }
+    reload(&host, &require(&address, &signer));
+
+    let install = format!("plugin install --disable --grant-all-permissions {plugin}");
+    refused(&host, &create, "built locally");
+    refused(&host, &install, "no signature");
+    let digest = digest_of(&registry.lock().expect("lock").content["/v2/plugin/manifests/1"].1);
+    sign(&registry, &signer, "plugin", &digest);
+    ok(&host, &install);
 }
 
 #[test]
@@ -143,12 +219,22 @@ fn every_node_enforces_the_policy_without_registry_or_manager() {
     let mut c = Cluster::form_with(1, 1, INSECURE);
     let first = &c.hosts[0];
     let (address, registry) = first.within(|| Registry::default().serve_at(&first.address));
-    let (signer, good, bad) = (Signer::generate(), format!("{address}/good:1"), format!("{address}/bad:1"));
+    let (signer, good, bad) = (
+        Signer::generate(),
+        format!("{address}/good:1"),
+        format!("{address}/bad:1"),
+    );
     let good_id = publish(first, &good, 1);
     sign(&registry, &signer, "good", &digest(first, &good));
     build(first, &bad, 2);
     // Its tasks wait until the policy is in force.
-    global(&c, 0, "early", &bad, &words("--no-resolve-image --constraint node.labels.go==1"));
+    global(
+        &c,
+        0,
+        "early",
+        &bad,
+        &words("--no-resolve-image --constraint node.labels.go==1"),
+    );
     let mut policy = require(&address, &signer);
     policy["local-builds"] = "accept".into();
     set_policy(&c, 1, &policy);
@@ -157,9 +243,20 @@ fn every_node_enforces_the_policy_without_registry_or_manager() {
     registry.lock().expect("lock").content.clear();
     global(&c, 1, "web", &good, &words(QUICK));
     await_all(&c, "web", &good_id);
-    refused(first, &format!("service create -d --no-resolve-image {bad}"), "no signature");
-    refused(first, &format!("service update -d --no-resolve-image --image {bad} web"), "no signature");
-    ok(first, &format!("node update --label-add go=1 {}", name(&c.hosts[1])));
+    refused(
+        first,
+        &format!("service create -d --no-resolve-image {bad}"),
+        "no signature",
+    );
+    refused(
+        first,
+        &format!("service update -d --no-resolve-image --image {bad} web"),
+        "no signature",
+    );
+    ok(
+        first,
+        &format!("node update --label-add go=1 {}", name(&c.hosts[1])),
+    );
     eventually("the worker rejects the image that it has copied", SOON, || {
         let tasks = ok(first, "service ps --no-trunc early");
         tasks.contains("the trust policy refuses").then_some(())

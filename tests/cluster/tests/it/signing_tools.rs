@@ -17,7 +17,10 @@ fn tool(host: &Host, line: &str) -> Command {
     let words = words(line);
     let mut command = host.command(PathBuf::from(tools).join(words[0]));
     command.args(&words[1..]).current_dir(host.dir());
-    command.env("HOME", host.dir()).env("XDG_CONFIG_HOME", host.dir()).env("COSIGN_PASSWORD", "");
+    command
+        .env("HOME", host.dir())
+        .env("XDG_CONFIG_HOME", host.dir())
+        .env("COSIGN_PASSWORD", "");
     command
 }
 
@@ -32,7 +35,9 @@ fn sign(ci: &Host, how: &str, key: &str, tag: &str) {
     let name = format!("{}@{}", tag.trim_end_matches(":1"), digest(ci, tag));
     let cosign = format!("cosign sign -y --allow-http-registry --key {key}.key");
     let line = match how {
-        "sig" => format!("{cosign} --new-bundle-format=false --use-signing-config=false --tlog-upload=false {name}"),
+        "sig" => format!(
+            "{cosign} --new-bundle-format=false --use-signing-config=false --tlog-upload=false {name}"
+        ),
         "bundle" => format!("{cosign} --signing-config signing.json --trusted-root root.json {name}"),
         "skopeo" => format!(
             "skopeo --insecure-policy --registries.d registries.d copy --src-tls-verify=false --dest-tls-verify=false \
@@ -50,7 +55,11 @@ fn median_create(host: &Host, image: &str) -> Duration {
         let began = Instant::now();
         let created = host.api("POST", "/containers/create", Some(&request)).json();
         let took = began.elapsed();
-        host.api("DELETE", &format!("/containers/{}", created["Id"].as_str().expect("an id")), None);
+        host.api(
+            "DELETE",
+            &format!("/containers/{}", created["Id"].as_str().expect("an id")),
+            None,
+        );
         took
     };
     let mut times: Vec<Duration> = (0..101).map(create).collect();
@@ -66,12 +75,19 @@ fn real_signatures_run_on_three_nodes_without_the_registry() {
     let (ci, registry) = outside(&mut c);
     let address = registry.host.clone();
     write(&ci, "empty", "");
-    write(&ci, "registries.d/all.yaml", "default-docker:\n  use-sigstore-attachments: true\n");
+    write(
+        &ci,
+        "registries.d/all.yaml",
+        "default-docker:\n  use-sigstore-attachments: true\n",
+    );
     // Empty ones keep cosign away from Sigstore's public services.
     run_ok(&mut tool(&ci, "cosign signing-config create --out signing.json"));
     run_ok(&mut tool(&ci, "cosign trusted-root create --out root.json"));
     for key in ["ours", "theirs"] {
-        run_ok(&mut tool(&ci, &format!("cosign generate-key-pair --output-key-prefix {key}")));
+        run_ok(&mut tool(
+            &ci,
+            &format!("cosign generate-key-pair --output-key-prefix {key}"),
+        ));
         run_ok(&mut tool(&ci, &format!("notation cert generate-test {key}")));
     }
     let mut version = 0;
@@ -92,7 +108,11 @@ fn real_signatures_run_on_three_nodes_without_the_registry() {
 
     let archive = ci.dir().join("image.tar").display().to_string();
     for (tag, _) in &foreign {
-        refused(&c.hosts[0], &format!("service create -d {tag}"), "signed by another key");
+        refused(
+            &c.hosts[0],
+            &format!("service create -d {tag}"),
+            "signed by another key",
+        );
         refused(&c.hosts[1], &format!("run {tag} true"), "signed by another key");
         ok(&ci, &format!("save -o {archive} {tag}"));
         ok(&c.hosts[2], &format!("load -i {archive}"));
@@ -118,7 +138,11 @@ fn real_signatures_run_on_three_nodes_without_the_registry() {
         await_all(&c, &service, id);
     }
     let (tag, _) = &foreign[0];
-    refused(&c.hosts[0], &format!("service create -d --no-resolve-image {tag}"), "requires a signature");
+    refused(
+        &c.hosts[0],
+        &format!("service create -d --no-resolve-image {tag}"),
+        "requires a signature",
+    );
 
     let with_policy = median_create(&c.hosts[0], &offline[3].0);
     shoal(&c.hosts[0], "trust policy rm");
@@ -136,14 +160,26 @@ fn docker_content_trust_works_with_the_stock_client() {
     let registry = registry.expect("SHOAL_TEST_REGISTRY names docker-registry");
     let certificate = "req -x509 -newkey rsa:2048 -nodes -subj /CN=notary -addext subjectAltName=IP:127.0.0.1 \
                        -keyout notary.key -out notary.crt";
-    run_ok(Command::new("openssl").args(words(certificate)).current_dir(host.dir()));
-    let server = json!({"http_addr": "127.0.0.1:4443", "tls_key_file": "notary.key", "tls_cert_file": "notary.crt"});
-    let config = json!({"server": server, "trust_service": {"type": "local"}, "storage": {"backend": "memory"}});
+    run_ok(
+        Command::new("openssl")
+            .args(words(certificate))
+            .current_dir(host.dir()),
+    );
+    let server =
+        json!({"http_addr": "127.0.0.1:4443", "tls_key_file": "notary.key", "tls_cert_file": "notary.crt"});
+    let config =
+        json!({"server": server, "trust_service": {"type": "local"}, "storage": {"backend": "memory"}});
     write(&host, "notary.json", &config.to_string());
     let pem = std::fs::read_to_string(host.dir().join("notary.crt")).expect("a certificate");
     write(&host, "client/tls/127.0.0.1:4443/ca.crt", &pem);
     let mut notary = tool(&host, "notary-server -config notary.json");
-    let _notary = Running(notary.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("notary-server"));
+    let _notary = Running(
+        notary
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("notary-server"),
+    );
     eventually("the Notary server listens", Duration::from_secs(30), || {
         host.within(|| std::net::TcpStream::connect("127.0.0.1:4443").ok())
     });
@@ -153,14 +189,20 @@ fn docker_content_trust_works_with_the_stock_client() {
             ("DOCKER_CONTENT_TRUST", "1"),
             ("DOCKER_CONTENT_TRUST_SERVER", "https://127.0.0.1:4443"),
             ("DOCKER_CONTENT_TRUST_ROOT_PASSPHRASE", "root passphrase"),
-            ("DOCKER_CONTENT_TRUST_REPOSITORY_PASSPHRASE", "repository passphrase"),
+            (
+                "DOCKER_CONTENT_TRUST_REPOSITORY_PASSPHRASE",
+                "repository passphrase",
+            ),
         ]);
         command
     };
 
     let (signed, unsigned) = (registry.name("app:signed"), registry.name("app:unsigned"));
     build(&host, &signed, 1);
-    has(&run_ok(&mut trusting(&format!("push {signed}"))), "Successfully signed");
+    has(
+        &run_ok(&mut trusting(&format!("push {signed}"))),
+        "Successfully signed",
+    );
     publish(&host, &unsigned, 2);
     // The tag is moved without a signature: the client still runs the signed digest.
     publish(&host, &signed, 3);
