@@ -46,14 +46,21 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["trust", "verify"],
             also: &[],
             about: "Check an image against the trust policy, without pulling it",
-            args: |c| name(c, "IMAGE").arg(one("policy", "file", POLICY_HELP)).arg(many("key", KEY_HELP).requires("policy")),
+            args: |c| {
+                name(c, "IMAGE")
+                    .arg(one("policy", "file", POLICY_HELP))
+                    .arg(many("key", KEY_HELP).requires("policy"))
+            },
             run: |s, m| Box::pin(verify(s, m)),
         },
         Leaf {
             path: &["trust", "audit"],
             also: &[],
             about: "List the running containers of all nodes that the trust policy would refuse",
-            args: |c| c.arg(one("policy", "file", POLICY_HELP)).arg(many("key", KEY_HELP).requires("policy")),
+            args: |c| {
+                c.arg(one("policy", "file", POLICY_HELP))
+                    .arg(many("key", KEY_HELP).requires("policy"))
+            },
             run: |s, m| Box::pin(audit(s, m)),
         },
     ]
@@ -92,7 +99,9 @@ fn read(path: &str, m: &ArgMatches) -> Result<Json> {
         bail!("invalid trust policy in {path}: the policy and its \"keys\" must be JSON objects");
     }
     for key in list(m, "key") {
-        let (name, file) = key.split_once('=').with_context(|| format!("invalid --key {key:?}: expected NAME=FILE"))?;
+        let (name, file) = key
+            .split_once('=')
+            .with_context(|| format!("invalid --key {key:?}: expected NAME=FILE"))?;
         let pem = std::fs::read_to_string(file).with_context(|| format!("could not read {file}"))?;
         if pem.contains("PRIVATE KEY") {
             bail!("{file} contains a private key; give the public key");
@@ -105,7 +114,9 @@ fn read(path: &str, m: &ArgMatches) -> Result<Json> {
 async fn change(s: &Session, policy: Option<Json>) -> Result<u8> {
     let info: Json = s.client.get("/info").await?;
     if info["Swarm"]["LocalNodeState"] == "inactive" {
-        bail!("this node is not part of a swarm: on a single host, the policy is \"trust-policy\" in daemon.json");
+        bail!(
+            "this node is not part of a swarm: on a single host, the policy is \"trust-policy\" in daemon.json"
+        );
     }
     match &policy {
         Some(policy) => s.client.plain(Method::PUT, POLICY, Body::json(policy)?).await?,
@@ -144,7 +155,9 @@ async fn check(s: &Session, image: &str, id: &str, policy: &Option<Json>) -> Res
         policy: policy.clone(),
     };
     let auth = credentials::header(&credentials::registry_of(image));
-    let verdict = s.client.json_with(Method::POST, "/shoal/trust/verify", Body::json(&request)?, auth);
+    let verdict = s
+        .client
+        .json_with(Method::POST, "/shoal/trust/verify", Body::json(&request)?, auth);
     Ok(verdict.await?)
 }
 
@@ -176,14 +189,21 @@ async fn audit(s: &Session, m: &ArgMatches) -> Result<u8> {
     for container in &containers {
         let [image, id, name] = [&container["Image"], &container["ImageID"], &container["Names"][0]]
             .map(|field| field.as_str().unwrap_or_default());
-        users.entry((image, id)).or_default().push(name.trim_start_matches('/'));
+        users
+            .entry((image, id))
+            .or_default()
+            .push(name.trim_start_matches('/'));
     }
     let mut rows = vec!["CONTAINER\tIMAGE\tREASON".to_owned()];
     for ((image, id), names) in users {
         let verdict = check(s, image, id, &policy).await?;
         if !verdict.trusted {
             let image = image.split('@').next().unwrap_or(image);
-            rows.extend(names.iter().map(|name| format!("{name}\t{image}\t{}", verdict.reason)));
+            rows.extend(
+                names
+                    .iter()
+                    .map(|name| format!("{name}\t{image}\t{}", verdict.reason)),
+            );
         }
     }
     print!("{}", align_to(0, &rows));

@@ -54,7 +54,10 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     let registry = engine.plugins.clone();
     let engine = Engine::open(engine).await.map_err(|e| anyhow!("{e}"))?;
     host_shutdown::save_data_root(config);
-    engine.images.trust().set_host_policy(config.trust_policy().as_deref());
+    engine
+        .images
+        .trust()
+        .set_host_policy(config.trust_policy().as_deref());
     if !is_member {
         // The daemon may have been killed while it left its swarm.
         engine.images.trust().set_cluster_policy("");
@@ -260,7 +263,10 @@ async fn handle_signals(
                         crate::logging::reload(&config);
                         authorization.set(live.authorization_plugins.clone());
                         engine.reload(live);
-                        engine.images.trust().set_host_policy(config.trust_policy().as_deref());
+                        engine
+                            .images
+                            .trust()
+                            .set_host_policy(config.trust_policy().as_deref());
                         crate::reload::emit_event(engine, &config);
                     }
                     Err(e) => tracing::error!("could not reload the configuration: {e:#}"),

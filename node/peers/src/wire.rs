@@ -4,7 +4,7 @@ use shoal_api_wire::images as wire;
 use shoal_node_drivers_images::{Ask, Descriptor, Digest, Error, Meeting, Offer, Platform, Result};
 
 pub(crate) fn digest(text: &str) -> Result<Digest> {
-    Ok(Digest::parse(text)?)
+    Digest::parse(text)
 }
 
 pub(crate) fn digests(texts: &[String]) -> Result<Vec<Digest>> {

@@ -33,5 +33,7 @@ async fn remove(State(api): Api) -> Answer {
 
 async fn verify(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     let request = body::json(&headers, body).await?;
-    Ok(reply::json(&api.trust.verify(request, body::registry_auth(&headers)).await?))
+    Ok(reply::json(
+        &api.trust.verify(request, body::registry_auth(&headers)).await?,
+    ))
 }

@@ -119,9 +119,7 @@ impl ImagesService {
         }
         let name = match request.tag.as_str() {
             "" => name,
-            digest if digest.contains(':') => {
-                name.with_digest(driver::Digest::parse(digest).map_err(error)?)
-            }
+            digest if digest.contains(':') => name.with_digest(driver::Digest::parse(digest).map_err(error)?),
             tag => name.with_tag(tag).map_err(error)?,
         };
         let platform = request.platform.map(platform);
@@ -143,7 +141,8 @@ impl ImagesService {
                 this.emit("pull", &name.familiar(), &name.familiar_name());
                 if this.trust.is_enabled() {
                     let image = store.get_for(&name.to_string(), platform.as_ref())?;
-                    let subject = shoal_node_trust::Subject::image(&name.familiar(), driver::Digest::parse(&image.id)?);
+                    let subject =
+                        shoal_node_trust::Subject::image(&name.familiar(), driver::Digest::parse(&image.id)?);
                     if let Some(warning) = this.trust.after_pull(&subject.with_auth(auth.clone())).await {
                         sink.status("", format!("WARNING: {warning}")).await;
                     }

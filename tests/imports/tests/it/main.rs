@@ -21,20 +21,49 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-tasks",
-        &["node-trust",
+        &[
+            "node-trust",
             "api-types",
             "api-backend",
             "api-wire",
             "raft-objects",
             "node-agent",
             "node-peers",
-            "node-core-host", "node-drivers-plugins",
+            "node-core-host",
+            "node-drivers-plugins",
             "node-drivers-images",
             "node-engine",
         ],
     ),
-    ("node-peers", &["node-trust","api-backend", "api-wire", "raft-objects", "node-agent", "node-builder", "node-drivers-images"]),
-    ("node-membership", &["node-os", "api-types", "api-backend", "api-wire", "raft-objects", "raft-consensus", "node-agent", "node-manager", "node-core-cluster", "node-core-host", "node-drivers-plugins", "node-drivers-certs"]),
+    (
+        "node-peers",
+        &[
+            "node-trust",
+            "api-backend",
+            "api-wire",
+            "raft-objects",
+            "node-agent",
+            "node-builder",
+            "node-drivers-images",
+        ],
+    ),
+    (
+        "node-membership",
+        &[
+            "node-os",
+            "api-types",
+            "api-backend",
+            "api-wire",
+            "raft-objects",
+            "raft-consensus",
+            "node-agent",
+            "node-manager",
+            "node-core-cluster",
+            "node-core-host",
+            "node-drivers-plugins",
+            "node-drivers-certs",
+        ],
+    ),
     (
         "node-manager",
         &[
@@ -45,7 +74,8 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "raft-store",
             "raft-consensus",
             "node-core-cluster",
-            "node-core-host", "node-drivers-plugins",
+            "node-core-host",
+            "node-drivers-plugins",
             "node-drivers-certs",
         ],
     ),
@@ -62,7 +92,8 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-engine",
-        &["node-trust",
+        &[
+            "node-trust",
             "node-networks",
             "node-os",
             "api-types",
@@ -94,7 +125,8 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-builder",
-        &["node-trust",
+        &[
+            "node-trust",
             "api-types",
             "api-backend",
             "api-buildkit",
