@@ -94,10 +94,10 @@ impl Host for EngineHost {
         &self,
         remote: &Reference,
         digest: &Digest,
-        config: &Digest,
+        manifest: &Digest,
         auth: Option<AuthConfig>,
     ) -> Result<()> {
-        let subject = Subject::plugin(remote, digest.clone(), config.clone()).with_auth(auth);
+        let subject = Subject::plugin(remote, digest.clone(), manifest.clone()).with_auth(auth);
         self.engine.images.trust().admit(&subject).await.map(drop)
     }
 

@@ -47,13 +47,13 @@ pub trait Host: Send + Sync + 'static {
     /// Starts to listen on the metrics socket, unless it does already.
     fn serve_metrics(&self) -> Result<()>;
     fn registries(&self) -> Arc<RegistryConfig>;
-    /// Applies the trust policy to the manifest or index that `remote` resolved to. `config` is the digest of the plugin's
-    /// configuration.
+    /// Applies the trust policy to the manifest or index that `remote` resolved to. `manifest` is the digest of the manifest
+    /// that is installed.
     async fn verify_pulled(
         &self,
         remote: &Reference,
         digest: &Digest,
-        config: &Digest,
+        manifest: &Digest,
         auth: Option<AuthConfig>,
     ) -> Result<()>;
     /// Applies the trust policy to a plugin that is created from local files.

@@ -119,7 +119,7 @@ impl Manager {
         host.verify_pulled(
             name,
             &remote.digest,
-            &remote.manifest.config.digest,
+            &remote.manifest_digest(),
             request.auth.clone(),
         )
         .await?;

@@ -96,6 +96,11 @@ impl Remote {
         })
     }
 
+    /// Differs from `digest` if that is of an index.
+    pub fn manifest_digest(&self) -> Digest {
+        Digest::of(&self.manifest_text)
+    }
+
     /// Downloads and unpacks the layers. Returns the descriptor of the stored manifest.
     pub async fn download(&self, staged: &Arc<Staged>, progress: &Progress) -> Result<Descriptor> {
         for layer in &self.manifest.layers {

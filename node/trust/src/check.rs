@@ -30,7 +30,7 @@ pub struct Subject {
     pub(crate) shown: String,
     /// `None` if it is used by its ID.
     pub(crate) name: Option<Reference>,
-    /// The digest of its configuration.
+    /// The digest of an image's configuration, or of a plugin's manifest.
     pub(crate) id: Digest,
     pub(crate) auth: Option<AuthConfig>,
     pub(crate) is_plugin: bool,
@@ -52,12 +52,12 @@ impl Subject {
         }
     }
 
-    /// A plugin in a registry, by the digests of what its name resolved to and of its configuration.
-    pub fn plugin(name: &Reference, manifest: Digest, config: Digest) -> Subject {
+    /// A plugin in a registry, by the digests of what its name resolved to and of the manifest that is installed.
+    pub fn plugin(name: &Reference, resolved: Digest, manifest: Digest) -> Subject {
         Subject {
             shown: name.familiar(),
-            name: Some(name.with_digest(manifest)),
-            id: config,
+            name: Some(name.with_digest(resolved)),
+            id: manifest,
             auth: None,
             is_plugin: true,
         }

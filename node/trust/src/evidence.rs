@@ -11,6 +11,16 @@ const ORIGINS_MAX: usize = 32;
 const SIGNED_MAX: usize = 8;
 /// For one digest.
 pub(crate) const SIGNATURES_MAX: usize = 32;
+pub(crate) const PLUGIN_CONFIG: &str = "application/vnd.docker.plugin.v1+json";
+
+/// The digest that verdicts and evidence are tied to. An image's configuration determines its layers. A plugin's does not, so a
+/// plugin is identified by its manifest.
+pub(crate) fn id_of(manifest: &Manifest, text: &str) -> Digest {
+    match manifest.config.media_type == PLUGIN_CONFIG {
+        true => Digest::of(text.as_bytes()),
+        false => manifest.config.digest.clone(),
+    }
+}
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -46,11 +56,10 @@ impl Signed {
             );
             index.is_ok_and(|index| index.manifests.iter().any(|listed| listed.digest == next))
         };
-        let last = self
-            .documents
-            .last()
-            .map(|text| Manifest::of_anything(text.as_bytes()));
-        last.is_some_and(|last| last.is_ok_and(|last| last.config.digest == *id))
+        let has_id = |text: &String| {
+            Manifest::of_anything(text.as_bytes()).is_ok_and(|last| id_of(&last, text) == *id)
+        };
+        self.documents.last().is_some_and(has_id)
             && self.documents.windows(2).all(|pair| lists(&pair[0], &pair[1]))
     }
 }

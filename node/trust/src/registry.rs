@@ -9,7 +9,7 @@ use shoal_node_drivers_images::Images;
 use shoal_node_drivers_registry::Session;
 use shoal_node_drivers_signatures::{Failure, SIGNATURE_BYTES_MAX, Signature, may_be_signature};
 
-use crate::evidence::{Evidence, SIGNATURES_MAX, Signed};
+use crate::evidence::{Evidence, SIGNATURES_MAX, Signed, id_of};
 
 /// Manifests and indexes that are read in search of one image.
 const DOCUMENTS_MAX: usize = 32;
@@ -62,10 +62,11 @@ impl Repository<'_> {
             let Ok(text) = String::from_utf8(bytes) else {
                 continue;
             };
+            let found = manifest.map(|manifest| id_of(&manifest, &text));
             documents.push(text);
-            match (manifest, index) {
-                (Ok(Manifest { config, .. }), _) if wanted.is_none_or(|id| *id == config.digest) => {
-                    return Ok(Some((config.digest, documents)));
+            match (found, index) {
+                (Ok(id), _) if wanted.is_none_or(|wanted| *wanted == id) => {
+                    return Ok(Some((id, documents)));
                 }
                 (Err(_), Ok(Index { mut manifests, .. })) if documents.len() < DEPTH_MAX => {
                     manifests.retain(|listed| listed.attests().is_none());

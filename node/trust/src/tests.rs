@@ -7,7 +7,7 @@ use shoal_node_core_image::{Digest, Platform, Reference};
 use shoal_node_drivers_images::{Composition, Images, RegistryConfig, Sink};
 use shoal_tests_registry::{Format, INDEX, Layer, OCI, Registry, Signer};
 
-use crate::evidence::Evidence;
+use crate::evidence::{Evidence, PLUGIN_CONFIG};
 use crate::{Peer, Peers, Subject, Trust};
 
 struct Node {
@@ -216,6 +216,34 @@ async fn a_signed_index_covers_each_platform() {
     for id in ids {
         let name = format!("{}/signed/multi:1", world.address);
         assert_eq!(node.admit(&name, &Digest::parse(&id).unwrap()).await, Ok(None));
+    }
+}
+
+#[tokio::test]
+async fn a_signed_plugin_does_not_cover_other_layers_with_its_configuration() {
+    let world = World::new();
+    let node = Node::new(&world.policy());
+    for (tag, is_signed) in [("1", true), ("2", false)] {
+        let (config, layer) = (Digest::of(b"{}"), Digest::of(tag.as_bytes()));
+        let manifest = json!({
+            "schemaVersion": 2, "mediaType": OCI,
+            "config": {"mediaType": PLUGIN_CONFIG, "digest": config.as_str(), "size": 2},
+            "layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": layer.as_str(), "size": 1}],
+        });
+        let listed = world
+            .registry
+            .lock()
+            .unwrap()
+            .document("signed/plugin", tag, OCI, &manifest);
+        let digest = Digest::parse(listed["digest"].as_str().unwrap()).unwrap();
+        if is_signed {
+            let envelope = world.signer.envelope(Format::Bundle, digest.as_str());
+            world.attach("signed/plugin", digest.as_str(), Format::Bundle, envelope);
+        }
+        let name = Reference::parse(&format!("{}/signed/plugin:{tag}", world.address)).unwrap();
+        let subject = Subject::plugin(&name, digest.clone(), digest);
+        let admitted = node.trust.admit(&subject).await.map_err(|error| error.message);
+        assert_eq!(admitted.is_ok(), is_signed, "{admitted:?}");
     }
 }
 
