@@ -142,18 +142,23 @@ impl Repository<'_> {
         unusable: &mut Option<Failure>,
     ) -> Result<()> {
         let manifest = Manifest::of_anything(&self.manifest(which).await?)?;
+        let mut result = Ok(());
         for layer in manifest.layers.iter().rev().take(SIGNATURES_MAX - found.len()) {
             match Signature::of_layer(layer) {
-                Some(Ok(signature)) => {
-                    let content = self.session.small_blob(layer, SIGNATURE_BYTES_MAX).await?;
-                    let content = String::from_utf8_lossy(&content).into_owned();
-                    found.push(Signature { content, ..signature });
-                }
+                Some(Ok(signature)) => match self.session.small_blob(layer, SIGNATURE_BYTES_MAX).await {
+                    Ok(content) => {
+                        let content = String::from_utf8_lossy(&content).into_owned();
+                        found.push(Signature { content, ..signature });
+                    }
+                    Err(error @ Error::Unreachable(_)) => return Err(error),
+                    // One missing or damaged signature must not hide the others.
+                    Err(error) => result = Err(error),
+                },
                 Some(Err(failure)) => *unusable = unusable.take().max(Some(failure)),
                 None => {}
             }
         }
-        Ok(())
+        result
     }
 
     async fn manifest(&self, which: &str) -> Result<Vec<u8>> {
