@@ -109,6 +109,10 @@ impl api::Networks for Networks {
         let named = NameFilter::take(&mut filters);
         let mut out: Vec<Network> = Vec::new();
         for record in self.table.all() {
+            // In `CreateNetwork`, some plugins list the networks to find conflicts, and must not find the new one.
+            if self.table.is_being_created(&record.id) {
+                continue;
+            }
             let kind = if record.is_predefined() {
                 "builtin"
             } else {

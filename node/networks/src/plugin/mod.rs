@@ -83,6 +83,11 @@ impl OverlayNetworks {
 }
 
 impl crate::NetworkTable {
+    /// Whether a plugin has yet to accept the network.
+    pub fn is_being_created(&self, id: &str) -> bool {
+        self.inner.drivers.creating.lock().contains(id)
+    }
+
     /// Whether any plugin is being cleaned up. Does not block.
     pub fn has_plugin_cleanup(&self) -> bool {
         self.inner.drivers.journal.has_released()

@@ -170,8 +170,8 @@ impl Response {
         if let Some((source, prefix)) = &link {
             check_link(source)?;
             check_link(prefix)?;
-            // Up to three digits follow it.
-            if prefix.len() > LINK_NAME_BYTES_MAX - 3 {
+            // At least one digit follows it.
+            if prefix.len() >= LINK_NAME_BYTES_MAX {
                 return Err(format!("DstPrefix {prefix:?} is too long"));
             }
         }
