@@ -139,8 +139,18 @@ fn about(record: &Record) -> Result<About, String> {
 
 /// `Info` in the calls to a log plugin.
 fn plugin_info(record: &Record) -> Value {
+    // These size the local file, and plugins such as Loki's refuse options that they do not know.
+    let mut options = record.host.log_config.config.clone();
+    for key in [
+        "cache-disabled",
+        "cache-max-size",
+        "cache-max-file",
+        "cache-compress",
+    ] {
+        options.remove(key);
+    }
     json!({
-        "Config": record.host.log_config.config,
+        "Config": options,
         "ContainerID": record.id,
         "ContainerName": format!("/{}", record.name),
         "ContainerEntrypoint": record.path,
