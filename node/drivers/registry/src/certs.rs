@@ -118,7 +118,7 @@ mod tests {
             "missing client certificate client.cert for key client.key"
         );
         fs::rename(host.join("client.key"), host.join("ca.crt")).expect("rename");
-        assert!(said().ends_with("there is no certificate in it"), "{}", said());
+        assert!(said().ends_with("contains no certificate"), "{}", said());
         assert!(read(&all, "other:5000").expect("none").roots.is_empty());
         assert!(read(&all, "..").expect("none").roots.is_empty());
     }

@@ -39,7 +39,7 @@ fn bridge_is_made_once_and_mended() {
             .ensure_bridge(&bridge("a-name-that-is-too-long", "10.0.0.1/24"))
             .unwrap_err()
             .to_string();
-        assert!(error.contains("no name for an interface"), "{error}");
+        assert!(error.contains("invalid interface name"), "{error}");
         links.remove("docker0").unwrap();
         links.remove("docker0").unwrap();
         assert_eq!(links.get("docker0").unwrap(), None);
