@@ -80,6 +80,13 @@ def group_write_bit(d: Difference) -> bool:
     return modes in ({"0644", "0664"}, {"0755", "0775"}) and "--chmod" not in d.case.dockerfile
 
 
+@accept("a pattern may begin with a link to a directory, as in BuildKit; the classic reference silently matches nothing then")
+def pattern_behind_link(d: Difference) -> bool:
+    links = {entry.path for entry in (*TREE, *d.case.files) if entry.kind == "symlink"}
+    sources = re.findall(r'[ "]/?([\w/]+)/[\w.]*[*?\[]', d.case.dockerfile)
+    return (d.builder, d.kind, d.reference) == ("classic", "file", None) and not links.isdisjoint(sources)
+
+
 @accept("WORKDIR /a/../b creates only /b; a RUN on the reference also creates /a")
 def workdir_with_dots(d: Difference) -> bool:
     return d.kind == "file" and d.ours is None and f"WORKDIR {d.path}/../" in d.case.dockerfile

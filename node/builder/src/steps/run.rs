@@ -1,16 +1,19 @@
 //! RUN.
 
-use shoal_node_core_build::process::{Limits, Process};
-use shoal_node_core_build::{Network, Run as Instruction, Step};
+use shoal_node_core_build::process::{Limits, Process, Root};
+use shoal_node_core_build::{Network, Run as Instruction, Step, Workdir};
 use shoal_node_drivers_images::{Composition, ConfigFile, ImageConfig};
+use shoal_node_os::layers::Layers;
 use shoal_node_os::tree;
 use std::fs::File;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::mounts::{self, Supplies};
-use super::{seal, volumes};
+use super::tree::{Target, workdir};
+use super::{seal, volumes, writable};
 use crate::builder::Inner;
 use crate::client::Client;
 use crate::emulation;
@@ -57,6 +60,7 @@ pub(super) async fn run(
     };
     let prepared = mounts::prepare(instruction, &supplies).await?;
     let targets = prepared.mounts.iter().map(|mount| mount.target.clone()).collect();
+    create_cwd(&snapshot.rootfs, instruction, setting.classic).await?;
     let (mut mounts, _copies) =
         volumes::mount(&inner.folders, &snapshot.rootfs, &instruction.volumes).await?;
     mounts.extend(prepared.mounts);
@@ -115,6 +119,30 @@ pub(super) async fn run(
             Err(error)
         }
     }
+}
+
+/// Creates a working directory that the image lacks or an earlier step removed. It belongs to the user, or in the classic
+/// builder to root.
+async fn create_cwd(root: &Root, instruction: &Instruction, classic: bool) -> Result<()> {
+    if instruction.cwd == "/" {
+        return Ok(());
+    }
+    let is_root = classic || instruction.user.is_empty();
+    let user = if is_root { "0:0" } else { instruction.user.as_str() }.to_owned();
+    let (root, path) = (root.clone(), instruction.cwd.clone());
+    crate::blocking(move || {
+        // Checked in the layers first, because a mount for every step would be slow.
+        let layers = Layers::open(root.lower.iter().map(PathBuf::as_path));
+        if layers.is_ok_and(|layers| matches!(layers.missing(&path), Ok(Some(_)))) {
+            let target = Target {
+                root: writable(root)?,
+                has_layers: true,
+            };
+            workdir(&target, &Workdir { path, user })?;
+        }
+        Ok(())
+    })
+    .await
 }
 
 /// Makes an image of what a failed step left, and says how to look into it.
