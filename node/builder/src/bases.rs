@@ -32,16 +32,17 @@ pub(crate) struct Search<'a> {
 impl Search<'_> {
     /// Reports a pull below `vertex`.
     pub async fn find(&self, name: &ImageName, vertex: &str) -> Result<Image> {
-        let (wanted, host) = (&name.platform, Platform::host());
-        let fitting = self.images.get_for(&name.name, Some(wanted)).ok();
-        if let Some(image) = fitting.filter(|image| !self.pull || is_id(&name.name, image)) {
-            return Ok(image);
-        }
+        // First, because it is newer than an image that the index of the local tag lists.
         if let Some(image) = self
             .untagged
             .filter(|_| !self.pull)
             .and_then(|untagged| untagged.find(name))
         {
+            return Ok(image);
+        }
+        let (wanted, host) = (&name.platform, Platform::host());
+        let fitting = self.images.get_for(&name.name, Some(wanted)).ok();
+        if let Some(image) = fitting.filter(|image| !self.pull || is_id(&name.name, image)) {
             return Ok(image);
         }
         let local = self.images.get(&name.name).ok();

@@ -106,11 +106,9 @@ fn a_build_for_another_platform_changes_no_other_tag() {
             .typed("image inspect -f {{.Config.Labels}} child")
             .contains("new:1")
     };
-    assert!(
-        !is_new(""),
-        "the base that was pulled serves without the registry"
-    );
-    assert!(is_new(" --pull") && is_new(""));
+    assert!(!is_new("") && is_new(" --pull"));
+    publish(&base, &format!("{both} --label new=2"));
+    assert!(is_new(""), "the last pulled base serves without the registry");
     assert_eq!(client.typed(&format!("images -q {base}")), id);
 
     // The user's own choice stays, and does not decide the platform of a plain build.
