@@ -226,7 +226,9 @@ impl Builder {
             }
             Context::Layout { store, digest } => {
                 let layout = job.client.layout(store).await?;
-                let (file, layers) = oci_layout::read(&self.inner.images, &self.inner.trust, &*layout, digest, platform).await?;
+                let (file, layers) =
+                    oci_layout::read(&self.inner.images, &self.inner.trust, &*layout, digest, platform)
+                        .await?;
                 let material = Material {
                     uri: format!("pkg:oci/{name}"),
                     digest: digest.to_string(),
