@@ -1,6 +1,5 @@
 //! This host's plugins and volumes, for the scheduler.
 
-use futures_util::future::join_all;
 use shoal_node_drivers_plugins::{Plugins, kind};
 use shoal_node_engine::Volumes;
 use shoal_raft_objects::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};
@@ -62,9 +61,10 @@ impl Inventory {
         if !self.searching.swap(true, Ordering::AcqRel) {
             let this = self.clone();
             tokio::spawn(async move {
-                let by_kind = join_all(TYPES.map(|(kind, _)| this.plugins.all(kind))).await;
                 let mut plain = Vec::new();
-                for (plugins, (_, shown)) in by_kind.iter().zip(TYPES) {
+                // One kind after the other, so that each plugin is activated once.
+                for (kind, shown) in TYPES {
+                    let plugins = this.plugins.all(kind).await;
                     let plugins = plugins.iter().filter(|plugin| !plugin.is_managed());
                     plain.extend(plugins.map(|plugin| (shown.to_owned(), plugin.name().to_owned())));
                 }
