@@ -60,7 +60,8 @@ async fn serve(root: Root, first_pem: String, next_pem: String) -> String {
             assert_eq!(peer.identity.unwrap().role, Role::Manager);
             let (mut stream, mut head) = (BufReader::new(stream), String::new());
             while stream.read_line(&mut head).await.unwrap() > 2 {}
-            let length = head
+            let lower_case = head.to_ascii_lowercase();
+            let length = lower_case
                 .lines()
                 .find_map(|line| line.strip_prefix("content-length: "));
             let mut body = vec![0; length.unwrap().parse().unwrap()];
