@@ -10,8 +10,7 @@ use std::sync::Arc;
 
 /// Addresses and ports on all networks of the record, those of the cluster included. Nothing is kept where it fails.
 pub async fn addresses(networks: &NetworkTable, record: &Arc<Record>) -> Result<Vec<Endpoint>> {
-    if record.networks.contains_key("host") && record.host.network_mode != "host" && record.networks.len() > 1
-    {
+    if record.networks.contains_key("host") && record.host.network_mode != "host" && !record.of_task {
         return Err(invalid(
             "failed to set up container networking: cannot connect container to host network - container must be created in host network mode",
         ));

@@ -8,7 +8,7 @@ use shoal_api_backend::Class;
 use shoal_api_types::Slice;
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::lifecycle::Phase;
-use shoal_node_networks::{Driver, check_endpoint, is_main_network};
+use shoal_node_networks::{Driver, check_endpoint, endpoint_names, is_main_network};
 use std::sync::Arc;
 
 impl Actor {
@@ -201,6 +201,13 @@ impl Actor {
         for endpoint in &mut self.run.endpoints {
             for name in endpoint.dns_names.iter_mut().filter(|name| *name == old) {
                 name.clone_from(&new);
+            }
+            // The old name may also be an alias or the host name, which stay.
+            if let Some(settings) = self.record.networks.get(&endpoint.network)
+                && !endpoint.dns_names.is_empty()
+                && (self.record.config.hostname == old || settings.aliases.iter().any(|alias| alias == old))
+            {
+                endpoint.dns_names = endpoint_names(self.record.endpoint_request(), settings).to_vec();
             }
         }
         self.services
