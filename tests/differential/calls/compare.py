@@ -1,5 +1,6 @@
 """Finds the differences between two recordings of a sequence, and sets aside those that accepted.toml explains."""
 
+import json
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -30,6 +31,13 @@ class Difference:
         values = re.sub(r"<[\w:]+>|\d+|\b(renamed|missing)\b", "*", f"{self.reference[:70]} | {self.ours[:70]}")
         return f"{self.call.method} {self.call.route} {place} {values}"
 
+    def has_fewer(self, side: str) -> bool:
+        """Whether this side's list has only some of the other's items. A null counts as an empty list."""
+        if not all(text.startswith("[") or text == "null" for text in (self.ours, self.reference)):
+            return False
+        ours, reference = (Counter(map(compact, json.loads(text) or [])) for text in (self.ours, self.reference))
+        return ours < reference if side == "ours" else reference < ours
+
     def __str__(self) -> str:
         return f"{self.call}\n  API {self.version}, at {self.place}\n  reference: {self.reference}\n  ours:      {self.ours}"
 
@@ -52,6 +60,7 @@ class Accepted:
         }
         for rule in self.rules:
             matches = all(re.fullmatch(rule[key], text, re.DOTALL) for key, text in texts.items() if key in rule)
+            matches = matches and ("fewer" not in rule or difference.has_fewer(rule["fewer"]))
             if matches and ("after" not in rule or any(re.fullmatch(rule["after"], call) for call in earlier)):
                 self.uses[rule["reason"]] += 1
                 return rule
@@ -65,22 +74,26 @@ def compare(sequence: Sequence, reference: Json, ours: Json, accepted: Accepted)
     """
     found: list[Difference] = []
     earlier: list[str] = []
+    prefixes: set[str] = set()
+    ambiguous = False
     pairs = list(zip(sequence.calls, reference["responses"], ours["responses"], strict=False))
     for index, (call, *responses) in enumerate(pairs):
         want, have = (
             normalise(response, call.route, of["names"]) for response, of in zip(responses, (reference, ours), strict=True)
         )
         diverged = call.method not in ("GET", "HEAD") and (want["status"] < 400) != (have["status"] < 400)
-        # A name such as c2 would also find the container whose random ID begins with it.
-        diverged |= call.route == "/containers/create" and any(
-            of["names"].get(call.bind, "").startswith(("c1", "c2", "c3")) for of in (reference, ours)
-        )
+        # A name such as c2 also finds a container whose random ID begins with it, which only one engine has.
+        ambiguous |= any(re.search(rf"(?<!name=)\b{prefix}\b", str(call)) for prefix in prefixes)
+        if call.route == "/containers/create":
+            prefixes |= {of["names"].get(call.bind, "")[:2] for of in (reference, ours)} & {"c1", "c2", "c3"}
         places = [outcomes(want, have)] if want["status"] != have["status"] else walk("", want, have)
         earlier.append(f"{call} => {want['status']}")
         for place in places:
             difference = Difference(index, call, sequence.version, *place)
             if rule := accepted.find(difference, earlier):
                 diverged |= rule.get("diverges", False)
+            elif ambiguous:
+                return found, index
             else:
                 found.append(difference)
                 diverged |= call.method == "DELETE" and want["status"] < 400 or call.route.endswith("/prune")
