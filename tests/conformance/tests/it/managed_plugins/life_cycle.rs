@@ -83,13 +83,15 @@ fn a_plugin_is_created_configured_used_and_removed() {
     );
     e.ok(&["plugin", "rm", "a/b"]);
     assert_stored(&e, 0);
+    // The client rounds a relative time down to the second, which would cut off the last events.
+    let until = (std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 1).to_string();
     let format = "{{.Action}} {{.Actor.ID}} {{.Actor.Attributes.name}}";
     let events = e.ok(&[
         "events",
         "--since",
         "1h",
         "--until",
-        "0s",
+        &until,
         "-f",
         "type=plugin",
         "--format",
