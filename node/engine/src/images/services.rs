@@ -51,7 +51,7 @@ impl ImagesService {
         if name.digest().is_some() {
             return Err(invalid("refusing to create a tag with a digest reference"));
         }
-        let id = Digest::parse(&self.find(id)?.id).map_err(|e| error(e.into()))?;
+        let id = Digest::parse(&self.find(id)?.id).map_err(error)?;
         let tagged = self.store.tag_for_task(&name, &id, clock::now().0, None).await;
         tagged.map_err(error)?;
         self.emit("tag", id.as_str(), &name.familiar());
