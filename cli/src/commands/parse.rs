@@ -251,7 +251,7 @@ pub async fn each_path(
     path: impl Fn(&str) -> String,
 ) -> Result<u8> {
     let request = async |name: &str| s.client.plain(method.clone(), &path(name), Body::Empty).await;
-    each(&list(m, "names"), |name| request(name)).await
+    each(&list(m, "names"), request).await
 }
 
 /// Runs a call per name, prints each name that succeeded, and fails at the end if any did not.
@@ -279,7 +279,7 @@ pub async fn delete_each(s: &Session, m: &ArgMatches, path: impl Fn(&str) -> Str
         Err(e) if on(m, "force") && e.status() == Some(404) => Ok(()),
         other => other,
     };
-    each(&list(m, "names"), |name| delete(name)).await
+    each(&list(m, "names"), delete).await
 }
 
 #[cfg(test)]

@@ -89,7 +89,11 @@ async fn answers_without_end() {
             "/v2/a/manifests/latest".to_owned(),
             "response is larger than",
         ),
-        ("a configuration", config_path(&served()), "response is larger than"),
+        (
+            "a configuration",
+            config_path(&served()),
+            "response is larger than",
+        ),
         ("a layer", layer_path(), "is larger than its declared size"),
     ] {
         let mut registry = served();
