@@ -160,8 +160,11 @@ impl Unpacker {
             return Ok(fd);
         }
         let owned = |directory: &OwnedFd| {
-            let (uid, gid) = self.shift.outside(fstat(directory)?.st_dev, 0, 0);
-            fchown(directory, Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)))
+            let stat = fstat(directory)?;
+            let (uid, gid) = self.shift.outside(stat.st_dev, 0, 0);
+            // A group that it inherited from a setgid parent stays.
+            let gid = (stat.st_gid == 0).then_some(Gid::from_raw(gid));
+            fchown(directory, Some(Uid::from_raw(uid)), gid)
         };
         beneath::make(self.top.as_fd(), above, owned).map_err(|e| unreached(e, above, path))
     }
