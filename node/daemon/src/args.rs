@@ -188,7 +188,7 @@ mod tests {
         assert!(
             parse("shoald --log-opt nonsense")
                 .unwrap_err()
-                .contains("want key=value")
+                .contains("expected key=value")
         );
     }
 }

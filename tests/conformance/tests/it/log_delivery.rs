@@ -102,7 +102,7 @@ fn losses(e: &Engine) -> String {
     e.ok(&[
         "events",
         "--since=10m",
-        "--until=0s",
+        "--until=-1s",
         "--filter=event=log_lost",
         "--format",
         format,
@@ -157,7 +157,7 @@ fn what_a_removed_container_cannot_send_is_counted() {
         Some(losses(&e)).filter(|text| !text.is_empty())
     });
     assert_eq!(lost, "job removed 2500");
-    assert!(host(&mut e).log().contains("answered 503"));
+    assert!(host(&mut e).log().contains("with status 503"));
 }
 
 #[test]
@@ -175,7 +175,7 @@ fn a_refused_batch_is_counted_and_the_log_continues() {
     e.ok(&["exec", "app", "touch", "/go"]);
     assert_eq!(await_lines(&collector, 1), ["fine"]);
     assert_eq!(losses(&e), "app refused 1");
-    assert!(host(&mut e).log().contains("answered 403"));
+    assert!(host(&mut e).log().contains("with status 403"));
 }
 
 #[test]

@@ -404,6 +404,10 @@ const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "a fetched directory, which is synced later and dropped after a reboot until then",
             ),
             (
+                "node/plugins/src/",
+                "a plugin's staged files, which are synced together before the record names them",
+            ),
+            (
                 "node/builder/src/cache_mounts.rs",
                 "directories of a cache, which may be lost",
             ),

@@ -126,7 +126,7 @@ fn each_platform_has_its_own_folder_and_manifest() {
     assert!(run_ok(Command::new("tar").arg("-tf").arg(client.path("out.tar"))).contains("linux_arm64/arch"));
     client.refuses(
         &format!("build {BOTH} -o type=local,dest=one,platform-split=false ."),
-        "has arch too",
+        "arch exists for several platforms",
     );
 
     let index = client.layout(

@@ -47,7 +47,8 @@ fn classic_builds_follow_the_classic_rules() {
     let events = e.ok(&[
         "events",
         "--since=10m",
-        "--until=0s",
+        // The client rounds down to whole seconds, so "now" would cut off the last events.
+        "--until=-1s",
         "-f",
         "type=image",
         "-f",

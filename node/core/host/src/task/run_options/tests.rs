@@ -51,7 +51,7 @@ fn labels_become_the_options_of_docker_run() {
 #[test]
 fn wrong_values_are_refused_with_the_reason() {
     for (option, reason) in [
-        ("priviledged=true", "is none of privileged, device"),
+        ("priviledged=true", "is not one of privileged, device"),
         ("privileged", "empty"),
         ("privileged=yes", "true or false"),
         ("pid=container:a", "should be host"),
