@@ -83,8 +83,10 @@ impl Manager {
     /// Call it once the API listens: plugins that mount its socket still have that of an earlier daemon.
     pub async fn renew_sockets(&self) {
         for entry in self.entries() {
-            let shim = entry.supervisor.lock().await.as_ref().and_then(Supervisor::shim);
-            if let Some(shim) = shim {
+            let lock = entry.supervisor.lock().await;
+            if let Some(supervisor) = lock.as_ref()
+                && let Some(shim) = supervisor.shim().await
+            {
                 self.runner(&entry).renew_sockets(&shim).await;
             }
         }

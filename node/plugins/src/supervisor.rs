@@ -5,8 +5,9 @@ use crate::process::{self, Runner, Running};
 use shoal_node_core_plugin::restart;
 use shoal_node_drivers_plugins::Plugin;
 use shoal_node_drivers_shim::Shim;
+use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -18,22 +19,30 @@ pub const START_TIMEOUT: Duration = Duration::from_secs(15);
 pub struct Supervisor {
     stop: CancellationToken,
     task: JoinHandle<()>,
-    /// The process that listens, if any. The first change reports the outcome of the first attempt.
-    current: watch::Receiver<Option<Shim>>,
+    /// The process, also before it listens. Locked during a start.
+    current: Arc<Mutex<Option<Shim>>>,
 }
 
 impl Supervisor {
     /// Watches `running`, or starts a process if there is none. Returns after the first attempt, successful or not.
     pub async fn start(runner: Runner, running: Option<Running>) -> Supervisor {
-        let (sender, mut current) = watch::channel(None);
+        let (attempted, mut attempts) = watch::channel(());
+        let current = Arc::new(Mutex::new(None));
         let stop = CancellationToken::new();
-        let task = tokio::spawn(supervise(runner, running, sender, stop.clone()));
-        let _ = current.changed().await;
+        let task = tokio::spawn(supervise(
+            runner,
+            running,
+            current.clone(),
+            attempted,
+            stop.clone(),
+        ));
+        let _ = attempts.changed().await;
         Supervisor { stop, task, current }
     }
 
-    pub fn shim(&self) -> Option<Shim> {
-        self.current.borrow().clone()
+    /// Waits for a start that is under way, so that any later process gets its mounts after this call.
+    pub async fn shim(&self) -> Option<Shim> {
+        self.current.lock().await.clone()
     }
 
     /// Stops the process and removes its runtime files and mounts.
@@ -46,28 +55,33 @@ impl Supervisor {
 async fn supervise(
     runner: Runner,
     mut first: Option<Running>,
-    current: watch::Sender<Option<Shim>>,
+    current: Arc<Mutex<Option<Shim>>>,
+    attempted: watch::Sender<()>,
     stop: CancellationToken,
 ) {
     let (plugin, mut delay) = (&runner.record.name, Duration::ZERO);
     loop {
+        let mut shim = current.lock().await;
         // A start is never cancelled halfway, which could leave a process without an owner.
         let started = match first.take() {
             Some(running) => Ok(running),
             None => runner.start().await,
         };
+        *shim = started.as_ref().ok().map(|running| running.shim.clone());
+        drop(shim);
         let mut ran = Duration::ZERO;
         match started {
             Ok(mut running) => {
                 let served = stop
-                    .run_until_cancelled(serve(&runner, &mut running, &current))
+                    .run_until_cancelled(serve(&runner, &mut running, &attempted))
                     .await;
                 ran = served.unwrap_or_default();
                 process::stop(&running.shim).await;
             }
             Err(error) => tracing::error!(plugin, %error, "could not start a plugin"),
         }
-        current.send_replace(None);
+        *current.lock().await = None;
+        attempted.send_replace(());
         delay = restart::delay(delay, ran);
         if stop
             .run_until_cancelled(tokio::time::sleep(delay))
@@ -80,7 +94,7 @@ async fn supervise(
 }
 
 /// Returns for how long the process has listened, once it has exited or failed to listen.
-async fn serve(runner: &Runner, running: &mut Running, current: &watch::Sender<Option<Shim>>) -> Duration {
+async fn serve(runner: &Runner, running: &mut Running, attempted: &watch::Sender<()>) -> Duration {
     let plugin = &runner.record.name;
     if let Err(error) = runner.wait_until_listening(running, START_TIMEOUT).await {
         tracing::error!(plugin, %error, "could not start a plugin");
@@ -89,7 +103,7 @@ async fn serve(runner: &Runner, running: &mut Running, current: &watch::Sender<O
     let since = Instant::now();
     runner.config.registry.publish(runner.published(true));
     metrics::start(&Plugin::from_managed(runner.published(true))).await;
-    current.send_replace(Some(running.shim.clone()));
+    attempted.send_replace(());
     let exit = running.shim.exited().await;
     tracing::warn!(plugin, code = exit.code, "plugin exited; restarting it");
     since.elapsed()
