@@ -297,7 +297,9 @@ impl Check<'_> {
                 continue;
             }
             seen.push(place);
-            let (evidence, error) = repository.signatures(&documents[at..]).await;
+            let (mut evidence, error) = repository.signatures(&documents[at..]).await;
+            // Invalid ones are not dropped yet: they explain a refusal.
+            evidence.prefer_signatures(|signature, digest| self.policies.accepts(signature, digest));
             self.add(evidence);
             if let Some(error) = error {
                 self.error = Some(format!("could not fetch signatures: {error}"));

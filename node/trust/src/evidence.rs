@@ -112,6 +112,18 @@ impl Evidence {
         self.signed.truncate(SIGNED_MAX);
     }
 
+    /// Moves the preferred signatures to the front wherever a merge would drop some.
+    pub fn prefer_signatures(&mut self, prefer: impl Fn(&Signature, &Digest) -> bool) {
+        for signed in &mut self.signed {
+            if signed.signatures.len() > SIGNATURES_MAX {
+                let digest = signed.digest();
+                signed
+                    .signatures
+                    .sort_by_cached_key(|signature| !prefer(signature, &digest));
+            }
+        }
+    }
+
     pub fn retain_signatures(&mut self, keep: impl Fn(&Signature, &Digest) -> bool) {
         self.signed.retain_mut(|signed| {
             let digest = signed.digest();

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use shoal_api_types::trust::Verdict;
 use shoal_node_core_image::Digest;
 use shoal_node_core_image::policy::Action;
+use shoal_node_drivers_signatures::Signature;
 
 use crate::compiled::Compiled;
 use crate::evidence::Evidence;
@@ -89,10 +90,13 @@ impl Policies {
 
     /// Drops signatures that no rule accepts, so that they cannot displace valid ones.
     pub fn drop_useless(&self, evidence: &mut Evidence) {
-        evidence.retain_signatures(|signature, digest| {
-            self.compiled()
-                .any(|compiled| compiled.accepts(signature, digest, now()))
-        });
+        evidence.retain_signatures(|signature, digest| self.accepts(signature, digest));
+    }
+
+    /// Whether the signature satisfies a rule of any policy.
+    pub fn accepts(&self, signature: &Signature, digest: &Digest) -> bool {
+        self.compiled()
+            .any(|compiled| compiled.accepts(signature, digest, now()))
     }
 
     pub fn cached(&self, key: &CacheKey) -> Option<Verdict> {

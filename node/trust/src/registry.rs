@@ -91,19 +91,20 @@ impl Repository<'_> {
         };
         let (digest, mut evidence) = (signed.digest(), Evidence::default());
         let tag = format!("sha256-{}", digest.hex());
-        let (mut manifests, mut error) = match self.referrers(&digest, &tag).await {
+        let (manifests, mut error) = match self.referrers(&digest, &tag).await {
             Ok(referrers) => (referrers, None),
             Err(error) => (Vec::new(), Some(error)),
         };
-        manifests.insert(0, format!("{tag}.sig"));
-        for which in manifests {
-            match self
-                .read_layers(&which, &mut signed.signatures, &mut evidence.unusable)
-                .await
-            {
-                Ok(()) | Err(Error::NotFound(_)) => {}
-                Err(other) => error = Some(other),
+        // The tag and the referrers each have their own limit, so that junk in one cannot hide the other.
+        for source in [vec![format!("{tag}.sig")], manifests] {
+            let mut found = Vec::new();
+            for which in source {
+                match self.read_layers(&which, &mut found, &mut evidence.unusable).await {
+                    Ok(()) | Err(Error::NotFound(_)) => {}
+                    Err(other) => error = Some(other),
+                }
             }
+            signed.signatures.append(&mut found);
         }
         if !signed.signatures.is_empty() {
             evidence.signed.push(signed);

@@ -7,7 +7,7 @@ use shoal_node_core_image::{Digest, Platform, Reference};
 use shoal_node_drivers_images::{Composition, Images, RegistryConfig, Sink};
 use shoal_tests_registry::{Format, INDEX, Layer, OCI, Registry, Signer};
 
-use crate::evidence::{Evidence, PLUGIN_CONFIG};
+use crate::evidence::{Evidence, PLUGIN_CONFIG, SIGNATURES_MAX};
 use crate::{Peer, Peers, Subject, Trust};
 
 struct Node {
@@ -152,6 +152,30 @@ async fn signatures_and_policy_outlive_the_registry_and_a_restart() {
         node.refuses(&name, &Digest::of(b"other"), "is another image in the registry")
             .await;
     }
+}
+
+#[tokio::test]
+async fn junk_under_the_signature_tag_does_not_hide_a_referrer() {
+    let world = World::new();
+    let (name, id, digest) = world.publish_signed("signed/app", Format::Bundle);
+    {
+        let mut registry = world.registry.lock().unwrap();
+        let mut blob = |kind: &str, content: String| {
+            let size = content.len();
+            let digest = registry.blob("signed/app", content.into_bytes());
+            json!({"mediaType": kind, "size": size, "digest": digest})
+        };
+        let config = blob("application/vnd.oci.empty.v1+json", "{}".to_owned());
+        let kind = "application/vnd.dev.cosign.simplesigning.v1+json";
+        let layers: Vec<Value> = (0..SIGNATURES_MAX)
+            .map(|n| blob(kind, format!("junk {n}")))
+            .collect();
+        let manifest = json!({"schemaVersion": 2, "mediaType": OCI, "config": config, "layers": layers});
+        let tag = format!("{}.sig", digest.replace(':', "-"));
+        registry.document("signed/app", &tag, OCI, &manifest);
+    }
+    let node = Node::new(&world.policy());
+    assert_eq!(node.admit(&name, &id).await, Ok(None));
 }
 
 #[tokio::test]
