@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use shoal_api_outbound::{Connection, Proxies, Proxy, Request, Tls, Uri, block_on};
+use shoal_api_outbound::{Connection, Error, Proxies, Proxy, Request, Tls, Uri, block_on};
 
 use super::Sent;
 use super::tls::Trust;
@@ -14,6 +14,8 @@ pub(super) const BATCH_DELAY: Duration = Duration::from_secs(1);
 /// A batch ends with the record that reaches this size. Splunk and CloudWatch take about twice as much.
 pub(super) const BATCH_BYTES: usize = 512 << 10;
 const BATCH_RECORDS: usize = 1000;
+/// The reset of a smaller request is not attributed to its size.
+const SUSPECT_BYTES_MIN: usize = 32 << 10;
 /// Generous, since a request that is given up too early is stored twice.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(45);
 const RESPONSE_MAX: usize = 1 << 20;
@@ -101,8 +103,26 @@ impl Endpoint {
                 body: String::from_utf8_lossy(&body).trim().to_owned(),
             })
         };
-        block_on(REQUEST_TIMEOUT, exchange).map_err(io::Error::other)
+        block_on(REQUEST_TIMEOUT, exchange).map_err(|error| {
+            // A server that responds with 413 before it has read the body resets the connection, which can discard the response.
+            match body.len() >= SUSPECT_BYTES_MIN && is_reset(&error) {
+                true => io::Error::new(io::ErrorKind::FileTooLarge, error),
+                false => io::Error::other(error),
+            }
+        })
     }
+}
+
+/// Whether the server has reset the connection during the request.
+fn is_reset(error: &Error) -> bool {
+    let Error::Http(error) = error else {
+        return false;
+    };
+    let cause = std::error::Error::source(error).and_then(|cause| cause.downcast_ref::<io::Error>());
+    matches!(
+        cause.map(io::Error::kind),
+        Some(io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe)
+    )
 }
 
 impl Answer {

@@ -34,6 +34,9 @@ pub fn counts(sent: Sent) -> (usize, u64) {
     (sent.records, sent.refused.map_or(0, |refused| refused.records))
 }
 
+/// In place of a status: resets the connection without a response.
+pub const RESET: u16 = 0;
+
 /// Serves these responses (status and body), one for each request. Returns its URL and the requests.
 pub fn serve(responses: &[(u16, &'static str)]) -> (String, Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
@@ -42,6 +45,11 @@ pub fn serve(responses: &[(u16, &'static str)]) -> (String, Receiver<String>) {
     std::thread::spawn(move || {
         for (status, body) in responses {
             let mut stream = BufReader::new(listener.accept().expect("a client").0);
+            if status == RESET {
+                // Closing a socket with unread data resets it.
+                stream.get_mut().read_exact(&mut [0]).expect("a request");
+                continue;
+            }
             let mut request = String::new();
             while !request.ends_with("\r\n\r\n") {
                 assert!(

@@ -250,6 +250,15 @@ mod tests {
     }
 
     #[test]
+    fn a_reset_splits_only_a_large_batch() {
+        let (url, _requests) = mock::serve(&[(mock::RESET, ""), (mock::RESET, ""), (200, "{}")]);
+        let (mut sink, line) = (sink(&url), "x".repeat(10_000));
+        sink.send(&mock::entries(&["a", "b"])).expect_err("a reset");
+        let sent = sink.send(&mock::entries(&[line.as_str(); 4]));
+        assert_eq!(mock::counts(sent.expect("a response")), (2, 0));
+    }
+
+    #[test]
     fn what_is_missing_is_named() {
         let refused = |pairs: &[(&str, &str)]| {
             let options = pairs
