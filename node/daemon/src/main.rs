@@ -62,7 +62,7 @@ fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(e) => {
             // The text of a second daemon begins with these words already.
-            let text = shoal_api_types::os_error::reword(&format!("{e:#}")).into_owned();
+            let text = shoal_api_types::os_error::reword(&describe(&e)).into_owned();
             let text = match text.starts_with("failed to start daemon") {
                 true => text,
                 false => format!("failed to start daemon: {text}"),
@@ -72,6 +72,17 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+/// Joins an error with its causes. Many errors, such as the builder's, end with their cause already.
+fn describe(error: &anyhow::Error) -> String {
+    let mut text = error.to_string();
+    for cause in error.chain().skip(1).map(ToString::to_string) {
+        if !text.ends_with(&cause) {
+            text = format!("{text}: {cause}");
+        }
+    }
+    text
 }
 
 fn start(loaded: Loaded) -> anyhow::Result<()> {
@@ -93,4 +104,19 @@ fn start(loaded: Loaded) -> anyhow::Result<()> {
     // Blocking work that is still under way belongs to requests that were cut off.
     runtime.shutdown_background();
     result
+}
+
+#[cfg(test)]
+mod tests {
+    use super::describe;
+
+    #[test]
+    fn a_cause_is_printed_once() {
+        let error = shoal_node_builder::Error::io("open /data", std::io::Error::other("disk full"));
+        let error = anyhow::Error::new(error).context("could not open the builder");
+        assert_eq!(
+            describe(&error),
+            "could not open the builder: could not open /data: disk full"
+        );
+    }
 }
