@@ -95,12 +95,6 @@ impl Plugins {
         held.any(|(name, _)| plugin.is_named(name))
     }
 
-    /// The full name of a managed plugin, or else `name` itself.
-    pub fn full_name(&self, name: &str) -> String {
-        self.find_managed(name)
-            .map_or_else(|| name.to_owned(), |plugin| plugin.name)
-    }
-
     fn find_managed(&self, name: &str) -> Option<Managed> {
         let managed = self.managed.lock();
         managed.values().find(|plugin| plugin.is_named(name)).cloned()

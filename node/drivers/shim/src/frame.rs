@@ -8,8 +8,7 @@ use serde::de::DeserializeOwned;
 /// secrets and configs of a service's task, two bytes for each byte of them.
 pub const LENGTH_MAX: usize = 32 << 20;
 
-/// Docker's stream numbers.
-pub const STDOUT: u8 = 1;
+/// Docker's stream number for standard error.
 pub const STDERR: u8 = 2;
 
 /// A frame that cannot be read or written.
