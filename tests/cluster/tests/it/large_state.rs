@@ -38,7 +38,7 @@ fn snapshots_and_joins_keep_no_second_copy_in_memory() {
     let mut second = c.world.host();
     second.start();
     let first = &c.hosts[0];
-    let idle = memory(first, "VmRSS:");
+    let idle = memory(first, "RssAnon:");
     let labels = json!({"filling": "x".repeat(512 << 10)});
     for n in 0..2 * STATE_MIB {
         let config = json!({"Name": format!("c{n}"), "Data": "aGk=", "Labels": labels});
@@ -54,7 +54,8 @@ fn snapshots_and_joins_keep_no_second_copy_in_memory() {
         "524288"
     );
     for host in [first, &second] {
-        let grown = memory(host, "VmHWM:") - idle;
+        // The program's own pages do not count: the daemon unmaps them soon after its start, and reads them again.
+        let grown = memory(host, "VmHWM:") - memory(host, "RssFile:") - idle;
         eprintln!(
             "host {} grew by {grown} MiB for a state of {STATE_MIB}",
             host.number
