@@ -110,6 +110,9 @@ impl Cluster {
         };
         with(&["init", "--advertise-addr", &first.address], first);
         for (role, range) in [("manager", 1..managers), ("worker", managers..count)] {
+            if range.is_empty() {
+                continue;
+            }
             let token = first.docker_ok(&["swarm", "join-token", "-q", role]);
             let remote = format!("{}:2377", first.address);
             for host in &hosts[range] {
@@ -226,14 +229,11 @@ impl Cluster {
     /// Container id and pid of everything that runs on a host.
     pub fn pids(&self, host: usize) -> BTreeMap<String, String> {
         let ids = self.hosts[host].docker_ok(&["ps", "-q", "--no-trunc"]);
-        ids.lines()
-            .map(|id| {
-                (
-                    id.to_owned(),
-                    self.hosts[host].docker_ok(&["inspect", "-f", "{{.State.Pid}}", id]),
-                )
-            })
-            .collect()
+        let pid = |id: &str| {
+            let shown = self.hosts[host].api("GET", &format!("/containers/{id}/json"), None);
+            shown.json()["State"]["Pid"].as_u64().expect("a pid").to_string()
+        };
+        ids.lines().map(|id| (id.to_owned(), pid(id))).collect()
     }
 
     /// Which host leads, asked of `asked`.

@@ -50,7 +50,7 @@ impl Engine {
             Ok(url) => Engine::at(url),
             Err(_) => Engine::ours(),
         };
-        if !engine.docker(&["image", "inspect", IMAGE]).status.success() {
+        if !engine.is_reference() || !engine.docker(&["image", "inspect", IMAGE]).status.success() {
             engine.ok(&[
                 "import",
                 "--change",

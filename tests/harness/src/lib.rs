@@ -50,10 +50,14 @@ pub fn docker() -> String {
 pub fn eventually<T>(what: &str, limit: Duration, mut done: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
+        let asked = Instant::now();
         if let Some(answer) = done() {
             return answer;
         }
         assert!(start.elapsed() < limit, "{what}: not within {limit:?}");
-        std::thread::sleep(Duration::from_millis(10));
+        // In a long wait, a check that starts programs must not take a whole core from the daemons.
+        let pause_max = if start.elapsed().as_secs() == 0 { 10 } else { 100 };
+        let pause = asked.elapsed().min(Duration::from_millis(pause_max));
+        std::thread::sleep(pause.max(Duration::from_millis(10)));
     }
 }

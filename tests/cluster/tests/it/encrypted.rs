@@ -310,7 +310,7 @@ fn an_encrypted_network_heals_and_ends() {
         &cluster,
         "web",
         3,
-        &["--network", "sealed", "--replicas-max-per-node", "1"],
+        &["--network", "sealed", "--replicas-max-per-node", "1", SHORT_GRACE],
     );
     all_reach_all(&cluster, "web", "sealed", LIMIT);
     let tunnel = |host: &Host| format!("ow{}", &host.short_id().expect("an id")[..6]);

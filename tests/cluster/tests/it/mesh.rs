@@ -10,6 +10,8 @@ pub const SERVER: &str = "mkdir -p /www/cgi-bin; \
     printf '#!/bin/sh\\necho Content-type: text/plain; echo; echo $REMOTE_ADDR $(hostname)\\n' >/www/cgi-bin/who; \
     chmod +x /www/cgi-bin/who; exec httpd -f -p 80 -h /www";
 pub const LIMIT: Duration = Duration::from_secs(20);
+/// As PID 1, `httpd` and `sleep` ignore SIGTERM: each stop would wait 10 s.
+pub const SHORT_GRACE: &str = "--stop-grace-period=2s";
 
 pub fn servers(cluster: &Cluster, name: &str, replicas: usize, options: &[&str]) {
     servers_by(cluster, name, replicas, options, SERVER);
@@ -42,10 +44,12 @@ fn servers_by(cluster: &Cluster, name: &str, replicas: usize, options: &[&str], 
 
 /// What a command in the service's container on that host prints.
 pub fn exec(host: &Host, service: &str, command: &str) -> Option<String> {
-    let filter = format!("label=com.docker.swarm.service.name={service}");
-    let ids = host.docker_ok(&["ps", "-q", "--filter", &filter]);
-    let id = ids.lines().next()?.to_owned();
-    let out = host.docker(&["exec", &id, "sh", "-c", command]);
+    let filters = format!("%7B%22label%22%3A%5B%22com.docker.swarm.service.name%3D{service}%22%5D%7D");
+    let listed = host.api("GET", &format!("/containers/json?filters={filters}"), None);
+    assert_eq!(listed.status, 200, "{}", listed.text());
+    let containers = listed.json();
+    let id = containers[0]["Id"].as_str()?;
+    let out = host.docker(&["exec", id, "sh", "-c", command]);
     out.status
         .success()
         .then(|| String::from_utf8_lossy(&out.stdout).trim().to_owned())
@@ -106,6 +110,15 @@ pub fn ask(client: &Host, address: &str, port: u16) -> Option<String> {
         .replace(']', "");
     let text = text.trim().to_owned();
     (out.status.success() && !text.is_empty()).then_some(text)
+}
+
+/// Asks all addresses at once, because each request runs into its timeout.
+pub fn assert_unreachable(client: &Host, addresses: &BTreeSet<String>, gateway: &str) {
+    std::thread::scope(|scope| {
+        for address in addresses {
+            scope.spawn(move || assert_eq!(ask(client, address, 80), None, "{address} through {gateway}"));
+        }
+    });
 }
 
 pub fn kernel(host: &Host) -> String {

@@ -20,13 +20,13 @@ fn names_and_addresses_lead_to_tasks_from_every_node() {
         &cluster,
         "web",
         3,
-        &["--network", "mesh", "--replicas-max-per-node", "1"],
+        &["--network", "mesh", "--replicas-max-per-node", "1", SHORT_GRACE],
     );
     servers(
         &cluster,
         "probe",
         3,
-        &["--network", "mesh", "--replicas-max-per-node", "1"],
+        &["--network", "mesh", "--replicas-max-per-node", "1", SHORT_GRACE],
     );
     let address = vip(host, "web");
     let tasks = places(host, "web", "mesh");
@@ -99,16 +99,16 @@ fn a_published_port_answers_on_every_node_with_the_clients_address() {
     }
     // What is not published is not reached, whoever routes there.
     let tasks = places(&cluster.hosts[0], "web", "ingress");
-    for task in &tasks {
-        for host in &cluster.hosts {
+    for host in &cluster.hosts {
+        for task in &tasks {
             let route = format!("route replace {task} via {}", host.address);
             let done = Command::new("ip")
                 .args(["-n", &client.netns])
                 .args(route.split(' '))
                 .status();
             assert!(done.is_ok_and(|s| s.success()));
-            assert_eq!(ask(&client, task, 80), None, "{task} through {}", host.address);
         }
+        assert_unreachable(&client, &tasks, &host.address);
     }
     cluster.hosts[0].docker_ok(&["service", "rm", "web"]);
     eventually("the port is closed", LIMIT, || {
@@ -123,7 +123,12 @@ fn killed_partitioned_and_tampered_with_nodes_end_clean() {
     let mut cluster = Cluster::form(3, 1);
     let client = cluster.world.host();
     cluster.hosts[0].docker_ok(&["network", "create", "-d", "overlay", "mesh"]);
-    servers(&cluster, "web", 3, &["--network", "mesh", "--publish", "8080:80"]);
+    servers(
+        &cluster,
+        "web",
+        3,
+        &["--network", "mesh", "--publish", "8080:80", SHORT_GRACE],
+    );
     cluster.hosts[0].docker_ok(&[
         "service",
         "create",
@@ -131,6 +136,7 @@ fn killed_partitioned_and_tampered_with_nodes_end_clean() {
         "--no-resolve-image",
         "--mode",
         "global",
+        SHORT_GRACE,
         "--name",
         "probe",
         "--network",

@@ -206,6 +206,7 @@ fn networks_with_ipv6_lead_to_tasks_and_ports_answer_with_the_clients_address() 
             .args(line.split(' '))
             .status();
         assert!(done.is_ok_and(|s| s.success()), "{line}");
+        let mut addresses = BTreeSet::new();
         for task in places(&hosts[0], "web", "ingress") {
             let bits = u128::from(
                 subnet
@@ -217,13 +218,9 @@ fn networks_with_ipv6_lead_to_tasks_and_ports_answer_with_the_clients_address() 
             );
             let four: std::net::Ipv4Addr = task.parse().expect("an address");
             let address = std::net::Ipv6Addr::from(bits | u128::from(u32::from(four)));
-            assert_eq!(
-                ask(&client, &format!("[{address}]"), 80),
-                None,
-                "{address} through {}",
-                six(host)
-            );
+            addresses.insert(format!("[{address}]"));
         }
+        assert_unreachable(&client, &addresses, &six(host));
     }
     hosts[0].docker_ok(&["service", "rm", "web"]);
     eventually("the port is closed", LIMIT, || {
