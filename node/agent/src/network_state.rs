@@ -177,8 +177,8 @@ impl NetworkState {
         };
         match tokio::task::spawn_blocking(work).await {
             Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::warn!(%error, "could not save the network entries"),
-            Err(error) => tracing::error!(%error, "could not save the network entries"),
+            Ok(Err(error)) => tracing::warn!(%error, "could not save the state of the cluster's networks"),
+            Err(error) => tracing::error!(%error, "could not save the state of the cluster's networks"),
         }
     }
 }

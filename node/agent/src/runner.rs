@@ -163,7 +163,7 @@ impl Runner {
                 }
                 Err(Failure::Task(error)) => error,
             };
-            tracing::warn!(task = %self.wanted.borrow().task.id, ?act, %error, "could not complete a task operation; retrying");
+            tracing::warn!(task = %self.wanted.borrow().task.id, operation = ?act, %error, "could not complete a task operation; retrying");
             self.unless_changed(act, tokio::time::sleep(pause)).await?;
             pause = (pause * 2).min(RETRY_MAX);
         }

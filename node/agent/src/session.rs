@@ -121,7 +121,7 @@ impl Session {
                 match ended {
                     Ok(()) => {}
                     Err(error) => {
-                        tracing::info!(manager = addr, %error, "session ended");
+                        tracing::info!(manager = addr, %error, "manager session ended");
                         if let SessionError::Refused(source) = &error {
                             if removed::is(source) {
                                 self.removed.send_replace(Some(source.message().to_owned()));
@@ -216,7 +216,7 @@ impl Session {
         self.shared.reporter.restart();
         self.channel.send_replace(Some(channel.clone()));
         self.connected.send_replace(true);
-        tracing::debug!(addr, "session opened");
+        tracing::debug!(manager = addr, "manager session opened");
 
         let (findings, mut found) = mpsc::channel(EXAMINATIONS);
         let mut conversation = Conversation::new(self, channel, findings, &out);

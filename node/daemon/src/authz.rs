@@ -97,7 +97,7 @@ impl Authorization {
         for name in names {
             if let Err(error) = self.plugins.get(&name, kind::AUTHZ).await {
                 tracing::warn!(
-                    "error validating authorization plugin: {error}; waiting for it for {START_TIMEOUT:?}"
+                    "error validating authorization plugin: {error}; retrying for up to {START_TIMEOUT:?}"
                 );
                 let later = self.plugins.get_within(&name, kind::AUTHZ, START_TIMEOUT).await;
                 later.map_err(|error| anyhow::anyhow!("error validating authorization plugin: {error}"))?;

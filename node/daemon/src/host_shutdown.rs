@@ -84,7 +84,7 @@ pub fn stop_containers(args: &Args) -> Result<()> {
     let data_root = match std::fs::read(&path) {
         Ok(bytes) => PathBuf::from(OsString::from_vec(bytes)),
         Err(error) if error.kind() == ErrorKind::NotFound => {
-            tracing::info!(exec_root = %config.exec_root.display(), "no daemon has run since the host booted");
+            tracing::info!(exec_root = %config.exec_root.display(), "no containers to stop: the daemon has not run since the host booted");
             return Ok(());
         }
         Err(error) => return Err(error).with_context(|| format!("reading {}", path.display())),

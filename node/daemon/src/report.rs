@@ -17,8 +17,8 @@ pub async fn write(exec_root: &Path, engine: &Engine) {
         .map_or(0, |d| d.as_secs());
     let path = exec_root.join(format!("task-states-{seconds}.log"));
     match std::fs::write(&path, text) {
-        Ok(()) => tracing::info!("task states written to {}", path.display()),
-        Err(error) => tracing::error!(%error, "could not write task states to {}", path.display()),
+        Ok(()) => tracing::info!("wrote a diagnostic dump to {}", path.display()),
+        Err(error) => tracing::error!(%error, "could not write a diagnostic dump to {}", path.display()),
     }
 }
 

@@ -95,7 +95,7 @@ impl ControlGroups {
             Ok(()) => Ok(slice.scope_path(&self.owner)),
             // A slice that the user named may have limits, so only the default has a fallback.
             Err(error) if is_default => {
-                tracing::warn!(%error, parent = self.own_parent, "could not start a scope for containers");
+                tracing::warn!(%error, parent = self.own_parent, "could not start a systemd scope for containers; using a plain cgroup");
                 scopes.default_failed = true;
                 Ok(self.own_parent.clone())
             }
@@ -142,7 +142,7 @@ impl ControlGroups {
     pub fn resources(&self, record: &Record) -> Result<LinuxResources> {
         let mut limits = record.host.resources.clone();
         for warning in self.support.discard(&mut limits) {
-            tracing::warn!(id = record.id, warning, "could not apply a limit");
+            tracing::warn!(id = record.id, warning, "could not apply a resource limit");
         }
         Ok(resources::resources(&with_devices(&limits)?))
     }
@@ -162,7 +162,7 @@ impl ControlGroups {
         let groups = self.clone();
         tokio::task::spawn_blocking(move || {
             if let Err(error) = groups.parent_for_start("") {
-                tracing::warn!(%error, "could not start the slice of --cgroup-parent");
+                tracing::warn!(%error, "could not start the systemd slice named by --cgroup-parent");
             }
         });
         Ok(())

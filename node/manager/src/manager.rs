@@ -136,7 +136,7 @@ impl Manager {
         self.loops.spawn(async move {
             // One that takes longer is promoted by the roles' loop once it is there.
             if let Err(error) = promoting.promote_manager(id, CATCH_UP).await {
-                tracing::warn!(%error, raft_id = %id, "could not promote a new manager to voter yet");
+                tracing::warn!(%error, raft_id = %id, "could not make a new manager a voting Raft member; retrying");
             }
         });
         Ok(Admitted {

@@ -38,7 +38,7 @@ impl NetworkTable {
             };
             self.inner.runtime.spawn(async move {
                 if let Err(error) = announcer.run(schedule).await {
-                    tracing::debug!(id = announcer.container, %error, "could not announce addresses");
+                    tracing::debug!(id = announcer.container, %error, "could not announce a container's addresses (ARP, neighbor advertisement)");
                 }
             });
         }

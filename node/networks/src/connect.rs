@@ -148,7 +148,7 @@ impl NetworkTable {
         self.detach_one(&netns, &gone)?;
         self.drop_gateway(&netns, removed);
         if let Err(error) = self.program_connectivity(container, &left) {
-            tracing::warn!(id = container.id, %error, "could not move external connectivity to a network plugin");
+            tracing::warn!(id = container.id, %error, "could not set up a container's external connectivity through a network plugin");
         }
         self.release_endpoint(&mut self.inner.state.lock(), &gone);
         if let Ok(record) = self.find(network_id) {

@@ -39,7 +39,7 @@ pub fn open(
     }
     if !config.iptables {
         tracing::warn!(
-            "iptables is false: the host's firewall is not changed, but the daemon's own nftables rules are still written, \
+            "--iptables=false leaves the host's firewall unchanged, but the daemon still writes its own nftables rules, \
              and requests for published ports bypass the host's input rules"
         );
     }

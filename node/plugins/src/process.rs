@@ -69,8 +69,12 @@ impl Runner {
         match timeout(STOP_TIMEOUT, find(&self.run_dir())).await {
             Ok(Ok(Some(shim))) => return self.attach(shim).await.ok(),
             Ok(Ok(None)) => {}
-            Ok(Err(error)) => tracing::warn!(plugin = self.record.name, %error, "could not adopt a plugin"),
-            Err(error) => tracing::warn!(plugin = self.record.name, %error, "could not adopt a plugin"),
+            Ok(Err(error)) => {
+                tracing::warn!(plugin = self.record.name, %error, "could not reconnect to a running plugin")
+            }
+            Err(error) => {
+                tracing::warn!(plugin = self.record.name, %error, "could not reconnect to a running plugin")
+            }
         }
         None
     }
@@ -260,7 +264,10 @@ pub async fn stop(shim: &Shim) {
             return;
         }
     }
-    tracing::warn!(pid = shim.pid(), "could not stop a plugin: it outlived SIGKILL");
+    tracing::warn!(
+        pid = shim.pid(),
+        "could not stop a plugin: it is still running after SIGKILL"
+    );
 }
 
 /// Stops the plugins that a stopped daemon has left running. They stay enabled.

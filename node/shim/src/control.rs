@@ -87,7 +87,7 @@ impl EventLoop {
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    eprintln!("shoal-shim: {error}");
+                    eprintln!("shoal-shim: could not decode a request from the daemon: {error}");
                     return self.drop_control(id);
                 }
             }
@@ -240,7 +240,7 @@ impl EventLoop {
         };
         match frame::encode(message) {
             Ok(bytes) => control.queue.push(&bytes),
-            Err(error) => eprintln!("shoal-shim: {error}"),
+            Err(error) => eprintln!("shoal-shim: could not encode a message to the daemon: {error}"),
         }
         self.flush_control(id);
     }
@@ -270,7 +270,7 @@ impl EventLoop {
             && let Some(process) = self.processes.get(&CONTAINER)
             && let Err(error) = process.signal(libc::SIGKILL)
         {
-            eprintln!("shoal-shim: could not kill a process whose daemon has exited: {error}");
+            eprintln!("shoal-shim: could not kill the process after the daemon disconnected: {error}");
         }
     }
 }

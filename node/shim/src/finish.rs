@@ -50,7 +50,7 @@ impl EventLoop {
             && let Some(group) = &self.container.cgroup
             && let Err(error) = group.kill()
         {
-            eprintln!("shoal-shim: {error}");
+            eprintln!("shoal-shim: could not kill the container's remaining processes: {error}");
         }
         // Execs have died with it; whoever waits for one hears of it first.
         let execs: Vec<u32> = self
@@ -90,7 +90,7 @@ impl EventLoop {
                 self.notify(&Notice::OutOfMemory);
             }
             if let Err(error) = group.delete() {
-                eprintln!("shoal-shim: {error}");
+                eprintln!("shoal-shim: could not remove the container's cgroup: {error}");
             }
         }
         if let Err(error) = write_exit(&self.container.exit_file, &exit) {

@@ -241,7 +241,7 @@ impl Spawned {
             }
         };
         let oom = group.oom_watch().unwrap_or_else(|error| {
-            eprintln!("shoal-shim: {error}");
+            eprintln!("shoal-shim: could not watch for OOM kills: {error}");
             None
         });
         let namespace = format!("/proc/{}/ns/mnt", self.running.pid);

@@ -40,7 +40,7 @@ pub fn run() -> Result<(), Error> {
     let mut event_loop = match start(launch, netns) {
         Ok(event_loop) => event_loop,
         Err(error) => {
-            eprintln!("shoal-shim: {error}");
+            eprintln!("shoal-shim: could not start the container: {error}");
             let reply = frame::encode(&Message::Reply(Reply::NotStarted(error)))?;
             std::io::Write::write_all(&mut control, &reply)?;
             return Ok(());
@@ -174,7 +174,7 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
         Err(error) => {
             // The process is dead and reaped by now.
             if let Err(e) = group.delete() {
-                eprintln!("shoal-shim: {e}");
+                eprintln!("shoal-shim: could not remove the container's cgroup: {e}");
             }
             Err(error)
         }

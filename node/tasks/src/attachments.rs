@@ -166,7 +166,7 @@ impl Attachments {
                 continue;
             }
             if let Err(error) = managers.detach(&key.0, &key.1).await {
-                tracing::debug!(network = key.0, container = key.1, %error, "could not release an attachment's address; retrying");
+                tracing::debug!(network = key.0, container = key.1, %error, "could not release a container's address on a cluster network; retrying");
             }
         }
     }

@@ -46,7 +46,7 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
             let others = Arc::new(PeerNodes::new(runner.peers()));
             tokio::spawn(async move {
                 if let Err(error) = images.bring(&id, None, others, "").await {
-                    tracing::warn!(image = id, %error, "could not copy the image of a service in advance");
+                    tracing::warn!(image = id, %error, "could not prefetch the image of a service");
                 }
             });
         }

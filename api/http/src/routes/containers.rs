@@ -126,7 +126,7 @@ async fn create(
         (Some(remote), None, Some(node)) => {
             let mut created = remote.create(&node.id, named(name)).await?;
             let placed = format!(
-                "The container is on node {}, with the container that it joins",
+                "The container was created on node {}, because it refers to a container there",
                 node.name
             );
             created.warnings.push(placed);

@@ -37,7 +37,7 @@ async fn list(State(api): Api, OtherNodes(remote): OtherNodes, params: Params) -
     let warnings = found
         .missing
         .iter()
-        .map(|node| format!("node {node} is not listed: it is unreachable"));
+        .map(|node| format!("the volumes of node {node} are not listed: it is unreachable"));
     let list = VolumeListResponse {
         volumes: found.items,
         warnings: warnings.collect::<Vec<_>>().into(),

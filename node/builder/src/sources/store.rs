@@ -141,7 +141,7 @@ impl Sources {
                 match (sync_tree(&directory), weak.upgrade()) {
                     (Ok(()), Some(source)) => source.update(|usage| usage.unsynced_in = None),
                     (Err(error), Some(source)) => {
-                        tracing::warn!(id = source.id, %error, "could not sync a build source")
+                        tracing::warn!(id = source.id, %error, "could not sync a build source to disk")
                     }
                     (_, None) => {}
                 }

@@ -82,7 +82,7 @@ pub fn merge(
         .any(|option| option == "native.cgroupdriver=systemd")
     {
         warnings.push(
-            "option \"exec-opts\": control groups are made by the daemon itself, not by systemd".into(),
+            "option \"exec-opts\": native.cgroupdriver=systemd has no effect: the daemon creates cgroups itself".into(),
         );
     }
     warnings.extend(shoal_node_core_host::labels::engine_warnings(&config.labels));

@@ -36,7 +36,7 @@ pub async fn serve(address: &str, engine: Engine, end: CancellationToken) -> Res
     let listener = TcpListener::bind(address)
         .await
         .with_context(|| format!("failed to start metrics server: listen tcp {address}"))?;
-    tracing::info!(address, "metrics listening");
+    tracing::info!(address, "serving metrics");
     serve_connections(
         stream::poll_fn(move |cx| listener.poll_accept(cx).map_ok(|(socket, _)| socket).map(Some)),
         engine,

@@ -44,7 +44,7 @@ const WITHOUT_EFFECT: &[(&str, &[&str], &str)] = &[
     (
         "nri-opts",
         &[],
-        "there is no containerd whose plugins could change containers",
+        "NRI plugins need containerd, which Shoal does not use",
     ),
     (
         "resolv-conf",

@@ -112,7 +112,7 @@ impl Store {
                     state.holds.insert(owner.to_owned(), hold);
                 }
                 (_, Err(error)) => {
-                    tracing::warn!("could not read the layers retained by {name}: {error}");
+                    tracing::warn!("could not read the layer list of build cache entry {name}: {error}");
                     self.trash.put(&path)?;
                 }
                 (None, Ok(_)) => self.trash.put(&path)?,
@@ -136,7 +136,7 @@ impl Store {
             .map(|(owner, _)| owner.clone())
             .collect();
         for owner in broken {
-            tracing::warn!(owner, "retained layers are missing");
+            tracing::warn!(owner, "discarding a build cache entry: its layers are missing");
             self.trash.put(&self.paths.hold(&owner))?;
             holds.remove(&owner);
         }

@@ -142,7 +142,7 @@ fn spread(directory: &Path) {
         ioctl_setflags(&directory, flags | IFlags::TOPDIR)
     });
     if !matches!(set, Ok(Ok(()))) {
-        tracing::debug!("could not set the directory placement flag on the layer store");
+        tracing::debug!("could not set the ext4 TOPDIR attribute on the layer store");
     }
 }
 

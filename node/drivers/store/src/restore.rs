@@ -53,7 +53,7 @@ impl Store {
         let wanted = self.wanted(chains);
         if !wanted.is_empty() {
             tracing::info!(
-                "unpacking {} layers again that were not synced to disk",
+                "unpacking {} layers again because they were not synced to disk",
                 wanted.len()
             );
         }

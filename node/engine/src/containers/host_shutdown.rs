@@ -48,7 +48,10 @@ impl Containers {
             match timeout(limit.saturating_add(KILL_TIMEOUT), stop).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => tracing::warn!(id = handle.id(), %error, "could not stop container"),
-                Err(_) => tracing::warn!(id = handle.id(), "could not stop container: it outlived SIGKILL"),
+                Err(_) => tracing::warn!(
+                    id = handle.id(),
+                    "could not stop container: it is still running after SIGKILL"
+                ),
             }
         });
         join_all(stops).await;

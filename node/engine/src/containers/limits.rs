@@ -17,7 +17,7 @@ impl Checks {
         let swap = asked.memory_swap;
         for warning in support.discard(asked) {
             // A service's task has no client that would show it.
-            tracing::warn!(warning, "could not apply a limit");
+            tracing::warn!(warning, "could not apply a resource limit");
             warnings.push(warning);
         }
         let checked = Limits {

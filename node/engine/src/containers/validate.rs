@@ -127,7 +127,7 @@ impl Checks {
         let lowest = self.confinement.host.oom_score_adj_min;
         if host.oom_score_adj < lowest {
             warnings.push(format!(
-                "The daemon may not set an OOM score below {lowest} on this host. The container gets the daemon's score."
+                "The daemon is not permitted to set an OOM score below {lowest} on this host. The container gets the daemon's score."
             ));
         }
         self.groups.slice(&host.resources.cgroup_parent)?;

@@ -173,7 +173,7 @@ impl ImagesService {
             // A container may have come since.
             match self.store.remove_unused(&id, &self.in_use()).await {
                 Ok(deleted) => {
-                    tracing::info!(image = %id, reason = why, "image removed");
+                    tracing::info!(image = %id, reason = why, "removed an unused image");
                     let ids = stored
                         .iter()
                         .find(|image| image.id == id)

@@ -37,7 +37,7 @@ impl ImagesService {
         let names = listed.iter().flat_map(|(_, names, _)| names.clone()).collect();
         let needed = services.needed(names).await.map(HashSet::<String>::from_iter);
         if let Err(error) = &needed {
-            tracing::warn!(%error, "could not query the images of services; keeping all that are in no registry");
+            tracing::warn!(%error, "could not query which images services use; keeping all local-only images");
         }
         let kept = listed.into_iter().filter(|(_, names, is_local)| match &needed {
             Ok(needed) => names.iter().any(|name| needed.contains(name)),

@@ -232,7 +232,7 @@ impl System {
             out.push("WARNING: IPv4 forwarding is disabled".into());
         }
         if let Some(chain) = self.networks.foreign_drop() {
-            out.push(format!("WARNING: chain {chain} of the host's firewall drops forwarded traffic: containers may reach nothing outside this host"));
+            out.push(format!("WARNING: chain {chain} of the host's firewall drops forwarded traffic: containers may be unable to reach other hosts"));
         }
         let conflicts = self.networks.conflicts();
         out.extend(conflicts.iter().map(|conflict| format!("WARNING: {conflict}")));

@@ -105,7 +105,7 @@ impl Volumes {
                 Some(shown) => complete(shown, seen),
                 None if self.table.get(&seen.name).is_ok() => {
                     warnings.push(format!(
-                        "volume {} of driver {driver} is hidden by another of that name",
+                        "volume {} of driver {driver} is hidden by another volume with the same name",
                         seen.name
                     ));
                 }

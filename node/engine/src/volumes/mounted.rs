@@ -150,7 +150,7 @@ impl VolumeTable {
         if let Err(error) = done {
             tracing::warn!(
                 volume = name,
-                user,
+                used_by = user,
                 error = error.message,
                 "could not unmount a volume"
             );

@@ -53,6 +53,8 @@ pub(super) fn service_warnings(spec: &ServiceSpec, old: Option<&ServiceSpec>) ->
         }
     }
     let changes = old.into_iter().flat_map(|old| volume_options::changes(old, spec));
-    warnings.extend(changes.map(|change| format!("{change}; a volume that exists on a node is not changed")));
+    warnings.extend(
+        changes.map(|change| format!("{change}; nodes that already have the volume keep it unchanged")),
+    );
     Slice((!warnings.is_empty()).then_some(warnings))
 }

@@ -58,6 +58,6 @@ pub(super) async fn adopt(resolver: &Resolver, id: &ServiceId, version: u64) {
         touched: service.meta.touched,
     };
     if let Err(error) = resolver.ledger.write(vec![write]).await {
-        tracing::warn!(service = %id, ?error, "could not pin the running image of a service");
+        tracing::warn!(service = %id, ?error, "could not pin a service to the image that its tasks run");
     }
 }

@@ -157,7 +157,7 @@ impl Jobs {
                 Ok(_) => return,
                 Err(WriteError::Refused(Refusal::Stale { .. })) => sleep(Duration::from_millis(5)).await,
                 Err(error) => {
-                    return tracing::debug!(service = %service.id, ?error, "could not store the image of a service");
+                    return tracing::debug!(service = %service.id, ?error, "could not record which image a service uses");
                 }
             }
         }

@@ -60,7 +60,7 @@ pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
             match outcome {
                 Ok(_) => memory.applied(),
                 Err(ProposeError::Refused(refusal)) => {
-                    tracing::debug!(%refusal, "decision was based on stale state; retrying");
+                    tracing::debug!(%refusal, "scheduling decision was based on stale state; retrying");
                     memory.refused();
                     refused = true;
                 }
@@ -93,7 +93,7 @@ async fn decide(view: State, now: Now, mut memory: Memory) -> (Decision, Memory)
         false => tokio::task::spawn_blocking(deciding).await.ok(),
     };
     decided.unwrap_or_else(|| {
-        tracing::error!("could not complete a step of the leader: panic");
+        tracing::error!("internal error: panic in the leader's control loop");
         (Decision::default(), Memory::new(now.clock))
     })
 }
@@ -105,7 +105,7 @@ fn tell_unheard(proposal: &Proposal) {
             && !unheard.is_empty()
         {
             let nodes: Vec<&str> = unheard.iter().map(|id| id.as_str()).collect();
-            tracing::warn!(%task, nodes = nodes.join(", "), "stopped a task before these nodes confirmed that they no longer route to it");
+            tracing::warn!(%task, nodes = nodes.join(", "), "stopped a task while the listed nodes may still route requests to it");
         }
     }
 }

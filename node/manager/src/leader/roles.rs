@@ -94,7 +94,7 @@ async fn look(manager: &Manager) -> bool {
             Ok(())
         };
         if let Err(error) = result {
-            tracing::debug!(%error, "could not reconcile a Raft member; retrying");
+            tracing::debug!(%error, "could not promote or remove a Raft member; retrying");
         }
     }
     progress
@@ -107,7 +107,7 @@ async fn upkeep(manager: &Manager, state: &State, members: &Members) {
         object: cluster.into(),
     });
     let counted = manager_count::next_change(state, members, manager.ledger.now().clock).map(|node| {
-        tracing::info!(node = %node.id, role = ?node.spec.role, "changing a node's role to keep the number of managers");
+        tracing::info!(node = %node.id, role = ?node.spec.role, "changing a node's role to maintain the configured number of managers");
         Write::Update {
             touched: node.meta.touched,
             object: node.into(),
@@ -115,7 +115,10 @@ async fn upkeep(manager: &Manager, state: &State, members: &Members) {
     });
     for write in rotated.into_iter().chain(counted) {
         if let Err(error) = manager.ledger.write(vec![write]).await {
-            tracing::debug!(?error, "could not write a finished rotation or a new role yet");
+            tracing::debug!(
+                ?error,
+                "could not record the end of a CA rotation or a node's new role; retrying"
+            );
         }
     }
 }
@@ -140,7 +143,12 @@ async fn remove_failed_join(manager: &Manager, state: &State, members: &Members)
     ];
     let written = manager.ledger.write(writes).await;
     written
-        .inspect_err(|error| tracing::debug!(?error, "could not remove the node yet"))
+        .inspect_err(|error| {
+            tracing::debug!(
+                ?error,
+                "could not remove a node that never finished joining; retrying"
+            )
+        })
         .is_ok()
 }
 

@@ -85,7 +85,7 @@ pub(crate) async fn run(
     };
     manager.sessions.close(&node, &entry, &session.topics);
     if let Err(status) = ended {
-        tracing::debug!(%node, %status, "session ended");
+        tracing::debug!(%node, %status, "node session ended");
         // Not awaited: an agent that does not listen is gone.
         let _ = entry.out.try_send(Err(status));
     }

@@ -110,7 +110,7 @@ pub(super) fn dial_back(parts: &Inner, stop: CancellationToken) -> OnDialBack {
         let (Some(http), Ok(permit)) = (http.get().cloned(), permits.clone().try_acquire_owned()) else {
             tracing::warn!(
                 caller = request.caller,
-                "refused a node's connection: the API is not ready, or has too many"
+                "refused a node's connection: the API is not ready or the connection limit is reached"
             );
             return;
         };

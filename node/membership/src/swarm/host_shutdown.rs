@@ -24,7 +24,7 @@ impl Swarm {
         let reroute = async {
             match tokio::time::timeout_at(deadline, await_marked_down(&membership)).await {
                 Ok(()) => tokio::time::sleep(REROUTE_DELAY).await,
-                Err(_) => tracing::warn!("could not announce the shutdown to the leader: timed out"),
+                Err(_) => tracing::warn!("could not notify the leader of this host's shutdown: timed out"),
             }
         };
         tokio::join!(agent.stop(), reroute);

@@ -180,7 +180,9 @@ impl Swarm {
             let mut connected = agent.connected();
             let session = connected.wait_for(|connected| *connected);
             if tokio::time::timeout(SESSION_TIMEOUT, session).await.is_err() {
-                tracing::warn!("joined, but not connected to a manager yet; retrying in the background");
+                tracing::warn!(
+                    "joined the swarm, but not connected to a manager yet; retrying in the background"
+                );
             }
         }
         membership.follow();

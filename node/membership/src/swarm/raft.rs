@@ -107,7 +107,7 @@ impl RunningManager {
             .await
             .is_err()
         {
-            tracing::warn!("a request is still in progress; the Raft log closes when it ends");
+            tracing::warn!("could not close the Raft log yet: a request is still using it");
         }
     }
 }
@@ -205,7 +205,7 @@ pub(crate) async fn join(
     let voting = membership.stop.run_until_cancelled(votes(&consensus));
     if tokio::time::timeout(ADMISSION_TIMEOUT, voting).await.is_err() {
         tracing::warn!(
-            "joined, but this manager does not vote yet; `docker node ls` shows it as Reachable once it does"
+            "joined the swarm, but this manager is not a voting Raft member yet; `docker node ls` shows it as Reachable once it is one"
         );
     }
     Ok(consensus)

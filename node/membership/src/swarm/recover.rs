@@ -66,7 +66,9 @@ impl Swarm {
         *parts.failure.lock() = failure;
         replaced?;
         resumed?;
-        tracing::warn!("this manager has recovered the swarm alone; all other nodes are workers now");
+        tracing::warn!(
+            "recovered the swarm with this node as its only manager; all other nodes are now workers"
+        );
         if let Some(manager) = self.membership().and_then(|membership| membership.manager()) {
             manager.ledger.leader().await?;
             manager

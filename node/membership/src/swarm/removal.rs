@@ -25,7 +25,7 @@ impl Inner {
         membership.leave().await;
         // Last: a daemon that is killed before asks the managers again, and ends the rest of its tasks.
         if let Err(error) = membership.save(|saved| saved.removed = Some(why)).await {
-            tracing::warn!(%error, "could not save that this node was removed from its swarm");
+            tracing::warn!(%error, "could not record this node's removal from the swarm");
         }
     }
 }

@@ -113,7 +113,7 @@ pub(super) fn port_conflicts<'v>(ports: impl Iterator<Item = &'v Vip>) -> Vec<St
         is_bound(protocol, port).then(|| {
             format!(
                 "port {port}/{protocol} is published by a service and also in use by a container or program on this host, \
-                 which gets no requests"
+                 which no longer receives traffic on that port"
             )
         })
     });

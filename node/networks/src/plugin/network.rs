@@ -137,7 +137,7 @@ impl NetworkTable {
             .name("net-replay".into())
             .spawn(replay)
         {
-            tracing::warn!(%error, "could not start the replay of IPAM requests");
+            tracing::warn!(%error, "could not start the thread that restores allocations in IPAM plugins");
         }
     }
 
@@ -320,7 +320,7 @@ fn unless_refused<T>(network: &str, result: Result<T, Failure>) -> Result<Option
             outcome: Outcome::Refused,
             error,
         }) => {
-            tracing::warn!(network, %error, "could not replay a request to an IPAM plugin");
+            tracing::warn!(network, %error, "an IPAM plugin refused to restore an allocation; this is harmless if it still has it");
             Ok(None)
         }
         result => Ok(Some(result?)),

@@ -274,7 +274,7 @@ impl Journal {
             let (journal, own) = (self.clone(), plugins.clone());
             let thread = std::thread::Builder::new().name("net-plugin".into());
             if let Err(error) = thread.spawn(move || journal.work(&own)) {
-                tracing::warn!(%error, "could not start the cleanup of a network plugin");
+                tracing::warn!(%error, "could not start releasing a network plugin's resources");
                 state.workers.remove(&plugins);
             }
         }
@@ -337,7 +337,7 @@ impl Journal {
                 }) => {}
                 // Not repeated: a second ReleaseAddress could free the address of another container.
                 Err(Failure { error, .. }) => {
-                    tracing::warn!(id, ?step, %error, "could not clean up in a network plugin")
+                    tracing::warn!(id, ?step, %error, "could not release a network plugin's resources")
                 }
             }
             self.forget(id, step);
@@ -359,11 +359,11 @@ impl Journal {
             match self.run(id, |_| true) {
                 Ok(()) => failing_since = None,
                 Err(error) if failing_since.is_some_and(|since| since.elapsed() > RETRY_TIMEOUT) => {
-                    tracing::warn!(id, %error, "could not clean up in a network plugin; giving up");
+                    tracing::warn!(id, %error, "could not release a network plugin's resources; giving up");
                 }
                 Err(error) => {
                     if failing_since.is_none() {
-                        tracing::warn!(id, %error, "could not clean up in a network plugin; retrying");
+                        tracing::warn!(id, %error, "could not release a network plugin's resources; retrying");
                     }
                     // The namespaces of exited containers do not wait for the plugin.
                     ids.iter().for_each(|id| drop(self.run(id, Step::is_local)));
@@ -462,7 +462,7 @@ impl Journal {
         if self.0.dir.exists()
             && let Err(error) = store::remove(&self.0.dir, id)
         {
-            tracing::warn!(id, %error, "could not remove a network plugin's undo journal");
+            tracing::warn!(id, %error, "could not remove the record of a network plugin's cleanup");
         }
         let mut state = self.0.state.lock();
         state.entries.remove(id);

@@ -141,7 +141,7 @@ impl Journal {
             match read(&path) {
                 Ok(record) => found.extend(self.claim(&record.original).ok().zip(Some(record))),
                 Err(error) => {
-                    tracing::error!(path = %path.display(), %error, "could not read an unfinished move")
+                    tracing::error!(path = %path.display(), %error, "could not read the record of an unfinished container move")
                 }
             }
         }

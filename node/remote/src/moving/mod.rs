@@ -199,11 +199,15 @@ impl Move {
             match self.settle().await {
                 Ok(()) => {
                     let moved = self.record.phase == Phase::Started;
-                    return tracing::info!(container, moved, "ended an interrupted move");
+                    return tracing::info!(
+                        container,
+                        moved,
+                        "finished or rolled back an interrupted container move"
+                    );
                 }
                 Err(error) if logged.as_ref() == Some(&error) => {}
                 Err(error) => {
-                    tracing::warn!(container, %error, "could not end an interrupted move; retrying");
+                    tracing::warn!(container, %error, "could not finish or roll back an interrupted container move; retrying");
                     logged = Some(error);
                 }
             }

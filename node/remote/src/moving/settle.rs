@@ -62,7 +62,7 @@ impl Move {
             if self.refused_starts < REFUSED_STARTS_MAX {
                 return Err(error);
             }
-            tracing::error!(id, %error, "could not start the original of an undone move");
+            tracing::error!(id, %error, "could not restart the original container after rolling back its move");
         }
         Ok(Phase::Restored)
     }
@@ -119,7 +119,7 @@ impl Move {
         tracing::warn!(
             container,
             why,
-            "could not finish a move; the original is kept and stays stopped"
+            "could not finish a container move; the original container is kept, stopped"
         );
         let text = format!("{why}, so {container} is kept and stays stopped");
         match &mut self.failure {
@@ -144,7 +144,7 @@ impl Move {
             if copy.state.status != "created" {
                 tracing::warn!(
                     id = copy.id,
-                    "could not remove the copy of an undone move: a user has started it"
+                    "kept a container's copy after rolling back its move: a user has started the copy"
                 );
                 return Ok(());
             }
@@ -168,7 +168,7 @@ impl Move {
                 let container = self.name_on(&self.source);
                 tracing::warn!(
                     container,
-                    "could not remove a moved container: a user has started it"
+                    "kept the original of a moved container: a user has started it again"
                 );
                 self.tell(format!("WARNING: {container} was started again, and is kept"));
                 return Ok(());
@@ -217,7 +217,7 @@ async fn remove_volume(node: &Client, name: &str, is_ours: impl FnOnce(&Volume) 
     }
     match node.call(Method::DELETE, &path).await {
         Err(error) if error.class == Class::Conflict => {
-            tracing::warn!(volume = name, node = node.node.name, %error, "could not remove a volume after a move");
+            tracing::warn!(volume = name, node = node.node.name, %error, "could not remove a volume after a container move");
             Ok(())
         }
         Err(error) if error.class != Class::NotFound => Err(error),

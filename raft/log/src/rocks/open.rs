@@ -171,7 +171,7 @@ fn open_db(path: &Path) -> Result<DB, Error> {
     if !torn {
         return Err(failed(damage));
     }
-    tracing::warn!(path = %path.display(), %damage, "truncated the torn end of the Raft log");
+    tracing::warn!(path = %path.display(), %damage, "discarded an incomplete write at the end of the Raft log");
     DB::open_cf_descriptors(&intact, path, families()).map_err(failed)
 }
 

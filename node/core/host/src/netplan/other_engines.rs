@@ -75,7 +75,7 @@ pub fn conflicts(own: &[Bridge], host: &[HostBridge]) -> Vec<String> {
     let shared = ours.iter().filter_map(|bridge| {
         let veth = bridge.foreign_veths().next()?;
         Some(format!(
-            "bridge {} also carries {veth}, which is not Shoal's: if another engine uses the bridge, both assign the same addresses",
+            "bridge {} has the interface {veth}, which Shoal did not create: if another engine uses the bridge, both engines assign the same addresses",
             bridge.name
         ))
     });

@@ -106,7 +106,7 @@ impl SharedPull {
             match timeout(PATIENCE, asked).await {
                 Ok(Ok(meeting)) => Some((node.clone(), meeting)),
                 Ok(Err(error)) => {
-                    tracing::debug!(%node, %error, "could not share a pull with a node");
+                    tracing::debug!(%node, %error, "could not coordinate an image pull with another node");
                     None
                 }
                 Err(_) => {

@@ -114,7 +114,7 @@ impl Fetch for Download {
             if let Some(registry) = upstream.take() {
                 match registry.session(&self.images).await {
                     Ok(next) => session = next,
-                    Err(why) => tracing::debug!("could not reach the registry behind a mirror: {why}"),
+                    Err(why) => tracing::debug!("could not reach the upstream registry: {why}"),
                 }
                 tracing::warn!(%error, "could not fetch layer {} from a mirror; trying the registry", layer.digest);
             } else if matches!(error, Error::Unreachable(_)) && attempt < config.attempts_max {

@@ -100,7 +100,9 @@ impl Actor {
     pub(super) fn take_process(&mut self, shim: Shim, run: u64, age_ms: u64) {
         match crate::logging::plan(&self.record, &self.dir) {
             Ok(plan) => self.services.logs.begin(&self.record, &shim, &plan),
-            Err(error) => tracing::warn!(id = %self.record.id, %error, "could not start log maintenance"),
+            Err(error) => {
+                tracing::warn!(id = %self.record.id, %error, "could not start delivery and compression of the container's log")
+            }
         }
         let watched = shim.clone();
         let exit = Box::pin(async move { watched.exited().await });

@@ -89,7 +89,7 @@ impl Actor {
                 .await
                 .is_err()
             {
-                tracing::error!(id = %self.record.id, "could not handle a request for a container: panic");
+                tracing::error!(id = %self.record.id, "internal error: panic while handling a request for a container");
                 if self.process.is_none() {
                     Box::pin(self.recover()).await;
                 }

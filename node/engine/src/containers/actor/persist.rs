@@ -22,7 +22,9 @@ impl Actor {
             (Err(error), None) => {
                 tracing::error!(id = %self.record.id, %error, "could not save the container's state; retrying");
             }
-            (Ok(()), Some(_)) => tracing::info!(id = %self.record.id, "saved the container's state"),
+            (Ok(()), Some(_)) => {
+                tracing::info!(id = %self.record.id, "saved the container's state after an earlier failure")
+            }
             _ => {}
         }
         self.retry_save_at = saved.is_err().then(|| Instant::now() + RETRY_INTERVAL);

@@ -228,11 +228,11 @@ impl Search {
         let led = self.membership.manager().is_some_and(|m| m.has_leader());
         if *addr != known.addr && (led || self.ticks < EAGER_TICKS) {
             if led && self.reported.replace(node.clone()).as_ref() != Some(node) {
-                tracing::error!(%node, addr, "another manager has forced a new cluster, and both clusters are running: run \"docker swarm leave --force\" on the managers of one of them");
+                tracing::error!(%node, addr, "another manager ran --force-new-cluster, so two clusters are running: choose one to discard and run \"docker swarm leave --force\" on its managers");
             }
             return false;
         }
-        tracing::warn!(%node, addr, "another manager has forced a new cluster; this node becomes a worker of it");
+        tracing::warn!(%node, addr, "another manager ran --force-new-cluster; this node joins the new cluster as a worker");
         if let Some(parts) = self.membership.parts.upgrade()
             && let Err(error) = self.membership.demote(&parts).await
         {

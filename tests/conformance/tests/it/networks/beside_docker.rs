@@ -59,7 +59,7 @@ fn a_docker0_left_behind_is_adopted_and_later_sharing_reported() {
         answers(&host, &outside).then_some(())
     });
     sh(&host, CONTAINER);
-    let shared = "bridge docker0 also carries veth0123456";
+    let shared = "bridge docker0 has the interface veth0123456";
     eventually(shared, TIMEOUT, || warnings(&host).contains(shared).then_some(()));
     // A running container keeps its bridge.
     host.kill();
