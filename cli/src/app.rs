@@ -118,7 +118,7 @@ pub fn command() -> Command {
         .arg(one(
             "tlscacert",
             "string",
-            "CA certificate file that the daemon's certificate is verified with",
+            "CA certificate file for verifying the daemon's certificate",
         ))
         .arg(one("tlscert", "string", "Client certificate file"))
         .arg(one(

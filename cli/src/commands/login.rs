@@ -15,7 +15,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["login"],
             also: &[],
-            about: "Check and save a registry login",
+            about: "Log in to a registry and save the credentials",
             args: |c| {
                 c.arg(one("username", "string", "Account name").short('u'))
                     .arg(
@@ -37,7 +37,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["logout"],
             also: &[],
-            about: "Delete a saved registry login",
+            about: "Delete the saved credentials for a registry",
             args: |c| c.arg(Arg::new("server").value_name("SERVER")),
             run: |_, m| {
                 Box::pin(async move {

@@ -58,7 +58,7 @@ pub fn noun(name: &str) -> &'static str {
         "swarm" => "Manage the cluster",
         "node" => "Manage cluster nodes",
         "service" => "Manage services",
-        "trust" => "Decide which images may run",
+        "trust" => "Control which images may run",
         "policy" => "Manage the trust policy",
         "secret" => "Manage secrets",
         "config" => "Manage configs",

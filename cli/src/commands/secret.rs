@@ -100,11 +100,11 @@ pub fn leaves() -> Vec<Leaf> {
 
 fn create_args(command: Command, what: &'static str) -> Command {
     name(command, what)
-        .arg(many("label", "Labels, as key=value").short('l'))
+        .arg(many("label", "Label (KEY=VALUE)").short('l'))
         .arg(one(
             "template-driver",
             "string",
-            "Expand the content as a template: golang",
+            "Treat the content as a template; the only driver is 'golang'",
         ))
 }
 

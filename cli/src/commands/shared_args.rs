@@ -4,7 +4,8 @@ use super::parse::{many, one};
 use clap::Arg;
 
 pub fn availability() -> Arg {
-    let help = "Whether the node takes tasks: active, pause (no new ones) or drain (none)";
+    let help =
+        "Node availability: active, pause (gets no new tasks) or drain (its tasks move to other nodes)";
     one("availability", "string", help)
 }
 

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 const POLICY: &str = "/shoal/trust/policy";
 /// How long `set` and `rm` wait for the change to reach the node that they talk to.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-const KEY_HELP: &str = "Read the policy's key NAME from a PEM file (NAME=FILE)";
-const POLICY_HELP: &str = "Check against the policy in this file instead of the one in force";
+const KEY_HELP: &str = "PEM file for a key that the policy refers to by name (NAME=FILE)";
+const POLICY_HELP: &str = "Check against the policy in this file instead of the active policy";
 
 pub fn leaves() -> Vec<Leaf> {
     vec![

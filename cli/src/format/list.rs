@@ -37,11 +37,16 @@ impl Listing<'_> {
             .arg(
                 many(
                     "filter",
-                    "Show only what matches KEY=VALUE, such as label=team=web",
+                    "Show only entries that match this filter (KEY=VALUE, such as label=team=web)",
                 )
                 .short('f')
                 .value_name("filter"),
             )
+    }
+
+    /// For lists that have no filters, where `--filter` is accepted but has no effect.
+    pub fn unfiltered_args(command: Command) -> Command {
+        Listing::args(command).mut_arg("filter", |arg| arg.hide(true))
     }
 
     /// Prints the rows as the options of [`Listing::args`] ask, and returns the command's exit code.

@@ -33,7 +33,7 @@ pub fn command() -> Command {
                 .help("Print the version and exit"),
         )
         .after_help(
-            "Every option can also be set in the configuration file, under the key that dockerd uses.",
+            "Options can also be set in the configuration file, with the same keys as in the daemon.json of dockerd.",
         );
     for known in known().filter(|known| !known.in_file_only) {
         let mut arg = Arg::new(known.flag).long(known.flag).help(known.help);

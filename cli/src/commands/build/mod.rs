@@ -34,7 +34,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["image", "build"],
         also: &[&["build"]],
-        about: "Run a Dockerfile to make an image",
+        about: "Build an image using a Dockerfile",
         args: request::args,
         run: |s, m| Box::pin(build(s, m)),
     }

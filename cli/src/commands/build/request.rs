@@ -11,12 +11,12 @@ use serde_json::json;
 
 const EXAMPLES: &str = "\
 Examples:
-  shoal build -t web .                        build the Dockerfile of this folder
-  shoal build -t web --explain .              and explain why each step ran
-  shoal build -t reg.example/web --push .     and push the image
-  shoal build https://git.example/web.git     build a repository
+  shoal build -t web .                        build the Dockerfile in this directory
+  shoal build -t web --explain .              build, and explain why each step ran
+  shoal build -t reg.example/web --push .     build, and push the image
+  shoal build https://git.example/web.git     build from a Git repository
 
-For --secret, --ssh, --output, --build-context, --cache-to and several platforms use `docker build`: it has the same cache.";
+For --secret, --ssh, --output, --build-context, --cache-to or several platforms, use `docker build`, which shares the same cache.";
 
 /// These need a client that the daemon can call back.
 const OF_BUILDX: [&str; 5] = ["secret", "ssh", "output", "build-context", "cache-to"];
@@ -46,29 +46,36 @@ pub fn args(command: Command) -> Command {
             one(
                 "file",
                 "string",
-                "The Dockerfile (default: PATH/Dockerfile; - reads STDIN)",
+                "Dockerfile to use (default: PATH/Dockerfile; - for standard input)",
             )
             .short('f'),
-            switch("explain", "End with a table that says why each step ran"),
+            switch(
+                "explain",
+                "After the build, show why each step ran instead of using the cache",
+            ),
             many(
                 "build-arg",
-                "Give an ARG its value (NAME=VALUE, or NAME from the environment)",
+                "Set an ARG (NAME=VALUE, or NAME to copy it from this shell)",
             ),
             one("target", "string", "Build this stage instead of the last"),
-            one("platform", "string", "Build for this platform (linux/arm64)"),
+            one(
+                "platform",
+                "string",
+                "Build for this platform, such as linux/arm64",
+            ),
             many("label", "Give the image a label (KEY=VALUE)"),
-            switch("no-cache", "Run every step again"),
+            switch("no-cache", "Run every step, ignoring the build cache"),
             many("cache-from", "Also use this image as a build cache"),
             switch("pull", "Check the registry for newer base images"),
             switch("push", "Push each tag after the build"),
-            one("iidfile", "string", "Write the image's id to this file"),
+            one("iidfile", "string", "Write the image's ID to this file"),
             one(
                 "progress",
                 "string",
-                "How steps are shown; plain prints all their output",
+                "Style of the progress display; 'plain' prints the full output of each step",
             )
             .value_parser(["auto", "tty", "plain"]),
-            switch("quiet", "Print only the image's id").short('q'),
+            switch("quiet", "Print only the image's ID").short('q'),
         ])
         .args(
             [
@@ -78,12 +85,16 @@ pub fn args(command: Command) -> Command {
                     "Network of RUN steps: none, host or a network's name",
                 ),
                 many("add-host", "Add a line to /etc/hosts (NAME:ADDRESS)"),
-                one("memory", "bytes", "Limit memory").short('m'),
-                one("shm-size", "bytes", "Size of /dev/shm (256m)"),
+                one("memory", "bytes", "Memory limit of RUN steps, such as 2g").short('m'),
+                one("shm-size", "bytes", "Size of /dev/shm, such as 256m"),
                 one("cpu-shares", "int", "CPU weight of RUN steps"),
                 one("cpu-period", "int", "Period of the CPU quota, in microseconds"),
-                one("cpu-quota", "int", "CPU time in each period, in microseconds"),
-                one("cpuset-cpus", "string", "CPUs to run on (0-3)"),
+                one(
+                    "cpu-quota",
+                    "int",
+                    "CPU time allowed in each --cpu-period, in microseconds",
+                ),
+                one("cpuset-cpus", "string", "CPUs to run on, such as 0-3,8"),
                 one("cgroup-parent", "string", "Parent cgroup of RUN steps"),
             ]
             .map(|arg| arg.help_heading("For each RUN")),

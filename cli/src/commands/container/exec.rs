@@ -16,24 +16,30 @@ pub fn leaf() -> Leaf {
         also: &[&["exec"]],
         about: "Start another process in a running container",
         args: |c| {
-            c.arg(switch("detach", "Return at once, without the command's output").short('d'))
-                .arg(shared_args::detach_keys())
-                .arg(shared_args::env())
-                .arg(many("env-file", "File with one NAME=VALUE per line"))
-                .arg(switch("interactive", "Give the process an open standard input").short('i'))
-                .arg(switch("privileged", "Grant the command all capabilities"))
-                .arg(switch("tty", "Give the process a terminal").short('t'))
-                .arg(one("user", "string", "Run as USER[:GROUP], by name or number").short('u'))
-                .arg(one("workdir", "string", "Directory in which the process starts").short('w'))
-                .arg(positional("name", "CONTAINER"))
-                .arg(
-                    Arg::new("command")
-                        .value_name("COMMAND")
-                        .num_args(1..)
-                        .required(true)
-                        .trailing_var_arg(true)
-                        .allow_hyphen_values(true),
+            c.arg(
+                switch(
+                    "detach",
+                    "Run the command in the background, without showing its output",
                 )
+                .short('d'),
+            )
+            .arg(shared_args::detach_keys())
+            .arg(shared_args::env())
+            .arg(many("env-file", "File with one NAME=VALUE per line"))
+            .arg(switch("interactive", "Keep the process's standard input open").short('i'))
+            .arg(switch("privileged", "Grant the command all capabilities"))
+            .arg(switch("tty", "Give the process a terminal").short('t'))
+            .arg(one("user", "string", "Run as USER[:GROUP], by name or number").short('u'))
+            .arg(one("workdir", "string", "Directory in which the process starts").short('w'))
+            .arg(positional("name", "CONTAINER"))
+            .arg(
+                Arg::new("command")
+                    .value_name("COMMAND")
+                    .num_args(1..)
+                    .required(true)
+                    .trailing_var_arg(true)
+                    .allow_hyphen_values(true),
+            )
         },
         run: |s, m| Box::pin(exec(s, m)),
     }

@@ -14,7 +14,7 @@ pub fn leaf() -> Leaf {
         also: &[],
         about: "Print any object as JSON, by name or ID",
         args: |c| {
-            args(c).arg(one(
+            container_args(c).arg(one(
                 "type",
                 "string",
                 "Look only for this type, such as container or image",
@@ -42,11 +42,16 @@ pub fn leaf() -> Leaf {
     }
 }
 
+/// For objects other than containers, where `--size` is accepted but has no effect.
 pub fn args(command: Command) -> Command {
+    container_args(command).mut_arg("size", |arg| arg.hide(true))
+}
+
+pub fn container_args(command: Command) -> Command {
     names(command, "NAME|ID")
         .arg(switch("size", "Include the disk usage of containers").short('s'))
         .arg(
-            switch("verbose", "Verbose output for diagnostics")
+            switch("verbose", "Include the services and tasks of a swarm network")
                 .short('v')
                 .hide(true),
         )
@@ -88,8 +93,8 @@ fn optional(object: &mut Json) {
     }
 }
 
-/// Looks each name up among `kinds` in turn, and prints a JSON list or the template over each.
-pub async fn print(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<u8> {
+/// Looks each name up among `kinds` in turn. Returns the objects and the exit code, and reports missing names.
+pub async fn find(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<(Vec<Json>, u8)> {
     let mut found: Vec<Json> = Vec::new();
     let mut code = 0;
     // Only images have it.
@@ -104,6 +109,9 @@ pub async fn print(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<u8> {
             let mut at = path(kind, &name);
             if *kind == "container" && on(m, "size") {
                 at += "?size=1";
+            }
+            if *kind == "network" && on(m, "verbose") {
+                at += "?verbose=true";
             }
             at = image::with_query(&at, &platform);
             match s.client.get::<Json>(&at).await {
@@ -122,6 +130,12 @@ pub async fn print(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<u8> {
             }
         }
     }
+    Ok((found, code))
+}
+
+/// Prints the named objects as a JSON list, or the template over each.
+pub async fn print(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<u8> {
+    let (found, code) = find(s, m, kinds).await?;
     match text(m, "format") {
         None => println!("{}", indented(&found)?),
         Some("json") => println!("{}", serde_json::to_string(&found)?),

@@ -38,7 +38,7 @@ pub fn args(command: Command) -> Command {
     command
         .arg(switch(
             "details",
-            "Include the labels and variables that --log-opt selects",
+            "Also show the labels and environment variables selected with --log-opt",
         ))
         .arg(switch("follow", "Keep printing new lines").short('f'))
         .arg(one(

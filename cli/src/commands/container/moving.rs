@@ -9,10 +9,10 @@ use http::HeaderMap;
 use shoal_api_client::{Body, query};
 
 const HELP: &str = "\
-Stops the container, copies its image, own layer, volumes and configuration, starts it on NODE and removes
-the original. If a step fails, the original is started again. The container keeps its name and gets a new
-id; its log is not copied. Interrupting this command does not interrupt the move. If a daemon dies, the move
-is finished or undone when it is back.
+Stops the container, copies its image, writable layer, volumes and configuration, starts it on NODE and
+removes the original. If a step fails, the original is started again. The container keeps its name and gets
+a new ID; its log is not copied. Interrupting this command does not interrupt the move. If a daemon crashes,
+the move is completed or rolled back when that daemon restarts.
 
 Examples:
   shoal container move db node2
@@ -32,7 +32,7 @@ pub fn leaf() -> Leaf {
                 ))
                 .arg(switch(
                     "shared-mounts",
-                    "Bind mounts and volumes with a driver or options show the same data on NODE",
+                    "Confirm that NODE sees the same data in bind mounts and in volumes with a driver or options; these are not copied",
                 ))
                 .after_help(HELP)
         },

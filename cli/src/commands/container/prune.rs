@@ -35,7 +35,7 @@ pub fn args(command: Command) -> Command {
         .arg(switch("force", "Do not ask before deleting").short('f'))
         .arg(many(
             "filter",
-            "Delete only what matches KEY=VALUE, such as label=team=web",
+            "Delete only objects that match this filter (KEY=VALUE, such as label=team=web)",
         ))
 }
 

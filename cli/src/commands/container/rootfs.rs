@@ -73,7 +73,7 @@ fn commit() -> Leaf {
                         .require_equals(true)
                         .default_value("true")
                         .default_missing_value("true")
-                        .help("Freeze the container while its files are read"),
+                        .help("Pause the container while its files are read"),
                 )
                 .arg(positional("container", "CONTAINER"))
                 .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))

@@ -14,6 +14,7 @@ use futures_util::StreamExt;
 use http::{HeaderMap, Method};
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, Client, Duplex, query};
+use tokio::signal::unix::{SignalKind, signal};
 
 pub fn create() -> Leaf {
     Leaf {
@@ -38,10 +39,13 @@ pub fn run() -> Leaf {
         args: |c| {
             image_and_command(
                 options::args(c)
-                    .arg(switch("detach", "Print the container's ID and return at once").short('d'))
+                    .arg(switch("detach", "Run in the background and print the container's ID").short('d'))
                     .arg(
-                        switch("sig-proxy", "Relay signals such as Ctrl-C to the container")
-                            .default_value("true"),
+                        switch(
+                            "sig-proxy",
+                            "Relay signals such as Ctrl-C to the container (default true)",
+                        )
+                        .default_value("true"),
                     )
                     .arg(shared_args::detach_keys()),
             )
@@ -75,6 +79,7 @@ pub fn start() -> Leaf {
                         stdin: on(m, "interactive"),
                         tty,
                         removed: false,
+                        sig_proxy: true,
                         detach_keys: text(m, "detach-keys").unwrap_or_default(),
                     };
                     return attached(&s.client, session).await;
@@ -165,6 +170,7 @@ async fn foreground(s: &Session, m: &ArgMatches) -> Result<u8> {
         stdin,
         tty,
         removed: on(m, "rm"),
+        sig_proxy: on(m, "sig-proxy"),
         detach_keys: text(m, "detach-keys").unwrap_or_default(),
     };
     attached(&s.client, session).await
@@ -177,6 +183,8 @@ struct Foreground<'a> {
     tty: bool,
     /// It goes when it ends.
     removed: bool,
+    /// If false, a signal ends this client and the container keeps running.
+    sig_proxy: bool,
     detach_keys: &'a str,
 }
 
@@ -187,6 +195,7 @@ async fn attached(client: &Client, session: Foreground<'_>) -> Result<u8> {
         stdin,
         tty,
         removed,
+        sig_proxy,
         detach_keys,
     } = session;
     let stream = open_streams(client, id, stdin, detach_keys).await?;
@@ -201,14 +210,17 @@ async fn attached(client: &Client, session: Foreground<'_>) -> Result<u8> {
         return Err(Exit(start_code(&text), format!("shoal: {text}")).into());
     }
     let raw = if tty { Raw::enter() } else { None };
-    let signals = tokio::spawn(forward_signals(client.clone(), id.to_owned(), tty));
+    let signals = sig_proxy.then(|| tokio::spawn(forward_signals(client.clone(), id.to_owned())));
+    let resizes = tty.then(|| tokio::spawn(follow_size(client.clone(), id.to_owned())));
     let result = join(stream, stdin, tty).await;
     let mut body = Vec::new();
     let left = tty && stdin && runs_on(client, id).await;
     while !left && let Some(chunk) = end.next().await {
         body.extend_from_slice(&chunk?);
     }
-    signals.abort();
+    for task in [signals, resizes].into_iter().flatten() {
+        task.abort();
+    }
     drop(raw);
     result?;
     if left {
@@ -263,24 +275,29 @@ pub(super) async fn open_streams(
     Ok(client.hijack(&path, Body::Empty).await?.1)
 }
 
-/// Our signals become the container's; with a terminal, its size follows ours.
-async fn forward_signals(client: Client, id: String, tty: bool) {
-    use tokio::signal::unix::{SignalKind, signal};
+/// Keeps the container's terminal the same size as ours.
+async fn follow_size(client: Client, id: String) {
+    let Ok(mut winch) = signal(SignalKind::window_change()) else {
+        return;
+    };
+    loop {
+        resize(&client, &format!("/containers/{id}")).await;
+        winch.recv().await;
+    }
+}
+
+/// Sends our signals to the container.
+async fn forward_signals(client: Client, id: String) {
     let kinds = [
-        SignalKind::window_change(),
         SignalKind::interrupt(),
         SignalKind::terminate(),
         SignalKind::hangup(),
     ];
-    let [Ok(mut winch), Ok(mut int), Ok(mut term), Ok(mut hup)] = kinds.map(signal) else {
+    let [Ok(mut int), Ok(mut term), Ok(mut hup)] = kinds.map(signal) else {
         return;
     };
     loop {
-        if tty {
-            resize(&client, &format!("/containers/{id}")).await;
-        }
         let name = tokio::select! {
-            _ = winch.recv() => continue,
             _ = int.recv() => "INT",
             _ = term.recv() => "TERM",
             _ = hup.recv() => "HUP",

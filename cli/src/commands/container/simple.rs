@@ -26,7 +26,7 @@ fn inspect() -> Leaf {
         path: &["container", "inspect"],
         also: &[],
         about: "Print the configuration and state of containers as JSON",
-        args: super::inspect::args,
+        args: super::inspect::container_args,
         run: |s, m| Box::pin(super::inspect::print(s, m, &["container"])),
     }
 }
@@ -57,7 +57,7 @@ fn signal_args(command: Command) -> Command {
 }
 
 fn stop_args(command: Command) -> Command {
-    let help = "Seconds until SIGKILL follows the stop signal (-1 waits forever)";
+    let help = "Seconds to wait after the stop signal before sending SIGKILL (-1 waits forever)";
     signal_args(command).arg(one("timeout", "int", help).short('t').visible_alias("time"))
 }
 
@@ -129,7 +129,13 @@ fn rm() -> Leaf {
             names(c, "CONTAINER")
                 .arg(switch("force", "Kill a running container before deleting it").short('f'))
                 .arg(switch("volumes", "Also delete the container's anonymous volumes").short('v'))
-                .arg(switch("link", "Delete the link CONTAINER/ALIAS instead of a container").short('l'))
+                .arg(
+                    switch(
+                        "link",
+                        "Delete a --link, given as CONTAINER/ALIAS, instead of a container",
+                    )
+                    .short('l'),
+                )
         },
         run: |s, m| {
             let pairs = [

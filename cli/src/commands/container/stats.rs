@@ -21,9 +21,12 @@ pub fn leaf() -> Leaf {
         args: |c| {
             c.arg(switch("all", "Include containers that are not running").short('a'))
                 .arg(
-                    many("filter", "Select containers as `ps` does, such as node=all")
-                        .short('f')
-                        .conflicts_with("names"),
+                    many(
+                        "filter",
+                        "Select containers with the filters of `ps`, such as node=all",
+                    )
+                    .short('f')
+                    .conflicts_with("names"),
                 )
                 .arg(Listing::format_arg())
                 .arg(switch("no-stream", "Print one sample and exit"))

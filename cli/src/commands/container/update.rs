@@ -8,19 +8,19 @@ use serde_json::{Value as Json, json};
 
 #[rustfmt::skip]
 const OPTIONS: &[Opt] = &[
-    opt("blkio-weight", Int, "BlkioWeight", "Block I/O weight (10 to 1000; 0 sets none)"),
+    opt("blkio-weight", Int, "BlkioWeight", "Block I/O weight (10 to 1000; 0 leaves it unset)"),
     opt("cpu-period", Int, "CpuPeriod", "Period of the CPU quota, in microseconds"),
-    opt("cpu-quota", Int, "CpuQuota", "CPU time in each period, in microseconds"),
+    opt("cpu-quota", Int, "CpuQuota", "CPU time allowed in each --cpu-period, in microseconds"),
     opt("cpu-rt-period", Int, "CpuRealtimePeriod", "Period of the real-time CPU quota, in microseconds"),
-    opt("cpu-rt-runtime", Int, "CpuRealtimeRuntime", "Real-time CPU time in each period, in microseconds"),
+    opt("cpu-rt-runtime", Int, "CpuRealtimeRuntime", "Real-time CPU time allowed in each --cpu-rt-period, in microseconds"),
     opt("cpu-shares c", Int, "CpuShares", "CPU weight (2 to 262144; 1024 is normal)"),
     opt("cpus", Cpus, "NanoCpus", "CPU limit, such as 0.5 or 2"),
-    opt("cpuset-cpus", Text, "CpusetCpus", "CPUs to run on (0-3,8)"),
-    opt("cpuset-mems", Text, "CpusetMems", "NUMA nodes to allocate memory from (0,1)"),
-    opt("memory m", Bytes, "Memory", "Hard limit of memory (512m, 2g)"),
-    opt("memory-reservation", Bytes, "MemoryReservation", "Memory that the container keeps when the host runs short (256m)"),
-    opt("memory-swap", Bytes, "MemorySwap", "Limit of memory and swap together (-1 leaves swap unlimited)"),
-    opt("pids-limit", Int, "PidsLimit", "Limit of processes and threads (-1 for none)"),
+    opt("cpuset-cpus", Text, "CpusetCpus", "CPUs to run on, such as 0-3,8"),
+    opt("cpuset-mems", Text, "CpusetMems", "NUMA nodes to allocate memory from, such as 0,1"),
+    opt("memory m", Bytes, "Memory", "Hard memory limit, such as 512m or 2g"),
+    opt("memory-reservation", Bytes, "MemoryReservation", "Soft memory limit that applies when the host is low on memory, such as 256m"),
+    opt("memory-swap", Bytes, "MemorySwap", "Limit on memory plus swap (-1 for unlimited swap)"),
+    opt("pids-limit", Int, "PidsLimit", "Maximum number of processes and threads (-1 for unlimited)"),
     opt("restart", Text, "", "When to restart after an exit: no, on-failure[:N], unless-stopped or always"),
 ];
 

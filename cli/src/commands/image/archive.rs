@@ -16,7 +16,7 @@ pub fn load() -> Leaf {
     Leaf {
         path: &["image", "load"],
         also: &[&["load"]],
-        about: "Add the images of an archive that `save` wrote",
+        about: "Load images from an archive created by `save`",
         args: |c| {
             c.arg(one("input", "string", "Archive file (default: standard input)").short('i'))
                 .arg(switch("quiet", "Do not show progress").short('q'))

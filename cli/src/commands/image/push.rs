@@ -17,7 +17,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "platform",
                     "string",
-                    "Push only this platform, without the index",
+                    "Push only this platform, without the multi-platform index",
                 ))
                 .arg(switch("quiet", "Print only the image's name").short('q'))
         },

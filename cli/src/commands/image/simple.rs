@@ -36,17 +36,17 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["image", "rm"],
             also: &[&["rmi"], &["image", "remove"]],
-            about: "Remove image names, and delete images that have none left",
+            about: "Remove image tags, and delete an image when its last tag is removed",
             args: |c| {
                 names(c, "IMAGE")
                     .arg(
                         switch(
                             "force",
-                            "Remove an image that has several names or a stopped container",
+                            "Remove an image even if it has several tags or a stopped container uses it",
                         )
                         .short('f'),
                     )
-                    .arg(switch("no-prune", "Keep parent images that have no name"))
+                    .arg(switch("no-prune", "Keep untagged parent images"))
                     .arg(super::platform_arg("Remove only this platform of the image"))
             },
             run: |s, m| Box::pin(rm(s, m)),
@@ -63,7 +63,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["history"]],
             about: "List the steps that built an image",
             args: |c| {
-                name(Listing::args(c), "IMAGE").arg(one(
+                name(Listing::unfiltered_args(c), "IMAGE").arg(one(
                     "platform",
                     "string",
                     "Show this platform of the image",
@@ -74,14 +74,18 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["image", "prune"],
             also: &[],
-            about: "Delete images that have no name and no container",
+            about: "Delete untagged images that no container uses",
             args: |c| {
                 prune::args(c)
-                    .arg(switch("all", "Also delete named images that no container uses").short('a'))
+                    .arg(switch("all", "Also delete tagged images that no container uses").short('a'))
             },
             run: |s, m| {
                 Box::pin(async move {
-                    if !prune::sure(m, "This will remove all dangling images.")? {
+                    let warning = match on(m, "all") {
+                        true => "This will remove every image that no container uses, tagged or not.",
+                        false => "This will remove all dangling images.",
+                    };
+                    if !prune::sure(m, warning)? {
                         return Ok(0);
                     }
                     let mut wanted = list(m, "filter");

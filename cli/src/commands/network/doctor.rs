@@ -14,7 +14,7 @@ pub fn leaf() -> Leaf {
         args: |command: Command| {
             command.arg(bare(
                 "here",
-                "Check only this host's kernel, without the cluster and without probes",
+                "Check only this host's network setup, and send no probes to other nodes",
             ))
         },
         run: |s, matches| {

@@ -77,7 +77,7 @@ pub fn leaves() -> Vec<Leaf> {
                     .arg(switch("internal", "Allow no traffic into or out of the network"))
                     .arg(switch(
                         "attachable",
-                        "Let plain containers join this overlay network",
+                        "Let standalone containers join this overlay network",
                     ))
                     .arg(many(
                         "aux-address",
@@ -94,7 +94,7 @@ pub fn leaves() -> Vec<Leaf> {
                     ))
                     .arg(switch(
                         "ingress",
-                        "Make this the network of services' published ports",
+                        "Create the ingress network, which routes the published ports of services",
                     ))
                     .arg(
                         one("ipam-driver", "string", "Driver that assigns addresses")
@@ -162,7 +162,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["network", "remove"]],
             about: "Delete networks",
             args: |c| {
-                names(c, "NETWORK").arg(switch("force", "Succeed also when a network is missing").short('f'))
+                names(c, "NETWORK").arg(switch("force", "Do not fail if a network does not exist").short('f'))
             },
             run: |s, m| Box::pin(delete_each(s, m, |id| format!("/networks/{id}"))),
         },
@@ -195,9 +195,9 @@ pub fn leaves() -> Vec<Leaf> {
 
 #[rustfmt::skip]
 const ENDPOINT: &[Opt] = &[
-    opt("alias", List, "Aliases", "Additional DNS name on that network"),
-    opt("driver-opt", List, "", "Setting of this endpoint (KEY=VALUE)"),
-    opt("gw-priority", Int, "GwPriority", "The network with the highest priority carries the default route"),
+    opt("alias", List, "Aliases", "Additional DNS name of the container on the network"),
+    opt("driver-opt", List, "", "Network driver option for this connection (KEY=VALUE)"),
+    opt("gw-priority", Int, "GwPriority", "Gateway priority; the container's default route uses its network with the highest value"),
     opt("ip", Text, "IPAMConfig/IPv4Address", "Static IPv4 address in the network's subnet"),
     opt("ip6", Text, "IPAMConfig/IPv6Address", "Static IPv6 address in the network's subnet"),
     opt("link", List, "Links", "Reach another container under an alias (NAME[:ALIAS])"),
@@ -236,11 +236,11 @@ fn disconnect() -> Leaf {
     Leaf {
         path: &["network", "disconnect"],
         also: &[],
-        about: "Take a container off a network",
+        about: "Remove a container from a network",
         args: |c| {
             name(c, "NETWORK")
                 .arg(positional("container", "CONTAINER"))
-                .arg(switch("force", "Disconnect also a container that no longer exists").short('f'))
+                .arg(switch("force", "Disconnect the container even if it no longer exists").short('f'))
         },
         run: |s, m| {
             Box::pin(async move {

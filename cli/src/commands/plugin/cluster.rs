@@ -30,7 +30,7 @@ pub fn arg(help: &'static str) -> Arg {
 pub fn install_args(command: Command) -> Command {
     command
         .arg(arg(
-            "Install or upgrade it on every node of the swarm, also on those that join later",
+            "Install or upgrade the plugin on every node of the swarm, including nodes that join later",
         ))
         .arg(
             switch("detach", "With --cluster: do not wait for the nodes")

@@ -36,7 +36,7 @@ pub fn leaves() -> Vec<Leaf> {
                     .arg(Arg::new("remote").value_name("REMOTE"))
                     .arg(switch(
                         "skip-remote-check",
-                        "Do not ask if REMOTE differs from the plugin's origin",
+                        "Skip the confirmation when REMOTE is not where the plugin was installed from",
                     ))
             },
             run: |s, m| Box::pin(upgrade(s, m)),

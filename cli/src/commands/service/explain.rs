@@ -10,9 +10,9 @@ use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
 const ROWS_MAX: usize = 20;
 
 const HELP: &str = "\
-The first table lists the replicas that do not run, and what each waits for.
-The second says for each node whether one more task would fit, with every reason against it.
-FREE is what no task has reserved (--reserve-cpu, --reserve-memory), not what is idle.
+The first table lists the replicas that are not running, and what each is waiting for.
+The second shows whether one more task would fit on each node and, if not, why.
+FREE means not reserved by any task (--reserve-cpu, --reserve-memory); it does not mean idle.
 
 Examples:
   shoal service explain web
@@ -22,7 +22,7 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["service", "explain"],
         also: &[],
-        about: "Show why tasks of a service do not run, node by node",
+        about: "Show why tasks of a service are not running, node by node",
         args: |command| {
             let format = Arg::new("format").long("format").value_name("string");
             name(command, "SERVICE")

@@ -19,6 +19,17 @@ pub fn leaf() -> Leaf {
     }
 }
 
+pub fn mode_name(mode: &Json) -> &'static str {
+    [
+        ("Global", "global"),
+        ("ReplicatedJob", "replicated job"),
+        ("GlobalJob", "global job"),
+    ]
+    .into_iter()
+    .find(|(key, _)| !mode[*key].is_null())
+    .map_or("replicated", |(_, name)| name)
+}
+
 async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     let services: Vec<Json> = s
         .client
@@ -30,16 +41,11 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     let mut rows: Vec<Json> = services
         .iter()
         .map(|x| {
-            let mode = &x["Spec"]["Mode"];
-            let kind = [
-                ("Replicated", "replicated"),
-                ("Global", "global"),
-                ("ReplicatedJob", "replicated job"),
-                ("GlobalJob", "global job"),
-            ]
-            .into_iter()
-            .find(|(key, _)| !mode[*key].is_null())
-            .map_or("replicated", |k| k.1);
+            let kind = mode_name(&x["Spec"]["Mode"]);
+            let id = match m.get_flag("no-trunc") {
+                true => x["ID"].text().to_owned(),
+                false => short_id(x["ID"].text()),
+            };
             let status = &x["ServiceStatus"];
             let count = |key: &str| status[key].as_u64().unwrap_or(0);
             let ports: Vec<String> = x["Endpoint"]["Ports"]
@@ -49,7 +55,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
                 .collect();
             let image = x["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].text();
             json!({
-                "ID": short_id(x["ID"].text()), "Name": x["Spec"]["Name"], "Mode": kind,
+                "ID": id, "Name": x["Spec"]["Name"], "Mode": kind,
                 "Replicas": format!("{}/{}", count("RunningTasks"), count("DesiredTasks")),
                 "Image": image.split('@').next().unwrap_or_default(), "Ports": ports.join(","),
             })

@@ -8,6 +8,7 @@ mod ls;
 mod options;
 mod references;
 mod run_options;
+mod summary;
 pub mod tasks;
 mod write;
 
@@ -29,7 +30,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[],
             about: "Print the specification of services as JSON",
             args: |c| inspect::args(c).arg(switch("pretty", "Print a summary instead of JSON")),
-            run: |s, m| Box::pin(inspect::print(s, m, &["service"])),
+            run: |s, m| Box::pin(summary::print(s, m)),
         },
         Leaf {
             path: &["service", "ps"],

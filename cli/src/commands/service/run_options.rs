@@ -6,7 +6,8 @@ use clap::{ArgMatches, Command};
 use serde_json::Value as Json;
 use shoal_api_types::swarm::run_options::{ALL, Takes};
 
-const HEADING: &str = "Options of docker run (most need shoald --service-allow on the node; '' removes one)";
+const HEADING: &str =
+    "Options from docker run (most need shoald --service-allow on the node; an empty value unsets one)";
 
 pub fn args(command: Command) -> Command {
     let flags = ALL.iter().map(|option| match option.takes {

@@ -27,7 +27,7 @@ pub fn leaves() -> Vec<Leaf> {
                             one(
                                 "mode",
                                 "string",
-                                "replicated, global (one task per node), replicated-job or global-job",
+                                "Service mode: replicated, global (one task per node), replicated-job or global-job",
                             )
                             .default_value("replicated"),
                         )
@@ -51,7 +51,7 @@ pub fn leaves() -> Vec<Leaf> {
                         .arg(many("config", "Add a config (NAME[,target=,uid=,gid=,mode=])").id("configs"))
                         .arg(many("network", "Network that the tasks join"))
                         .arg(many("cap-add", "Grant a capability, such as NET_ADMIN, or ALL"))
-                        .arg(many("cap-drop", "Withhold a capability, such as NET_RAW, or ALL"))
+                        .arg(many("cap-drop", "Drop a capability, such as NET_RAW, or ALL"))
                         .arg(many("group", "Supplementary group, by name or GID"))
                         .arg(many(
                             "dns",
@@ -69,10 +69,14 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 common(name(c, "SERVICE"))
                     .arg(one("image", "string", "New image"))
-                    .arg(one("args", "command", "New arguments of the command"))
+                    .arg(one(
+                        "args",
+                        "command",
+                        "New arguments for the container's command",
+                    ))
                     .arg(switch(
                         "force",
-                        "Replace all tasks, and look up the image's name again",
+                        "Replace all tasks even if nothing changed, and resolve the image's tag again",
                     ))
                     .arg(switch("rollback", "Return to the service's previous version"))
                     .arg(many("env-add", "Set an environment variable (NAME=VALUE)"))
@@ -92,7 +96,10 @@ pub fn leaves() -> Vec<Leaf> {
                     .arg(many("constraint-add", "Add a constraint (node.labels.disk==ssd)"))
                     .arg(many("constraint-rm", "Remove a constraint"))
                     .arg(many("publish-add", "Publish a port (PUBLISHED:TARGET)"))
-                    .arg(many("mount-add", "Add a mount, or replace the one at its path"))
+                    .arg(many(
+                        "mount-add",
+                        "Add a mount, replacing any mount with the same target path",
+                    ))
             },
             run: |s, m| Box::pin(update(s, m)),
         },

@@ -24,23 +24,23 @@ pub fn backup() -> Leaf {
     Leaf {
         path: &["swarm", "backup"],
         also: &[],
-        about: "Save the swarm's services, networks, secrets and configs, encrypted",
+        about: "Write an encrypted backup of the swarm's services, networks, secrets and configs",
         args: |c| {
             c.arg(
                 one(
                     "key-file",
                     "string",
-                    "File with the backup's key; created if it is missing",
+                    "File with the backup's encryption key; created if it does not exist",
                 )
                 .required(true),
             )
             .arg(one("output", "string", "Output file (default: standard output)").short('o'))
             .arg(switch(
                 "stale",
-                "Back up this manager's own state, even without a quorum",
+                "Back up this manager's local state, which may be outdated; works without a quorum",
             ))
             .after_help(
-                "Run it on a manager; the swarm goes on working. Images and volumes are not included.\n\n  \
+                "Run it on a manager; the swarm keeps running. Images and volumes are not included.\n\n  \
                      shoal swarm backup --key-file backup.key -o swarm.backup",
             )
         },
@@ -55,11 +55,11 @@ pub fn restore() -> Leaf {
         about: "Start a new cluster from a backup",
         args: |c| {
             addresses(c)
-                .arg(one("key-file", "string", "File with the backup's key").required(true))
+                .arg(one("key-file", "string", "File with the backup's encryption key").required(true))
                 .arg(one("input", "string", "Backup file (default: standard input)").short('i'))
                 .arg(shared_args::availability())
                 .after_help(
-                    "Run it on a host that is in no swarm, then let other hosts join. Services start at once,\n\
+                    "Run it on a host that is not in a swarm, then join the other hosts. Services start at once,\n\
                      unless the availability is pause or drain.\n\n  \
                      shoal swarm restore --key-file backup.key -i swarm.backup",
                 )

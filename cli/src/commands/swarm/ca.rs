@@ -23,15 +23,15 @@ pub fn leaf() -> Leaf {
             settings(c)
                 .arg(switch(
                     "rotate",
-                    "Move all nodes to a new root, generated unless --ca-cert is given",
+                    "Replace the root CA on all nodes; a new one is generated unless --ca-cert is given",
                 ))
-                .arg(one("ca-cert", "pem-file", "Certificate of the new root"))
+                .arg(one("ca-cert", "pem-file", "Certificate file of the new root CA"))
                 .arg(one(
                     "ca-key",
                     "pem-file",
-                    "Key of the new root, unless an external CA has it",
+                    "Private key file of the new root CA; not needed with an external CA",
                 ))
-                .arg(switch("detach", "Do not wait until every node has the new root").short('d'))
+                .arg(switch("detach", "Do not wait until every node has the new root CA").short('d'))
                 .arg(switch("quiet", "Do not show progress").short('q'))
         },
         run: |s, m| Box::pin(ca(s, m)),
@@ -44,7 +44,7 @@ pub fn settings(command: Command) -> Command {
         .arg(one(
             "cert-expiry",
             "duration",
-            "Lifetime of node certificates (2160h)",
+            "Lifetime of node certificates, such as 2160h",
         ))
         .arg(many(
             "external-ca",

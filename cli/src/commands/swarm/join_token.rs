@@ -26,7 +26,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "ttl",
                     "duration",
-                    "Make a token that expires after this time (s|m|h)",
+                    "Make a token that expires after this time, such as 30m or 1h",
                 ))
                 .arg(
                     Arg::new("role")

@@ -31,7 +31,7 @@ pub fn leaves() -> Vec<Leaf> {
                     ))
                     .arg(many(
                         "default-addr-pool",
-                        "Range from which overlay networks get their subnets (10.0.0.0/8)",
+                        "Range from which overlay networks get their subnets, such as 10.0.0.0/8",
                     ))
                     .arg(shared_args::availability().default_value("active"))
             },
@@ -47,7 +47,7 @@ pub fn leaves() -> Vec<Leaf> {
                         one(
                             "token",
                             "string",
-                            "Join token; it decides between worker and manager",
+                            "Join token, which determines whether the node joins as a worker or a manager",
                         )
                         .required(true),
                     )
@@ -64,7 +64,7 @@ pub fn leaves() -> Vec<Leaf> {
                 c.arg(
                     switch(
                         "force",
-                        "Leave as a manager too, even if the cluster loses its quorum",
+                        "Leave even if this node is a manager, which can cost the cluster its quorum",
                     )
                     .short('f'),
                 )
@@ -93,13 +93,13 @@ fn addresses(command: Command) -> Command {
         .arg(one(
             "advertise-addr",
             "string",
-            "Address at which other nodes reach this one (IP or INTERFACE, then [:PORT])",
+            "Address at which other nodes reach this one (IP[:PORT] or INTERFACE[:PORT])",
         ))
         .arg(
             one(
                 "listen-addr",
                 "node-addr",
-                "Address to listen on for other nodes (IP or INTERFACE, then [:PORT])",
+                "Address to listen on for other nodes (IP[:PORT] or INTERFACE[:PORT])",
             )
             .default_value("0.0.0.0:2377"),
         )

@@ -30,17 +30,17 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "dispatcher-heartbeat",
                     "duration",
-                    "Interval of the nodes' heartbeats (5s)",
+                    "Time between a node's heartbeats, such as 5s",
                 ))
                 .arg(one(
                     "managers",
                     "int",
-                    "Promote workers to keep 3, 5 or 7 managers (0 turns it off)",
+                    "Number of managers to maintain by promoting workers: 3, 5 or 7 (0 turns it off)",
                 ))
                 .arg(one(
                     "full-mesh-nodes",
                     "int",
-                    "Largest cluster in which every node can fetch images from every other (default 256)",
+                    "Cluster size up to which any node can fetch images from any other (default 256)",
                 ))
         },
         run: |s, m| Box::pin(update(s, m)),

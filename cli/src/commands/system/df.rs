@@ -17,7 +17,10 @@ pub fn leaf() -> Leaf {
         path: &["system", "df"],
         also: &[],
         about: "Show disk usage",
-        args: |c| Listing::args(c).arg(switch("verbose", "List each image, container and volume").short('v')),
+        args: |c| {
+            Listing::unfiltered_args(c)
+                .arg(switch("verbose", "List each image, container and volume").short('v'))
+        },
         run: |s, m| Box::pin(df(s, m)),
     }
 }

@@ -23,7 +23,7 @@ pub fn leaf() -> Leaf {
             c.arg(
                 many(
                     "filter",
-                    "Show only what matches KEY=VALUE, such as label=team=web",
+                    "Show only entries that match this filter (KEY=VALUE, such as label=team=web)",
                 )
                 .short('f'),
             )
@@ -36,7 +36,7 @@ pub fn leaf() -> Leaf {
             .arg(one(
                 "until",
                 "string",
-                "Exit at this time (2026-01-31T12:00:00) or this long ago (15m)",
+                "End at this time (2026-01-31T12:00:00) or this long ago (15m)",
             ))
         },
         run: |s, m| Box::pin(events(s, m)),

@@ -15,12 +15,12 @@ pub fn leaf() -> Leaf {
     Leaf {
         path: &["system", "prune"],
         also: &[],
-        about: "Delete stopped containers, unused networks, unnamed images and build cache",
+        about: "Delete stopped containers, unused networks, untagged images and build cache",
         args: |c| {
-            c.arg(switch("all", "Also delete named images that no container uses").short('a'))
+            c.arg(switch("all", "Also delete tagged images that no container uses").short('a'))
                 .arg(many(
                     "filter",
-                    "Delete only what matches KEY=VALUE, such as label=team=web",
+                    "Delete only objects that match this filter (KEY=VALUE, such as label=team=web)",
                 ))
                 .arg(switch("force", "Do not ask before deleting").short('f'))
                 .arg(switch("volumes", "Also delete unused anonymous volumes"))

@@ -50,7 +50,7 @@ pub fn man() -> Leaf {
     Leaf {
         path: &["man"],
         also: &[],
-        about: "Write the manual pages, one for each command, into a folder",
+        about: "Write the manual pages, one for each command, into a directory",
         args: |c| c.hide(true).arg(positional("dir", "DIR")),
         run: |_, m| {
             Box::pin(async move {

@@ -74,7 +74,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["volume", "remove"]],
             about: "Delete volumes and their data",
             args: |c| {
-                names(c, "VOLUME").arg(switch("force", "Succeed also when a volume is missing").short('f'))
+                names(c, "VOLUME").arg(switch("force", "Do not fail if a volume does not exist").short('f'))
             },
             run: |s, m| {
                 let path = |name: &str| query(&format!("/volumes/{name}"), &[("force", flag(m, "force"))]);
@@ -91,10 +91,13 @@ pub fn leaves() -> Vec<Leaf> {
             },
             run: |s, m| {
                 Box::pin(async move {
-                    if !prune::sure(
-                        m,
-                        "This will remove anonymous local volumes not used by at least one container.",
-                    )? {
+                    let warning = match on(m, "all") {
+                        true => "This will remove every local volume that no container uses, named or not.",
+                        false => {
+                            "This will remove anonymous local volumes not used by at least one container."
+                        }
+                    };
+                    if !prune::sure(m, warning)? {
                         return Ok(0);
                     }
                     let mut wanted = list(m, "filter");
