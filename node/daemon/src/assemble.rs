@@ -27,6 +27,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Work of the start that goes on in the background is usually over after this time.
 const STARTUP_TAIL: Duration = Duration::from_millis(500);
+/// Covers the last calls to managed plugins and their stop, which take up to 45 s after the containers have stopped.
+const PLUGINS_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// From the configuration to the end of the daemon.
 pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
@@ -157,6 +159,7 @@ async fn serve_with(
     serving.wait().await;
     let stops_plugins = host_stops || !engine.system.live().live_restore;
     if stops_plugins && plugins.has_managed() {
+        systemd_notify::extend_timeout(PLUGINS_STOP_TIMEOUT);
         engine.finish_plugin_calls().await;
     }
     managed.shutdown(stops_plugins).await;
