@@ -93,8 +93,8 @@ fn tcp(rest: &str, tls: Option<&TlsFiles>, allow_plain: bool) -> Result<Socket> 
     let address = format!("{host}:{port}");
     if tls.is_none() && !allow_plain && !plain_tcp_is_safe(&address) {
         bail!(
-            "refusing to serve the API on tcp://{address} without TLS: whoever reaches it is root here. \
-             Use --tlsverify with certificates, or say --allow-plain-tcp"
+            "refusing to serve the API on tcp://{address} without TLS: any client that connects has root access to this host. \
+             Use --tlsverify with certificates, or set --allow-plain-tcp"
         );
     }
     Ok(Socket::Tcp(address, tls.cloned()))

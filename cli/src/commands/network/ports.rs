@@ -108,7 +108,7 @@ fn rows(container: &Json, networks: &BTreeMap<&str, &Json>) -> Vec<Json> {
         };
         // The container has no IPv6: the daemon takes the connection and passes it on.
         let why = match ip.contains(':') && !has_v6 {
-            true => format!("{why}, passed on to IPv4 by the daemon"),
+            true => format!("{why}, proxied to IPv4 by the daemon"),
             false => why,
         };
         out.push(row(&inside, &at, by, why));

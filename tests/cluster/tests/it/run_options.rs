@@ -110,7 +110,10 @@ fn tasks_get_run_options_only_where_allowed() {
 
     for (flag, reason) in [
         ("--label=shoal.run.pid=host", "is a container label"),
-        ("--container-label=shoal.run.pids=host", "is not one of privileged"),
+        (
+            "--container-label=shoal.run.pids=host",
+            "is not one of privileged",
+        ),
         ("--container-label=shoal.run.shm-size=big", "a size such as"),
     ] {
         let refusal = manager.docker_err(&["service", "create", "-d", "--no-resolve-image", flag, IMAGE]);

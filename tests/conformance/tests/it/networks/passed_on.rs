@@ -156,7 +156,7 @@ fn a_container_without_ipv6_is_published_at_it_all_the_same() {
     let told = String::from_utf8(told.stdout).unwrap();
     let passed = |at: &str| {
         told.lines()
-            .any(|l| l.contains(at) && l.contains("passed on to IPv4 by the daemon"))
+            .any(|l| l.contains(at) && l.contains("proxied to IPv4 by the daemon"))
     };
     assert!(
         passed("[::]:18340") && passed("[::1]:18341") && !passed("0.0.0.0:18340"),
