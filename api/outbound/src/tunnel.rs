@@ -91,7 +91,7 @@ async fn socks(
             }
         }
         ([VERSION, _], _) => return refused("no acceptable authentication methods"),
-        _ => return refused("the proxy speaks another protocol"),
+        _ => return refused("the proxy uses another protocol"),
     }
     let host = host(uri);
     let mut request = vec![VERSION, 1, 0];

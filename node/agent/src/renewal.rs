@@ -149,7 +149,7 @@ async fn ask(credentials: &Credentials, addr: &str, csr_pem: &str) -> Result<Iss
     };
     let answer = tokio::time::timeout(CALL_TIMEOUT, client.renew(request))
         .await
-        .map_err(|_| Status::deadline_exceeded("no answer"))??
+        .map_err(|_| Status::deadline_exceeded("timed out"))??
         .into_inner();
     Ok(answer)
 }

@@ -44,7 +44,7 @@ pub enum ProposeError {
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// This manager does not lead. Nothing was proposed; ask the leader, if one is known.
-    #[error("{}", .leader.as_ref().map_or(NO_LEADER.to_owned(), |l| format!("manager {} leads the swarm, not this one", l.addr)))]
+    #[error("{}", .leader.as_ref().map_or(NO_LEADER.to_owned(), |l| format!("manager {} is the leader, not this one", l.addr)))]
     NotLeader { leader: Option<Peer> },
     /// No answer from a majority in time. It may still take effect.
     #[error("{NO_LEADER}")]
@@ -69,7 +69,7 @@ pub enum ReadError {
 
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
-    #[error("{}", .leader.as_ref().map_or(NO_LEADER.to_owned(), |l| format!("manager {} leads the swarm, not this one", l.addr)))]
+    #[error("{}", .leader.as_ref().map_or(NO_LEADER.to_owned(), |l| format!("manager {} is the leader, not this one", l.addr)))]
     NotLeader { leader: Option<Peer> },
     /// SwarmKit's text.
     #[error("raft: member cannot be removed, because removing it may result in loss of quorum")]

@@ -187,7 +187,9 @@ impl Document {
         let served = match media_type {
             vague if VAGUE.contains(&vague) => inside.as_str(),
             known if !inside.is_empty() && inside != known => {
-                return Err(invalid(format!("served as {known:?} but says it is {inside:?}")));
+                return Err(invalid(format!(
+                    "served as {known:?} but its mediaType is {inside:?}"
+                )));
             }
             known => known,
         };

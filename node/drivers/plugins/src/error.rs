@@ -29,7 +29,7 @@ pub enum Error {
         source: shoal_api_outbound::Error,
     },
     /// It took the request, and has not answered in time.
-    #[error("plugin {name:?} has not answered {method} within {limit:?}")]
+    #[error("plugin {name:?} did not respond to {method} within {limit:?}")]
     TimedOut {
         name: String,
         method: String,
@@ -43,7 +43,7 @@ pub enum Error {
         message: String,
     },
     /// It answered with something else than what was asked for.
-    #[error("plugin {name:?} answered {method} with something that cannot be read: {why}")]
+    #[error("plugin {name:?} sent an invalid response to {method}: {why}")]
     Answer {
         name: String,
         method: String,

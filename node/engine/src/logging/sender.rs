@@ -126,7 +126,7 @@ impl Sender {
         }
         // After a change the files may have moved, and the next order finds them.
         if let Some(last) = last.filter(|_| self.control.order().version == order.version) {
-            self.skip_to(last, "unreadable", "the log file is damaged or gone");
+            self.skip_to(last, "unreadable", "the log file is damaged or missing");
         }
         Ok(())
     }

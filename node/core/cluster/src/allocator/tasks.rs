@@ -97,7 +97,7 @@ pub(crate) fn attach(
 fn attachments(state: &State, pools: &mut Pools<'_>, task: &Task) -> Result<Vec<Attachment>, String> {
     let service = state
         .service(&task.service_id)
-        .ok_or("the service is gone before its task had an address")?;
+        .ok_or("the service was removed before its task had an address")?;
     // A service that did not get its own addresses cannot be reached as it should.
     if !service.endpoint.err.is_empty() {
         return Err(service.endpoint.err.clone());

@@ -198,7 +198,7 @@ fn bind(value: &str, task: &Task, ports: &mut PortMap) -> Result<(), String> {
     }
     if let Some(port) = named().find(|port| port.publish_mode != "host") {
         return Err(format!(
-            "target port {} needs mode=host: the routing mesh answers on every address",
+            "target port {} needs mode=host: the routing mesh listens on every address",
             port.target_port
         ));
     }
