@@ -21,7 +21,7 @@ pub struct PullPlugin {
     pub auth: Option<AuthConfig>,
     /// The id of the service that installs it. An upgrade keeps the stored one.
     pub service: Option<String>,
-    /// `KEY=value` for the variables that the plugin declares; others are skipped.
+    /// A service's settings: `KEY=value` for any declared variable, and whatever `set` takes.
     pub env: Vec<String>,
 }
 
@@ -35,7 +35,8 @@ pub trait Plugins: Send + Sync + 'static {
     async fn privileges(&self, remote: &str, auth: Option<AuthConfig>) -> Result<Vec<PluginPrivilege>>;
     /// Installs it, disabled.
     async fn pull(&self, request: PullPlugin) -> Result<BoxStream<Result<JsonMessage>>>;
-    /// Replaces a disabled plugin's files and configuration, and keeps its id, name and settings.
+    /// Replaces a disabled plugin's files and configuration, and keeps its id, name and settings. For a service it also takes
+    /// an enabled one, which it disables after the download.
     async fn upgrade(&self, request: PullPlugin) -> Result<BoxStream<Result<JsonMessage>>>;
     /// `tar` holds `config.json` and `rootfs/`.
     async fn create(&self, name: &str, tar: BoxStream<Result<Bytes>>) -> Result<()>;

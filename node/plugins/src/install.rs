@@ -8,7 +8,7 @@ use crate::pull::Remote;
 use crate::store::{Record, Staged};
 use shoal_api_backend::{BoxStream, Bytes, Class, Error, PullPlugin, Result};
 use shoal_api_types::message::JsonMessage;
-use shoal_api_types::plugin::PluginConfig;
+use shoal_api_types::plugin::{PluginConfig, PluginSettings};
 use shoal_node_core_image::Reference;
 use shoal_node_core_image::manifest::Descriptor;
 use shoal_node_core_plugin::{privileges, settings};
@@ -19,6 +19,7 @@ struct Version {
     staged: Arc<Staged>,
     reference: String,
     config: PluginConfig,
+    settings: PluginSettings,
     manifest: Descriptor,
 }
 
@@ -29,7 +30,7 @@ impl Version {
             name,
             reference: self.reference.clone(),
             config: self.config.clone(),
-            settings: settings::initial(&self.config),
+            settings: self.settings.clone(),
             service: None,
             content: self.staged.name.clone(),
             manifest: self.manifest.clone(),
@@ -48,7 +49,6 @@ impl Manager {
         let version = self.fetch(&remote, &request, &progress).await?;
         let mut record = version.record(new_id(), name.clone());
         record.service = request.service;
-        settings::set_declared(&record.config, &mut record.settings, &request.env);
         uninterrupted(async move {
             self.add(record, version.staged, Class::InvalidParameter).await?;
             self.config.host.emit_event("pull", &remote.familiar(), &name);
@@ -60,12 +60,19 @@ impl Manager {
     pub(crate) async fn upgrade_plugin(self, request: PullPlugin, progress: Progress) -> Result<()> {
         let remote = parse(&request.remote)?;
         let found = self.find(&request.name)?;
-        check_disabled(&found)?;
+        check_upgradable(&found, &request)?;
         let version = self.fetch(&remote, &request, &progress).await?;
         uninterrupted(async move {
             // It was not locked during the download, which may take long.
-            let (entry, _lock) = self.lock(&found.record.id).await?;
-            check_disabled(&entry)?;
+            let (mut entry, mut lock) = self.lock(&found.record.id).await?;
+            check_upgradable(&entry, &request)?;
+            if entry.enabled {
+                self.stop(&entry, &mut lock).await?;
+                entry.enabled = false;
+                self.config
+                    .host
+                    .emit_event("disable", &entry.record.id, &request.name);
+            }
             let old = &entry.record;
             let mut record = version.record(old.id.clone(), old.name.clone());
             record.service.clone_from(&old.service);
@@ -73,7 +80,6 @@ impl Manager {
             if request.service.is_none() {
                 record.settings = settings::upgraded(&old.config, &old.settings, &record.config);
             }
-            settings::set_declared(&record.config, &mut record.settings, &request.env);
             let record = Arc::new(self.commit(record, version.staged).await?);
             self.update(Entry { record, ..entry });
             self.config
@@ -94,6 +100,7 @@ impl Manager {
         let version = Version {
             staged,
             reference: name.clone(),
+            settings: settings::initial(&config),
             config,
             manifest,
         };
@@ -111,11 +118,12 @@ impl Manager {
         .await
     }
 
-    /// Checks privileges and signatures before it downloads a layer.
+    /// Checks privileges, settings and signatures before it downloads a layer.
     async fn fetch(&self, name: &Reference, request: &PullPlugin, progress: &Progress) -> Result<Version> {
         let host = &self.config.host;
         let remote = Remote::resolve(name, request.auth.clone(), host.registries()).await?;
         privileges::check(&remote.config, &request.privileges).map_err(Error::invalid)?;
+        let settings = settings::for_service(&remote.config, &request.env).map_err(Error::invalid)?;
         host.verify_pulled(
             name,
             &remote.digest,
@@ -136,6 +144,7 @@ impl Manager {
             staged,
             reference: name.to_string(),
             config: remote.config,
+            settings,
             manifest,
         })
     }
@@ -178,9 +187,10 @@ fn local_name(name: &str) -> Result<Reference> {
     }
 }
 
-fn check_disabled(entry: &Entry) -> Result<()> {
+/// A service's plugin runs until its new version is on disk, so that a failed download does not break its mounts.
+fn check_upgradable(entry: &Entry, request: &PullPlugin) -> Result<()> {
     let name = &entry.record.name;
-    match entry.enabled {
+    match entry.enabled && request.service.is_none() {
         true => Err(Error::conflict(format!(
             "plugin must be disabled before upgrading: plugin {name} is enabled"
         ))),

@@ -113,7 +113,7 @@ impl Manager {
         }
     }
 
-    async fn stop(&self, entry: &Entry, lock: &mut Lock) -> Result<()> {
+    pub(crate) async fn stop(&self, entry: &Entry, lock: &mut Lock) -> Result<()> {
         self.save_enabled(&entry.record, false).await?;
         let disabled = Entry {
             enabled: false,

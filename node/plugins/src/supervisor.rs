@@ -14,6 +14,8 @@ use tokio_util::sync::CancellationToken;
 
 /// The default wait for a new process's socket.
 pub const START_TIMEOUT: Duration = Duration::from_secs(15);
+/// The wait for an enabled plugin's socket before its process is replaced. Some take minutes after a boot.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Dropping it leaves the task and the plugin running.
 pub struct Supervisor {
@@ -24,7 +26,8 @@ pub struct Supervisor {
 }
 
 impl Supervisor {
-    /// Watches `running`, or starts a process if there is none. Returns after the first attempt, successful or not.
+    /// Watches `running`, or starts a process if there is none. Returns after the first attempt, successful or not, or
+    /// after `START_TIMEOUT`.
     pub async fn start(runner: Runner, running: Option<Running>) -> Supervisor {
         let (attempted, mut attempts) = watch::channel(());
         let current = Arc::new(Mutex::new(None));
@@ -36,7 +39,7 @@ impl Supervisor {
             attempted,
             stop.clone(),
         ));
-        let _ = attempts.changed().await;
+        let _ = tokio::time::timeout(START_TIMEOUT, attempts.changed()).await;
         Supervisor { stop, task, current }
     }
 
@@ -96,7 +99,7 @@ async fn supervise(
 /// Returns for how long the process has listened, once it has exited or failed to listen.
 async fn serve(runner: &Runner, running: &mut Running, attempted: &watch::Sender<()>) -> Duration {
     let plugin = &runner.record.name;
-    if let Err(error) = runner.wait_until_listening(running, START_TIMEOUT).await {
+    if let Err(error) = runner.wait_until_listening(running, LISTEN_TIMEOUT).await {
         tracing::error!(plugin, %error, "could not start a plugin");
         return Duration::ZERO;
     }

@@ -14,6 +14,7 @@ use shoal_api_types::auth::AuthConfig;
 use shoal_api_types::plugin::{Plugin, same_name};
 use shoal_api_types::swarm::PluginSpec;
 use shoal_node_agent::{ServiceFilter, TaskError};
+use shoal_node_core_plugin::settings;
 use shoal_raft_objects::Task;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,14 +82,8 @@ async fn find(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<Opt
 }
 
 fn is_current(plugin: &Plugin, spec: &PluginSpec) -> bool {
-    let key = |variable: &'_ String| variable.split('=').next().map(str::to_owned);
-    let is_outdated = |set: &String| {
-        spec.env
-            .iter()
-            .rfind(|given| key(given) == key(set))
-            .is_some_and(|given| given != set)
-    };
-    same_name(&plugin.plugin_reference, &spec.remote) && !plugin.settings.env.iter().any(is_outdated)
+    same_name(&plugin.plugin_reference, &spec.remote)
+        && settings::for_service(&plugin.config, &spec.env).is_ok_and(|wanted| wanted == plugin.settings)
 }
 
 /// Enables a plugin again, unless it is defused: after a failed or cancelled upgrade the old version must run.
@@ -108,10 +103,7 @@ impl Drop for Restore {
 }
 
 async fn upgrade(plugins: &Arc<dyn Plugins>, plugin: &Plugin, request: PullPlugin) -> Result<()> {
-    // So that an unreachable registry or a wrong name does not interrupt the plugin.
-    plugins.privileges(&request.remote, request.auth.clone()).await?;
     let mut restore = Restore(plugin.enabled.then(|| (plugins.clone(), plugin.id.clone())));
-    set_enabled(plugins.as_ref(), &plugin.id, false).await?;
     plugins
         .upgrade(request)
         .await?
@@ -143,27 +135,6 @@ async fn require(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<
 
 pub(crate) async fn start(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<(), TaskError> {
     let plugin = require(runner, task, spec).await?;
-    // The installation has set the variables. The other settings are arguments, mounts and devices.
-    let is_variable = |setting: &str| {
-        plugin
-            .config
-            .env
-            .iter()
-            .any(|env| setting.split('=').next() == Some(env.name.as_str()))
-    };
-    let others: Vec<String> = spec
-        .env
-        .iter()
-        .filter(|setting| !is_variable(setting))
-        .cloned()
-        .collect();
-    if !plugin.enabled && !others.is_empty() {
-        runner
-            .managed_plugins
-            .set(&plugin.id, others)
-            .await
-            .map_err(fatal)?;
-    }
     set_enabled(runner.managed_plugins.as_ref(), &plugin.id, !spec.disabled)
         .await
         .map_err(fatal)

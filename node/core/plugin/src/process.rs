@@ -187,6 +187,10 @@ fn translate(source: &Path, paths: &Paths) -> Source {
     if let Ok(rest) = source.strip_prefix("/var/lib/docker") {
         return Source::Directory(paths.data_root.join(rest));
     }
+    // Docker's packages create it, and authorization plugins read their policy from it.
+    if source == Path::new("/etc/docker") {
+        return Source::Directory(source.to_owned());
+    }
     let Ok(below_run) = source
         .strip_prefix("/run")
         .or_else(|_| source.strip_prefix("/var/run"))

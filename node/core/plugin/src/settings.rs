@@ -54,13 +54,18 @@ pub fn set(config: &PluginConfig, settings: &mut PluginSettings, assignment: &st
     Ok(())
 }
 
-/// Applies a service's `KEY=value` list to the variables that the plugin declares, settable or not.
-pub fn set_declared(config: &PluginConfig, settings: &mut PluginSettings, env: &[String]) {
-    for (name, value) in env.iter().filter_map(|entry| entry.split_once('=')) {
-        if config.env.iter().any(|variable| variable.name == name) {
-            set_variable(settings, name, value);
+/// The defaults with a service's `KEY=value` list. It may change any declared variable, settable or not.
+pub fn for_service(config: &PluginConfig, assignments: &[String]) -> Result<PluginSettings, String> {
+    let mut settings = initial(config);
+    let is_variable = |name: &str| config.env.iter().any(|variable| variable.name == name);
+    for assignment in assignments {
+        match assignment.split_once('=') {
+            Some((name, value)) if is_variable(name) => set_variable(&mut settings, name, value),
+            None if is_variable(assignment.as_str()) => {}
+            _ => set(config, &mut settings, assignment)?,
         }
     }
+    Ok(settings)
 }
 
 /// The new version's defaults, with each change of the user's that the new version still allows.

@@ -96,6 +96,24 @@ fn only_settable_fields_change() {
 }
 
 #[test]
+fn a_service_changes_every_kind_of_setting() {
+    let config = parsed(CONFIG);
+    let given = ["FIXED=2", "DEBUG", "state.source=/srv", "args=-b"].map(str::to_owned);
+    let current = settings::for_service(&config, &given).unwrap();
+    assert_eq!(current.env, ["DEBUG=0", "FIXED=2"]);
+    assert_eq!(current.mounts[0].source.as_deref(), Some("/srv"));
+    assert_eq!(current.args, ["-b"]);
+    assert!(settings::for_service(&config, &["DEBGU=1".to_owned()]).is_err());
+}
+
+#[test]
+fn dockers_configuration_directory_is_created() {
+    let config = parsed(&CONFIG.replace("/var/lib/docker-plugins", "/etc/docker/"));
+    let process = describe(&config, &settings::initial(&config), &paths(), "/root").unwrap();
+    assert!(process.directories.contains(&"/etc/docker".into()));
+}
+
+#[test]
 fn an_upgrade_keeps_changes_and_takes_new_defaults() {
     let old = parsed(CONFIG);
     let mut current = settings::initial(&old);

@@ -178,12 +178,19 @@ impl Foreign {
         let which = serde_json::json!({"Name": name, "ID": id});
         let answer = ask(&plugin, "Mount", &which, LONG).await;
         let answer = answer.map_err(|e| system(format!("error while mounting volume '': {}", e.message)))?;
-        match answer.mountpoint {
-            Some(path) if path.starts_with('/') => host_path(plugin, path).await,
+        let place = match answer.mountpoint {
+            Some(path) if path.starts_with('/') => host_path(plugin.clone(), path).await,
             other => Err(system(format!(
                 "error while mounting volume '': plugin {driver:?} has mounted it at {other:?}, which is not a valid path"
             ))),
+        };
+        // The plugin counts this mount, and the caller releases only those that have succeeded.
+        if place.is_err()
+            && let Err(error) = ask(&plugin, "Unmount", &which, LOOK).await
+        {
+            tracing::warn!(volume = name, error = error.message, "could not unmount a volume");
         }
+        place
     }
 
     /// Where a volume that is mounted is on the host.

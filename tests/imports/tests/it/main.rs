@@ -30,6 +30,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-agent",
             "node-peers",
             "node-core-host",
+            "node-core-plugin",
             "node-drivers-plugins",
             "node-drivers-images",
             "node-engine",
