@@ -23,14 +23,20 @@ struct Referrers {
     manifests: Vec<Referrer>,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
+/// An entry in a list of referrers, or the manifest itself, which has no `digest`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
 struct Referrer {
     digest: String,
-    #[serde(default)]
     artifact_type: String,
-    #[serde(default)]
     annotations: BTreeMap<String, String>,
+}
+
+impl Referrer {
+    fn predicate_type(&self) -> Option<&str> {
+        let predicate = self.annotations.get("dev.sigstore.bundle.predicateType");
+        predicate.map(String::as_str)
+    }
 }
 
 pub(crate) struct Repository<'a> {
@@ -114,26 +120,16 @@ impl Repository<'_> {
 
     /// The digests of the referrers that may be signatures.
     async fn referrers(&self, digest: &Digest, fallback_tag: &str) -> Result<Vec<String>> {
-        let pages = match self.session.referrers(digest).await? {
-            Some(pages) => pages,
-            None => match self.manifest(fallback_tag).await {
-                Err(Error::NotFound(_)) => Vec::new(),
-                other => vec![other?],
-            },
-        };
-        let mut found = Vec::new();
-        for page in pages {
-            let page: Referrers = manifest::read(&page)
-                .map_err(|error| Error::Corrupt(format!("invalid list of referrers of {digest}: {error}")))?;
-            let wanted = page.manifests.into_iter().filter(|listed| {
-                let predicate = listed.annotations.get("dev.sigstore.bundle.predicateType");
-                Digest::parse(&listed.digest).is_ok()
-                    && may_be_signature(&listed.artifact_type, predicate.map(String::as_str))
-            });
-            found.extend(wanted.map(|listed| listed.digest));
+        let pages = self.session.referrers(digest).await?;
+        let found = candidates(digest, &pages.unwrap_or_default())?;
+        if !found.is_empty() {
+            return Ok(found);
         }
-        // Tools append, so the newest are last.
-        Ok(found.into_iter().rev().take(REFERRERS_MAX).collect())
+        // Also if the registry has the API: a caching proxy may list only what it holds, but it forwards requests for tags.
+        match self.manifest(fallback_tag).await {
+            Err(Error::NotFound(_)) => Ok(Vec::new()),
+            other => candidates(digest, &[other?]),
+        }
     }
 
     async fn read_layers(
@@ -142,7 +138,13 @@ impl Repository<'_> {
         found: &mut Vec<Signature>,
         unusable: &mut Option<Failure>,
     ) -> Result<()> {
-        let manifest = Manifest::of_anything(&self.manifest(which).await?)?;
+        let bytes = self.manifest(which).await?;
+        // The fallback tag's index may omit annotations, and attestations must not use up the limit for signatures.
+        let referrer: Referrer = manifest::read(&bytes).unwrap_or_default();
+        if !may_be_signature("", referrer.predicate_type()) {
+            return Ok(());
+        }
+        let manifest = Manifest::of_anything(&bytes)?;
         let mut result = Ok(());
         for layer in manifest.layers.iter().rev().take(SIGNATURES_MAX - found.len()) {
             match Signature::of_layer(layer) {
@@ -169,4 +171,20 @@ impl Repository<'_> {
             _ => Ok(bytes),
         }
     }
+}
+
+/// The digests of the listed referrers that may be signatures.
+fn candidates(subject: &Digest, pages: &[Vec<u8>]) -> Result<Vec<String>> {
+    let mut found = Vec::new();
+    for page in pages {
+        let page: Referrers = manifest::read(page)
+            .map_err(|error| Error::Corrupt(format!("invalid list of referrers of {subject}: {error}")))?;
+        let wanted = page.manifests.into_iter().filter(|listed| {
+            Digest::parse(&listed.digest).is_ok()
+                && may_be_signature(&listed.artifact_type, listed.predicate_type())
+        });
+        found.extend(wanted.map(|listed| listed.digest));
+    }
+    // Tools append, so the newest are last.
+    Ok(found.into_iter().rev().take(REFERRERS_MAX).collect())
 }

@@ -179,6 +179,47 @@ async fn junk_under_the_signature_tag_does_not_hide_a_referrer() {
 }
 
 #[tokio::test]
+async fn attestations_do_not_hide_an_older_signature() {
+    let world = World::new();
+    let (name, id, digest) = world.publish_signed("signed/app", Format::Bundle);
+    {
+        let mut registry = world.registry.lock().unwrap();
+        let tag = digest.replace(':', "-");
+        let path = format!("/v2/signed/app/manifests/{tag}");
+        let mut index: Value = serde_json::from_slice(&registry.content[&path].1).unwrap();
+        for n in 0..SIGNATURES_MAX {
+            let predicate = format!("https://example.com/scan/{n}");
+            let content = world.signer.bundle(&digest, &predicate).into_bytes();
+            let size = content.len();
+            let blob = registry.blob("signed/app", content);
+            let layer = json!({"mediaType": Format::Bundle.media_type(), "size": size, "digest": blob});
+            let manifest = json!({
+                "schemaVersion": 2, "mediaType": OCI, "config": layer, "layers": [layer],
+                "annotations": {"dev.sigstore.bundle.predicateType": predicate},
+            });
+            let listed = registry.document("signed/app", "scan", OCI, &manifest);
+            index["manifests"].as_array_mut().unwrap().push(listed);
+        }
+        registry.document("signed/app", &tag, INDEX, &index);
+    }
+    let node = Node::new(&world.policy());
+    assert_eq!(node.admit(&name, &id).await, Ok(None));
+}
+
+#[tokio::test]
+async fn the_fallback_tag_is_read_if_the_referrers_api_lists_nothing() {
+    let world = World::new();
+    let (name, id, digest) = world.publish_signed("signed/app", Format::Bundle);
+    let empty = json!({"schemaVersion": 2, "manifests": []}).to_string();
+    world.registry.lock().unwrap().content.insert(
+        format!("/v2/signed/app/referrers/{digest}"),
+        (INDEX.into(), empty.into_bytes()),
+    );
+    let node = Node::new(&world.policy());
+    assert_eq!(node.admit(&name, &id).await, Ok(None));
+}
+
+#[tokio::test]
 async fn bad_signatures_are_refused_with_rule_and_reason() {
     let world = World::new();
     let node = Node::new(&world.policy());
