@@ -72,7 +72,11 @@ impl Search<'_> {
             return Ok(None);
         }
         let login = match Reference::parse(name) {
-            Ok(reference) if !is_id(name, image) => self.client.login(reference.domain()).await?,
+            Ok(reference) if !is_id(name, image) => match self.client.login(reference.domain()).await {
+                // A failing credential helper must not stop an image whose signatures need no login.
+                Err(error) if error.kind != Kind::Canceled => None,
+                login => login?,
+            },
             _ => None,
         };
         let subject = Subject::image(name, Digest::parse(&image.id).map_err(of_images)?);
