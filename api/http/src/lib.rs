@@ -3,7 +3,7 @@
 //! ```text
 //! listen ─ connection ─ Router ─ layers: authorize, version, access, forwarding ─ routes::* ─ api/backend
 //! ```
-//! [`router`] makes a [`Router`] out of [`Backends`], [`serve`] answers on a [`Listener`], [`serve_duplex`] answers the calls
+//! [`router()`] makes a [`Router`] out of [`Backends`], [`serve`] answers on a [`Listener`], [`serve_duplex`] answers the calls
 //! that another node of the cluster passes on. It never touches containers, the disk (but for its own socket) or the
 //! cluster. Called by the daemon, and by the manager's forwarding service.
 

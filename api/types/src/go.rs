@@ -1,7 +1,7 @@
 //! How Go's `encoding/json` treats nil, empty and absent values.
 //!
 //! A nil slice is `null`, an empty one `[]`, an `omitempty` member is absent when empty. [`Slice`] and [`Dict`] keep nil
-//! and empty apart, so that what a client sent comes back as it was sent. [`empty`] is `omitempty`. [`decode`] reads
+//! and empty apart, so that what a client sent comes back as it was sent. [`empty`] is `omitempty`. [`decode()`] reads
 //! members as Go does.
 
 mod decode;

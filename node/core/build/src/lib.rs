@@ -3,7 +3,7 @@
 //! ```text
 //! Dockerfile::parse → stages (what the target needs) → graph (steps, configuration, history) → key of each step
 //! ```
-//! [`graph`] asks for base images that it does not know yet, since an image's ONBUILD triggers may name others:
+//! [`graph()`] asks for base images that it does not know yet, since an image's ONBUILD triggers may name others:
 //!
 //! ```ignore
 //! let stages = stages(&Dockerfile::parse("Dockerfile", bytes, &options)?, &options)?;

@@ -1,6 +1,6 @@
 //! What a cluster decides, as pure functions of values.
 //!
-//! One function drives everything: [`step`] looks at a view of the cluster and answers with the [`Decision`]: the
+//! One function drives everything: [`step()`] looks at a view of the cluster and answers with the [`Decision`]: the
 //! proposals that follow from it and when to look again. In that one step the liveness of nodes, the orchestrators
 //! (replicated, global, jobs), restarts, rolling updates, port allocation, the scheduler and the reaper see each
 //! other's outcome, so that "create, allocate, schedule" is one log entry. Beside it stand the functions that a

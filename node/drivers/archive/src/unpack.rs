@@ -45,7 +45,7 @@ pub enum Content {
     /// Files to be added.
     #[default]
     Files,
-    /// What [`crate::layer`] wrote: its whiteouts delete.
+    /// What [`crate::layer()`] wrote: its whiteouts delete.
     Layer,
     /// What [`crate::volume`] wrote: it replaces the directory's content, owner and mode.
     Volume,
