@@ -46,7 +46,7 @@ pub(crate) fn carried_over(image: &Option<Arc<ServiceImage>>) -> Option<Arc<Serv
 
 /// Writes the service that `decide` makes, with its image resolved if that is quick. Returns the trust policy's warning.
 ///
-/// `decide` runs before the queries, so an invalid request causes none, and again after them if the state has moved on.
+/// `decide` runs before the queries, so an invalid request causes none. If there were any, it runs again on a newer state.
 pub(crate) async fn write_service<F>(
     resolver: &Resolver,
     decide: impl Fn(State) -> F,
@@ -56,7 +56,7 @@ where
 {
     let (mut found, mut decided, mut warning) = (None, None, None);
     let state = resolver.ledger.state();
-    let index = state.applied();
+    let (index, mut queried) = (state.applied(), false);
     if resolver.ledger.leads()
         && resolver.ledger.consensus().has_quorum()
         && let Ok(mut draft) = decide(state).await
@@ -70,6 +70,7 @@ where
             adopt(resolver, &service.id, *version).await;
         }
         if let Some(service) = pending_service(&mut draft) {
+            queried = true;
             let image = match trust::applies(resolver, service) {
                 true => resolve(resolver, service, &TRUST_TIMEOUTS).await,
                 false => resolve_briefly(resolver, service).await,
@@ -83,6 +84,7 @@ where
         } = &draft
             && trust::applies(resolver, service)
         {
+            queried = true;
             let image = found.as_ref().map(|(_, image)| image).or(service.image.as_ref());
             warning = trust::check(resolver, service, image.map(Arc::as_ref)).await?;
         }
@@ -90,7 +92,8 @@ where
     }
     let (found, decide, decided) = (&found, &decide, Mutex::new(decided));
     let with_image = |state: State| {
-        let decided = decided.lock().take().filter(|_| state.applied() == index);
+        let is_fresh = !queried || state.applied() == index;
+        let decided = decided.lock().take().filter(|_| is_fresh);
         async move {
             let mut write = match decided {
                 Some(write) => write,
