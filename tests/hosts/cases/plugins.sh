@@ -70,7 +70,9 @@ check_reboot() {
   await "the container is back" has_started
   is "the order of the shutdown and the boot" "$1" "$(sed "1,/^reboot $((boot - 1))$/d" $store/events | paste -sd,)"
   is "the container has its data" kept "$(docker exec writer cat /data/file)"
-  is "no unit failed" "" "$(journalctl -q -b -1 -o cat _PID=1 | grep -E 'shoal.*(Failed with result|timed out)')"
+  # This case kills the daemon once.
+  is "no unit failed" "" "$(journalctl -q -b -1 -o cat _PID=1 | grep -E 'shoal.*(Failed with result|timed out)' |
+    sed "1{/^shoald.service: .* 'signal'/d}")"
 }
 
 case $boot in
