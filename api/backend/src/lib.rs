@@ -5,6 +5,7 @@
 
 mod authorization;
 mod build;
+mod caller;
 mod containers;
 mod error;
 mod execs;
@@ -24,6 +25,7 @@ mod volumes;
 
 pub use authorization::{Authorizer, Call, CallAnswer};
 pub use build::*;
+pub use caller::Caller;
 pub use containers::*;
 pub use error::{Class, Error, Result};
 pub use execs::*;

@@ -5,6 +5,7 @@
 //! output, knows HTTP, or looks at a clock. Called by everybody: `api/backend`, `api/http`, `api/client`, the engine, the
 //! manager and the command line.
 
+pub mod access;
 pub mod auth;
 pub mod build;
 pub mod container;
