@@ -107,20 +107,24 @@ impl Engine {
         tokio::join!(services.volumes().wait_for_unmounts(), services.logs.flush());
     }
 
-    /// The last thing a daemon does: unless containers run on, it gives back what they need of the kernel, its control
-    /// group, nftables rules and bridges. A group that `--cgroup-parent` names is the user's.
+    /// Removes the daemon's cgroup, nftables rules and bridges at shutdown, unless containers keep running. A cgroup that
+    /// `--cgroup-parent` names is the user's.
     pub async fn release(&self) {
         self.containers.actors.logs.flush().await;
         let services = self.containers.actors.clone();
-        let released = blocking(move || {
-            let live = |handle: &crate::state::Handle| handle.view().phase().is_live();
-            if services.registry().all().iter().any(live) {
-                return Ok(());
-            }
-            services.networks().release_all()?;
-            services.groups.release()
-        });
-        if let Err(error) = released.await {
+        let live = |handle: &crate::state::Handle| handle.view().phase().is_live();
+        if services.registry().all().iter().any(live) {
+            return;
+        }
+        // Side by side: the kernel takes tens of milliseconds to delete a bridge.
+        let (networks, cgroups) = tokio::join!(
+            blocking({
+                let services = services.clone();
+                move || services.networks().release_all()
+            }),
+            blocking(move || services.groups.release()),
+        );
+        if let Err(error) = networks.and(cgroups) {
             tracing::warn!(%error, "could not remove the daemon's networks or cgroups at shutdown");
         }
     }

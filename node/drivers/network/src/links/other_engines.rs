@@ -96,7 +96,8 @@ fn host_bridge(link: Shown, veths: Vec<String>) -> HostBridge {
 /// Whether a process named `dockerd` runs in the calling thread's network namespace. Reads a file of every process.
 pub fn dockerd_runs() -> bool {
     let own = fs::read_link("/proc/thread-self/ns/net").ok();
-    let mut processes = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let mut processes = entries.filter(|entry| entry.file_name().as_encoded_bytes()[0].is_ascii_digit());
     processes.any(|process| {
         let path = process.path();
         fs::read(path.join("comm")).is_ok_and(|name| name == b"dockerd\n")
