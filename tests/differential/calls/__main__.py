@@ -78,7 +78,12 @@ def check(sequences: dict[str, Sequence], reference: Callable[[Sequence], Json],
     kinds: dict[str, list[tuple[str, Difference]]] = {}
     differing = compared = 0
     for name, sequence in sequences.items():
-        differences, calls = compare(sequence, reference(sequence), ours.play(sequence), accepted)
+        try:
+            expected = reference(sequence)
+        except TimeoutError:
+            print(f"{name}: not compared, the reference engine did not respond")
+            continue
+        differences, calls = compare(sequence, expected, ours.play(sequence), accepted)
         differing += bool(differences)
         compared += calls
         for difference in differences:

@@ -89,18 +89,21 @@ impl Creator {
         if host_config.mounts.iter().any(|m| m.kind == MountType::Image) {
             warnings.push("Image mount is an experimental feature".into());
         }
+        // In Docker's order, which decides the error if several things are wrong.
+        let endpoints = networking_config.endpoints_config.into_map();
+        let networks = self
+            .endpoints(networks(&host_config.network_mode, endpoints))
+            .await?;
+        self.name_containers(&mut host_config)?;
         let own_hostname = config.hostname.clone();
         let mut config = image_config::merge(config, crate::images::config_of(&image));
         image_config::expand_port_ranges(&mut config)?;
         let (path, args) = image_config::command(&config)?;
-        self.name_containers(&mut host_config)?;
         config.hostname = self.hostname(id, own_hostname, &host_config);
         if !config.working_dir.is_empty() {
             config.working_dir = binds::clean(&config.working_dir);
         }
         let mode = host_config.network_mode.clone();
-        let networks = networks(&mode, networking_config.endpoints_config.into_map());
-        let networks = self.endpoints(networks).await?;
         if matches!(mode.as_str(), "host" | "none") && networks.len() > 1 {
             return Err(invalid(format!(
                 "conflicting options: cannot attach both {mode} and other networks"
