@@ -13,7 +13,7 @@ mod pem;
 mod verify;
 
 pub use client::{Error, Trust, client};
-pub use pem::{FileError, certificates, private_key};
+pub use pem::{FileError, certificates, common_name, private_key};
 pub use verify::{authorities, unverified};
 
 use rustls::crypto::CryptoProvider;

@@ -14,7 +14,6 @@ use shoal_node_drivers_plugins::{Call as PluginCall, Error as PluginError, Plugi
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use x509_parser::prelude::{FromDer, X509Certificate};
 
 const REQUEST: &str = "AuthZPlugin.AuthZReq";
 const ANSWER: &str = "AuthZPlugin.AuthZRes";
@@ -156,7 +155,7 @@ fn question(call: &Call) -> Question<'_> {
     let (user, user_method) = match (&call.node, call.certificates.first()) {
         // Never without a name: plugins take that for root on the local socket.
         (Some(node), _) => (format!("node:{node}"), "swarm"),
-        (None, Some(der)) => (common_name(der), "TLS"),
+        (None, Some(der)) => (shoal_api_tls::common_name(der).unwrap_or_default(), "TLS"),
         (None, None) => (String::new(), ""),
     };
     let body = call.body.as_ref().map(|bytes| BASE64_STANDARD.encode(bytes));
@@ -172,15 +171,6 @@ fn question(call: &Call) -> Question<'_> {
         response_body: String::new(),
         response_headers: None,
     }
-}
-
-fn common_name(der: &[u8]) -> String {
-    let Ok((_, certificate)) = X509Certificate::from_der(der) else {
-        return String::new();
-    };
-    let mut names = certificate.subject().iter_common_name();
-    let name = names.next().and_then(|name| name.as_str().ok());
-    name.unwrap_or_default().to_owned()
 }
 
 /// As Go marshals it: the text of the PEM file is bytes to it, so it is in base64 once more.

@@ -3,6 +3,7 @@
 use crate::feature_level::RequiredLevels;
 use crate::id::ClusterId;
 use crate::meta::{Annotations, Meta, Time};
+use crate::users::Users;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -157,4 +158,7 @@ pub struct Cluster {
     /// level 2 on all nodes.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub trust_policy: String,
+    /// Needs feature level 3 on all managers.
+    #[serde(skip_serializing_if = "Users::is_unused")]
+    pub users: Users,
 }

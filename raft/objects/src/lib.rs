@@ -24,6 +24,7 @@ pub mod secret;
 pub mod service;
 pub mod service_image;
 pub mod task;
+pub mod users;
 pub mod volume;
 
 pub use cluster::{CaState, Cluster, ClusterSpec, JoinTokens, RootCa};
@@ -45,4 +46,5 @@ pub use service::{
 };
 pub use service_image::{ImageReport, PlatformImage, ResolvedImage, ServiceImage, TagOrigin, image_of};
 pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
+pub use users::{User, Users};
 pub use volume::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tokio_util::sync::DropGuard;
 
 #[derive(Clone, Default, Debug)]
 pub(crate) struct Exchange(Arc<Flags>);
@@ -12,9 +13,18 @@ struct Flags {
     upgrade_added: AtomicBool,
     http2: AtomicBool,
     request_unfinished: AtomicBool,
+    _guard: Option<DropGuard>,
 }
 
 impl Exchange {
+    /// Holds `guard` until the connection is closed, which a takeover does later than hyper.
+    pub(super) fn holding(guard: Option<DropGuard>) -> Self {
+        Self(Arc::new(Flags {
+            _guard: guard,
+            ..Flags::default()
+        }))
+    }
+
     /// Called by the handler that takes the connection over, before its answer is written.
     pub fn take_over(&self) {
         self.0.taken_over.store(true, Ordering::Release);

@@ -17,10 +17,12 @@ mod replies;
 mod requests;
 #[cfg(test)]
 mod tests;
+mod tunnel;
 mod unread;
 
 pub use origin::Peer;
 pub(crate) use origin::{ClientSocket, Origin};
+pub use tunnel::{serve_as, serve_duplex};
 
 use crate::listen::limit::Idle;
 use crate::router::Router;
@@ -34,14 +36,11 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use linger::Linger;
 use replies::Replies;
 use requests::Requests;
-use shoal_api_backend::Duplex;
+use shoal_api_backend::Caller;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
-use tokio_util::sync::CancellationToken;
-
-/// Bytes of a tunnel under way in each direction.
-const TUNNEL_BYTES: usize = 64 << 10;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// As much of an unwanted body as Go's server reads before it closes a connection.
 const SMALL_BODY_BYTES_MAX: u64 = 256 << 10;
@@ -72,9 +71,12 @@ impl Default for Limits {
 pub(crate) struct Client {
     pub socket: ClientSocket,
     pub peer: Option<Peer>,
+    pub caller: Option<Caller>,
     pub certificates: Vec<Vec<u8>>,
     /// Told when it waits for a request.
     pub idle: Arc<Idle>,
+    /// Dropped when the connection is closed.
+    pub guard: Option<DropGuard>,
 }
 
 impl Client {
@@ -82,8 +84,10 @@ impl Client {
         Self {
             socket,
             peer: None,
+            caller: None,
             certificates: Vec::new(),
             idle,
+            guard: None,
         }
     }
 }
@@ -98,11 +102,12 @@ pub(crate) async fn serve_connection<IO>(
 ) where
     IO: AsyncRead + AsyncWrite + Send + Unpin + 'static,
 {
-    let exchange = Exchange::default();
+    let exchange = Exchange::holding(client.guard);
     let io = layered(io, &exchange, client.idle);
     let origin = Origin {
         exchange,
         peer: client.peer,
+        caller: client.caller,
         certificates: client.certificates.into(),
         socket: client.socket,
     };
@@ -112,6 +117,10 @@ pub(crate) async fn serve_connection<IO>(
             let (head, body) = request.into_parts();
             // Without a whole body no client is left to answer: the connection's own error says why.
             let body = whole_if_small(&head, body, limits.head_timeout).await?;
+            // The request may have been buffered before the connection was cut.
+            if origin.caller.as_ref().is_some_and(|c| c.revoked.is_cancelled()) {
+                return Err(std::io::ErrorKind::PermissionDenied.into());
+            }
             Ok::<_, std::io::Error>(router.answer(http::Request::from_parts(head, body), origin).await)
         }
     });
@@ -168,39 +177,5 @@ async fn whole_if_small(
             Err(_) => Err(std::io::ErrorKind::TimedOut.into()),
         },
         _ => Ok(Body::new(body)),
-    }
-}
-
-/// Answers the calls that another node passes on over `duplex`. What its [`crate::Access`] does not cover is refused, however the
-/// request is written. They are answered here and passed on no further.
-pub async fn serve_duplex(duplex: Box<dyn Duplex>, router: Router, peer: Peer) {
-    // The end is seen by reading only, and hyper does not read while it answers.
-    let (near, far) = tokio::io::duplex(TUNNEL_BYTES);
-    let (mut from_peer, mut to_peer) = tokio::io::split(duplex);
-    let (mut from_us, mut to_us) = tokio::io::split(far);
-    let ended = CancellationToken::new();
-    let reading = async {
-        let _ = tokio::io::copy(&mut from_peer, &mut to_us).await;
-        ended.cancel();
-        let _ = to_us.shutdown().await;
-        std::future::pending::<()>().await;
-    };
-    let writing = async {
-        let _ = tokio::io::copy(&mut from_us, &mut to_peer).await;
-        let _ = to_peer.shutdown().await;
-    };
-    let client = Client {
-        peer: Some(peer),
-        ..Client::new(ClientSocket::Tunnel(ended.clone()), Arc::default())
-    };
-    // A takeover goes on after its connection's requests have ended: the end of our bytes is the end.
-    let serving = async {
-        serve_connection(near, router, client, Limits::default(), CancellationToken::new()).await;
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        () = reading => {}
-        () = writing => {}
-        () = serving => {}
     }
 }

@@ -6,6 +6,7 @@ use super::unread;
 use crate::access::Access;
 use axum::body::Body;
 use futures_util::StreamExt;
+use shoal_api_backend::Caller;
 use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +32,8 @@ pub(crate) struct Origin {
     pub exchange: Exchange,
     /// The node that passed the request on; None for a client of this daemon.
     pub peer: Option<Peer>,
+    /// The client of this daemon; None for another node.
+    pub caller: Option<Caller>,
     /// The client's, in DER; empty without TLS.
     pub certificates: Arc<[Vec<u8>]>,
     pub socket: ClientSocket,
@@ -41,7 +44,7 @@ pub(crate) struct Origin {
 pub(crate) enum ClientSocket {
     Tcp(Arc<OwnedFd>),
     Unix(Arc<OwnedFd>),
-    /// Another node's connection: cancelled at its end.
+    /// A byte stream that is not a socket: cancelled at its end.
     Tunnel(CancellationToken),
     Unknown,
 }
@@ -91,8 +94,10 @@ impl Origin {
         if let Some(peer) = &self.peer {
             return peer.closed.cancelled().await;
         }
-        let (ClientSocket::Tcp(fd) | ClientSocket::Unix(fd)) = &self.socket else {
-            return std::future::pending().await;
+        let fd = match &self.socket {
+            ClientSocket::Tcp(fd) | ClientSocket::Unix(fd) => fd,
+            ClientSocket::Tunnel(end) => return end.cancelled().await,
+            ClientSocket::Unknown => return std::future::pending().await,
         };
         let Ok(socket) = watchable(fd) else {
             return std::future::pending().await;

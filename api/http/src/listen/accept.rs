@@ -1,15 +1,21 @@
 //! Accepting connections, boundedly, until told to stop.
 
-use super::Listener;
 use super::limit::{ConnectionLimit, Idle};
-use super::plain_http;
+use super::{Authenticator, Bound, Listener, plain_http, users};
 use crate::connection::{Client, ClientSocket, Limits, serve_connection};
 use crate::router::Router;
+use rustls::ServerConfig;
+use shoal_api_backend::Caller;
+use shoal_api_tls::common_name;
+use shoal_api_types::access::{Grant, Identity, Via};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::{TcpListener, TcpStream, UnixStream};
+use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -20,6 +26,9 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// As with Go's server.
 const KEEPALIVE: Duration = Duration::from_secs(15);
+
+/// The user of a client that has not proved a name.
+const ANONYMOUS: &str = "anonymous";
 
 /// How to serve.
 #[derive(Clone, Default)]
@@ -36,27 +45,32 @@ pub async fn serve(listener: Listener, router: Router, serving: Serving) {
     let tasks = TaskTracker::new();
     let cut = CancellationToken::new();
     let limit = ConnectionLimit::new(serving.limits.connections_max);
-    let (kind, path) = match listener {
-        Listener::Unix { listener, path } => (Kind::Unix(listener), path),
-        Listener::Tcp(listener) => (Kind::Tcp(listener), None),
-        Listener::Tls(listener, config) => (Kind::Tls(listener, TlsAcceptor::from(config)), None),
+    let Listener { socket: bound, grant } = listener;
+    let path = match &bound {
+        Bound::Unix { path, .. } => path.clone(),
+        _ => None,
     };
     loop {
         let accepted = tokio::select! {
             () = serving.shutdown.cancelled() => break,
-            accepted = kind.accept() => accepted,
+            accepted = bound.accept() => accepted,
         };
-        let Some(socket) = accepted else {
-            tokio::time::sleep(ACCEPT_PAUSE).await;
-            continue;
+        let socket = match accepted {
+            Ok(socket) => socket,
+            Err(reason) => {
+                tracing::warn!(%reason, "could not accept a connection");
+                tokio::time::sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
         };
         let slot = tokio::select! {
             () = serving.shutdown.cancelled() => break,
             slot = limit.slot() => slot,
         };
         let Some(slot) = slot else { break };
-        let (router, limits, shutdown, cut) = (
+        let (router, grant, limits, shutdown, cut) = (
             router.clone(),
+            grant.clone(),
             serving.limits,
             serving.shutdown.clone(),
             cut.clone(),
@@ -64,18 +78,18 @@ pub async fn serve(listener: Listener, router: Router, serving: Serving) {
         tasks.spawn(async move {
             let idle = slot.idle.clone();
             tokio::select! {
-                () = socket.run(router, limits, shutdown, idle.clone()) => {}
+                () = socket.run(router, grant, limits, shutdown, idle.clone()) => {}
                 () = idle.must_close() => tracing::debug!("closed an idle connection: the connection limit is reached"),
                 () = cut.cancelled() => {}
             }
         });
     }
-    drop(kind);
+    drop(bound);
     if let Some(path) = path {
         remove_own(&path);
     }
     tasks.close();
-    let _ = tokio::time::timeout(serving.grace, tasks.wait()).await;
+    let _ = timeout(serving.grace, tasks.wait()).await;
     cut.cancel();
 }
 
@@ -86,74 +100,126 @@ fn remove_own(path: &PathBuf) {
     }
 }
 
-enum Kind {
-    Unix(UnixListener),
-    Tcp(TcpListener),
-    Tls(TcpListener, TlsAcceptor),
-}
-
 enum Socket {
-    Unix(tokio::net::UnixStream),
-    Tcp(tokio::net::TcpStream),
-    Tls(tokio::net::TcpStream, TlsAcceptor),
+    Unix(UnixStream),
+    Tcp(TcpStream, SocketAddr),
+    Tls(TcpStream, SocketAddr, Arc<ServerConfig>),
+    User(TcpStream, SocketAddr, Arc<dyn Authenticator>),
 }
 
-impl Kind {
-    /// None when accepting failed for now.
-    async fn accept(&self) -> Option<Socket> {
-        let accepted = match self {
-            Self::Unix(listener) => listener.accept().await.map(|(socket, _)| Socket::Unix(socket)),
-            Self::Tcp(listener) => listener.accept().await.map(|(socket, _)| Socket::Tcp(socket)),
-            Self::Tls(listener, tls) => listener
-                .accept()
-                .await
-                .map(|(socket, _)| Socket::Tls(socket, tls.clone())),
-        };
-        match accepted {
-            Ok(socket) => Some(socket),
-            Err(reason) => {
-                tracing::warn!(%reason, "could not accept a connection");
-                None
+impl Bound {
+    async fn accept(&self) -> std::io::Result<Socket> {
+        Ok(match self {
+            Self::Unix { listener, .. } => Socket::Unix(listener.accept().await?.0),
+            Self::Tcp(listener) => {
+                let (socket, address) = accept_tcp(listener).await?;
+                Socket::Tcp(socket, address)
             }
-        }
+            Self::Tls(listener, config) => {
+                let (socket, address) = accept_tcp(listener).await?;
+                Socket::Tls(socket, address, config.clone())
+            }
+            Self::Users(listener, authenticator) => {
+                let (socket, address) = accept_tcp(listener).await?;
+                Socket::User(socket, address, authenticator.clone())
+            }
+        })
     }
+}
+
+async fn accept_tcp(listener: &TcpListener) -> std::io::Result<(TcpStream, SocketAddr)> {
+    let (socket, address) = listener.accept().await?;
+    prepare(&socket);
+    // A listener for both families reports IPv4 clients as `::ffff:a.b.c.d`.
+    Ok((
+        socket,
+        SocketAddr::new(address.ip().to_canonical(), address.port()),
+    ))
 }
 
 impl Socket {
-    async fn run(self, router: Router, limits: Limits, shutdown: CancellationToken, idle: Arc<Idle>) {
+    async fn run(
+        self,
+        router: Router,
+        grant: Grant,
+        limits: Limits,
+        shutdown: CancellationToken,
+        idle: Arc<Idle>,
+    ) {
+        let caller = |user: String, via: Via, address: String| Caller {
+            identity: Identity {
+                user,
+                via,
+                address,
+                grant,
+            },
+            revoked: CancellationToken::new(),
+        };
         match self {
             Self::Unix(socket) => {
-                let client = Client::new(ClientSocket::of(&socket, ClientSocket::Unix), idle);
+                let mut client = Client::new(ClientSocket::of(&socket, ClientSocket::Unix), idle);
+                client.caller = Some(caller(peer_user(&socket), Via::Socket, String::new()));
                 serve_connection(socket, router, client, limits, shutdown).await;
             }
-            Self::Tcp(socket) => {
-                prepare(&socket);
-                let client = Client::new(ClientSocket::of(&socket, ClientSocket::Tcp), idle);
-                serve_connection(socket, router, client, limits, shutdown).await;
-            }
-            Self::Tls(mut socket, tls) => {
-                match tokio::time::timeout(HANDSHAKE_TIMEOUT, plain_http::answered(&mut socket)).await {
-                    Ok(false) => {}
-                    _ => return,
-                }
-                prepare(&socket);
+            Self::Tcp(socket, address) => {
                 let mut client = Client::new(ClientSocket::of(&socket, ClientSocket::Tcp), idle);
-                match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await {
-                    Ok(Ok(socket)) => {
-                        let shown = socket.get_ref().1.peer_certificates().unwrap_or_default();
-                        client.certificates = shown.iter().map(|der| der.to_vec()).collect();
-                        serve_connection(socket, router, client, limits, shutdown).await;
-                    }
-                    Ok(Err(reason)) => tracing::debug!(%reason, "TLS handshake failed"),
-                    Err(_) => tracing::debug!("TLS handshake timed out"),
+                client.caller = Some(caller(ANONYMOUS.into(), Via::Tcp, address.to_string()));
+                serve_connection(socket, router, client, limits, shutdown).await;
+            }
+            Self::Tls(socket, address, config) => {
+                let Some((socket, mut client)) = handshake(socket, config, idle).await else {
+                    return;
+                };
+                let (user, via) = match client.certificates.first() {
+                    Some(der) => (common_name(der).unwrap_or_default(), Via::Certificate),
+                    None => (ANONYMOUS.into(), Via::Tcp),
+                };
+                client.caller = Some(caller(user, via, address.to_string()));
+                serve_connection(socket, router, client, limits, shutdown).await;
+            }
+            Self::User(socket, address, authenticator) => {
+                let Some((socket, mut client)) = handshake(socket, authenticator.tls(), idle).await else {
+                    return;
+                };
+                match users::admit(&*authenticator, &mut client, address) {
+                    Ok(()) => serve_connection(socket, router, client, limits, shutdown).await,
+                    Err(error) => users::refuse(socket, error).await,
                 }
             }
         }
     }
 }
 
+/// Other uids are not resolved to names: that may query a directory server.
+fn peer_user(socket: &UnixStream) -> String {
+    match socket.peer_cred().map(|peer| peer.uid()) {
+        Ok(0) => "root".into(),
+        Ok(uid) => format!("uid:{uid}"),
+        Err(_) => ANONYMOUS.into(),
+    }
+}
+
+async fn handshake(
+    mut socket: TcpStream,
+    config: Arc<ServerConfig>,
+    idle: Arc<Idle>,
+) -> Option<(TlsStream<TcpStream>, Client)> {
+    if timeout(HANDSHAKE_TIMEOUT, plain_http::answered(&mut socket)).await != Ok(false) {
+        return None;
+    }
+    let mut client = Client::new(ClientSocket::of(&socket, ClientSocket::Tcp), idle);
+    let accepted = timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(socket)).await;
+    let socket = accepted
+        .unwrap_or_else(|elapsed| Err(elapsed.into()))
+        .inspect_err(|reason| tracing::debug!(%reason, "TLS handshake failed"))
+        .ok()?;
+    let shown = socket.get_ref().1.peer_certificates().unwrap_or_default();
+    client.certificates = shown.iter().map(|der| der.to_vec()).collect();
+    Some((socket, client))
+}
+
 /// Answers go out at once, and a client that has gone without a word is found out: some replies stay silent for days.
-fn prepare(socket: &tokio::net::TcpStream) {
+fn prepare(socket: &TcpStream) {
     use rustix::net::sockopt;
     let _ = socket.set_nodelay(true);
     let asks = sockopt::set_tcp_keepidle(socket, KEEPALIVE)

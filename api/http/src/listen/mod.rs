@@ -6,10 +6,13 @@ mod plain_http;
 mod systemd;
 mod tls;
 mod unix;
+mod users;
 
 pub use accept::{Serving, serve};
 pub use tls::TlsFiles;
+pub use users::Authenticator;
 
+use shoal_api_types::access::{Grant, Role};
 use std::borrow::Cow;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::{Path, PathBuf};
@@ -17,7 +20,13 @@ use std::sync::Arc;
 use tokio::net::{TcpListener, UnixListener};
 
 /// A socket that is bound and listens.
-pub enum Listener {
+pub struct Listener {
+    socket: Bound,
+    /// For all clients, except where an [`Authenticator`] decides.
+    grant: Grant,
+}
+
+enum Bound {
     Unix {
         listener: UnixListener,
         /// Removed at the end, when the socket was made by us.
@@ -25,6 +34,7 @@ pub enum Listener {
     },
     Tcp(TcpListener),
     Tls(TcpListener, Arc<rustls::ServerConfig>),
+    Users(TcpListener, Arc<dyn Authenticator>),
 }
 
 /// Why a socket could not be listened on.
@@ -57,6 +67,16 @@ pub enum BindError {
 }
 
 impl Listener {
+    fn new(socket: Bound) -> Self {
+        let grant = Grant::of(Role::Admin);
+        Self { socket, grant }
+    }
+
+    /// Gives all clients `grant` instead of the admin role.
+    pub fn with_grant(self, grant: Grant) -> Self {
+        Self { grant, ..self }
+    }
+
     /// Binds `path` with mode 0660, owned by `group` if it exists. A socket left behind by a dead process is replaced, one with
     /// a listener is not. A group that was asked for by name (not the default `docker`) must exist.
     pub fn unix(path: &Path, group: Option<&str>) -> Result<Self, BindError> {
@@ -65,13 +85,23 @@ impl Listener {
 
     /// `host:port`; the host may be a name. Plain TCP gives root to every client that reaches it: see [`plain_tcp_is_safe`].
     pub async fn tcp(address: &str) -> Result<Self, BindError> {
-        Ok(Self::Tcp(bind_tcp(address).await?))
+        Ok(Self::new(Bound::Tcp(bind_tcp(address).await?)))
     }
 
     /// As [`Listener::tcp`], with TLS. With `files.ca`, a client must show a certificate signed by it.
     pub async fn tls(address: &str, files: &TlsFiles) -> Result<Self, BindError> {
         let config = tls::server_config(files)?;
-        Ok(Self::Tls(bind_tcp(address).await?, config))
+        Ok(Self::new(Bound::Tls(bind_tcp(address).await?, config)))
+    }
+
+    /// TLS for users, whom `authenticator` identifies by their certificates.
+    /// The address `[::]` covers IPv4 too, also on a host without IPv6.
+    pub fn users(address: SocketAddr, authenticator: Arc<dyn Authenticator>) -> Result<Self, BindError> {
+        let listener = users::bind(address).map_err(|reason| BindError::Tcp {
+            address: address.to_string(),
+            reason,
+        })?;
+        Ok(Self::new(Bound::Users(listener, authenticator)))
     }
 
     /// The sockets that systemd passed (`fd://`); TCP ones with TLS when `files` is given.
@@ -81,9 +111,11 @@ impl Listener {
 
     /// The address bound to, for TCP.
     pub fn tcp_address(&self) -> Option<SocketAddr> {
-        match self {
-            Self::Unix { .. } => None,
-            Self::Tcp(listener) | Self::Tls(listener, _) => listener.local_addr().ok(),
+        match &self.socket {
+            Bound::Unix { .. } => None,
+            Bound::Tcp(listener) | Bound::Tls(listener, _) | Bound::Users(listener, _) => {
+                listener.local_addr().ok()
+            }
         }
     }
 }

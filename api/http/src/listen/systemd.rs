@@ -1,6 +1,6 @@
 //! Sockets that systemd opened for us (`LISTEN_FDS`).
 
-use super::{BindError, Listener, TlsFiles, tls};
+use super::{BindError, Bound, Listener, TlsFiles, tls};
 use listenfd::ListenFd;
 use rustix::io::{FdFlags, fcntl_setfd};
 use std::os::fd::AsFd;
@@ -14,7 +14,7 @@ pub(super) fn take(files: Option<&TlsFiles>) -> Result<Vec<Listener>, BindError>
         let failed = |reason| BindError::Systemd { index, reason };
         if let Ok(Some(socket)) = passed.take_unix_listener(index) {
             ready(&socket, |on| socket.set_nonblocking(on)).map_err(failed)?;
-            listeners.push(Listener::Unix {
+            listeners.push(Bound::Unix {
                 listener: UnixListener::from_std(socket).map_err(failed)?,
                 path: None,
             });
@@ -22,15 +22,15 @@ pub(super) fn take(files: Option<&TlsFiles>) -> Result<Vec<Listener>, BindError>
             ready(&socket, |on| socket.set_nonblocking(on)).map_err(failed)?;
             let socket = TcpListener::from_std(socket).map_err(failed)?;
             listeners.push(match &config {
-                Some(config) => Listener::Tls(socket, config.clone()),
-                None => Listener::Tcp(socket),
+                Some(config) => Bound::Tls(socket, config.clone()),
+                None => Bound::Tcp(socket),
             });
         }
     }
     if listeners.is_empty() {
         return Err(BindError::NoSystemdSockets);
     }
-    Ok(listeners)
+    Ok(listeners.into_iter().map(Listener::new).collect())
 }
 
 /// Not for our children, and never blocking.

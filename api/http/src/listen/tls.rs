@@ -16,6 +16,13 @@ pub struct TlsFiles {
     pub ca: Option<PathBuf>,
 }
 
+impl TlsFiles {
+    /// Reads the files, for a listener outside this crate.
+    pub fn load(&self) -> Result<Arc<rustls::ServerConfig>, BindError> {
+        server_config(self)
+    }
+}
+
 pub(super) fn server_config(files: &TlsFiles) -> Result<Arc<rustls::ServerConfig>, BindError> {
     let provider = provider();
     let own = certificates(&files.certificate).map_err(failed("certificate"))?;

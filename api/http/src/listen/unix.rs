@@ -1,6 +1,6 @@
 //! The unix socket: root and one group may use it, which is as good as being root.
 
-use super::{BindError, Listener};
+use super::{BindError, Bound, Listener};
 use nix::unistd::Group;
 use std::io::ErrorKind;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -22,10 +22,10 @@ pub(super) fn bind(path: &Path, group: Option<&str>) -> Result<Listener, BindErr
     std::fs::set_permissions(path, PermissionsExt::from_mode(0o600)).map_err(failed)?;
     chown(path, group)?;
     std::fs::set_permissions(path, PermissionsExt::from_mode(0o660)).map_err(failed)?;
-    Ok(Listener::Unix {
+    Ok(Listener::new(Bound::Unix {
         listener,
         path: Some(path.to_owned()),
-    })
+    }))
 }
 
 /// Removes a socket without a listener; leaves everything else.

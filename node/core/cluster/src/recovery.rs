@@ -34,6 +34,7 @@ pub fn without_credentials(mut state: State) -> Option<State> {
         ca: Default::default(),
         tokens: Default::default(),
         unlock_key: None,
+        users: Default::default(),
         ..Cluster::clone(state.cluster()?)
     };
     let proposal = Proposal {
@@ -108,6 +109,7 @@ mod tests {
         };
         cluster.ca.root.key_pem = "canary".into();
         cluster.tokens.manager = "canary".into();
+        cluster.users.ca.cert_pem = "canary".into();
         let writes = vec![Write::Create(cluster.into())];
         let mut state = State::default();
         state.apply(

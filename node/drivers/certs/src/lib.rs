@@ -21,6 +21,7 @@ mod rotation;
 mod signing_key;
 mod token;
 mod unlock_key;
+pub mod users;
 mod verify;
 
 pub use cfssl::Cfssl;

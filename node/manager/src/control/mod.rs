@@ -11,6 +11,7 @@ mod node;
 mod secrets_and_configs;
 mod service;
 mod task;
+mod users;
 mod volume_options;
 
 use crate::manager::Manager;

@@ -7,6 +7,7 @@ use shoal_api_wire::dispatcher::dispatcher_server::Dispatcher;
 use shoal_api_wire::dispatcher::{
     AttachRequest, AttachResponse, DetachRequest, DetachResponse, FindRequest, FindResponse, FromAgent,
     FromManager, GetSecretRequest, GetSecretResponse, NeededImagesRequest, NeededImagesResponse,
+    ServerCertificateRequest, ServerCertificateResponse,
 };
 use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_raft_objects::{AttachedContainer, codec};
@@ -72,6 +73,17 @@ impl Dispatcher for Service {
         )
         .await?;
         Ok(Response::new(GetSecretResponse { value: value.into() }))
+    }
+
+    async fn issue_server_certificate(
+        &self,
+        request: Request<ServerCertificateRequest>,
+    ) -> Result<Response<ServerCertificateResponse>, Status> {
+        let (caller, manager) = self.0.known_caller(request.extensions()).await?;
+        let ServerCertificateRequest { csr_pem, names } = request.into_inner();
+        let issued = Control { manager }.issue_server_certificate(&caller.node, &csr_pem, &names);
+        let certificate_pem = issued.map_err(to_status)?;
+        Ok(Response::new(ServerCertificateResponse { certificate_pem }))
     }
 
     async fn find(&self, request: Request<FindRequest>) -> Result<Response<FindResponse>, Status> {

@@ -15,6 +15,7 @@ pub fn welcome(state: &State, grace: Duration) -> Welcome {
     if let Some(next) = &mut shown.ca.rotation {
         next.key_pem.clear();
     }
+    shown.users.ca.key_pem.clear();
     shown.tokens = Default::default();
     shown.unlock_key = None;
     shown.revoked.clear();

@@ -60,7 +60,7 @@ impl Swarm {
             )));
         }
         let listener = Server::listen(&listen.to_string()).await?;
-        let new = match backup.as_ref().and_then(State::cluster) {
+        let mut new = match backup.as_ref().and_then(State::cluster) {
             Some(original) => NewCluster::like(original)?,
             None => NewCluster::new(spec, pool, &request)?,
         };
@@ -72,8 +72,11 @@ impl Swarm {
             ..Default::default()
         };
         let node = new.certificate.identity.node.clone();
+        self.inner.users.copy_into(&mut new.cluster, &node)?;
+        let cluster = new.cluster.clone();
         match self.create(new, node_spec, saved, listener, backup).await {
             Ok(membership) => {
+                self.inner.users.enter(&cluster);
                 *self.inner.membership.write() = Some(membership);
                 Ok(node.to_string())
             }
@@ -180,6 +183,7 @@ impl Swarm {
             tracing::error!(%error, "could not remove the files of a failed swarm init or join");
         }
         self.inner.executor.set_trust_policy("");
+        self.inner.users.use_host();
     }
 }
 

@@ -71,6 +71,7 @@ impl Swarm {
         saved.managers = managers.collect();
         match self.enter(issued.1, saved, &issued.0, remotes).await {
             Ok(membership) => {
+                self.inner.users.enter(&Default::default());
                 *self.inner.membership.write() = Some(membership);
                 Ok(())
             }

@@ -18,6 +18,21 @@ async fn join_earlier_build(manager: &Node, token: &str) -> Result<String, tonic
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn users_keep_earlier_builds_from_becoming_managers() {
+    let manager = Node::init("m1").await;
+    let tokens = manager.control().inspect().await.unwrap().join_tokens;
+    let change = manager.swarm.change_users(|users| {
+        users.ca.cert_pem = "certificate".into();
+        Ok(())
+    });
+    change.await.unwrap();
+    join_earlier_build(&manager, &tokens.worker).await.unwrap();
+    let joined = join_earlier_build(&manager, &tokens.manager).await;
+    assert!(joined.unwrap_err().message().contains("upgrade the node first"));
+    manager.swarm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_features_and_earlier_builds_exclude_each_other() {
     let manager = Node::init("m1").await;
     let tokens = manager.control().inspect().await.unwrap().join_tokens;

@@ -134,6 +134,7 @@ impl Node {
 async fn open(name: &str, host: &Arc<FakeHost>, dir: &std::path::Path) -> Swarm {
     let swarm = Swarm::open(Config {
         dir: dir.join("swarm"),
+        users_file: dir.join("users.json"),
         executor: host.clone(),
         events: Arc::new(Quiet),
         images: host.clone(),

@@ -1,0 +1,266 @@
+//! `shoal user add`: adds a user, tests its access, and writes a context for the docker CLI.
+
+use super::{describe, warn};
+use crate::app::Session;
+use crate::commands::parse::{list, many, name, on, one, required, switch, text};
+use anyhow::{Context, Result, anyhow, bail};
+use clap::{ArgMatches, Command};
+use serde_json::json;
+use shoal_api_client::{Error, Target, UserCredentials};
+use shoal_api_types::access::Grant;
+use shoal_api_types::durations;
+use shoal_api_types::users::{AddUser, canonical_host};
+use shoal_node_os::file::Draft;
+use std::io::{ErrorKind, IsTerminal, Write};
+use std::net::IpAddr;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// For a name lookup, and for the test connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+const DAY_NANOSECONDS: u64 = 24 * 3600 * 1_000_000_000;
+
+pub fn args(command: Command) -> Command {
+    name(command, "USER")
+        .arg(
+            one(
+                "role",
+                "string",
+                "Role: discovery, viewer, operator, deployer or admin",
+            )
+            .required(true),
+        )
+        .arg(many(
+            "stack",
+            "Limit the user to the stacks and Compose projects that match this pattern (shop, team-*)",
+        ))
+        .arg(switch(
+            "exec",
+            "Let an operator or deployer exec and attach, which shows a container's secrets",
+        ))
+        .arg(one(
+            "expires",
+            "duration",
+            "End the access after this time (12h, 90d; default: never)",
+        ))
+        .arg(one(
+            "host",
+            "address",
+            "Name or IP address by which the user reaches this node, with an optional port",
+        ))
+        .arg(
+            one(
+                "output",
+                "file",
+                "Write the context to a file instead of standard output",
+            )
+            .short('o'),
+        )
+}
+
+pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let (given_host, given_port) = text(m, "host").map(split_host).transpose()?.unzip();
+    let mut request = AddUser {
+        name: required(m, "name")?.to_owned(),
+        grant: Grant {
+            role: required(m, "role")?.parse().map_err(anyhow::Error::msg)?,
+            stacks: list(m, "stack"),
+            exec: on(m, "exec"),
+        },
+        ttl: text(m, "expires").map(nanoseconds).transpose()?,
+        ..AddUser::default()
+    };
+    request.check().map_err(anyhow::Error::msg)?;
+    let name = request.name.clone();
+    let output = open_output(text(m, "output"), &name)?;
+    let endpoint = s.client.user_endpoint(0).await?;
+    if endpoint.port == 0 {
+        bail!("this daemon does not listen for users (users-addr is off): change that, or use another node");
+    }
+    request.node_id = endpoint.node_id;
+    request.host = match given_host {
+        Some(host) => host,
+        None => remote_host(s.client.target()).await.unwrap_or(endpoint.host),
+    };
+    let target = Target::Tcp {
+        host: request.host.clone(),
+        port: given_port.flatten().unwrap_or(endpoint.port),
+        tls: None,
+    };
+    let description = format!("{name} ({})", describe(&request.grant));
+    let (added, credentials) = s.client.add_user(request).await?;
+    let delivered = async {
+        test_access(s, added.revision, &target, &credentials).await?;
+        write_output(output, &context_tar(&name, &description, &target, &credentials)?)
+    };
+    if let Err(error) = delivered.await {
+        // Its key is lost, so the user would only occupy the name.
+        let outcome = match s.client.remove_user(&name).await {
+            Ok(_) => format!("could not add user {name}"),
+            Err(_) => format!("user {name} has no context: remove it with \"shoal user rm {name}\""),
+        };
+        return Err(error.context(outcome));
+    }
+    warn(&added.warnings);
+    eprintln!("Added user {description} at {target}. The context holds the only copy of the user's key.");
+    Ok(0)
+}
+
+/// `HOST`, `HOST:PORT` or `[IPV6]:PORT`.
+fn split_host(given: &str) -> Result<(String, Option<u16>)> {
+    let address = given.strip_prefix("tcp://").unwrap_or(given);
+    let host = |text: &str| canonical_host(text.trim_matches(['[', ']']));
+    let with_port = || {
+        let (text, port) = address.rsplit_once(':')?;
+        Some((
+            host(text)?,
+            Some(port.parse::<u16>().ok().filter(|port| *port != 0)?),
+        ))
+    };
+    let found = host(address).map(|host| (host, None)).or_else(with_port);
+    found.ok_or_else(|| {
+        anyhow!("invalid --host {given:?}: use a DNS name or an IP address, with an optional port")
+    })
+}
+
+/// A duration as in Go, or whole days.
+fn nanoseconds(given: &str) -> Result<u64> {
+    let parsed = match given.strip_suffix('d') {
+        Some(days) => days
+            .parse::<u64>()
+            .ok()
+            .map(|days| days.saturating_mul(DAY_NANOSECONDS)),
+        None => durations::nanoseconds(given).and_then(|count| u64::try_from(count).ok()),
+    };
+    parsed.ok_or_else(|| anyhow!("invalid --expires {given:?}: use a duration such as 30m, 12h or 90d"))
+}
+
+/// The host of this connection, unless it is loopback or only an alias in the SSH configuration.
+async fn remote_host(target: &Target) -> Option<String> {
+    let host = canonical_host(match target {
+        Target::Unix(_) => return None,
+        Target::Tcp { host, .. } => host,
+        Target::Ssh { destination, .. } => destination.rsplit('@').next()?,
+    })?;
+    let found = timeout(PROBE_TIMEOUT, tokio::net::lookup_host((host.clone(), 0))).await;
+    let ip: IpAddr = found.ok()?.ok()?.next()?.ip();
+    (!ip.is_loopback()).then_some(host)
+}
+
+/// Done before the user is added, so that a wrong path changes nothing. None is standard output.
+fn open_output(path: Option<&str>, user: &str) -> Result<Option<Draft>> {
+    let Some(path) = path else {
+        if std::io::stdout().is_terminal() {
+            bail!(
+                "refusing to write a context to a terminal: append \"| docker context import NAME -\", or use -o {user}.tar"
+            );
+        }
+        return Ok(None);
+    };
+    // A draft replaces its target, which must not happen to /dev/stdout or a directory.
+    if std::fs::symlink_metadata(path).is_ok_and(|found| !found.is_file()) {
+        bail!("could not create {path}: it exists and is not a regular file");
+    }
+    let draft = std::path::absolute(path).and_then(|path| Draft::unique(&path, 0o600));
+    draft
+        .map(Some)
+        .with_context(|| format!("could not create {path}"))
+}
+
+fn write_output(output: Option<Draft>, bytes: &[u8]) -> Result<()> {
+    let written = match output {
+        Some(mut draft) => draft
+            .write_all(bytes)
+            .and_then(|()| draft.sync())
+            .and_then(|()| draft.commit()),
+        None => std::io::stdout()
+            .write_all(bytes)
+            .and_then(|()| std::io::stdout().flush()),
+    };
+    // As text, because the program exits silently on a broken pipe.
+    written.map_err(|error| anyhow!("could not write the context: {error}"))
+}
+
+/// An address that is unreachable from here is only a warning: it may be meant for another network.
+async fn test_access(
+    s: &Session,
+    revision: u64,
+    target: &Target,
+    credentials: &UserCredentials,
+) -> Result<()> {
+    let endpoint = s.client.user_endpoint(revision).await?;
+    if !endpoint.error.is_empty() {
+        bail!(endpoint.error);
+    }
+    if endpoint.revision < revision {
+        bail!("this node has not received the user from the managers: try again, or use another node");
+    }
+    let client = credentials.client(target.clone())?;
+    let reason = match timeout(PROBE_TIMEOUT, client.whoami()).await {
+        Ok(Ok(_)) => return Ok(()),
+        Ok(Err(Error::Connect { source, .. })) if source.kind() == ErrorKind::InvalidData => {
+            bail!("the TLS handshake with {target} failed: {source}; --host must be an address of this node")
+        }
+        Ok(Err(Error::Connect { source, .. })) => source.to_string(),
+        Ok(Err(error)) => {
+            return Err(error).with_context(|| format!("could not use the context at {target}"));
+        }
+        Err(_) => "timed out".to_owned(),
+    };
+    eprintln!("WARNING: could not reach {target} from here ({reason}): check the address and the firewall");
+    Ok(())
+}
+
+/// The format of `docker context export`.
+fn context_tar(
+    name: &str,
+    description: &str,
+    target: &Target,
+    credentials: &UserCredentials,
+) -> Result<Vec<u8>> {
+    let meta = json!({
+        "Name": name,
+        "Metadata": { "Description": description },
+        "Endpoints": { "docker": { "Host": target.to_string(), "SkipTLSVerify": false } },
+    });
+    let mut archive = tar::Builder::new(Vec::new());
+    for (path, content) in [
+        ("meta.json", &meta.to_string()),
+        ("tls/docker/ca.pem", &credentials.ca),
+        ("tls/docker/cert.pem", &credentials.certificate),
+        ("tls/docker/key.pem", &credentials.key),
+    ] {
+        let mut header = tar::Header::new_ustar();
+        header.set_entry_type(tar::EntryType::Regular);
+        header.set_size(content.len() as u64);
+        header.set_mode(0o600);
+        archive.append_data(&mut header, path, content.as_bytes())?;
+    }
+    Ok(archive.into_inner()?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn hosts_and_durations_are_parsed() {
+        for (given, host, port) in [
+            ("Prod.example", "prod.example", None),
+            ("tcp://10.0.0.1:443", "10.0.0.1", Some(443)),
+            ("fd00::1", "fd00::1", None),
+            ("[fd00::1]:443", "fd00::1", Some(443)),
+        ] {
+            assert_eq!(split_host(given).unwrap(), (host.to_owned(), port));
+        }
+        for given in ["", "*.example", "host:0", "host:port", "ssh://host"] {
+            assert!(split_host(given).is_err(), "{given}");
+        }
+        assert_eq!(nanoseconds("2d").unwrap(), nanoseconds("48h").unwrap());
+        assert!(
+            ["d", "-1h", "soon"]
+                .iter()
+                .all(|given| nanoseconds(given).is_err())
+        );
+    }
+}

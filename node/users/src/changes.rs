@@ -1,0 +1,92 @@
+//! Adds a user to the list, or removes one.
+
+use crate::wall_time;
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::users::{AddUser, TTL_MAX, UserAdded};
+use shoal_node_drivers_certs::{self as certs, users::create_ca, users::sign_user};
+use shoal_raft_objects::{User, Users};
+use std::time::{Duration, SystemTime};
+
+/// Every node receives the whole list at each change.
+const USERS_MAX: usize = 256;
+
+/// `request` has been checked.
+pub fn add(users: &mut Users, request: &AddUser, now: SystemTime) -> Result<UserAdded> {
+    let name = &request.name;
+    let Err(position) = users.list.binary_search_by(|user| user.name.cmp(name)) else {
+        return Err(Error::conflict(format!(
+            "user {name} already exists: to replace it, run \"shoal user rm {name}\" first"
+        )));
+    };
+    if users.list.len() >= USERS_MAX {
+        return Err(Error::invalid(format!(
+            "could not add user {name}: the limit is {USERS_MAX} users"
+        )));
+    }
+    let failed = |error: certs::Error| {
+        let message = format!("could not add user {name}: {error}");
+        match error {
+            certs::Error::Request(_) => Error::invalid(message),
+            _ => Error::system(message),
+        }
+    };
+    if users.is_unused() {
+        users.ca = create_ca(now).map_err(failed)?;
+    }
+    let ttl = request.ttl.map(Duration::from_nanos);
+    let signed = sign_user(&users.ca, &request.csr, name, now, ttl.unwrap_or(TTL_MAX));
+    let (certificate, fingerprint) = signed.map_err(failed)?;
+    let user = User {
+        name: name.clone(),
+        grant: request.grant.clone(),
+        fingerprint,
+        created_at: wall_time(now),
+        expires_at: ttl.map(|ttl| wall_time(now + ttl)),
+        host: request.host.clone(),
+        node: request.node_id.as_str().into(),
+    };
+    users.list.insert(position, user);
+    Ok(UserAdded {
+        certificate,
+        ca: users.ca.cert_pem.clone(),
+        ..UserAdded::default()
+    })
+}
+
+pub fn remove(users: &mut Users, name: &str) -> Result<()> {
+    let position = users.list.iter().position(|user| user.name == name);
+    users
+        .list
+        .remove(position.ok_or_else(|| Error::not_found(format!("user {name} not found")))?);
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use shoal_api_backend::Class;
+
+    #[test]
+    fn a_name_is_unique_and_gets_a_new_fingerprint_each_time() {
+        let mut request = AddUser {
+            name: "ann".into(),
+            csr: certs::Request::new().unwrap().csr_pem,
+            ..AddUser::default()
+        };
+        let (mut users, now) = (Users::default(), SystemTime::now());
+        add(&mut users, &request, now).unwrap();
+        let first = users.clone();
+        assert_eq!(add(&mut users, &request, now).unwrap_err().class, Class::Conflict);
+        remove(&mut users, "ann").unwrap();
+        assert_eq!(remove(&mut users, "ann").unwrap_err().class, Class::NotFound);
+        add(&mut users, &request, now).unwrap();
+        assert_eq!(users.ca, first.ca);
+        assert_ne!(users.list[0].fingerprint, first.list[0].fingerprint);
+
+        (request.name, request.csr) = ("bob".into(), "nonsense".into());
+        assert_eq!(
+            add(&mut users, &request, now).unwrap_err().class,
+            Class::InvalidParameter
+        );
+    }
+}
