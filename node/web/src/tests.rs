@@ -1,0 +1,6 @@
+//! The login, the guards and the streams, through tunnels to a fake API.
+
+mod fixture;
+mod guards;
+mod login;
+mod streams;
