@@ -1,0 +1,4 @@
+services:
+  agent:
+    image: tools:1
+    deploy: { mode: global }
