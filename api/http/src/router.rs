@@ -14,7 +14,7 @@ use hyper::body::Body as _;
 use shoal_api_backend::{ApiVersion, Authorizer};
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tracing::Instrument;
 
 /// The whole API over one set of backends; cheap to clone.
@@ -25,6 +25,7 @@ pub struct Router {
     pub(crate) cut_execs: CutExecs,
     pub(crate) oldest: ApiVersion,
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
+    pub(crate) daemon_ports: Arc<OnceLock<Vec<u16>>>,
 }
 
 pub fn router(backends: Backends) -> Router {
@@ -35,6 +36,7 @@ pub fn router(backends: Backends) -> Router {
         cut_execs: CutExecs::default(),
         oldest: ApiVersion::MIN,
         authorizer: None,
+        daemon_ports: Arc::default(),
     }
 }
 
@@ -43,6 +45,11 @@ impl Router {
     pub fn serving_from(mut self, minor: u16) -> Self {
         self.oldest = ApiVersion::new(1, minor);
         self
+    }
+
+    /// Keeps deployers from publishing the ports on which this daemon listens. Call it once; it applies to all clones.
+    pub fn reserve_ports(&self, ports: Vec<u16>) {
+        self.daemon_ports.get_or_init(|| ports);
     }
 
     /// Checks every client's request and its response with `authorizer`.

@@ -37,6 +37,7 @@ pub(super) const ALL: &[Label] = &[
     label("shoal.volumes.affinity", &[Place::Service], Values::OneOf(&["sticky", "strict", "none"])),
     label("shoal.publish.local-first", &[Place::Service], Values::Parsed),
     label("shoal.publish.proxy-protocol", &[Place::Service], Values::Parsed),
+    label("shoal.shared-with", &[Place::Network, Place::Secret, Place::Config], Values::Parsed),
     label(RESTART_UNHEALTHY, CONTAINERS, Values::OneOf(&["true", "false", "1", "0"])),
     label(crate::task::OWN_NETWORKS, &[Place::Container], Values::Internal),
     label("io.shoal.failed-step", &[Place::Container], Values::Internal),

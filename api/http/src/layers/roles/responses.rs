@@ -1,0 +1,83 @@
+//! Filters and redacts responses.
+
+use super::Judge;
+use crate::connection::Origin;
+use crate::layers::Next;
+use crate::reply::{self, Answer};
+use crate::router::Router;
+use crate::{escaped, forward};
+use axum::body::Body;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::TryStreamExt;
+use http::header;
+use shoal_api_backend::Error;
+use shoal_api_types::access::Grant;
+use shoal_api_types::event::EventMessage;
+use shoal_node_core_access::{Check, Reply, Rule, Sight, View};
+use std::sync::Arc;
+
+pub(super) async fn filter(response: Response, rule: &Rule, grant: &Grant, next: Next<'_>) -> Answer {
+    if rule.reply == Reply::Opaque || !response.status().is_success() {
+        return Ok(response);
+    }
+    let (mut head, body) = response.into_parts();
+    head.headers.remove(header::CONTENT_LENGTH);
+    let body = if rule.reply == Reply::Events {
+        let events = Arc::new(Events {
+            router: next.router.clone(),
+            origin: next.origin.clone(),
+            grant: grant.clone(),
+        });
+        let lines = body.into_data_stream();
+        Body::from_stream(lines.try_filter_map(move |line| events.clone().filter(line)))
+    } else {
+        let whole = forward::whole(body).await?;
+        let mut shown = View(grant).response(rule, &whole).map_err(Error::internal)?;
+        shown.push(b'\n');
+        Body::from(shown)
+    };
+    Ok(Response::from_parts(head, body))
+}
+
+/// The context of an event stream, which outlives its request.
+struct Events {
+    router: Router,
+    origin: Origin,
+    grant: Grant,
+}
+
+impl Events {
+    /// The handler runs on this node and sends one event per chunk. Anything else ends the stream.
+    async fn filter(self: Arc<Self>, line: Bytes) -> Result<Option<Bytes>, axum::Error> {
+        // `application/json-seq` has a separator before each event.
+        let (separator, json) = line.split_at(usize::from(line.starts_with(b"\x1e")));
+        let mut event: EventMessage = serde_json::from_slice(json).map_err(axum::Error::new)?;
+        if !self.shows(&mut event).await {
+            return Ok(None);
+        }
+        let line = reply::line(&event).map_err(axum::Error::new)?;
+        Ok(Some([separator, &line].concat().into()))
+    }
+
+    async fn shows(&self, event: &mut EventMessage) -> bool {
+        let grant = &self.grant;
+        let (subject, if_gone) = match View(grant).event(event) {
+            Sight::LookUp { subject, if_gone } => (subject, if_gone),
+            sight => return sight == Sight::Shown,
+        };
+        let next = Next {
+            router: &self.router,
+            origin: &self.origin,
+            layers: &[],
+        };
+        match (Judge { next, grant })
+            .find(subject, &escaped(&event.actor.id))
+            .await
+        {
+            Ok(Some(object)) => subject.passes(Check::Visible, grant, &object),
+            Ok(None) => if_gone,
+            Err(_) => false,
+        }
+    }
+}

@@ -1,0 +1,224 @@
+//! Requests whose body is judged. The body is decoded as its handler would decode it, and replaced with the judged value.
+
+use super::{Changed, Judge, Stop, typed};
+use crate::layers::{Request, lookup};
+use crate::params::Params;
+use crate::{body, escaped, gates};
+use axum::body::Body;
+use http::{HeaderValue, header};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use shoal_api_backend::{ApiVersion, Error};
+use shoal_api_types::access::Role;
+use shoal_api_types::swarm::{Config, Secret, Service, ServiceSpec};
+use shoal_api_types::volume::VolumeListResponse;
+use shoal_node_core_access::deploy::Deployer;
+use shoal_node_core_access::references::{self, Surroundings};
+use shoal_node_core_access::{Subject, Verdict, changed_fields, confine, operate};
+use std::collections::BTreeSet;
+
+/// `filters={"node":["all"]}`
+const ALL_NODES: &str = "filters=%7B%22node%22%3A%5B%22all%22%5D%7D";
+
+pub(super) async fn exec(request: &mut Request) -> Result<(), Stop> {
+    let exec = take_body(request).await?;
+    confine::check_exec(&exec)?;
+    set_body(request, &exec)
+}
+
+impl Judge<'_> {
+    pub(super) async fn create(self, request: &mut Request, subject: Subject) -> Result<(), Stop> {
+        match subject {
+            Subject::Service => {
+                let mut spec = take_service(request).await?;
+                self.deploy(&mut spec, None).await?;
+                set_service(request, &spec)
+            }
+            Subject::Network => {
+                self.judge_body(request, |deployer, spec| deployer.network(spec))
+                    .await
+            }
+            Subject::Secret => {
+                self.judge_body(request, |deployer, spec| deployer.secret(spec, None))
+                    .await
+            }
+            Subject::Config => {
+                self.judge_body(request, |deployer, spec| deployer.config(spec, None))
+                    .await
+            }
+            _ => Err(Error::not_implemented("creating this kind of object with a role").into()),
+        }
+    }
+
+    pub(super) async fn update(
+        self,
+        request: &mut Request,
+        subject: Subject,
+        stored: Value,
+    ) -> Result<(), Stop> {
+        // The leader accepts only the current version, so the update replaces the spec that is judged here.
+        let params = Params::of(request.uri());
+        if stored["Version"]["Index"] != params.version("object")? {
+            return Err(Error::conflict("rpc error: code = Unknown desc = update out of sequence").into());
+        }
+        match subject {
+            Subject::Service if params.get("rollback") == "previous" => self.roll_back(typed(&stored)?).await,
+            Subject::Service => self.update_service(request, typed(&stored)?).await,
+            Subject::Secret => {
+                let Secret { id, spec: old, .. } = typed(&stored)?;
+                self.judge_body(request, |deployer, spec| deployer.secret(spec, Some((&id, &old))))
+                    .await
+            }
+            Subject::Config => {
+                let Config { id, spec: old, .. } = typed(&stored)?;
+                self.judge_body(request, |deployer, spec| deployer.config(spec, Some((&id, &old))))
+                    .await
+            }
+            _ => Err(Error::not_implemented("updating this kind of object with a role").into()),
+        }
+    }
+
+    async fn judge_body<T: DeserializeOwned + Serialize>(
+        self,
+        request: &mut Request,
+        judge: impl FnOnce(Deployer<'_>, &T) -> Verdict,
+    ) -> Result<(), Stop> {
+        let spec = take_body(request).await?;
+        let services = self.services().await?;
+        judge(self.deployer(&services), &spec)?;
+        set_body(request, &spec)
+    }
+
+    async fn update_service(self, request: &mut Request, stored: Service) -> Result<(), Stop> {
+        let version = version_of(request);
+        let mut spec = take_service(request).await?;
+        let operated = operate::update(self.grant, &stored.spec, &spec, |spec| {
+            gates::service(spec, version)
+        });
+        if self.grant.role < Role::Deployer {
+            spec = operated?;
+        } else {
+            match (self.deploy(&mut spec, Some(&stored.spec)).await, operated) {
+                // A deployer is also an operator of the services that only an admin may change.
+                (Err(Stop::Denied(_)), Ok(operated)) => spec = operated,
+                (deployed, _) => deployed?,
+            }
+        }
+        let [old, new] = [&stored.spec, &spec].map(|spec| serde_json::to_value(spec).unwrap_or_default());
+        request
+            .extensions_mut()
+            .insert(Changed(changed_fields(&old, &new)));
+        set_service(request, &spec)
+    }
+
+    /// The leader ignores the body of a rollback, and reports a missing previous spec.
+    async fn roll_back(self, stored: Service) -> Result<(), Stop> {
+        if let Some(previous) = &stored.previous_spec
+            && let Some(mut added) = operate::rollback(self.grant, &stored.spec, previous)?
+        {
+            let services = self.services().await?;
+            let around = self.surroundings(&added, Some(&stored.spec)).await?;
+            references::check(self.deployer(&services), &mut added, Some(&stored.spec), &around)?;
+        }
+        Ok(())
+    }
+
+    async fn deploy(self, spec: &mut ServiceSpec, stored: Option<&ServiceSpec>) -> Result<(), Stop> {
+        let services = self.services().await?;
+        self.deployer(&services).service(spec, stored)?;
+        let around = self.surroundings(spec, stored).await?;
+        Ok(references::check(
+            self.deployer(&services),
+            spec,
+            stored,
+            &around,
+        )?)
+    }
+
+    fn deployer<'a>(&'a self, services: &'a [Service]) -> Deployer<'a> {
+        let grant = self.grant;
+        Deployer { grant, services }
+    }
+
+    async fn services(self) -> Result<Vec<Service>, Error> {
+        lookup::fetch(self.next, "/services").await
+    }
+
+    async fn surroundings(
+        self,
+        spec: &ServiceSpec,
+        stored: Option<&ServiceSpec>,
+    ) -> Result<Surroundings, Error> {
+        let task = &spec.task_template;
+        let (secrets, configs) = (task.secret_ids().collect(), task.config_ids().collect());
+        let mut around = Surroundings {
+            networks: lookup::fetch(self.next, "/swarm/networks").await?,
+            secrets: self.find_all(Subject::Secret, secrets).await?,
+            configs: self.find_all(Subject::Config, configs).await?,
+            ..Surroundings::default()
+        };
+        if references::volume_names(spec).count() > 0 {
+            let list: VolumeListResponse = lookup::fetch(self.next, &format!("/volumes?{ALL_NODES}")).await?;
+            around.volumes_incomplete = !list.warnings.is_empty();
+            around.volumes = list.volumes;
+        }
+        if !references::new_ports(spec, stored).is_empty() {
+            around.containers = lookup::fetch(self.next, &format!("/containers/json?{ALL_NODES}")).await?;
+            let swarm = self.next.router.backends.swarm.info().await;
+            around.daemon_ports = references::cluster_ports(&swarm);
+            around
+                .daemon_ports
+                .extend(self.next.router.daemon_ports.get().into_iter().flatten());
+        }
+        Ok(around)
+    }
+
+    /// Stops at the first missing object, which bounds the lookups by the number of objects that exist.
+    async fn find_all<T: DeserializeOwned>(
+        self,
+        subject: Subject,
+        ids: BTreeSet<&str>,
+    ) -> Result<Vec<T>, Error> {
+        let mut found = Vec::new();
+        for id in ids {
+            match self.find(subject, &escaped(id)).await? {
+                Some(object) => found.push(object),
+                None => break,
+            }
+        }
+        Ok(found)
+    }
+}
+
+fn version_of(request: &Request) -> ApiVersion {
+    request.extensions().get().copied().unwrap_or_default()
+}
+
+/// The handler still applies the limits on labels and ports to the new body.
+async fn take_body<T: DeserializeOwned>(request: &mut Request) -> Result<T, Stop> {
+    let content = std::mem::take(request.body_mut());
+    let headers = request.headers().clone();
+    Ok(body::json_update(&headers, content).await?)
+}
+
+fn set_body(request: &mut Request, value: &impl Serialize) -> Result<(), Stop> {
+    let json = serde_json::to_vec(value).map_err(Error::internal)?;
+    let headers = request.headers_mut();
+    headers.remove(header::TRANSFER_ENCODING);
+    headers.insert(header::CONTENT_LENGTH, HeaderValue::from(json.len()));
+    *request.body_mut() = Body::from(json);
+    Ok(())
+}
+
+async fn take_service(request: &mut Request) -> Result<ServiceSpec, Stop> {
+    let mut spec = take_body(request).await?;
+    gates::service(&mut spec, version_of(request));
+    Ok(spec)
+}
+
+/// Sent with the newest API version. An older one would strip fields from the judged spec, such as dropped capabilities.
+fn set_service(request: &mut Request, spec: &ServiceSpec) -> Result<(), Stop> {
+    request.extensions_mut().remove::<ApiVersion>();
+    set_body(request, spec)
+}

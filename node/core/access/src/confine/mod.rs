@@ -1,0 +1,62 @@
+//! Finds the settings that give a service or container access to its host.
+//!
+//! These are allow-lists. Each struct is destructured without `..`, so a new field does not compile until it is judged here.
+
+mod container;
+mod service;
+
+pub use container::{check_container, check_exec, check_process};
+pub(crate) use service::host_access;
+
+use crate::stacks::STACK_LABEL;
+
+/// The labels of Shoal that affect only the service that has them.
+const HARMLESS_LABELS: [&str; 5] = [
+    "shoal.update.progress-deadline",
+    "shoal.volumes.affinity",
+    "shoal.publish.local-first",
+    "shoal.publish.proxy-protocol",
+    "shoal.restart-unhealthy",
+];
+
+/// Whether a label grants something, or makes its object pass for another. The stack's label is judged by its value.
+pub(crate) fn is_reserved_label(key: &str) -> bool {
+    let lower = key.to_ascii_lowercase();
+    let is_reserved = ["shoal.", "io.shoal.", "com.docker."]
+        .iter()
+        .any(|prefix| lower.starts_with(prefix));
+    is_reserved && !HARMLESS_LABELS.contains(&key) && ![STACK_LABEL, "com.docker.stack.image"].contains(&key)
+}
+
+/// Descriptions of the settings that only an admin may use. They hold no value that is hidden from a viewer.
+#[derive(Default)]
+struct Findings(Vec<String>);
+
+impl Findings {
+    fn add(&mut self, what: impl std::fmt::Display) {
+        self.0.push(what.to_string());
+    }
+
+    fn add_if(&mut self, found: bool, what: impl std::fmt::Display) {
+        if found {
+            self.add(what);
+        }
+    }
+
+    /// Adds each of `names` that `is_allowed` rejects.
+    fn add_unless(
+        &mut self,
+        what: &str,
+        names: impl IntoIterator<Item = impl AsRef<str>>,
+        is_allowed: impl Fn(&str) -> bool,
+    ) {
+        for name in names {
+            let name = name.as_ref();
+            self.add_if(!is_allowed(name), format_args!("{what} {name:?}"));
+        }
+    }
+}
+
+fn one_of(allowed: &[&str]) -> impl Fn(&str) -> bool {
+    |name| allowed.contains(&name)
+}

@@ -1,0 +1,30 @@
+//! Decides what a user's role allows. `api/http` looks objects up and executes these decisions; an admin needs none of them.
+//!
+//! ```text
+//! request ─ classify ─ admit ─ Subject::check ─ deploy | operate ─ references ─ handler ─ View ─ response
+//!           (table)    (role)  (stack)          (confine)                                 (redact)
+//! ```
+//! Everything fails closed: an unlisted route is for admins, and a spec may use only the fields that `confine` lists.
+
+mod admit;
+mod changes;
+pub mod confine;
+pub mod deploy;
+pub mod operate;
+mod redact;
+pub mod references;
+mod rule;
+mod stacks;
+mod subject;
+mod table;
+#[cfg(test)]
+mod tests;
+mod view;
+
+pub use admit::{Denied, Verdict, admit};
+pub use changes::changed_fields;
+pub use rule::{Check, Match, Reply, Rule, classify};
+pub use stacks::{STACK_LABEL, is_limited, stack_of};
+pub use subject::Subject;
+pub use table::RULES;
+pub use view::{Sight, View};

@@ -1,0 +1,115 @@
+//! The updates of a service that an operator may make: scale, restart, pull again and roll back.
+
+use crate::admit::{Denied, Verdict, refuse_if};
+use crate::changes::{changed_fields, is_zero};
+use crate::confine::host_access;
+use crate::deploy::service_stack;
+use crate::stacks::is_limited;
+use crate::subject::Subject;
+use crate::view::View;
+use serde_json::Value;
+use shoal_api_types::access::{Grant, Role};
+use shoal_api_types::swarm::ServiceSpec;
+
+/// Returns the spec to store: `stored`, with only the replica count, the restart counter and the image's digest from `sent`.
+///
+/// Clients read a spec and write all of it back, so `sent` has hidden values and lacks the fields that are newer than the
+/// client's API version; `as_client_reads` removes those. Any other difference is refused rather than ignored.
+pub fn update(
+    grant: &Grant,
+    stored: &ServiceSpec,
+    sent: &ServiceSpec,
+    as_client_reads: impl Fn(&mut ServiceSpec),
+) -> Verdict<ServiceSpec> {
+    let mut spec = stored.clone();
+    copy_operations(sent, &mut spec);
+    let mut expected = spec.clone();
+    as_client_reads(&mut expected);
+    // Compared with the redacted spec, so that the verdict cannot confirm a guess of a hidden value.
+    let mut expected = serde_json::to_value(expected).unwrap_or_default();
+    View(grant).redact(Some(Subject::Service), &mut expected);
+    let sent = serde_json::to_value(sent).unwrap_or_default();
+    match changed_fields(&normalized(expected), &normalized(sent)).as_slice() {
+        [] => Ok(spec),
+        changed => Err(Denied(format!(
+            "changing {} needs the {} role",
+            changed.join(", "),
+            Role::Deployer
+        ))),
+    }
+}
+
+fn copy_operations(from: &ServiceSpec, to: &mut ServiceSpec) {
+    if let (Some(from), Some(to)) = (&from.mode.replicated, &mut to.mode.replicated) {
+        to.replicas = from.replicas;
+    }
+    if let (Some(from), Some(to)) = (&from.mode.replicated_job, &mut to.mode.replicated_job) {
+        to.clone_from(from);
+    }
+    let (from, to) = (&from.task_template, &mut to.task_template);
+    to.force_update = from.force_update;
+    if to.runtime == "container" && from.runtime.is_empty() {
+        to.runtime.clear();
+    }
+    // Without its digest the tag is resolved again. Another digest could be any image of the repository.
+    if let (Some(from), Some(to)) = (&from.container_spec, &mut to.container_spec)
+        && let Some((name, _)) = to.image.split_once('@')
+        && name == from.image
+        && name.rsplit('/').next().is_some_and(|last| last.contains(':'))
+    {
+        to.image.clone_from(&from.image);
+    }
+}
+
+/// Removes the differences that clients introduce: they sort lists, and add or drop empty fields.
+fn normalized(value: Value) -> Value {
+    match value {
+        Value::Array(items) => {
+            let mut items: Vec<_> = items.into_iter().map(normalized).collect();
+            items.sort_by_cached_key(Value::to_string);
+            items.into()
+        }
+        Value::Object(fields) => {
+            let fields = fields.into_iter().map(|(name, value)| (name, normalized(value)));
+            fields.filter(|(_, value)| !is_zero(value)).collect()
+        }
+        other => other,
+    }
+}
+
+/// Judges a rollback, which must not restore access that an admin has since removed.
+///
+/// For a limited user, returns `previous` with only the references that `current` lacks, for `references::check`.
+pub fn rollback(
+    grant: &Grant,
+    current: &ServiceSpec,
+    previous: &ServiceSpec,
+) -> Verdict<Option<ServiceSpec>> {
+    let kept = host_access(current);
+    if let Some(what) = host_access(previous).iter().find(|what| !kept.contains(what)) {
+        return Err(Denied::needs_admin(format_args!("restoring {what}")));
+    }
+    if !is_limited(grant) {
+        return Ok(None);
+    }
+    refuse_if(
+        service_stack(previous) != service_stack(current),
+        "moving an object to another stack",
+    )?;
+    let mut added = previous.clone();
+    let (task, current) = (&mut added.task_template, &current.task_template);
+    task.networks
+        .retain(|network| !current.networks.iter().any(|kept| kept.target == network.target));
+    if let Some(container) = &mut task.container_spec {
+        container
+            .mounts
+            .retain(|mount| !current.mounts().any(|kept| kept.source == mount.source));
+        container
+            .secrets
+            .retain(|secret| !current.secret_ids().any(|id| id == secret.secret_id));
+        container
+            .configs
+            .retain(|config| !current.config_ids().any(|id| id == config.config_id));
+    }
+    Ok(Some(added))
+}

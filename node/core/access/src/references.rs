@@ -1,0 +1,238 @@
+//! The networks, secrets, configs, volumes and ports that a service of a limited user may use.
+
+use crate::admit::{Denied, Verdict, refuse_if};
+use crate::deploy::{Deployer, service_stack};
+use crate::stacks::{SHARED_LABEL, covers, is_shared, possible_stacks, stack_of};
+use shoal_api_types::Dict;
+use shoal_api_types::container::ContainerSummary;
+use shoal_api_types::mount::MountType;
+use shoal_api_types::network::Network;
+use shoal_api_types::swarm::{Config, Info, PortConfig, Secret, ServiceSpec};
+use shoal_api_types::volume::Volume;
+use std::collections::BTreeSet;
+
+/// The first port that needs no privilege on a host.
+const FIRST_USER_PORT: u16 = 1024;
+/// The defaults of the API, the cluster, VXLAN, Docker's gossip and metrics. Other nodes may use them if this one does not.
+const ENGINE_PORTS: [u16; 6] = [2375, 2376, 2377, 4789, 7946, 9323];
+/// The only template in a volume's name: the others expand to text that the user controls.
+const SLOT_TEMPLATE: &str = "{{.Task.Slot}}";
+
+/// The state that the caller looks up for [`check`]. An object that is not here may not be used.
+#[derive(Default)]
+pub struct Surroundings {
+    /// All networks of the cluster.
+    pub networks: Vec<Network>,
+    /// Those that the spec names.
+    pub secrets: Vec<Secret>,
+    pub configs: Vec<Config>,
+    /// Those of all nodes, if the spec has [`volume_names`].
+    pub volumes: Vec<Volume>,
+    /// Whether a node did not list its volumes.
+    pub volumes_incomplete: bool,
+    /// Those of all nodes, if the spec has [`new_ports`].
+    pub containers: Vec<ContainerSummary>,
+    /// The ports on which this daemon and the managers listen.
+    pub daemon_ports: Vec<u16>,
+}
+
+pub fn volume_names(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
+    let volumes = spec
+        .task_template
+        .mounts()
+        .filter(|mount| mount.kind == MountType::Volume);
+    volumes
+        .map(|mount| mount.source.as_str())
+        .filter(|name| !name.is_empty())
+}
+
+/// The fixed ports that `spec` publishes and `stored` does not. A service keeps the ports that an admin gave it.
+pub fn new_ports(spec: &ServiceSpec, stored: Option<&ServiceSpec>) -> BTreeSet<u16> {
+    fn ports(spec: &ServiceSpec) -> impl Iterator<Item = (u16, &str, bool)> {
+        let ports = spec.endpoint_spec.iter().flat_map(|endpoint| &endpoint.ports);
+        ports.map(|port| {
+            let PortConfig {
+                published_port,
+                protocol,
+                publish_mode,
+                name: _,
+                target_port: _,
+            } = port;
+            let protocol = if protocol.is_empty() { "tcp" } else { protocol };
+            (*published_port, protocol, publish_mode == "host")
+        })
+    }
+    let kept: BTreeSet<_> = stored.into_iter().flat_map(ports).collect();
+    let new = ports(spec).filter(|port| !kept.contains(port));
+    new.map(|(number, ..)| number)
+        .filter(|number| *number != 0)
+        .collect()
+}
+
+/// The ports of the managers and of overlay traffic.
+pub fn cluster_ports(swarm: &Info) -> Vec<u16> {
+    let managers = swarm.remote_managers.iter();
+    let managers = managers.filter_map(|manager| manager.addr.rsplit_once(':')?.1.parse().ok());
+    let overlay = swarm
+        .cluster
+        .iter()
+        .filter_map(|cluster| u16::try_from(cluster.data_path_port).ok());
+    managers.chain(overlay).collect()
+}
+
+/// Judges what `spec` refers to, and replaces the names of its networks with the ids that were judged.
+pub fn check(
+    deployer: Deployer<'_>,
+    spec: &mut ServiceSpec,
+    stored: Option<&ServiceSpec>,
+    around: &Surroundings,
+) -> Verdict {
+    let stack = service_stack(spec).unwrap_or_default().to_owned();
+    let judge = Judge {
+        deployer,
+        stack: &stack,
+        around,
+    };
+    judge.networks(spec)?;
+    judge.files(spec)?;
+    for name in volume_names(spec) {
+        let is_new = !stored.into_iter().flat_map(volume_names).any(|old| old == name);
+        judge.volume(name, is_new)?;
+    }
+    new_ports(spec, stored)
+        .into_iter()
+        .try_for_each(|port| judge.port(port))
+}
+
+struct Judge<'a> {
+    deployer: Deployer<'a>,
+    stack: &'a str,
+    around: &'a Surroundings,
+}
+
+impl Judge<'_> {
+    fn owns(&self, labels: &Dict<String>) -> bool {
+        covers(
+            self.deployer.grant,
+            stack_of(|key| labels.get(key).map(String::as_str)),
+        )
+    }
+
+    fn may_use(&self, labels: &Dict<String>) -> bool {
+        self.owns(labels)
+            || is_shared(
+                |key| labels.get(key).map(String::as_str),
+                |stack| stack == self.stack,
+            )
+    }
+
+    /// The same for a missing object and for another stack's.
+    fn unusable(&self, kind: &str, name: &str) -> Denied {
+        Denied(format!(
+            "{kind} {name:?} is not in the user's stacks; an admin can share one with the label {SHARED_LABEL}={}",
+            self.stack
+        ))
+    }
+
+    fn networks(&self, spec: &mut ServiceSpec) -> Verdict {
+        let short_name = spec
+            .name
+            .strip_prefix(&format!("{}_", self.stack))
+            .unwrap_or_default();
+        let task = &mut spec.task_template;
+        for attachment in task.networks.iter_mut().filter(|it| it.target != "none") {
+            let (networks, target) = (&self.around.networks, &attachment.target);
+            let by_id = networks.iter().find(|network| network.id == *target);
+            let network = by_id.or_else(|| networks.iter().find(|network| network.name == *target));
+            let network = network.filter(|network| self.may_use(&network.labels));
+            let network = network.ok_or_else(|| self.unusable("network", target))?;
+            attachment.target.clone_from(&network.id);
+            if self.owns(&network.labels) {
+                continue;
+            }
+            // On a shared network, `db` would receive other stacks' connections. `docker stack deploy` always adds that alias.
+            attachment.aliases.retain(|alias| alias != short_name);
+            let hostname = task.container_spec.iter().map(|container| &container.hostname);
+            for name in attachment
+                .aliases
+                .iter()
+                .chain(hostname.filter(|name| !name.is_empty()))
+            {
+                let checked = self.deployer.check_name(self.stack, name);
+                checked.map_err(|Denied(reason)| Denied(format!("on a shared network, {reason}")))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Nodes select a file by its id. The name beside it is only a comment.
+    fn files(&self, spec: &ServiceSpec) -> Verdict {
+        let Surroundings { secrets, configs, .. } = self.around;
+        for id in spec.task_template.secret_ids() {
+            let usable = |it: &Secret| it.id == id && self.may_use(&it.spec.annotations.labels);
+            if !secrets.iter().any(usable) {
+                return Err(self.unusable("secret", id));
+            }
+        }
+        for id in spec.task_template.config_ids() {
+            let usable = |it: &Config| it.id == id && self.may_use(&it.spec.annotations.labels);
+            if !configs.iter().any(usable) {
+                return Err(self.unusable("config", id));
+            }
+        }
+        Ok(())
+    }
+
+    /// A node mounts whatever volume has the name, so the name must be free of other owners on every node.
+    fn volume(&self, name: &str, is_new: bool) -> Verdict {
+        let plain = name.replace(SLOT_TEMPLATE, "1");
+        if !plain
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b))
+        {
+            return Err(Denied(format!(
+                "the volume name {name:?} may contain only letters, digits, \"_.-\" and {SLOT_TEMPLATE}"
+            )));
+        }
+        self.deployer.check_name(self.stack, name)?;
+        let mut existing = self.around.volumes.iter();
+        let mut mounted = self.deployer.protected_services().flat_map(volume_names);
+        let is_taken = existing.any(|volume| may_coincide(name, &volume.name) && !self.owns(&volume.labels))
+            || mounted.any(|other| may_coincide(name, other));
+        refuse_if(
+            is_taken,
+            format_args!(
+                "the volume {name:?} has another owner, or a service with access to its host uses it, so it"
+            ),
+        )?;
+        let is_ambiguous = !possible_stacks(name).all(|stack| covers(self.deployer.grant, Some(stack)));
+        if is_new && is_ambiguous && self.around.volumes_incomplete {
+            return Err(Denied(format!(
+                "the volume {name:?} may belong to another stack on a node that is unreachable; retry when all nodes are up"
+            )));
+        }
+        Ok(())
+    }
+
+    /// A published port takes the traffic of whatever listens on that port of a node.
+    fn port(&self, port: u16) -> Verdict {
+        let is_reserved = port < FIRST_USER_PORT
+            || ENGINE_PORTS.contains(&port)
+            || self.around.daemon_ports.contains(&port);
+        let is_taken = self.around.containers.iter().any(|container| {
+            let stack = stack_of(|key| container.labels.get(key).map(String::as_str));
+            !covers(self.deployer.grant, stack) && container.ports.iter().any(|it| it.public_port == port)
+        });
+        refuse_if(is_reserved || is_taken, format_args!("publishing port {port}"))
+    }
+}
+
+/// Whether two volume names can be equal, if a template and what follows it can be anything. A name that begins with a
+/// template would match all others, so it is left to the check of existing volumes.
+fn may_coincide(a: &str, b: &str) -> bool {
+    let begins = |name: &str, template: &str| {
+        let start = template.split_once("{{").map(|(start, _)| start);
+        start.is_some_and(|start| !start.is_empty() && name.starts_with(start))
+    };
+    a == b || begins(a, b) || begins(b, a)
+}

@@ -1,0 +1,148 @@
+use super::{grant, typed};
+use crate::{STACK_LABEL, Sight, Subject, View, admit, classify};
+use serde_json::{Value, json};
+use shoal_api_types::access::{Grant, Identity, Role};
+use shoal_api_types::event::EventMessage;
+
+fn shown(grant: &Grant, path: &str, body: &Value) -> Value {
+    let rule = classify("GET", path).unwrap().rule;
+    let shown = View(grant).response(rule, body.to_string().as_bytes());
+    serde_json::from_slice(&shown.unwrap()).unwrap()
+}
+
+#[test]
+fn a_refusal_names_the_user_the_action_and_what_is_needed() {
+    let identity = Identity {
+        user: "ann".into(),
+        grant: grant(Role::Operator, &["a"]),
+        ..Identity::default()
+    };
+    for (method, path, end) in [
+        (
+            "DELETE",
+            "/services/a_web",
+            "service remove on \"a_web\": it needs the deployer role",
+        ),
+        ("POST", "/grpc", "build connect: it needs the admin role"),
+        ("GET", "/unlisted", "GET /unlisted: it needs the admin role"),
+        (
+            "POST",
+            "/containers/c/exec",
+            "container exec on \"c\": it needs a user who was added with --exec",
+        ),
+    ] {
+        let denied = admit(&identity.grant, method, path).unwrap_err();
+        let expected = format!("user ann (role operator) is not allowed to run {end}");
+        assert_eq!(denied.message(&identity, method, path), expected);
+    }
+}
+
+#[test]
+fn no_response_shows_a_value_below_the_deployer_role() {
+    let options = json!({"Options": {"token": "CANARY"}});
+    let config = json!({
+        "Env": ["NAME=CANARY"], "Cmd": ["CANARY"], "Entrypoint": ["CANARY"], "OnBuild": ["CANARY"],
+        "Healthcheck": {"Test": ["CMD-SHELL", "CANARY"]},
+    });
+    let task = json!({"LogDriver": options, "PluginSpec": {"Env": ["NAME=CANARY"]}, "ContainerSpec": {
+        "Env": ["NAME=CANARY"], "Command": ["CANARY"], "Args": ["CANARY"],
+        "Mounts": [{"VolumeOptions": {"DriverConfig": options}}],
+    }});
+    let service = json!({"Spec": {"TaskTemplate": task}, "PreviousSpec": {"TaskTemplate": task}});
+    let volume =
+        json!({"Mountpoint": "/v", "Options": {"o": "password=CANARY"}, "Status": {"key": "CANARY"}});
+    #[rustfmt::skip]
+    let responses = [
+        ("/containers/c/json", json!({
+            "Path": "CANARY", "Args": ["CANARY"], "Config": config, "Spec": task,
+            "State": {"Health": {"Log": [{"Output": "CANARY"}]}},
+            "HostConfig": {"LogConfig": {"Config": {"splunk-token": "CANARY"}}},
+        })),
+        ("/containers/json", json!([{"Command": "CANARY"}])),
+        ("/containers/c/top", json!({"Processes": [["root", "serve --token CANARY"]]})),
+        ("/exec/e/json", json!({"ProcessConfig": {"entrypoint": "CANARY", "arguments": ["CANARY"]}})),
+        ("/images/i/json", json!({"Config": config, "ContainerConfig": config})),
+        ("/images/i/history", json!([{"CreatedBy": "CANARY"}])),
+        ("/services", json!([service])),
+        ("/services/s", service),
+        ("/tasks", json!([{"Spec": task}])),
+        ("/configs", json!([{"Spec": {"Data": "CANARY"}}])),
+        ("/secrets/s", json!({"Spec": {"Driver": options}})),
+        ("/networks/n", json!({"IPAM": options})),
+        ("/volumes", json!({"Volumes": [volume]})),
+        ("/system/df", json!({"Containers": [{"Command": "CANARY"}], "BuildCache": [{"Description": "CANARY"}]})),
+        ("/info", json!({"HttpProxy": "CANARY", "Swarm": {"ExternalCAs": [{"URL": "CANARY"}]}})),
+    ];
+    for (path, body) in responses {
+        for role in [Role::Discovery, Role::Viewer, Role::Operator] {
+            let text = shown(&grant(role, &[]), path, &body).to_string();
+            assert!(!text.contains("CANARY"), "{role} {path}: {text}");
+            let has_names = role != Role::Discovery && body.to_string().contains("NAME=");
+            assert_eq!(text.contains("NAME="), has_names, "{role} {path}: {text}");
+        }
+    }
+    let labelled = json!({"Config": {"Labels": {"Path": "/shop"}}});
+    assert_eq!(
+        shown(&grant(Role::Discovery, &[]), "/containers/c/json", &labelled),
+        labelled
+    );
+}
+
+#[test]
+fn lists_hold_only_the_users_stacks() {
+    let viewer = grant(Role::Viewer, &["a", "team-*"]);
+    let own = [
+        json!({"Labels": {STACK_LABEL: "team-1"}}),
+        json!({"Labels": {"com.docker.compose.project": "a"}}),
+    ];
+    let others = [
+        json!({"Labels": {STACK_LABEL: "a_b", "com.docker.compose.project": "a"}}),
+        json!({"Labels": {"shoal.shared-with": "*"}}),
+        json!({"Labels": null}),
+    ];
+    let all = json!([&own[..], &others[..]].concat());
+    assert_eq!(shown(&viewer, "/containers/json", &all), json!(own));
+    assert_eq!(
+        shown(&viewer, "/volumes", &json!({"Volumes": all})),
+        json!({"Volumes": own})
+    );
+    assert_eq!(
+        shown(&grant(Role::Deployer, &[]), "/containers/json", &all),
+        json!([])
+    );
+
+    let history = json!({"Containers": [{"Stack": "a"}, {"Stack": "b"}, {"Stack": ""}]});
+    assert_eq!(
+        shown(&viewer, "/shoal/history", &history),
+        json!({"Containers": [{"Stack": "a"}]})
+    );
+    let shared = json!([{"Labels": {"shoal.shared-with": "a"}, "Containers": {"c": {"Name": "b_db"}}}]);
+    let expected = json!([{"Labels": {"shoal.shared-with": "a"}, "Containers": null}]);
+    assert_eq!(shown(&viewer, "/networks", &shared), expected);
+}
+
+#[test]
+fn events_are_filtered_and_show_no_command() {
+    let viewer = grant(Role::Viewer, &["a"]);
+    let service = |if_gone| Sight::LookUp {
+        subject: Subject::Service,
+        if_gone,
+    };
+    for (kind, attributes, expected) in [
+        ("container", json!({STACK_LABEL: "a"}), Sight::Shown),
+        ("container", json!({"name": "a_web"}), Sight::Hidden),
+        ("task", json!({STACK_LABEL: "b"}), Sight::Hidden),
+        ("service", json!({"name": "a_web"}), service(true)),
+        ("service", json!({"name": "a_b_web"}), service(false)),
+        ("service", json!({"name": "b_web"}), Sight::Hidden),
+        ("node", json!({}), Sight::Shown),
+        ("plugin", json!({}), Sight::Hidden),
+    ] {
+        let action = "exec_start: sh -c CANARY";
+        let mut event: EventMessage = typed(
+            json!({"Type": kind, "Action": action, "status": action, "Actor": {"Attributes": attributes}}),
+        );
+        assert_eq!(View(&viewer).event(&mut event), expected, "{event:?}");
+        assert_eq!([event.action, event.status], ["exec_start"; 2]);
+    }
+}

@@ -1,0 +1,124 @@
+//! The part of a response that a user may see.
+
+use crate::redact::{Hide, redact, redact_processes};
+use crate::rule::{Check, Reply, Rule};
+use crate::stacks::{covers, is_limited, possible_stacks, stack_of};
+use crate::subject::Subject;
+use serde_json::Value;
+use serde_json::value::RawValue;
+use shoal_api_types::access::{Grant, Role};
+use shoal_api_types::event::EventMessage;
+
+/// For a user who is not an admin.
+#[derive(Clone, Copy)]
+pub struct View<'a>(pub &'a Grant);
+
+/// Whether a user sees an event.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Sight {
+    Shown,
+    Hidden,
+    /// The event has no labels, so its object decides. If the object no longer exists, `if_gone` does.
+    LookUp {
+        subject: Subject,
+        if_gone: bool,
+    },
+}
+
+impl View<'_> {
+    /// Filters and redacts the JSON body of a successful response.
+    pub fn response(self, rule: &Rule, body: &[u8]) -> serde_json::Result<Vec<u8>> {
+        let subject = Subject::of(rule.kind);
+        if rule.reply == Reply::List {
+            return self.list(subject, body);
+        }
+        let mut document: Value = serde_json::from_slice(body)?;
+        match rule.reply {
+            Reply::ListIn(field) => {
+                if let Some(Value::Array(items)) = document.get_mut(field) {
+                    items.retain(|item| self.sees(subject, item));
+                }
+            }
+            Reply::Processes if self.0.role < Role::Deployer => redact_processes(&mut document),
+            _ => {}
+        }
+        self.redact(subject, &mut document);
+        serde_json::to_vec(&document)
+    }
+
+    /// Parses one item at a time: the tree of a whole list takes many times the memory of its text.
+    fn list(self, subject: Option<Subject>, body: &[u8]) -> serde_json::Result<Vec<u8>> {
+        let items: Option<Vec<&RawValue>> = serde_json::from_slice(body)?;
+        let mut shown = Vec::new();
+        for item in items.into_iter().flatten() {
+            let mut item: Value = serde_json::from_str(item.get())?;
+            if self.sees(subject, &item) {
+                self.redact(subject, &mut item);
+                shown.push(serde_json::value::to_raw_value(&item)?);
+            }
+        }
+        serde_json::to_vec(&shown)
+    }
+
+    fn sees(self, subject: Option<Subject>, item: &Value) -> bool {
+        match subject {
+            Some(subject) => subject.passes(Check::Visible, self.0, item),
+            None => covers(self.0, item["Stack"].as_str().filter(|stack| !stack.is_empty())),
+        }
+    }
+
+    pub(crate) fn redact(self, subject: Option<Subject>, object: &mut Value) {
+        let hide = match (self.0.role, subject) {
+            (Role::Discovery, _) => Hide::Names,
+            // A deployer writes these, and clients change a spec by reading it and writing it back.
+            (Role::Deployer, Some(Subject::Service | Subject::Task | Subject::Config)) => Hide::Nothing,
+            (Role::Deployer, Some(Subject::Container | Subject::Exec)) => Hide::Options,
+            _ => Hide::Values,
+        };
+        redact(object, hide);
+        // A shared network lists the endpoints of other stacks.
+        if subject == Some(Subject::Network)
+            && !Subject::Network.passes(Check::Owned, self.0, object)
+            && let Value::Object(network) = object
+        {
+            network.insert("Containers".into(), Value::Null);
+            network.shift_remove("Services");
+        }
+    }
+
+    /// Redacts an event, and decides whether to send it.
+    pub fn event(self, event: &mut EventMessage) -> Sight {
+        // `exec_create: COMMAND` and `exec_start: COMMAND`, which health checks emit too.
+        for action in [&mut event.action, &mut event.status] {
+            if action.starts_with("exec_") {
+                action.truncate(action.find(':').unwrap_or(action.len()));
+            }
+        }
+        // A reload lists the daemon's configuration.
+        if event.kind == "daemon" {
+            event.actor.attributes.to_mut().retain(|key, _| key == "name");
+        }
+        if !is_limited(self.0) || event.kind == "node" {
+            return Sight::Shown;
+        }
+        let attribute = |key: &str| event.actor.attributes.get(key).map(String::as_str);
+        match Subject::of(&event.kind) {
+            Some(Subject::Container | Subject::Image | Subject::Task)
+                if covers(self.0, stack_of(attribute)) =>
+            {
+                Sight::Shown
+            }
+            Some(Subject::Container | Subject::Image | Subject::Task | Subject::Exec) | None => Sight::Hidden,
+            Some(subject) => {
+                // The name rules out most objects without a lookup. A volume's name is its id.
+                let name = attribute("name").unwrap_or(&event.actor.id);
+                let is_own = |stack| covers(self.0, Some(stack));
+                if !possible_stacks(name).any(is_own) {
+                    return Sight::Hidden;
+                }
+                let if_gone = possible_stacks(name).all(is_own);
+                Sight::LookUp { subject, if_gone }
+            }
+        }
+    }
+}
