@@ -3,16 +3,19 @@
 //! `api/http` calls them; the engine implements the node's half, the manager the cluster's half. An implementation
 //! that lacks an operation says so itself ([`Error::not_implemented`]). Nothing here acts by itself.
 
+mod audit;
 mod authorization;
 mod build;
 mod caller;
 mod containers;
+mod dashboard;
 mod error;
 mod execs;
 mod forwarding;
 mod images;
 mod listed;
 mod log_lines;
+mod monitor;
 mod networks;
 mod plugins;
 mod remote;
@@ -21,18 +24,22 @@ mod swarm;
 mod system;
 mod trust;
 mod user_agent;
+mod users;
 mod volumes;
 
+pub use audit::{Audit, ReadAudit};
 pub use authorization::{Authorizer, Call, CallAnswer};
 pub use build::*;
 pub use caller::Caller;
 pub use containers::*;
+pub use dashboard::{Dashboard, Tunnel};
 pub use error::{Class, Error, Result};
 pub use execs::*;
 pub use forwarding::{Forwarding, LocalOnly, Route};
 pub use images::*;
 pub use listed::Listed;
 pub use log_lines::{LogLine, LogSplitter};
+pub use monitor::{Monitor, ReadHistory};
 pub use networks::*;
 pub use plugins::{Plugins, PullPlugin};
 pub use remote::*;
@@ -41,6 +48,7 @@ pub use swarm::*;
 pub use system::*;
 pub use trust::Trust;
 pub use user_agent::{user_agent, with_user_agent};
+pub use users::Users;
 pub use volumes::*;
 
 pub use bytes::Bytes;

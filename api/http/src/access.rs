@@ -27,6 +27,10 @@ impl Access {
             (Access::Cluster, _) => is_cluster_call(method, path),
             (Access::Engine, ["containers" | "exec" | "images" | "volumes", ..]) => true,
             (Access::Engine, ["events" | "version" | "networks", ..]) => method == Method::GET,
+            (Access::Engine, ["shoal", "status" | "history"]) => method == Method::GET,
+            (Access::Engine, ["shoal", "users", "-", "endpoint"]) => method == Method::GET,
+            // A node that may run containers here can read the log's files anyway.
+            (Access::Engine, ["shoal", "audit"]) => method == Method::GET,
             (Access::TaskLogs, ["containers", name, "logs"]) if method == Method::GET => {
                 let container = containers.inspect(name, false).await?;
                 container.config.labels.contains_key(TASK_LABEL)

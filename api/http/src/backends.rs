@@ -1,8 +1,8 @@
 //! The implementations behind the API.
 
 use shoal_api_backend::{
-    BuildKit, Builds, Containers, Execs, Forwarding, Images, Networks, Plugins, Remote, Swarm, System, Trust,
-    Volumes,
+    Audit, BuildKit, Builds, Containers, Dashboard, Execs, Forwarding, Images, Monitor, Networks, Plugins,
+    Remote, Swarm, System, Trust, Users, Volumes,
 };
 use std::sync::Arc;
 
@@ -21,6 +21,14 @@ pub struct Backends {
     pub swarm: Arc<dyn Swarm>,
     pub trust: Arc<dyn Trust>,
     pub forwarding: Arc<dyn Forwarding>,
+    /// Without it nothing is audited.
+    pub audit: Option<Arc<dyn Audit>>,
+    /// Without it there are no links to the dashboard.
+    pub dashboard: Option<Arc<dyn Dashboard>>,
+    /// Without it there is no status, history or list of targets.
+    pub monitor: Option<Arc<dyn Monitor>>,
+    /// Without it no user can be added.
+    pub users: Option<Arc<dyn Users>>,
     /// Without it only this node's containers are served.
     pub remote: Option<Arc<dyn Remote>>,
 }

@@ -6,9 +6,11 @@
 //! manager and the command line.
 
 pub mod access;
+pub mod audit;
 pub mod auth;
 pub mod build;
 pub mod container;
+pub mod dashboard;
 pub mod durations;
 pub mod event;
 pub mod exec;
@@ -18,6 +20,7 @@ pub mod go;
 pub mod image;
 pub mod limits;
 pub mod message;
+pub mod monitor;
 pub mod mount;
 pub mod network;
 pub mod os_error;
@@ -28,6 +31,7 @@ pub mod system;
 pub mod text;
 pub mod time;
 pub mod trust;
+pub mod users;
 pub mod volume;
 
 pub use filters::Filters;

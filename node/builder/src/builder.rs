@@ -89,6 +89,7 @@ impl Builder {
         runner: Arc<dyn Runner>,
         peers: Arc<dyn Peers>,
     ) -> Result<Builder> {
+        std::sync::LazyLock::force(&crate::metrics::METRICS);
         for key in images.snapshots() {
             if key.starts_with(PREFIX) {
                 images.discard(&key).await.map_err(of_images)?;

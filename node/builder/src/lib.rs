@@ -38,6 +38,7 @@ mod failed_steps;
 mod files;
 mod flights;
 mod job;
+mod metrics;
 mod oci_layout;
 mod prepare;
 mod progress;

@@ -54,11 +54,14 @@ struct Solving {
 impl Builder {
     /// Runs what is not in the cache. Returns when all steps are done.
     pub async fn solve(&self, job: Job) -> Result<Solved> {
-        let prepared = tokio::select! {
-            prepared = crate::catch_panic(self.prepare(&job)) => prepared?,
-            () = job.cancel.cancelled() => return Err(Error::canceled()),
+        let build = async {
+            let prepared = tokio::select! {
+                prepared = crate::catch_panic(self.prepare(&job)) => prepared?,
+                () = job.cancel.cancelled() => return Err(Error::canceled()),
+            };
+            self.run(&job, prepared).await
         };
-        self.run(&job, prepared).await
+        crate::metrics::measure(Box::pin(build)).await
     }
 
     pub(crate) async fn run(&self, job: &Job, prepared: PreparedBuild) -> Result<Solved> {

@@ -8,18 +8,22 @@ use crate::host::{NodeSystem, SwarmEvents, TunnelledApi, Warnings};
 use crate::listen::{self, Sockets};
 use crate::networks::AllNetworks;
 use crate::signals::{Action, Signals};
-use crate::{host_shutdown, metrics, systemd_notify};
+use crate::{dashboard, host_shutdown, systemd_notify};
 use anyhow::{Context, Result, anyhow};
+use shoal_api_backend::Audit;
 use shoal_api_http::{Backends, router};
 use shoal_api_types::swarm::AllowList;
+use shoal_node_audit::AuditLog;
 use shoal_node_builder::{Builder, Builds};
 use shoal_node_core_host::task::generic;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_engine::Engine;
 use shoal_node_membership::{Config as SwarmConfig, Swarm};
+use shoal_node_monitor::{Config as MonitorConfig, Monitor};
 use shoal_node_peers::{OfferedImages, PeerCaches};
 use shoal_node_remote::RemoteContainers;
 use shoal_node_tasks::{Attachments, Inventory, TaskRunner};
+use shoal_node_users::{Config as UsersConfig, UserService};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,16 +68,20 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
         // The daemon may have been killed while it left its swarm.
         engine.images.trust().set_cluster_policy("");
     }
-    let managed = crate::plugins::open(&engine, registry.clone(), config, &sockets).await?;
+    let discovery = crate::discovery::bind(config, &sockets)?;
+    let monitor = Monitor::new(&engine, monitor_config(config));
+    let managed = crate::plugins::open(&engine, &monitor, registry.clone(), config, &sockets).await?;
     let engine = engine.recover().await.map_err(|e| anyhow!("{e}"))?;
     let ended = serve_with(
         engine.clone(),
         registry,
         managed,
+        monitor,
         attachments,
         signals,
         &loaded,
         sockets,
+        discovery,
     )
     .await;
     // Also when the daemon could not serve.
@@ -86,13 +94,16 @@ async fn serve_with(
     mut engine: Engine,
     plugins: Plugins,
     managed: shoal_node_plugins::Manager,
+    monitor: Monitor,
     attachments: Attachments,
     signals: Signals,
     loaded: &Loaded,
     sockets: Sockets,
+    discovery: Option<shoal_api_http::Listener>,
 ) -> Result<()> {
     let config = &loaded.config;
     attachments.serve(&engine);
+    let audit = audit_log(config)?;
     let oldest = config.min_api_version().map_err(anyhow::Error::msg)?;
     engine.system.serve_from(&format!("1.{oldest}"));
     let runner = Arc::new(task_runner(&engine, attachments, &plugins, &managed, config)?);
@@ -112,6 +123,7 @@ async fn serve_with(
     );
     let swarm = Swarm::open(SwarmConfig {
         dir: config.data_root.join("swarm"),
+        users_file: config.data_root.join("users.json"),
         executor: runner,
         events: Arc::new(SwarmEvents(engine.events.clone())),
         images: Arc::new(offered.with_build_cache(&builder, trust)),
@@ -121,7 +133,19 @@ async fn serve_with(
     })
     .await;
     let warnings = Warnings::default();
-    let api = router(backends(&engine, &managed, builder, &swarm, &warnings, config)?)
+    let mut backends = backends(&engine, &managed, builder, &swarm, &warnings, &audit, config)?;
+    let users = UserService::new(UsersConfig {
+        swarm: swarm.clone(),
+        remote: backends.remote.clone(),
+        audit: audit.clone(),
+        certificate_file: config.data_root.join("users-tls.json"),
+    });
+    backends.users = Some(users.clone());
+    let shutdown = CancellationToken::new();
+    let web = dashboard::open(config, &audit, &shutdown)?;
+    backends.dashboard = Some(Arc::new(web.clone()));
+    backends.monitor = Some(Arc::new(monitor.clone()));
+    let api = router(backends)
         .serving_from(oldest)
         .authorized_by(Arc::new(authorization.clone()));
     swarm.serve_with(Arc::new(TunnelledApi {
@@ -129,14 +153,17 @@ async fn serve_with(
         cluster_access: config.cluster_access,
     }));
 
-    let shutdown = CancellationToken::new();
-    if let Some(address) = config.metrics_addr.as_deref().filter(|a| !a.is_empty()) {
-        metrics::serve(address, engine.clone(), shutdown.clone()).await?;
-    }
-    let bound = listen::bind(&sockets).await?;
+    dashboard::serve(&web, &api, &users, config).await?;
+    monitor.start(swarm.clone(), warnings.clone(), &shutdown).await?;
+    let mut bound = listen::bind(&sockets).await?;
+    bound.listeners.extend(discovery);
     engine.containers.renew_sockets(sockets.files()).await;
     managed.renew_sockets().await;
+    let users_address = shoal_node_users::listen_address(&config.users_addr, &bound.ports());
+    let users_address = users_address.map_err(anyhow::Error::msg)?;
+    api.reserve_ports(listen::all_ports(config, &bound, users_address));
     let serving = bound.serve(&api, &warnings, &shutdown);
+    serving.spawn(users.serve(users_address, api.clone(), listen::serving_until(&shutdown)));
     tracing::info!(id = engine.id(), "API listening on {:?}", sockets.list);
 
     tokio::spawn(swarm.clone().keep_resuming());
@@ -166,6 +193,21 @@ async fn serve_with(
     done.cancel();
     tracing::info!("daemon shutdown complete");
     Ok(())
+}
+
+fn audit_log(config: &Config) -> Result<Option<Arc<dyn Audit>>> {
+    let bytes_max = config.audit_bytes().map_err(anyhow::Error::msg)?;
+    let open = || Arc::new(AuditLog::new(config.data_root.join("audit"), bytes_max)) as Arc<dyn Audit>;
+    Ok(config.audit.then(open))
+}
+
+fn monitor_config(config: &Config) -> MonitorConfig {
+    MonitorConfig {
+        address: config.metrics_addr.clone().filter(|address| !address.is_empty()),
+        container_labels: config.metrics_container_labels.clone(),
+        history: config.metrics_history,
+        data_root: config.data_root.clone(),
+    }
 }
 
 fn task_runner(
@@ -201,6 +243,7 @@ fn backends(
     builder: Builder,
     swarm: &Swarm,
     warnings: &Warnings,
+    audit: &Option<Arc<dyn Audit>>,
     config: &Config,
 ) -> Result<Backends> {
     let cache = Arc::new(Builds::new(builder.clone()));
@@ -240,6 +283,10 @@ fn backends(
         swarm: Arc::new(swarm.clone()),
         trust: Arc::new(engine.images.trust().clone()),
         forwarding: Arc::new(swarm.clone()),
+        audit: audit.clone(),
+        users: None,
+        dashboard: None,
+        monitor: None,
         remote: Some(remote.clone()),
     })
 }

@@ -2,7 +2,6 @@
 
 use crate::config::Config;
 use crate::listen::{DEFAULT_SOCKET, Socket, Sockets};
-use crate::metrics;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result, user_agent};
@@ -12,6 +11,7 @@ use shoal_node_drivers_plugins::Plugins;
 use shoal_node_drivers_registry::RegistryConfig;
 use shoal_node_drivers_shim::Shim;
 use shoal_node_engine::{Engine, NewProcess};
+use shoal_node_monitor::Monitor;
 use shoal_node_plugins::{Host, Manager, Start};
 use shoal_node_trust::Subject;
 use std::path::{PathBuf, absolute};
@@ -20,6 +20,7 @@ use std::sync::Arc;
 /// Adopts or starts the enabled plugins. Call it before the engine's recovery, which starts containers that need them.
 pub async fn open(
     engine: &Engine,
+    monitor: &Monitor,
     registry: Plugins,
     config: &Config,
     sockets: &Sockets,
@@ -33,6 +34,7 @@ pub async fn open(
     });
     let host = EngineHost {
         engine: engine.clone(),
+        monitor: monitor.clone(),
         unbound_metrics_socket: Mutex::new(Some(metrics_socket.clone())),
     };
     let manager = Manager::open(shoal_node_plugins::Config {
@@ -52,6 +54,7 @@ pub async fn open(
 
 struct EngineHost {
     engine: Engine,
+    monitor: Monitor,
     /// Taken when the first metrics plugin starts.
     unbound_metrics_socket: Mutex<Option<PathBuf>>,
 }
@@ -77,7 +80,7 @@ impl Host for EngineHost {
     fn serve_metrics(&self) -> Result<()> {
         let mut unbound = self.unbound_metrics_socket.lock();
         if let Some(path) = &*unbound {
-            let served = metrics::serve_on_socket(path, self.engine.clone());
+            let served = self.monitor.serve_on_socket(path);
             served.map_err(|error| {
                 Error::internal(error).context(format!("could not listen on {}", path.display()))
             })?;

@@ -10,7 +10,9 @@ use oci_spec::runtime::LinuxResources;
 use parking_lot::Mutex;
 use shoal_node_core_host::limit_support::Support;
 use shoal_node_core_host::ocispec::resources;
-use shoal_node_drivers_cgroup::{self as cgroup, Cgroup, Controller, Hierarchy, Scope, Slice, Version};
+use shoal_node_drivers_cgroup::{
+    self as cgroup, Cgroup, Controller, Hierarchy, Meter, Scope, Slice, Version,
+};
 use std::sync::Arc;
 
 /// Scopes that are kept active without a container. The least recently used one ends with its last container.
@@ -117,15 +119,27 @@ impl ControlGroups {
         Ok(())
     }
 
-    /// Opens an existing cgroup. One that was started without a scope, as by earlier versions, is at the plain path. A daemon
-    /// that is started by hand also finds those that it started as a service.
-    fn open(&self, asked: &str, name: &str) -> cgroup::Result<Cgroup> {
-        let open = |parent: String| Cgroup::open(&self.hierarchy, &parent, name);
+    /// The scope in which an existing cgroup is looked for first. A daemon that is started by hand also finds the cgroups
+    /// that it started as a service.
+    fn scope_path(&self, asked: &str) -> Option<String> {
         let slice = match self.effective(asked) {
             "" => self.systemd.then(Slice::system),
             _ => self.slice(asked).ok().flatten(),
         };
-        match slice.map(|slice| open(slice.scope_path(&self.owner))) {
+        slice.map(|slice| slice.scope_path(&self.owner))
+    }
+
+    /// Meters for the parents in which a container with this `--cgroup-parent` may be.
+    pub fn meters(&self, asked: &str) -> Vec<Meter> {
+        let parents = self.scope_path(asked).into_iter().chain([self.path(asked)]);
+        let opened = parents.map(|parent| Meter::open(&self.hierarchy, &parent));
+        opened.flatten().collect()
+    }
+
+    /// Opens an existing cgroup. One that was started without a scope, as by earlier versions, is at the plain path.
+    fn open(&self, asked: &str, name: &str) -> cgroup::Result<Cgroup> {
+        let open = |parent: String| Cgroup::open(&self.hierarchy, &parent, name);
+        match self.scope_path(asked).map(open) {
             Some(Err(error)) if !error.is_not_found() => Err(error),
             Some(Ok(group)) => Ok(group),
             _ => open(self.path(asked)),

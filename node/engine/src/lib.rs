@@ -56,7 +56,7 @@ mod views;
 mod volumes;
 
 pub use config::{Config, Defaults, ImageGc, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault};
-pub use containers::{Containers, stop_without_daemon};
+pub use containers::{Containers, Reading, stop_without_daemon};
 pub use engine::Engine;
 pub use events::Events;
 pub use execs::Execs;
@@ -66,6 +66,8 @@ pub use launch::{Supplied, TaskFiles};
 pub use logging::check as check_log_options;
 pub use networks::{NameFilter, Networks, PruneFilter};
 pub use processes::{NewProcess, Processes};
+pub use shoal_node_drivers_cgroup::Usage;
+pub use shoal_node_drivers_network::Counters;
 pub use shoal_node_networks::{
     AttachRequest, Attached, Bridge, Cluster, ClusterNetworks, DEFAULT_BRIDGE, Found, GATEWAY_BRIDGE, Grant,
     OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, gateway_bridge_request,

@@ -5,6 +5,7 @@ use crate::clock;
 use crate::error::{Result, forbidden, invalid, not_found};
 use crate::events::Events;
 use crate::filters::Patterns;
+use crate::metrics::METRICS;
 use crate::state::{Input, Registry};
 use async_trait::async_trait;
 use shoal_api_backend as api;
@@ -145,7 +146,8 @@ impl api::Networks for Networks {
 
     async fn create(&self, request: NetworkCreateRequest) -> Result<NetworkCreateResponse> {
         let table = self.table.clone();
-        let record = blocking(move || table.create(request)).await?;
+        let create = blocking(move || table.create(request));
+        let record = METRICS.network_actions.time("create", create).await?;
         self.emit("create", &record);
         Ok(NetworkCreateResponse {
             id: record.id,
@@ -161,20 +163,19 @@ impl api::Networks for Networks {
                 record.name
             )));
         }
-        self.delete(record).await
+        METRICS.network_actions.time("delete", self.delete(record)).await
     }
 
     async fn connect(&self, id: &str, request: NetworkConnectRequest) -> Result<()> {
         let handle = self.registry.get(&request.container)?;
         let asked = requested_endpoint(request.endpoint_config.unwrap_or_default());
         let network = id.to_owned();
-        handle
-            .ask(|reply| Input::Connect {
-                network,
-                asked: Box::new(asked),
-                reply,
-            })
-            .await
+        let connect = handle.ask(|reply| Input::Connect {
+            network,
+            asked: Box::new(asked),
+            reply,
+        });
+        METRICS.network_actions.time("connect", connect).await
     }
 
     async fn disconnect(&self, id: &str, request: NetworkDisconnectRequest) -> Result<()> {
@@ -187,13 +188,12 @@ impl api::Networks for Networks {
             handle => handle?,
         };
         let network = id.to_owned();
-        handle
-            .ask(|reply| Input::Disconnect {
-                network,
-                force: request.force,
-                reply,
-            })
-            .await
+        let disconnect = handle.ask(|reply| Input::Disconnect {
+            network,
+            force: request.force,
+            reply,
+        });
+        METRICS.network_actions.time("disconnect", disconnect).await
     }
 
     async fn prune(&self, filters: Filters) -> Result<NetworkPruneReport> {

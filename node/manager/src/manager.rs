@@ -2,7 +2,7 @@
 
 use crate::authority;
 use crate::autolock::Autolock;
-use crate::dispatch::{Examiner, Heartbeats, Reports, Sessions, Tickets};
+use crate::dispatch::{Examiner, Heartbeats, Reports, Sessions, Tally, Tickets};
 use crate::error;
 use crate::host::Http;
 use crate::images::Resolver;
@@ -38,6 +38,7 @@ pub struct Manager {
     pub(crate) examiner: Examiner,
     pub(crate) images: Arc<Resolver>,
     pub(crate) tickets: Tickets,
+    pub(crate) tally: Arc<Tally>,
     pub(crate) plugins: Plugins,
     pub(crate) stop: CancellationToken,
     pub(crate) http: Arc<OnceLock<Arc<dyn Http>>>,

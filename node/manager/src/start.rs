@@ -8,8 +8,9 @@ use crate::leader;
 use crate::ledger::Ledger;
 use crate::logbroker::Broker;
 use crate::manager::Manager;
+use crate::metrics::ELECTIONS_WON;
 use shoal_node_drivers_plugins::Plugins;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 impl Manager {
     pub fn start(
@@ -19,12 +20,14 @@ impl Manager {
         events: Arc<dyn Events>,
         plugins: Plugins,
     ) -> Arc<Self> {
+        LazyLock::force(&ELECTIONS_WON);
         let sessions = Arc::<Sessions>::default();
         let manager = Arc::new(Self {
             broker: Broker::new(ledger.clone()),
             examiner: Default::default(),
             images: Arc::new(Resolver::new(ledger.clone(), sessions.clone())),
             tickets: Default::default(),
+            tally: Default::default(),
             plugins,
             ledger,
             autolock,
@@ -41,6 +44,7 @@ impl Manager {
             watcher,
             manager.sessions.clone(),
             events,
+            manager.tally.clone(),
             manager.autolock.cluster_changed.clone(),
             manager.stop.clone(),
         ));

@@ -1,69 +1,78 @@
-//! One response to Prometheus: the registry, and the values that are read at that moment.
+//! One response to Prometheus: the values that are read at that moment, and the registry.
+//!
+//! The text is written directly. `prometheus-client` would encode a container's labels again for each of its series.
 
+use crate::labels::Labels;
 use crate::registry::REGISTRY;
-use prometheus_client::encoding::{EncodeMetric, MetricEncoder, NoLabelSet, prometheus_text};
-use prometheus_client::metrics::MetricType;
-use prometheus_client::registry::Registry;
+use prometheus_client::encoding::prometheus_text;
+use std::fmt::Write;
 
 pub use prometheus_text::CONTENT_TYPE;
 
-/// The names and values of one series' labels.
-pub type Labels = Vec<(&'static str, String)>;
-
+/// Writing to a string cannot fail, so the results of `write!` are ignored.
 #[derive(Default)]
-pub struct Scrape(Registry);
+pub struct Scrape(String);
 
 impl Scrape {
-    /// Adds a gauge without labels.
-    pub fn gauge(&mut self, name: &str, help: &str, value: f64) {
-        self.gauges(name, help, [(Labels::new(), value)]);
+    /// Makes room for this much more text.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.0.reserve(bytes);
     }
 
-    pub fn gauges(&mut self, name: &str, help: &str, series: impl IntoIterator<Item = (Labels, f64)>) {
-        self.add(MetricType::Gauge, name, help, series.into_iter().collect());
+    /// Adds a gauge without labels, unless its value is unknown.
+    pub fn gauge(&mut self, name: &str, help: &str, value: impl Into<Option<f64>>) {
+        self.gauges(name, help, value.into().map(|value| (Labels::default(), value)));
+    }
+
+    /// `L` is [`Labels`] or a reference to them.
+    pub fn gauges<L: AsRef<str>>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = (L, f64)>,
+    ) {
+        self.add("gauge", name, help, series);
     }
 
     /// Adds counters that something else keeps, such as the kernel. `_total` is appended to the name.
-    pub fn counters(&mut self, name: &str, help: &str, series: impl IntoIterator<Item = (Labels, f64)>) {
-        self.add(MetricType::Counter, name, help, series.into_iter().collect());
+    pub fn counters<L: AsRef<str>>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = (L, f64)>,
+    ) {
+        self.add("counter", &format!("{name}_total"), help, series);
     }
 
     /// Prometheus' text format.
-    pub fn encode(self) -> String {
-        let mut text = String::new();
-        for registry in [&*REGISTRY.lock(), &self.0] {
-            // Writing to a string cannot fail.
-            let _ = prometheus_text::encode(&mut text, registry);
-        }
-        text
+    pub fn encode(mut self) -> String {
+        let _ = prometheus_text::encode(&mut self.0, &REGISTRY.lock());
+        self.0
     }
 
-    fn add(&mut self, kind: MetricType, name: &str, help: &str, series: Vec<(Labels, f64)>) {
-        if !series.is_empty() {
-            self.0.register(name, help, Samples { kind, series });
+    fn add<L: AsRef<str>>(
+        &mut self,
+        kind: &str,
+        name: &str,
+        help: &str,
+        series: impl IntoIterator<Item = (L, f64)>,
+    ) {
+        let text = &mut self.0;
+        let mut series = series.into_iter().peekable();
+        if series.peek().is_some() {
+            let _ = writeln!(text, "# HELP {name} {help}.\n# TYPE {name} {kind}");
         }
-    }
-}
-
-#[derive(Debug)]
-struct Samples {
-    kind: MetricType,
-    series: Vec<(Labels, f64)>,
-}
-
-impl EncodeMetric for Samples {
-    fn encode(&self, mut encoder: MetricEncoder) -> std::fmt::Result {
-        self.series.iter().try_for_each(|(labels, value)| {
-            let mut encoder = encoder.encode_family(labels)?;
-            match self.kind {
-                MetricType::Counter => encoder.encode_counter::<NoLabelSet, _, f64>(value, None),
-                _ => encoder.encode_gauge(value),
+        for (labels, value) in series {
+            match labels.as_ref() {
+                "" => text.push_str(name),
+                labels => text.extend([name, "{", labels, "}"]),
             }
-        })
-    }
-
-    fn metric_type(&self) -> MetricType {
-        self.kind
+            // Most values are integers, which are formatted several times faster.
+            let _ = match value as i64 {
+                integer if integer as f64 == value => writeln!(text, " {integer}"),
+                _ => writeln!(text, " {value}"),
+            };
+        }
     }
 }
 
@@ -74,12 +83,12 @@ mod tests {
     #[test]
     fn samples_are_in_the_prometheus_text_format() {
         let mut scrape = Scrape::default();
-        scrape.counters("a", "Help", [(vec![("x", "q\"\n".into())], 7.5)]);
-        scrape.gauges("absent", "Help", []);
-        scrape.gauge("b", "Help", 0.5);
+        scrape.counters("a", "Help", [(Labels::new([("x", "q\"\n")]), 7.5)]);
+        scrape.gauge("absent", "Help", None);
+        scrape.gauge("b", "Help", 3e12);
         let expected = "# HELP a_total Help.\n# TYPE a_total counter\na_total{x=\"q\\\"\\n\"} 7.5\n\
-                        # HELP b Help.\n# TYPE b gauge\nb 0.5\n";
+                        # HELP b Help.\n# TYPE b gauge\nb 3000000000000\n";
         let text = scrape.encode();
-        assert!(text.ends_with(expected), "{text}");
+        assert!(text.starts_with(expected), "{text}");
     }
 }

@@ -11,10 +11,11 @@ use crate::timeout;
 use async_trait::async_trait;
 use openraft_rt_tokio::TokioRuntime;
 use parking_lot::Mutex;
+use shoal_node_metrics::{REQUEST_BUCKETS, Timer};
 use shoal_raft_log::rocks;
 use shoal_raft_objects::{Proposal, RaftId};
 use shoal_raft_store::State;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -23,6 +24,11 @@ const HAND_OVER: Duration = Duration::from_millis(500);
 
 /// Syncs that all take this long are worth a warning.
 const SLOW_SYNC: Duration = Duration::from_millis(100);
+
+static LATENCY: LazyLock<Timer> = LazyLock::new(|| {
+    let help = "Time from a proposal until it is committed and applied";
+    Timer::register("swarm_raft_transaction_latency_seconds", help, &REQUEST_BUCKETS)
+});
 
 /// What a [`Consensus`] stands on: [`Node`] on whatever runtime.
 #[async_trait]
@@ -59,6 +65,7 @@ impl Consensus {
     /// Opens the log in `config.dir` and starts to take part. A new manager keeps quiet until it is
     /// [bootstrapped](Self::bootstrap) or a leader speaks to it through [`service`](Self::service).
     pub async fn start(config: Config, dial: Arc<dyn Dial>) -> Result<Consensus, StartError> {
+        LazyLock::force(&LATENCY);
         let options = config.log();
         let me = config.peer();
         let peers = grpc::Peers::new(dial, config.timing.heartbeat);
@@ -119,7 +126,7 @@ impl Consensus {
 
     /// Returns once the proposal is durable on a majority and applied here. Only the leader can.
     pub async fn propose(&self, proposal: &Proposal) -> Result<Applied, ProposeError> {
-        self.engine.propose(proposal).await
+        LATENCY.time(self.engine.propose(proposal)).await
     }
 
     /// The state with everything in it that was acknowledged before the call, by any manager. Works on followers too.

@@ -1,12 +1,15 @@
 //! The routes, one file per resource: each reads parameters, calls one action of a backend and renders its answer.
 
+mod audit;
 mod build;
 mod buildkit;
 mod checkpoints;
 mod cluster_networks;
 mod containers;
+mod dashboard;
 mod execs;
 mod images;
+mod monitor;
 mod moves;
 mod networks;
 mod nodes;
@@ -17,6 +20,7 @@ mod streams;
 mod swarm;
 mod system;
 mod trust;
+mod users;
 mod volumes;
 
 use crate::backends::Backends;
@@ -36,6 +40,7 @@ pub(crate) type Api = State<Arc<Backends>>;
 pub(crate) fn all(backends: Arc<Backends>) -> Router {
     Router::new()
         .merge(system::routes())
+        .merge(audit::routes())
         .merge(containers::routes())
         .merge(streams::routes())
         .merge(execs::routes())
@@ -45,6 +50,8 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(volumes::routes())
         .merge(swarm::routes())
         .merge(trust::routes())
+        .merge(users::routes())
+        .merge(monitor::routes())
         .merge(cluster_networks::routes())
         .merge(nodes::routes())
         .merge(services::routes())
@@ -53,6 +60,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(buildkit::routes())
         .merge(plugins::routes())
         .merge(checkpoints::routes())
+        .merge(dashboard::routes())
         .fallback(async || reply::page_not_found())
         .method_not_allowed_fallback(async || reply::page_not_found())
         .with_state(backends)

@@ -146,7 +146,8 @@ impl Builds {
         let quiet = request.quiet;
         let script = Script::new(request.remove, request.no_cache, self.seen.clone());
         let text = Arc::new(Text::new(messages.clone(), quiet, script));
-        match crate::catch_panic(self.build_classic(request, &text, cancel)).await {
+        let build = crate::catch_panic(self.build_classic(request, &text, cancel));
+        match crate::metrics::measure(build).await {
             Ok(id) => Vec::from_iter(quiet.then(|| Ok(script::line(format!("{id}\n"))))),
             Err(error) if !text.has_output() && errors::is_refusal(&error) => vec![Err(refusal(error))],
             Err(error) => {

@@ -91,10 +91,18 @@ pub struct Config {
     pub runtimes: BTreeMap<String, Runtime>,
     pub default_runtime: String,
     pub authorization_plugins: Vec<String>,
+    pub audit: bool,
+    pub audit_max_size: Option<Value>,
     pub exec_opts: Vec<String>,
     pub experimental: bool,
     pub features: BTreeMap<String, Value>,
     pub metrics_addr: Option<String>,
+    pub metrics_container_labels: Vec<String>,
+    pub metrics_history: bool,
+    pub discovery_socket: Option<String>,
+    pub dashboard_addr: String,
+    pub dashboard_url: String,
+    pub users_addr: String,
     pub min_api_version: Option<String>,
     pub http_proxy: String,
     pub https_proxy: String,
@@ -192,10 +200,18 @@ impl Default for Config {
             runtimes: BTreeMap::new(),
             default_runtime: "runc".into(),
             authorization_plugins: Vec::new(),
+            audit: true,
+            audit_max_size: None,
             exec_opts: Vec::new(),
             experimental: false,
             features: BTreeMap::new(),
             metrics_addr: None,
+            metrics_container_labels: Vec::new(),
+            metrics_history: true,
+            discovery_socket: None,
+            dashboard_addr: String::new(),
+            dashboard_url: String::new(),
+            users_addr: String::new(),
             min_api_version: None,
             http_proxy: String::new(),
             https_proxy: String::new(),
@@ -282,6 +298,18 @@ fn read_bounded(path: &Path) -> std::io::Result<String> {
 impl Config {
     pub fn trust_policy(&self) -> Option<String> {
         self.trust_policy.as_ref().map(Value::to_string)
+    }
+
+    /// `audit-max-size`: bytes, or a size with a unit.
+    pub fn audit_bytes(&self) -> Result<u64, String> {
+        let Some(value) = &self.audit_max_size else {
+            return Ok(32 << 20);
+        };
+        let with_unit = || u64::try_from(shoal_api_types::sizes::bytes(value.as_str()?.trim())?).ok();
+        let bytes = value.as_u64().or_else(with_unit);
+        bytes
+            .filter(|bytes| *bytes >= shoal_node_audit::BYTES_MIN)
+            .ok_or_else(|| format!("invalid audit-max-size {value}: expected a size of at least 1m"))
     }
 
     /// `default-shm-size`: bytes, or a size with a unit.

@@ -43,6 +43,7 @@ mod stop;
 mod summary;
 mod top;
 mod update;
+mod usage;
 mod validate;
 mod wait;
 
@@ -51,6 +52,7 @@ pub use create::Creator;
 pub use describer::Describer;
 pub use directories::Directories;
 pub use host_shutdown::stop_without_daemon;
+pub use usage::Reading;
 pub use validate::Checks;
 
 use crate::events::Events;

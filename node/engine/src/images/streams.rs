@@ -2,6 +2,7 @@
 
 use super::{ImagesService, changes, error, platform};
 use crate::error::{Error, Result, invalid};
+use crate::metrics::METRICS;
 use futures_util::{Stream, StreamExt};
 use shoal_api_backend::{BoxStream, Bytes, Class, ImportImage, PullImage};
 use shoal_api_types::auth::AuthConfig;
@@ -129,7 +130,8 @@ impl ImagesService {
             let pulled = if all {
                 store.pull_all(&name, platform.clone(), auth.clone(), &sink).await
             } else {
-                let done = store.pull(&name, platform.clone(), auth.clone(), &sink).await;
+                let pull = store.pull(&name, platform.clone(), auth.clone(), &sink);
+                let done = METRICS.image_actions.time("pull", pull).await;
                 done.map(|()| vec![name.or_latest()])
             };
             let names = pulled.map_err(|error| match error {
@@ -168,7 +170,8 @@ impl ImagesService {
         };
         let (this, store, wanted) = (self.clone(), self.store_for_client(), wanted.map(platform));
         Ok(progress(move |sink| async move {
-            for pushed in store.push(&name, wanted, auth, &sink).await? {
+            let push = store.push(&name, wanted, auth, &sink);
+            for pushed in METRICS.image_actions.time("push", push).await? {
                 this.emit("push", &pushed, &name.familiar_name());
             }
             Ok(())

@@ -4,6 +4,7 @@ use super::filters::{by_reference, excluded};
 use super::manifests::target;
 use super::{ImagesService, error, find_for};
 use crate::error::{Result, invalid};
+use crate::metrics::METRICS;
 use crate::state::View;
 use async_trait::async_trait;
 use shoal_api_backend as api;
@@ -289,13 +290,14 @@ impl api::Images for ImagesService {
         let image = self.find(name)?;
         let images = self.removable_with(&image);
         let (force, in_use) = (options.force, self.in_use());
-        let deleted = match options.platforms.is_empty() {
-            true => self.store.remove(name, force, options.no_prune, &in_use).await,
-            false => {
-                let platforms = options.platforms.into_iter().map(super::platform).collect();
-                self.store.remove_platforms(name, platforms, force, &in_use).await
+        let remove = async {
+            if options.platforms.is_empty() {
+                return self.store.remove(name, force, options.no_prune, &in_use).await;
             }
+            let platforms = options.platforms.into_iter().map(super::platform).collect();
+            self.store.remove_platforms(name, platforms, force, &in_use).await
         };
+        let deleted = METRICS.image_actions.time("delete", remove).await;
         let deleted = deleted.map_err(error)?;
         Ok(deleted
             .into_iter()

@@ -1,6 +1,7 @@
 //! Output that no log has kept or no service has received: logged, and reported as the event `log_lost`.
 
 use crate::events::Events;
+use crate::metrics::METRICS;
 use std::collections::BTreeMap;
 
 pub(super) struct Losses {
@@ -32,6 +33,10 @@ impl Losses {
         } = loss;
         if records == 0 {
             return;
+        }
+        METRICS.log_lines_lost.add(reason, records);
+        if matches!(reason, "unwritten" | "refused") {
+            METRICS.log_writes_failed.inc_by(records);
         }
         tracing::warn!(
             id,

@@ -12,6 +12,8 @@ use std::sync::Arc;
 #[derive(Clone, Default)]
 pub struct Registry {
     inner: Arc<RwLock<Inner>>,
+    /// Notified when a running container publishes its view.
+    pub(crate) running: Arc<tokio::sync::Notify>,
 }
 
 #[derive(Default)]

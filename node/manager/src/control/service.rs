@@ -15,7 +15,7 @@ use shoal_node_core_cluster::{allocator, defaults, explain, secret_versions, val
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
 use shoal_raft_objects::{
-    Endpoint, FeatureLevel, Kind, Service, ServiceId, ServiceSpec, TaskState, UpdateStatus, Write,
+    Endpoint, FeatureLevel, Kind, Service, ServiceId, ServiceSpec, UpdateStatus, Write,
 };
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ impl Services for Control {
         Ok(listed
             .collect::<Vec<_>>()
             .into_iter()
-            .map(|service| convert::service(service, status.then(|| counts(&state, service)), false))
+            .map(|service| convert::service(service, status.then(|| convert::counts(&state, service)), false))
             .collect())
     }
 
@@ -278,45 +278,12 @@ pub(super) fn find_service(state: &State, asked: &str) -> Result<Arc<Service>> {
 }
 
 fn wanted(service: &Service, filters: &Filters) -> bool {
-    let mode = match service.spec.mode.kind() {
-        ModeKind::Replicated { .. } => "replicated",
-        ModeKind::Global => "global",
-        ModeKind::ReplicatedJob { .. } => "replicated-job",
-        ModeKind::GlobalJob => "global-job",
-    };
+    let mode = convert::mode_name(service.spec.mode.kind());
     filters.matches_prefix("id", service.id.as_str())
         && filters.matches_prefix("name", &service.spec.name)
         && filters.matches("mode", mode)
         && super::matches_runtime(filters, &service.spec.task_template)
         && filters.matches_labels("label", label(&service.spec.labels))
-}
-
-/// What `service ls` shows under REPLICAS.
-fn counts(state: &State, service: &Service) -> api::ServiceStatus {
-    let mut counts = api::ServiceStatus::default();
-    let mut wanted = 0;
-    for task in state.tasks_of_service(&service.id) {
-        let this_iteration = task.job_iteration.is_none_or(|i| i == service.job_iteration);
-        if task.status.state == TaskState::Running && task.desired <= TaskState::Complete {
-            counts.running_tasks += 1;
-        }
-        if task.status.state == TaskState::Complete && this_iteration {
-            counts.completed_tasks += 1;
-        }
-        if this_iteration && task.desired <= TaskState::Complete {
-            wanted += 1;
-        }
-    }
-    counts.desired_tasks = match service.spec.mode.kind() {
-        ModeKind::Replicated { replicas } => replicas,
-        ModeKind::ReplicatedJob { max_concurrent, .. } => max_concurrent,
-        // One for each node that may run it: exactly those that the orchestrator wants.
-        // While its image is pending it has no tasks yet, and clients must not take it for converged.
-        ModeKind::Global => wanted.max(service.is_image_pending().into()),
-        // What is done is not wanted any more: clients add the two up.
-        ModeKind::GlobalJob => wanted.saturating_sub(counts.completed_tasks),
-    };
-    counts
 }
 
 #[cfg(test)]

@@ -55,6 +55,8 @@ struct Freshness {
     led: Option<Duration>,
     /// A log index that this replica still has to reach, and when it was the leader's.
     goal: Option<(u64, Duration)>,
+    /// The log index that the leader had applied at the last contact.
+    leader_index: u64,
     /// When the leader last accepted this manager.
     accepted: Duration,
     /// How much older the replica may be because its disk is slow. A manager that is cut off gets no such time.
@@ -65,6 +67,7 @@ impl Freshness {
     /// The leader, asked at `at`, had come to index `told`; this replica is at `applied`.
     fn told(&mut self, told: u64, applied: u64, at: Duration) {
         self.accepted = at;
+        self.leader_index = told;
         if applied >= told {
             self.led = Some(at);
             self.goal = None;
@@ -153,6 +156,10 @@ impl Heartbeats {
     /// and its replica is no older than a few seconds.
     pub fn is_led(&self) -> bool {
         self.freshness.lock().is_led()
+    }
+
+    pub fn leader_index(&self) -> u64 {
+        self.freshness.lock().leader_index
     }
 
     /// Tells the leader, or wakes the loop of this one, until `stop`. Sessions end while no leader can be told, and

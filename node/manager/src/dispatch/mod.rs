@@ -5,10 +5,12 @@ mod heartbeats;
 pub(crate) mod notifier;
 pub(crate) mod reports;
 pub(crate) mod sessions;
+pub(crate) mod tally;
 mod tickets;
 
 pub(crate) use examiner::Examiner;
 pub(crate) use heartbeats::Heartbeats;
 pub(crate) use reports::Reports;
 pub(crate) use sessions::Sessions;
+pub(crate) use tally::Tally;
 pub(crate) use tickets::Tickets;

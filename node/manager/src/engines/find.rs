@@ -4,7 +4,8 @@
 use shoal_api_backend::SHORT_ID;
 use shoal_api_wire::engines as wire;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Node, NodeState, Task, TaskState};
+use shoal_raft_objects::{Node, NodeState, Role, Task, TaskState};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use tonic::Status;
 
@@ -35,7 +36,18 @@ pub(crate) fn shown(node: &Node) -> wire::Node {
         id: node.id.to_string(),
         name: name.unwrap_or(node.id.as_str()).to_owned(),
         down: is_down(node),
+        addr: address(node),
+        manager: node.role == Role::Manager,
     }
+}
+
+/// A manager's session with itself may come from the loopback, so its advertised address is preferred.
+fn address(node: &Node) -> String {
+    let advertised = node
+        .manager
+        .as_ref()
+        .and_then(|m| m.addr.parse::<SocketAddr>().ok());
+    advertised.map_or_else(|| node.status.addr.clone(), |addr| addr.ip().to_string())
 }
 
 /// By id or name, by the id of its container, or the present task of `SERVICE.SLOT` or `SERVICE.NODE`.

@@ -20,6 +20,7 @@ pub(crate) async fn run(manager: Arc<Manager>) {
         };
         let Ok(term) = leads else { return };
         tracing::info!(term, "this manager is now the leader");
+        crate::metrics::ELECTIONS_WON.inc();
         let over = manager.stop.child_token();
         let loops = async {
             tokio::join!(

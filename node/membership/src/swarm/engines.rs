@@ -4,13 +4,19 @@
 use super::{Inner, Swarm};
 use crate::error;
 use async_trait::async_trait;
-use shoal_api_backend::{Class, ClusterNode, Duplex, Engines, Error, Location, Result};
+use futures_util::StreamExt;
+use shoal_api_backend::{
+    BoxStream, Class, ClusterNode, Duplex, Engines, Error, Location, Result, SwarmEvents,
+};
+use shoal_api_wire::channel::MESSAGE_BYTES_MAX;
 use shoal_api_wire::engines::engines_client::EnginesClient;
-use shoal_api_wire::engines::{ConnectRequest, FindNodesRequest, FindTaskRequest, Node};
+use shoal_api_wire::engines::{
+    ConnectRequest, EventBatch, FindNodesRequest, FindTaskRequest, Node, WatchEventsRequest,
+};
 use shoal_api_wire::pipe::{Acceptor, Call, Pipe, Reconnect};
 use shoal_node_agent::OnDialBack;
 use shoal_node_manager::host::Caller;
-use shoal_node_manager::{DIAL_TIMEOUT, DOWN};
+use shoal_node_manager::{DIAL_TIMEOUT, DOWN, Manager, known_nodes, watch_events};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +34,42 @@ const CONNECTIONS_MAX: usize = 4096;
 impl Engines for Swarm {
     fn is_member(&self) -> bool {
         self.inner.membership.read().is_some()
+    }
+
+    fn is_manager(&self) -> bool {
+        self.manager().is_some()
+    }
+
+    fn known_nodes(&self) -> (ClusterNode, Vec<ClusterNode>) {
+        let id = self.own_id();
+        let known = self.manager().map(|manager| known_nodes(&manager));
+        let known = known.into_iter().flatten().map(node);
+        let (mut own, others): (Vec<_>, Vec<_>) = known.partition(|node| node.id == id);
+        let own = own.pop().unwrap_or_else(|| ClusterNode {
+            id,
+            name: rustix::system::uname().nodename().to_string_lossy().into_owned(),
+            down: false,
+        });
+        (own, others)
+    }
+
+    async fn swarm_events(&self, from: Option<u64>, tasks: bool) -> Result<BoxStream<Result<SwarmEvents>>> {
+        let request = WatchEventsRequest { from, tasks };
+        let batches = match self.manager() {
+            Some(manager) => watch_events(&manager, request),
+            None => self.watch_events_over_session(request).await?,
+        };
+        let batches = batches.take_while(|batch| {
+            let is_lost = matches!(batch, Err(status) if status.code() != Code::OutOfRange);
+            std::future::ready(!is_lost)
+        });
+        Ok(Box::pin(batches.map(|batch| -> Result<SwarmEvents> {
+            let batch = batch.map_err(|status| Error::unavailable(status.message()))?;
+            Ok(SwarmEvents {
+                events: serde_json::from_slice(&batch.events).map_err(Error::internal)?,
+                next: batch.next,
+            })
+        })))
     }
 
     async fn nodes(&self, names: &[&str]) -> Result<Vec<ClusterNode>> {
@@ -51,16 +93,16 @@ impl Engines for Swarm {
     }
 
     async fn connect(&self, node: &ClusterNode) -> Result<Box<dyn Duplex>> {
-        let membership = self
-            .membership()
-            .ok_or_else(|| Error::unavailable(error::NOT_PART))?;
-        if membership.credentials.identity().node.as_str() == node.id
+        if node.id == self.own_id()
             && let Some(http) = self.inner.http.get()
         {
             let (near, far) = Pipe::pair();
             http.serve_engine(far, Caller::ThisNode(node.id.clone()));
             return Ok(Box::new(near));
         }
+        let membership = self
+            .membership()
+            .ok_or_else(|| Error::unavailable(error::NOT_PART))?;
         let failed = |e: Error| Error::new(e.class, format!("could not reach node {}: {e}", node.name));
         let call = self.call_engine(&node.id).await.map_err(failed)?;
         let (swarm, node) = (self.clone(), node.id.clone());
@@ -82,6 +124,34 @@ impl Engines for Swarm {
 }
 
 impl Swarm {
+    /// Empty outside a swarm.
+    fn own_id(&self) -> String {
+        let identity = self
+            .membership()
+            .map(|membership| membership.credentials.identity());
+        identity.map_or_else(String::new, |identity| identity.node.to_string())
+    }
+
+    fn manager(&self) -> Option<Arc<Manager>> {
+        self.membership()?.manager()
+    }
+
+    /// Ends with the session, which notices a silent manager sooner than the channel does.
+    async fn watch_events_over_session(
+        &self,
+        request: WatchEventsRequest,
+    ) -> Result<BoxStream<Result<EventBatch, Status>>> {
+        let connected = self
+            .membership()
+            .and_then(|membership| Some(membership.agent()?.connected()));
+        let mut connected = connected.ok_or_else(|| Error::unavailable(error::NOT_PART))?;
+        connected.mark_unchanged();
+        let mut client = EnginesClient::new(self.session()?).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let batches = within(FIND_TIMEOUT, client.watch_events(request)).await?;
+        let session_ended = async move { connected.changed().await };
+        Ok(Box::pin(batches.into_inner().take_until(session_ended)))
+    }
+
     async fn call_engine(&self, node_id: &str) -> Result<Call> {
         let request = ConnectRequest {
             node_id: node_id.to_owned(),
@@ -94,7 +164,7 @@ impl Swarm {
         .await
     }
 
-    fn session(&self) -> Result<Channel> {
+    pub(super) fn session(&self) -> Result<Channel> {
         let channel = self
             .membership()
             .and_then(|membership| membership.agent()?.channel());
@@ -137,7 +207,7 @@ pub(super) fn dial_back(parts: &Inner, stop: CancellationToken) -> OnDialBack {
     })
 }
 
-async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T> {
+pub(super) async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T> {
     let late = |_| Error::unavailable(format!("no manager responded within {limit:?}"));
     let response = tokio::time::timeout(limit, call).await.map_err(late)?;
     response.map_err(|status| match (status.code(), status.message()) {
@@ -153,6 +223,6 @@ async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, Status>
     })
 }
 
-fn node(Node { id, name, down }: Node) -> ClusterNode {
+fn node(Node { id, name, down, .. }: Node) -> ClusterNode {
     ClusterNode { id, name, down }
 }

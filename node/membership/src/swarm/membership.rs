@@ -40,6 +40,8 @@ pub(crate) struct Membership {
     failure: Mutex<Option<SwarmError>>,
     /// Managers that have called this node, with their addresses.
     pub(super) callers: broadcast::Sender<Candidate>,
+    /// The last result of [`super::Swarm::node_addresses`].
+    pub(super) last_nodes: Mutex<Vec<shoal_api_wire::engines::Node>>,
     /// One writer of the state file at a time.
     saving: tokio::sync::Mutex<()>,
     /// One change of role at a time.
@@ -64,6 +66,7 @@ impl Membership {
             manager: Mutex::new(None),
             failure: Mutex::new(None),
             callers: broadcast::Sender::new(CALLERS),
+            last_nodes: Mutex::default(),
             saving: tokio::sync::Mutex::new(()),
             changing: tokio::sync::Mutex::new(()),
             stop: CancellationToken::new(),
@@ -212,6 +215,7 @@ impl Membership {
             images_addr: self.images_addr.subscribe(),
             data_path_addr: self.data_path_addr.subscribe(),
             dial_back: super::engines::dial_back(parts, self.stop.clone()),
+            on_cluster: parts.users.on_cluster(),
         };
         let agent = Agent::start(config).map_err(SwarmError::Agent)?;
         // Called once for each membership.
@@ -339,6 +343,9 @@ impl Membership {
     pub async fn leave(&self) {
         self.stop.cancel();
         let _guard = self.changing.lock().await;
+        if let Some(parts) = self.parts.upgrade() {
+            parts.users.close();
+        }
         if let Some(agent) = self.agent() {
             agent.leave().await;
         }

@@ -10,12 +10,18 @@ mod init;
 mod join;
 mod leave;
 mod membership;
+mod monitoring;
 mod own_address;
 mod raft;
 mod recover;
 mod removal;
 mod retry;
 mod unlock;
+mod users;
+
+pub use users::ActiveUsers;
+
+pub use monitoring::{MemberStatus, NodeAddress};
 
 use crate::SwarmError;
 use crate::error;
@@ -38,6 +44,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
+use users::UserSource;
 
 /// Between attempts to resume a membership: the first pause, doubled up to the last.
 const RESUME_PAUSE_MIN: Duration = Duration::from_millis(250);
@@ -46,6 +53,8 @@ const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
 pub struct Config {
     /// The cluster's directory, `DATA_ROOT/swarm`. Made when this node joins a cluster.
     pub dir: PathBuf,
+    /// The users of this host while it is in no cluster.
+    pub users_file: PathBuf,
     pub executor: Arc<dyn Executor>,
     pub events: Arc<dyn Events>,
     /// This node's images, as served to other nodes.
@@ -59,6 +68,7 @@ pub struct Config {
 
 pub(crate) struct Inner {
     home: Home,
+    users: UserSource,
     executor: Arc<dyn Executor>,
     events: Arc<dyn Events>,
     images: Arc<dyn ImageSource>,
@@ -94,6 +104,7 @@ impl Swarm {
     /// daemon from starting.
     pub async fn open(config: Config) -> Self {
         let inner = Arc::new(Inner {
+            users: UserSource::open(config.users_file, crate::is_member(&config.dir)),
             home: Home::new(config.dir),
             executor: config.executor,
             events: config.events,

@@ -22,9 +22,10 @@ use shoal_node_core_host::overlay::{
 };
 use shoal_node_drivers_network::Error as DriverError;
 use shoal_node_drivers_network::overlay::{Overlays, Port};
+use shoal_node_metrics::{Counter, counter};
 use std::collections::{BTreeMap, HashMap};
 use std::net::Ipv6Addr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant};
 
 /// Docker's name for the bridge that gives containers on cluster networks external connectivity.
@@ -33,6 +34,13 @@ pub const GATEWAY_BRIDGE: &str = "docker_gwbridge";
 pub const SWARM_SCOPE_LABEL: &str = "com.docker.swarm.network";
 /// The interval for reading the nftables rules back; everything else is read each time.
 const READ_RULES_EVERY: Duration = Duration::from_secs(5);
+
+static REPAIRS: LazyLock<Counter> = LazyLock::new(|| {
+    counter(
+        "shoal_overlay_repairs",
+        "Checks that found the kernel's overlay networks changed, and repaired them",
+    )
+});
 
 pub(super) struct State {
     driver: Overlays,
@@ -90,6 +98,7 @@ impl Current {
 
 impl State {
     pub fn open(sid: &str) -> std::result::Result<Self, DriverError> {
+        LazyLock::force(&REPAIRS);
         Ok(Self {
             driver: Overlays::open(sid)?,
             now: Mutex::default(),
@@ -109,10 +118,11 @@ impl OverlayNetworks {
         let table = &self.0;
         let state = &table.inner.overlay;
         let _turn = state.applying.lock();
+        let is_check = matches!(&update, NetworkUpdate::Changed(entries) if entries.is_empty());
         let (plan, changes, recheck) = state.now.lock().receive(&table.inner.sid, update);
         let done = match &changes {
             Some(changes) => table.apply_changes(&plan, changes),
-            None => table.apply(&plan, recheck),
+            None => table.apply(&plan, recheck, is_check),
         };
         if done.is_err() {
             state.now.lock().stale = true;
@@ -186,10 +196,11 @@ impl OverlayNetwork {
 }
 
 impl NetworkTable {
-    /// Applies the whole plan to the kernel.
-    fn apply(&self, plan: &OverlayPlan, recheck: bool) -> Result<()> {
+    /// Applies the whole plan to the kernel. `is_check`: the plan has not changed, so any difference is damage.
+    fn apply(&self, plan: &OverlayPlan, recheck: bool, is_check: bool) -> Result<()> {
         let state = &self.inner.overlay;
         let (found, done) = state.driver.converge(plan, recheck);
+        REPAIRS.inc_by(u64::from(is_check && !found.is_empty() && done.is_ok()));
         for difference in &found {
             tracing::debug!(%difference, "updated cluster networks");
         }
@@ -298,7 +309,7 @@ impl NetworkTable {
     pub(super) fn repair_overlays(&self) -> Result<()> {
         let _turn = self.inner.overlay.applying.lock();
         let plan = self.inner.overlay.now.lock().plan().cloned();
-        plan.map_or(Ok(()), |plan| self.apply(&plan, true))
+        plan.map_or(Ok(()), |plan| self.apply(&plan, true, true))
     }
 
     /// The netlink port ids of the sockets that write the overlay rules.

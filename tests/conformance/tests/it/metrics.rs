@@ -54,6 +54,7 @@ fn engine() -> Option<(Engine, String)> {
     let host = e.host()?;
     host.stop();
     host.args.push("--metrics-addr=127.0.0.1:9323".into());
+    host.args.push("--metrics-container-label=my.note".into());
     host.start();
     let netns = host.netns.clone();
     Some((e, netns))
@@ -79,7 +80,7 @@ fn the_engine_and_each_container_are_told() {
     ]);
     e.ok(&["create", "--name", &e.name("waits"), IMAGE]);
     let id = e.ok(&["inspect", "-f", "{{.Id}}", &name]);
-    let series = |figure: &str| format!("{figure}{{id=\"{id}\",image=\"{IMAGE}\",name=\"{name}\"}}");
+    let series = |figure: &str| format!("{figure}{{id=\"/docker/{id}\",image=\"{IMAGE}\",name=\"{name}\"}}");
     let after = shoal_tests_harness::eventually(
         "it has used something",
         std::time::Duration::from_secs(20),
@@ -117,4 +118,88 @@ fn the_engine_and_each_container_are_told() {
         !scrape(&netns).keys().any(|k| k.contains(&id)),
         "a container that is gone is not told of"
     );
+}
+
+#[test]
+fn a_container_has_the_names_of_cadvisor_and_its_labels_stay_text() {
+    let Some((e, netns)) = engine() else { return };
+    let name = e.name("busy");
+    let work = "dd if=/dev/zero of=/f bs=1M count=2 conv=fsync; ping -c 1 $(ip route | awk '/default/ {print $3}'); \
+                tail /dev/zero; while :; do :; done";
+    let options =
+        "run -d -m 16m --memory-swap 16m --cpus 0.2 --label secret=1 --label com.docker.compose.project=shop";
+    let mut args: Vec<&str> = options.split(' ').collect();
+    args.extend([
+        "--label",
+        "my.note=\"} 1\n\x1b[2J",
+        "--name",
+        &name,
+        IMAGE,
+        "sh",
+        "-c",
+        work,
+    ]);
+    let id = e.ok(&args);
+    let labels = format!(
+        r#"id="/docker/{id}",image="{IMAGE}",name="{name}",container_label_com_docker_compose_project="shop",container_label_my_note="\"}} 1\n\\u{{1b}}[2J""#
+    );
+    let own = |metric: &str| format!("{metric}{{{labels}}}");
+    let positive = [
+        own("container_cpu_cfs_periods_total"),
+        own("container_cpu_cfs_throttled_periods_total"),
+        own("container_cpu_cfs_throttled_seconds_total"),
+        own("container_cpu_user_seconds_total"),
+        own("container_fs_usage_bytes"),
+        own("container_last_seen"),
+        own("container_memory_rss"),
+        own("container_memory_working_set_bytes"),
+        own("container_oom_events_total"),
+        own("container_spec_cpu_quota"),
+        own("container_start_time_seconds"),
+        format!("container_network_transmit_packets_total{{{labels},interface=\"eth0\"}}"),
+        "machine_cpu_cores".into(),
+        "shoal_containers_out_of_memory_total".into(),
+        "shoal_disk_free_bytes".into(),
+    ];
+    let limit = std::time::Duration::from_secs(20);
+    // The first scrape starts the measurement of the layer, so it must come after the file is written.
+    e.ok(&["exec", &name, "sh", "-c", "until [ -s /f ]; do sleep 0.1; done"]);
+    for series in &positive {
+        shoal_tests_harness::eventually(series, limit, || {
+            (*scrape(&netns).get(series)? > 0.0).then_some(())
+        });
+    }
+    let now = scrape(&netns);
+    assert!(now.contains_key(&format!("container_tasks_state{{{labels},state=\"running\"}}")));
+    assert!(now.contains_key(&own("container_fs_writes_bytes_total")));
+    e.ok(&["rm", "-f", &name]);
+}
+
+#[test]
+fn builds_and_network_actions_are_counted() {
+    let Some((e, netns)) = engine() else { return };
+    let (context, network) = (tempfile::tempdir().unwrap(), e.name("counted"));
+    for (command, succeeds) in [("true", true), ("false", false)] {
+        std::fs::write(
+            context.path().join("Dockerfile"),
+            format!("FROM {IMAGE}\nRUN {command}\n"),
+        )
+        .unwrap();
+        let built = e.docker(&["build", "-q", context.path().to_str().unwrap()]);
+        assert_eq!(built.status.success(), succeeds);
+    }
+    e.ok(&["network", "create", &network]);
+    e.ok(&["network", "rm", &network]);
+    let now = scrape(&netns);
+    for (series, expected) in [
+        ("builder_builds_triggered_total", 2.0),
+        ("builder_builds_failed_total{reason=\"step_failed\"}", 1.0),
+        ("shoal_build_duration_seconds_count", 1.0),
+        (
+            "engine_daemon_network_actions_seconds_count{action=\"delete\"}",
+            1.0,
+        ),
+    ] {
+        assert_eq!(now[series], expected, "{series}");
+    }
 }

@@ -20,6 +20,30 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node-users",
+        &[
+            "api-backend",
+            "api-http",
+            "api-tls",
+            "api-types",
+            "node-drivers-certs",
+            "node-membership",
+            "node-os",
+            "raft-objects",
+        ],
+    ),
+    (
+        "node-monitor",
+        &[
+            "api-backend",
+            "api-types",
+            "node-core-access",
+            "node-engine",
+            "node-membership",
+            "node-os",
+        ],
+    ),
+    (
         "node-tasks",
         &[
             "node-trust",
@@ -249,8 +273,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-os",
         ],
     ),
+    ("node-web", &["api-backend", "api-types"]),
     ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
+    ("node-audit", &["api-backend", "api-types", "node-metrics"]),
     (
         "node-remote",
         &["api-backend", "api-http", "api-types", "node-os"],
@@ -261,8 +287,15 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "api-http",
-        &["api-backend", "api-outbound", "api-tls", "api-types"],
+        &[
+            "api-backend",
+            "api-outbound",
+            "api-tls",
+            "api-types",
+            "node-core-access",
+        ],
     ),
+    ("node-core-access", &["api-types"]),
     ("api-client", &["api-tls", "api-types"]),
     ("api-backend", &["api-types"]),
     (
@@ -327,6 +360,11 @@ const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         "node-core-host",
         &["tokio", "rand", "openraft", "rocksdb", "nix", "rustix", "libc"],
         "it decides and never acts",
+    ),
+    (
+        "node-core-access",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
     ),
     (
         "node-core-image",

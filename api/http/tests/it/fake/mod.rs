@@ -69,6 +69,10 @@ impl Fake {
             trust: all.clone(),
             swarm: all,
             forwarding,
+            audit: None,
+            dashboard: None,
+            monitor: None,
+            users: None,
             remote: None,
         }
     }

@@ -141,6 +141,30 @@ impl<'m> Pools<'m> {
     }
 }
 
+/// The IPv4 addresses in the range that a network assigns from.
+#[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
+pub struct AddressUsage {
+    pub total: u64,
+    /// Includes those that were released and that some node may still know.
+    pub free: u64,
+}
+
+pub fn address_usage(state: &State, network: &Network) -> AddressUsage {
+    let pool = survey(&Quarantine::default(), u64::MAX, state, network);
+    let mut usage = AddressUsage::default();
+    for (net, range) in &pool.ranges {
+        let first = u32::from(range.network()).max(u32::from(net.network()).saturating_add(1));
+        let last = u32::from(range.broadcast()).min(u32::from(net.broadcast()).saturating_sub(1));
+        if first <= last {
+            let total = u64::from(last - first) + 1;
+            let used = pool.used.range(Ipv4Addr::from(first)..=Ipv4Addr::from(last));
+            usage.total += total;
+            usage.free += total - used.count() as u64;
+        }
+    }
+    usage
+}
+
 fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &Network) -> Pool {
     let mut used = BTreeSet::new();
     let mut ipv6 = Ipv6Addresses::of(network);

@@ -14,7 +14,7 @@ mod ports;
 mod services;
 mod tasks;
 
-pub use addresses::Quarantine;
+pub use addresses::{AddressUsage, Quarantine, address_usage};
 pub use deleted::{holder, is_occupied};
 pub use networks::{INGRESS, SubnetRequest};
 pub use ports::{DYNAMIC, Error, endpoint, ports_of};

@@ -8,6 +8,7 @@ mod moved;
 mod other_engines;
 mod reattach;
 mod sub;
+mod traffic;
 mod used;
 mod veth;
 mod watch;
@@ -27,6 +28,7 @@ pub use moved::Route;
 pub use other_engines::dockerd_runs;
 pub use reattach::BridgePort;
 pub use sub::{Sub, SubKind};
+pub use traffic::Traffic;
 pub use veth::Veth;
 pub use watch::LinkWatch;
 

@@ -168,7 +168,10 @@ impl Actor {
                 attributes.insert("execDuration".into(), (ran_ms / 1000).to_string());
                 "die"
             }
-            Action::Oom => "oom",
+            Action::Oom => {
+                crate::metrics::METRICS.out_of_memory.inc();
+                "oom"
+            }
             Action::Stop => "stop",
             Action::Restart => "restart",
             Action::Pause => "pause",

@@ -143,6 +143,9 @@ impl Actor {
             gone: false,
         };
         self.view.send_replace(Arc::new(view));
+        if self.run.state.phase.is_live() {
+            self.services.registry().running.notify_one();
+        }
     }
 }
 

@@ -1,0 +1,119 @@
+//! The resource usage of all running containers at once, for metrics and history.
+
+use super::Containers;
+use crate::error::{Result, internal};
+use crate::state::{Handle, View};
+use shoal_node_drivers_cgroup::{Meter, Usage, Wanted};
+use shoal_node_drivers_network::{Counters, Traffic};
+use std::collections::HashMap;
+use std::sync::Arc;
+
+/// A thread is worth starting for this many containers.
+const CONTAINERS_PER_THREAD: usize = 48;
+const THREADS_MAX: usize = 4;
+
+/// One running container at one moment.
+pub struct Reading {
+    pub view: Arc<View>,
+    pub usage: Usage,
+    /// By the interface's name in the container.
+    pub interfaces: Vec<(String, Counters)>,
+}
+
+impl Containers {
+    /// Reads CPU time, memory and traffic. Blocks.
+    pub fn read_basic_usage(&self) -> Vec<Reading> {
+        let running = self.running();
+        self.with_traffic(&running, self.read_cgroups(&running, false))
+    }
+
+    /// Reads all of [`Usage`], on several threads if there are many containers. Blocks.
+    pub fn read_full_usage(&self) -> Vec<Reading> {
+        let running = self.running();
+        let threads = THREADS_MAX.min(self.describer.confinement.host.cpus as usize);
+        let share = running.len().div_ceil(threads).max(CONTAINERS_PER_THREAD);
+        let usages = std::thread::scope(|scope| {
+            let (own, rest) = running.split_at(share.min(running.len()));
+            let spawn =
+                |part| std::thread::Builder::new().spawn_scoped(scope, move || self.read_cgroups(part, true));
+            let others: Vec<_> = rest.chunks(share).map(|part| (part, spawn(part))).collect();
+            let mut usages = self.read_cgroups(own, true);
+            for (part, thread) in others {
+                let read = thread.ok().and_then(|thread| thread.join().ok());
+                usages.extend(read.unwrap_or_else(|| self.read_cgroups(part, true)));
+            }
+            usages
+        });
+        self.with_traffic(&running, usages)
+    }
+
+    /// Waits, without a timer, until a container is running. Supports one caller at a time.
+    pub async fn until_any_runs(&self) {
+        while self.running().is_empty() {
+            self.registry.running.notified().await;
+        }
+    }
+
+    /// The host's process ids of a running container. Blocks.
+    pub fn process_ids(&self, id: &str) -> Result<Vec<i32>> {
+        let view = self.registry.get(id)?.view();
+        self.describer.groups.of(&view.record)?.pids().map_err(internal)
+    }
+
+    /// The bytes in a container's writable layer. Visits all of its files.
+    pub async fn layer_size(&self, id: &str) -> Result<u64> {
+        self.images.usage(id).await.map_err(crate::images::error)
+    }
+
+    fn running(&self) -> Vec<(Handle, Arc<View>)> {
+        let all = self.registry.all().into_iter().map(|handle| {
+            let view = handle.view();
+            (handle, view)
+        });
+        all.filter(|(_, view)| view.phase().is_live()).collect()
+    }
+
+    fn read_cgroups(&self, running: &[(Handle, Arc<View>)], details: bool) -> Vec<Option<Usage>> {
+        let mut meters: HashMap<&str, Vec<Meter>> = HashMap::new();
+        let mut usages = Vec::with_capacity(running.len());
+        for (_, view) in running {
+            let limits = &view.record.host.resources;
+            // Without a limit these counters stay at zero.
+            let wanted = Wanted {
+                details,
+                throttling: details && (limits.nano_cpus > 0 || limits.cpu_quota > 0),
+                memory_events: details && (limits.memory > 0 || view.state.oom_killed),
+            };
+            let open = || self.describer.groups.meters(&limits.cgroup_parent);
+            let meters = meters.entry(&limits.cgroup_parent).or_insert_with(open);
+            usages.push(
+                meters
+                    .iter()
+                    .find_map(|meter| meter.read(&view.record.id, wanted)),
+            );
+        }
+        usages
+    }
+
+    /// Leaves out the containers that have exited meanwhile.
+    fn with_traffic(&self, running: &[(Handle, Arc<View>)], usages: Vec<Option<Usage>>) -> Vec<Reading> {
+        let traffic = Traffic::read().unwrap_or_default();
+        let read = |((handle, view), usage): (&(Handle, Arc<View>), Option<Usage>)| {
+            let owner = self.registry.network_owner(handle);
+            let owner = owner.map_or_else(|| view.clone(), |owner| owner.view());
+            let interfaces = owner.endpoints.iter().filter_map(|endpoint| {
+                let counters = match endpoint.host_link() {
+                    Some(link) => traffic.of_peer(link),
+                    None => self.describer.networks.counters(&owner.record.id, endpoint).ok(),
+                };
+                Some((endpoint.name.clone(), counters?))
+            });
+            Some(Reading {
+                view: view.clone(),
+                usage: usage?,
+                interfaces: interfaces.collect(),
+            })
+        };
+        running.iter().zip(usages).filter_map(read).collect()
+    }
+}
