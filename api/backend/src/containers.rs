@@ -121,10 +121,22 @@ pub struct CommitContainer {
 }
 
 /// Everything about containers but exec. `id` is an id, an unambiguous prefix of one, or a name.
+/// An object's id and name, and the labels that name its stack or Compose project.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Identified {
+    pub id: String,
+    pub name: String,
+    pub labels: shoal_api_types::Dict<String>,
+}
+
 #[async_trait]
 pub trait Containers: Send + Sync + 'static {
     /// Whether `id` means a container of this engine, or several. Never blocks.
     fn contains(&self, id: &str) -> bool;
+    /// The names of a container of this engine. Never blocks.
+    fn identify(&self, _id: &str) -> Option<Identified> {
+        None
+    }
     /// Whether the host has cgroup v1, where old API versions have other defaults.
     fn uses_cgroup_v1(&self) -> bool {
         false

@@ -15,18 +15,16 @@ pub(crate) struct Params(Vec<(String, String)>);
 
 impl<S: Send + Sync> FromRequestParts<S> for Params {
     type Rejection = Infallible;
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Infallible> {
-        Ok(Self(
-            match Query::<Vec<(String, String)>>::from_request_parts(parts, state).await {
-                Ok(Query(pairs)) => pairs,
-                // Go ignores what it cannot parse.
-                Err(_) => Vec::new(),
-            },
-        ))
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
+        Ok(Self::of(&parts.uri))
     }
 }
 
 impl Params {
+    pub fn of(uri: &http::Uri) -> Self {
+        // Go ignores what it cannot parse.
+        Query::try_from_uri(uri).map_or_else(|_| Self::default(), |Query(pairs)| Self(pairs))
+    }
     /// The first value; empty when absent.
     pub fn get(&self, key: &str) -> &str {
         self.0

@@ -5,6 +5,7 @@ use crate::reply::{self, Answer};
 use axum::response::{IntoResponse, Response};
 use http::{HeaderValue, Method, StatusCode, Uri, header};
 use shoal_api_backend::{ApiVersion, Error};
+use std::borrow::Cow;
 
 /// Moves `/v1.xx` from the path to the request's extensions, and refuses a version that is too old or too new.
 pub(super) async fn version(mut request: Request, next: Next<'_>) -> Answer {
@@ -43,8 +44,11 @@ fn version_prefix(path: &str) -> Option<(&str, ApiVersion)> {
 
 /// Handles link names, `OPTIONS`, doubled slashes and `HEAD` as Docker's router does.
 pub(super) async fn normalize(mut request: Request, next: Next<'_>) -> Answer {
-    if let Some(uri) = escape_link(&request) {
-        *request.uri_mut() = uri;
+    if let Some(path) = escape_link(request.method(), request.uri().path()) {
+        let query = request.uri().query().map(|query| format!("?{query}"));
+        if let Ok(uri) = format!("{path}{}", query.unwrap_or_default()).parse() {
+            *request.uri_mut() = uri;
+        }
     }
     let (method, path) = (request.method(), request.uri().path());
     if method == Method::OPTIONS {
@@ -58,23 +62,25 @@ pub(super) async fn normalize(mut request: Request, next: Next<'_>) -> Answer {
     }
 }
 
+/// The path that the layers after [`version`] and [`normalize`] see, for a layer before them.
+pub(super) fn as_routed<'a>(method: &Method, path: &'a str) -> Cow<'a, str> {
+    let path = version_prefix(path).map_or(path, |(prefix, _)| &path["/v".len() + prefix.len()..]);
+    escape_link(method, path).map_or(Cow::Borrowed(path), Cow::Owned)
+}
+
 /// The name of a legacy link, `container/alias`, escaped so that it is one path segment.
-fn escape_link(request: &Request) -> Option<Uri> {
-    let rest = request.uri().path().strip_prefix("/containers/")?;
+fn escape_link(method: &Method, path: &str) -> Option<String> {
+    let rest = path.strip_prefix("/containers/")?;
     let parts: Vec<&str> = rest.split('/').collect();
-    let alone = request.method() == Method::DELETE && parts.len() == 2;
+    let alone = method == Method::DELETE && parts.len() == 2;
     // These routes have three segments of their own.
     let verb = parts.len() == 3 && !["attach", "checkpoints"].contains(&parts[1]);
     if !(alone || verb) || parts.contains(&"") {
         return None;
     }
-    let query = request
-        .uri()
-        .query()
-        .map_or(String::new(), |query| format!("?{query}"));
     let (name, verb) = (parts[..2].join("%2F"), parts[2..].concat());
     let path = ["/containers", &name, &verb].join("/");
-    format!("{}{query}", path.trim_end_matches('/')).parse().ok()
+    Some(path.trim_end_matches('/').to_owned())
 }
 
 /// A path with doubled slashes is redirected to the clean path.

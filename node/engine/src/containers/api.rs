@@ -15,6 +15,14 @@ impl api::Containers for Containers {
     fn contains(&self, id: &str) -> bool {
         !self.get(id).is_err_and(|error| error.class == Class::NotFound)
     }
+    fn identify(&self, id: &str) -> Option<api::Identified> {
+        let view = self.get(id).ok()?.view();
+        Some(api::Identified {
+            id: view.record.id.clone(),
+            name: view.record.name.clone(),
+            labels: view.record.config.labels.clone(),
+        })
+    }
     fn uses_cgroup_v1(&self) -> bool {
         !self.creator.checks.confinement.host.cgroup_v2
     }

@@ -1,0 +1,225 @@
+//! The name, id and stack of a request's object, and the fields that an update changes.
+//!
+//! All of it is optional: what cannot be found at once is left as the client wrote it. Creates and starts, whose speed
+//! matters most, wait for no other node.
+
+use super::super::{Next, Request, lookup};
+use crate::params::Params;
+use crate::reply::Failure;
+use crate::{body, escaped, forward};
+use axum::body::Body;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use shoal_api_backend::Identified;
+use shoal_api_types::audit::AuditRecord;
+use shoal_api_types::container::UpdateConfig;
+use shoal_api_types::swarm::{ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, Spec};
+use shoal_api_types::{Dict, decode};
+use shoal_node_core_access::{Match, changed_fields, stack_of};
+use std::time::Duration;
+
+/// Without a leader a lookup waits for one, and so will the request after it.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// The part that all specs and all responses to a create have in common.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Names {
+    id: String,
+    name: String,
+    labels: Dict<String>,
+}
+
+/// Fails only if the request's body cannot be read.
+pub(super) async fn describe(
+    record: &mut AuditRecord,
+    found: Match<'_>,
+    request: &mut Request,
+    next: Next<'_>,
+) -> Result<(), Failure> {
+    let (kind, action) = (found.rule.kind, found.rule.action);
+    let params = Params::of(request.uri());
+    if found.object.is_empty() {
+        record.object = name_in_query(kind, action, &params);
+    }
+    if kind == "exec"
+        && let Ok(exec) = next.router.backends.execs.inspect(&record.object).await
+    {
+        record.object = exec.container_id;
+    }
+    let is_local =
+        matches!(kind, "container" | "exec") && action != "create" && identify_container(record, next);
+    // A client that will be refused causes no further work.
+    if record.role < Some(found.rule.role) {
+        return Ok(());
+    }
+    match (kind, action) {
+        ("container" | "network" | "volume" | "service" | "secret" | "config", "create")
+        | ("user", "add") => {
+            let names: Names = decode(&copy_body(request).await?).unwrap_or_default();
+            if kind != "container" {
+                record.object = names.name;
+            }
+            set_stack(record, &names.labels);
+        }
+        ("container", "start") => {}
+        _ => {
+            let old = match inspect_path(kind, action, &record.object).filter(|_| !is_local) {
+                Some(path) => look_up(record, &path, next).await,
+                None => None,
+            };
+            if kind == "service" && params.get("rollback") == "previous" {
+                record.action = "rollback".to_owned();
+            } else if let ("update", Some(compare)) = (action, comparison(kind)) {
+                let body = copy_body(request).await?;
+                // A container's update holds only the fields that it changes.
+                let old = match kind {
+                    "container" => serde_json::to_value(UpdateConfig::default()).ok(),
+                    _ => old.map(|mut old| old["Spec"].take()),
+                };
+                record.fields = old.and_then(|old| compare(&old, &body)).unwrap_or_default();
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Adds the new object's id, and its name if the daemon chose it.
+pub(super) async fn describe_created(
+    record: &mut AuditRecord,
+    response: Response,
+    next: Next<'_>,
+) -> Response {
+    if record.action != "create" {
+        return response;
+    }
+    let (head, body) = response.into_parts();
+    let body = match forward::whole(body).await {
+        Ok(body) => body,
+        Err(error) => return Failure(error).into_response(),
+    };
+    let Names { id, name, .. } = decode(&body).unwrap_or_default();
+    record.object_id = id;
+    if record.object.is_empty() {
+        record.object = name;
+    }
+    if record.object.is_empty() {
+        record.object = std::mem::take(&mut record.object_id);
+        if record.kind == "container" {
+            identify_container(record, next);
+        }
+    }
+    Response::from_parts(head, Body::from(body))
+}
+
+/// The object of a route whose path names none. No other parameter is ever read into a record.
+fn name_in_query(kind: &str, action: &str, params: &Params) -> String {
+    let (keys, tag): (&[&str], &str) = match (kind, action) {
+        ("container" | "plugin", "create") => (&["name"], ""),
+        ("container", "commit") => (&["container"], ""),
+        ("image", "pull") => (&["fromImage", "repo"], params.get("tag")),
+        ("image", "save") => (&["names"], ""),
+        ("build", "run") => (&["t"], ""),
+        ("plugin", "install") => (&["remote"], ""),
+        _ => (&[], ""),
+    };
+    // A URL with a password is not a name.
+    let is_name = |name: &&str| !name.is_empty() && (!name.contains('@') || name.contains("@sha256:"));
+    let names: Vec<&str> = keys
+        .iter()
+        .flat_map(|key| params.all(key))
+        .filter(is_name)
+        .collect();
+    match (names.join(","), tag) {
+        (name, tag) if name.is_empty() || tag.is_empty() => name,
+        (name, digest) if digest.contains(':') => format!("{name}@{digest}"),
+        (name, tag) => format!("{name}:{tag}"),
+    }
+}
+
+/// Returns whether the record's object is a container of this node.
+fn identify_container(record: &mut AuditRecord, next: Next<'_>) -> bool {
+    let found = next.router.backends.containers.identify(&record.object);
+    found.map(|found| set_object(record, found)).is_some()
+}
+
+fn inspect_path(kind: &str, action: &str, object: &str) -> Option<String> {
+    let reference = escaped(object);
+    match kind {
+        "swarm" if action == "update" => Some("/swarm".to_owned()),
+        _ if object.is_empty() => None,
+        "container" => Some(format!("/containers/{reference}/json")),
+        // `NODE/NAME` is two segments.
+        "volume" => Some(format!("/volumes/{}", reference.replace("%2F", "/"))),
+        "service" | "secret" | "config" | "node" | "network" => Some(format!("/{kind}s/{reference}")),
+        _ => None,
+    }
+}
+
+/// Names the object at `path` in the record, and returns it.
+async fn look_up(record: &mut AuditRecord, path: &str, next: Next<'_>) -> Option<Value> {
+    let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup::get(next, path)).await;
+    let found = found.ok().flatten().filter(Value::is_object)?;
+    let text = |pointers: &[&str]| {
+        let mut texts = pointers
+            .iter()
+            .filter_map(|pointer| found.pointer(pointer)?.as_str());
+        texts.find(|text| !text.is_empty()).unwrap_or_default()
+    };
+    let labels = ["/Config/Labels", "/Spec/Labels", "/Labels"];
+    let labels = labels.into_iter().find_map(|pointer| found.pointer(pointer));
+    let name = text(&["/Name", "/Spec/Name", "/Description/Hostname"]);
+    let identified = Identified {
+        id: text(&["/Id", "/ID"]).to_owned(),
+        name: name.trim_start_matches('/').to_owned(),
+        labels: labels
+            .and_then(|labels| Dict::deserialize(labels).ok())
+            .unwrap_or_default(),
+    };
+    if record.kind != "swarm" {
+        set_object(record, identified);
+    }
+    Some(found)
+}
+
+fn set_object(record: &mut AuditRecord, found: Identified) {
+    set_stack(record, &found.labels);
+    // `NODE/NAME` says more than the name.
+    if !found.name.is_empty() && !record.object.contains('/') {
+        record.object = found.name;
+    }
+    record.object_id = found.id;
+}
+
+fn set_stack(record: &mut AuditRecord, labels: &Dict<String>) {
+    let stack = stack_of(|key| labels.get(key).map(String::as_str));
+    record.stack = stack.unwrap_or_default().to_owned();
+}
+
+/// Reads a JSON body, and leaves it for the handler.
+async fn copy_body(request: &mut Request) -> Result<Bytes, Failure> {
+    let bytes = body::read_any_type(std::mem::take(request.body_mut())).await?;
+    *request.body_mut() = Body::from(bytes.clone());
+    Ok(bytes)
+}
+
+fn comparison(kind: &str) -> Option<fn(&Value, &[u8]) -> Option<Vec<String>>> {
+    Some(match kind {
+        "container" => changed::<UpdateConfig>,
+        "service" => changed::<ServiceSpec>,
+        "secret" => changed::<SecretSpec>,
+        "config" => changed::<ConfigSpec>,
+        "node" => changed::<NodeSpec>,
+        "swarm" => changed::<Spec>,
+        _ => return None,
+    })
+}
+
+/// The body is read as the handler reads it, so that its spelling hides no change and invents none.
+fn changed<T: Serialize + DeserializeOwned>(old: &Value, body: &[u8]) -> Option<Vec<String>> {
+    let new = serde_json::to_value(decode::<T>(body).ok()?).ok()?;
+    Some(changed_fields(old, &new))
+}
