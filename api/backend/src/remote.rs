@@ -35,12 +35,27 @@ pub struct Location {
     pub task: Option<Bytes>,
 }
 
+/// The events of one change of the swarm, if it has any.
+#[derive(Debug, Clone)]
+pub struct SwarmEvents {
+    pub events: Vec<EventMessage>,
+    /// Where any manager continues after these.
+    pub next: u64,
+}
+
 /// The way to every node's engine, this node's too. No call waits for a leader.
 #[async_trait]
 pub trait Engines: Send + Sync + 'static {
     fn is_member(&self) -> bool;
+    fn is_manager(&self) -> bool;
     /// By name or id; `self` is this node. Without names, all nodes.
     async fn nodes(&self, names: &[&str]) -> Result<Vec<ClusterNode>>;
+    /// This node, then the others as far as it knows them without a manager's help: a worker knows none. Outside a
+    /// swarm this node's id is empty.
+    fn known_nodes(&self) -> (ClusterNode, Vec<ClusterNode>);
+    /// The swarm's events from any manager, beginning at `from` or now. The stream ends when that manager is lost, and
+    /// fails if events are gone.
+    async fn swarm_events(&self, from: Option<u64>, tasks: bool) -> Result<BoxStream<Result<SwarmEvents>>>;
     /// A task's container, by its own id, the task's id or name, or `SERVICE.SLOT`.
     async fn task(&self, reference: &str) -> Result<Location>;
     /// A connection for HTTP/1.1.
@@ -89,9 +104,12 @@ pub trait Remote: Send + Sync + 'static {
     async fn images(&self, options: ListImages) -> Result<ClusterList<(String, ImageSummary)>>;
     /// The filter `node` names the nodes. Volumes are named `NODE/NAME`.
     async fn volumes(&self, filters: Filters) -> Result<ClusterList<Volume>>;
+    /// The bodies of `GET path` from the named nodes: `all`, `self`, names or ids. No name means `self`. Any node that
+    /// fails or takes more than 2 s is missing. This node is reached on a single host and without a quorum too.
+    async fn gather(&self, path: &str, nodes: &[String]) -> Result<ClusterList<(ClusterNode, Bytes)>>;
     async fn inspect_volume(&self, node: &str, name: &str) -> Result<Volume>;
     async fn remove_volume(&self, node: &str, name: &str, force: bool) -> Result<()>;
-    /// The filter `node` names the nodes.
+    /// The filter `node` names the nodes; without it, this node. Includes the swarm's events, also on a worker.
     async fn events(&self, options: Events) -> Result<BoxStream<Result<EventMessage>>>;
     /// The move goes on to its end when the stream of its steps is dropped.
     async fn move_container(

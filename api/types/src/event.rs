@@ -1,5 +1,9 @@
 //! `GET /events`.
 
+mod filter;
+
+pub use filter::{STACK, WITH_STACK, select, wants_tasks};
+
 use crate::go::{Dict, empty};
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +20,7 @@ pub struct EventMessage {
     /// Deprecated copy of the image's name.
     #[serde(skip_serializing_if = "empty")]
     pub from: String,
-    /// `container`, `image`, `network`, `volume`, `daemon`, `node`, `service`, `secret`, `config`, `plugin` or `builder`.
+    /// `container`, `image`, `network`, `volume`, `daemon`, `node`, `service`, `task`, `secret`, `config`, `plugin` or `builder`.
     #[serde(rename = "Type")]
     pub kind: String,
     #[serde(rename = "Action")]

@@ -4,8 +4,8 @@
 use crate::clock;
 use crate::metrics::METRICS;
 use parking_lot::Mutex;
+use shoal_api_types::Dict;
 use shoal_api_types::event::{EventActor, EventMessage};
-use shoal_api_types::{Dict, Filters};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::broadcast;
@@ -121,73 +121,9 @@ impl Events {
     }
 }
 
-/// Names and ids that a filter is compared with by their beginning, whatever the event is about: `network=web` lets an
-/// event of container `web1` pass. So it is in Docker.
-const BY_NAME: [&str; 9] = [
-    "config",
-    "container",
-    "daemon",
-    "network",
-    "node",
-    "plugin",
-    "secret",
-    "service",
-    "volume",
-];
-
-/// Actions with something behind a colon; a filter that names one of them makes all of the filter match by beginnings.
-const WITH_DETAIL: [&str; 3] = ["exec_create", "exec_start", "health_status"];
-
-/// Whether an event passes the filters, by Docker's rules. Keys that are no filter change nothing.
-pub fn passes(event: &EventMessage, filters: &Filters) -> bool {
-    let attribute = |key: &str| event.actor.attributes.get(key).map(String::as_str);
-    let id = event.actor.id.as_str();
-    let name = attribute("name").unwrap_or_default();
-    let named = |key: &str| {
-        !filters.contains(key)
-            || filters
-                .get(key)
-                .any(|wanted| id.starts_with(wanted) || name.starts_with(wanted))
-    };
-    let by_event = if filters.get("event").any(|wanted| WITH_DETAIL.contains(&wanted)) {
-        filters.matches_prefix("event", &event.action)
-    } else {
-        filters.matches("event", &event.action)
-    };
-    let image = if event.kind == "image" {
-        name
-    } else {
-        attribute("image").unwrap_or_default()
-    };
-    by_event
-        && filters.matches("type", &event.kind)
-        && filters.matches("scope", &event.scope)
-        && filters.matches_labels("label", attribute)
-        && BY_NAME.into_iter().all(named)
-        && [id, image, without_tag(id), without_tag(image)]
-            .into_iter()
-            .any(|text| filters.matches("image", text))
-}
-
-/// `registry:5000/name:tag@digest` without tag and digest.
-fn without_tag(image: &str) -> &str {
-    let image = image.split('@').next().unwrap_or_default();
-    match image.rsplit_once(':') {
-        Some((name, tag)) if !tag.contains('/') => name,
-        _ => image,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn attributes(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
-        pairs
-            .iter()
-            .map(|(k, v)| (k.to_string(), v.to_string()))
-            .collect()
-    }
 
     #[test]
     fn the_ring_keeps_the_last_and_the_stream_continues_it() {
@@ -200,39 +136,5 @@ mod tests {
         assert_eq!(past[0].actor.id, "44");
         events.publish("container", "die", "x", BTreeMap::new());
         assert_eq!(live.try_recv().expect("an event").action, "die");
-    }
-
-    #[test]
-    fn filters_select() {
-        let events = Events::default();
-        let pairs = attributes(&[("name", "web"), ("image", "busybox"), ("tier", "front")]);
-        events.publish("container", "health_status: healthy", "abcdef", pairs);
-        let (past, _live) = events.subscribe(true);
-        let passes = |key: &str, value: &str| {
-            let mut filters = Filters::new();
-            filters.add(key, value);
-            super::passes(&past[0], &filters)
-        };
-        for (key, value, expected) in [
-            ("container", "web", true),
-            ("container", "abc", true),
-            ("container", "other", false),
-            ("image", "busybox", true),
-            ("event", "health_status", true),
-            ("event", "start", false),
-            ("type", "container", true),
-            ("type", "image", false),
-            ("label", "tier=front", true),
-            ("label", "tier=back", false),
-            ("image", "busy", false),
-            ("container", "we", true),
-            // Docker compares these with whatever the event is about.
-            ("network", "abc", true),
-            ("network", "xyz", false),
-            ("volume", "web", true),
-            ("no-such-filter", "x", true),
-        ] {
-            assert_eq!(passes(key, value), expected, "{key}={value}");
-        }
     }
 }

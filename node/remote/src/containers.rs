@@ -3,7 +3,7 @@
 use crate::client::Client;
 use crate::locate::Locator;
 use crate::moving::Journal;
-use crate::{create, events, list, moving, qualified};
+use crate::{create, events, gather, list, moving, qualified};
 use async_trait::async_trait;
 use http::Method;
 use shoal_api_backend::*;
@@ -104,6 +104,10 @@ impl Remote for RemoteContainers {
 
     async fn volumes(&self, filters: Filters) -> Result<ClusterList<Volume>> {
         list::volumes(&self.engines, filters).await
+    }
+
+    async fn gather(&self, path: &str, nodes: &[String]) -> Result<ClusterList<(ClusterNode, Bytes)>> {
+        gather::gather(&self.engines, path, nodes).await
     }
 
     async fn inspect_volume(&self, node: &str, name: &str) -> Result<Volume> {

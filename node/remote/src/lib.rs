@@ -9,6 +9,7 @@ mod client;
 mod containers;
 mod create;
 mod events;
+mod gather;
 mod image;
 mod list;
 mod locate;

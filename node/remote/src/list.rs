@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 /// Nodes that are asked at a time.
-const ASKED_MAX: usize = 32;
+pub(crate) const ASKED_MAX: usize = 32;
 
 /// Newest first, each named `/NODE/NAME`.
 pub(crate) async fn containers(

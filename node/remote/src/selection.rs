@@ -11,6 +11,16 @@ pub(crate) struct Selection {
 }
 
 impl Selection {
+    /// All nodes, as far as this one knows them while it has no manager.
+    pub fn known(engines: &Arc<dyn Engines>) -> Self {
+        let (own, others) = engines.known_nodes();
+        let nodes = others.into_iter().chain([own]);
+        Self {
+            clients: nodes.map(|node| Client::new(engines, node)).collect(),
+            all: true,
+        }
+    }
+
     /// Takes the filter out of `filters`; the rest is for the nodes.
     pub async fn take(engines: &Arc<dyn Engines>, filters: &mut Filters) -> Result<Self> {
         let names = filters.0.remove("node").unwrap_or_default();

@@ -117,6 +117,16 @@ impl Published {
 }
 
 impl Watcher {
+    /// The log index at which it continues. It means the same on every manager.
+    pub fn position(&self) -> u64 {
+        self.next
+    }
+
+    /// Continues at the [`position`](Self::position) of another watcher, which may be ahead of this manager.
+    pub fn seek(&mut self, position: u64) {
+        self.next = position;
+    }
+
     /// The next change; `None` when this manager has stopped. Safe to drop and call again.
     pub async fn next(&mut self) -> Option<Change> {
         loop {

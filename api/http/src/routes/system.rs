@@ -17,6 +17,7 @@ use futures_util::StreamExt;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use shoal_api_backend::{Error, Events, MeasureUsage};
 use shoal_api_types::auth::AuthConfig;
+use shoal_api_types::event::wants_tasks;
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -65,7 +66,7 @@ async fn events(
     params: Params,
     headers: HeaderMap,
 ) -> Answer {
-    let options = Events {
+    let mut options = Events {
         since: params.point("since")?,
         until: params.point("until")?,
         filters: filters::any(&params)?,
@@ -81,8 +82,16 @@ async fn events(
     }
     let kind = event_type(&headers, version);
     let events = match remote {
-        Some(remote) if options.filters.contains("node") => remote.events(options).await?,
-        _ => api.system.events(options).await?,
+        Some(remote) if options.filters.contains("node") || wants_tasks(&options.filters) => {
+            remote.events(options).await?
+        }
+        _ => {
+            // Outside a swarm, this node is all nodes.
+            if options.filters.get("node").any(|node| node == "all") {
+                options.filters.0.remove("node");
+            }
+            api.system.events(options).await?
+        }
     };
     let events = events.filter(move |event| {
         // Images have had this event since API 1.46.

@@ -2,12 +2,12 @@
 
 use crate::clock;
 use crate::error::{Result, invalid, system};
-use crate::events::{Events, passes};
+use crate::events::Events;
 use futures_util::StreamExt;
 use futures_util::stream;
 use shoal_api_backend as api;
 use shoal_api_backend::BoxStream;
-use shoal_api_types::event::EventMessage;
+use shoal_api_types::event::{EventMessage, select};
 use std::sync::Arc;
 use tokio::sync::broadcast::error::RecvError;
 
@@ -30,16 +30,15 @@ pub fn stream(events: &Events, options: api::Events) -> Result<BoxStream<Result<
     let wanted = filters.clone();
     let past = stream::iter(
         past.into_iter()
-            .filter(move |e| in_time(e) && passes(e, &wanted))
-            .map(|e| Ok((*e).clone())),
+            .filter(move |event| in_time(event))
+            .filter_map(move |event| select(&event, &wanted).map(Ok)),
     );
     let until = until.map(clock::from_nanos);
     if until.is_some_and(|at| at <= clock::now()) {
         return Ok(Box::pin(past));
     }
-    let fits = move |event: &EventMessage| passes(event, &filters);
     let live = stream::unfold(Some(live), move |live| {
-        let fits = fits.clone();
+        let filters = filters.clone();
         async move {
             let mut live = live?;
             loop {
@@ -50,8 +49,11 @@ pub fn stream(events: &Events, options: api::Events) -> Result<BoxStream<Result<
                     }
                 };
                 match next.await {
-                    Some(Ok(event)) if fits(&event) => return Some((Ok((*event).clone()), Some(live))),
-                    Some(Ok(_)) => {}
+                    Some(Ok(event)) => {
+                        if let Some(event) = select(&event, &filters) {
+                            return Some((Ok(event), Some(live)));
+                        }
+                    }
                     // Never a silent gap.
                     Some(Err(RecvError::Lagged(lost))) => {
                         let error = system(format!(

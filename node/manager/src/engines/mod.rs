@@ -13,7 +13,7 @@ use crate::manager::Manager;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use shoal_api_wire::dispatcher::{DialBack, FromManager, from_manager};
-use shoal_api_wire::engines::ConnectRequest;
+use shoal_api_wire::engines::{ConnectRequest, Node};
 use shoal_api_wire::pipe::Call;
 use shoal_raft_objects::{FeatureLevel, NodeId, NodeState};
 use std::time::Duration;
@@ -24,6 +24,12 @@ pub const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Why a node that is marked down cannot be reached. Callers stop retrying at this text.
 pub const DOWN: &str = "it is down";
+
+/// The nodes in this manager's replica, which may be out of date.
+pub fn known_nodes(manager: &Manager) -> Vec<Node> {
+    let state = manager.ledger.state();
+    state.nodes().iter().map(|node| find::shown(node)).collect()
+}
 
 /// Connects to a node, whichever manager holds its session.
 pub(crate) async fn connect(manager: &Manager, request: &ConnectRequest) -> Result<Call, Status> {

@@ -9,7 +9,8 @@ use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use shoal_api_wire::engines::engines_server::Engines;
 use shoal_api_wire::engines::{
-    FindNodesRequest, FindNodesResponse, FindTaskRequest, FindTaskResponse, Segment,
+    EventBatch, FindNodesRequest, FindNodesResponse, FindTaskRequest, FindTaskResponse, Segment,
+    WatchEventsRequest,
 };
 use shoal_api_wire::pipe::{self, Call};
 use shoal_node_drivers_certs::Identity;
@@ -37,6 +38,7 @@ impl Engines for Service {
     type ConnectEngineStream = Segments;
     type ConnectClusterStream = Segments;
     type DialBackStream = Segments;
+    type WatchEventsStream = BoxStream<'static, Result<EventBatch, Status>>;
 
     async fn find_nodes(
         &self,
@@ -57,7 +59,7 @@ impl Engines for Service {
             }
         }
         if names.is_empty() {
-            nodes.extend(state.nodes().iter().map(|node| find::shown(node)));
+            nodes = engines::known_nodes(&manager);
         }
         Ok(Response::new(FindNodesResponse { nodes }))
     }
@@ -80,6 +82,14 @@ impl Engines for Service {
             container,
             task: json.map_err(|e| Status::internal(e.to_string()))?.into(),
         }))
+    }
+
+    async fn watch_events(
+        &self,
+        request: Request<WatchEventsRequest>,
+    ) -> Result<Response<Self::WatchEventsStream>, Status> {
+        let (_, manager) = self.admit(request.extensions(), false).await?;
+        Ok(Response::new(crate::watch_events(&manager, request.into_inner())))
     }
 
     async fn connect_engine(

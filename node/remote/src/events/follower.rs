@@ -1,53 +1,20 @@
-//! `docker events --filter node=…`: the events about these nodes, as in Docker, and those that happen on them.
+//! The events that happen on one node.
 
+use super::{EventStream, PAUSE};
 use crate::client::{Client, filters_value, json_lines, time_value};
-use crate::selection::Selection;
-use futures_util::future::join_all;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, stream};
 use http::Method;
-use shoal_api_backend::{BoxStream, Engines, Error, Events, Result, System};
+use shoal_api_backend::{Error, Events};
 use shoal_api_types::Timestamp;
 use shoal_api_types::event::{EventActor, EventMessage};
-use std::future::ready;
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-type EventStream = BoxStream<Result<EventMessage>>;
-
-/// Between attempts to reach a node again.
-const PAUSE: Duration = Duration::from_secs(2);
+/// A node that has just died must not delay the other nodes' events for long.
+const START_TIMEOUT: Duration = Duration::from_secs(2);
 const UNREACHABLE: &str = "unreachable";
 
-pub(crate) async fn events(
-    engines: &Arc<dyn Engines>,
-    system: &dyn System,
-    options: Events,
-) -> Result<EventStream> {
-    let mut on_nodes = options.clone();
-    let selection = match Selection::take(engines, &mut on_nodes.filters).await {
-        Ok(selection) => selection,
-        Err(error) if options.filters.matches("node", "all") => return Err(error),
-        // Docker's filter also takes the beginning of a name, and a node that has not joined yet.
-        Err(_) => return system.events(options).await,
-    };
-    let own = system
-        .events(if selection.all { on_nodes.clone() } else { options })
-        .await?;
-    let mut streams: Vec<EventStream> = vec![Box::pin(own.try_filter(|event| ready(event.scope != "local")))];
-    if on_nodes.filters.matches("scope", "local") {
-        // Every manager has the cluster's events: they would come once from each.
-        on_nodes.filters.0.insert("scope".into(), ["local".into()].into());
-        let followed = selection
-            .clients
-            .into_iter()
-            .map(|client| Follower::start(client, on_nodes.clone()));
-        streams.extend(join_all(followed).await);
-    }
-    Ok(Box::pin(stream::select_all(streams)))
-}
-
 /// One node's events. After an outage it goes on behind the last one, as far as the node still has them.
-struct Follower {
+pub(super) struct Follower {
     client: Client,
     options: Events,
     events: EventStream,
@@ -56,7 +23,7 @@ struct Follower {
 
 impl Follower {
     /// Subscribed when it returns, if the node answers.
-    async fn start(client: Client, options: Events) -> EventStream {
+    pub async fn start(client: Client, options: Events) -> EventStream {
         let mut follower = Follower {
             client,
             options,
@@ -64,7 +31,13 @@ impl Follower {
             failed: false,
         };
         let began = SystemTime::now().into();
-        follower.subscribe().await;
+        if tokio::time::timeout(START_TIMEOUT, follower.subscribe())
+            .await
+            .is_err()
+        {
+            let late = Error::unavailable(format!("the node did not respond within {START_TIMEOUT:?}"));
+            follower.events = Box::pin(stream::iter([Err(late)]));
+        }
         follower.options.since.get_or_insert(began);
         Box::pin(stream::unfold(follower, |mut follower| async move {
             let mut event = follower.next().await?;

@@ -1,0 +1,153 @@
+//! Changes of stored objects as events.
+
+use crate::convert::node::{availability, role, state};
+use shoal_api_types::event::STACK;
+use shoal_raft_objects::{Event, Network, Node, Object, Service};
+use std::collections::BTreeMap;
+
+/// The type, the action and the attributes of an event.
+type Description = (&'static str, &'static str, BTreeMap<String, String>);
+
+/// Describes a change as Docker does, but for the attribute [`STACK`]. None if Docker has no event for it.
+pub(crate) fn describe(event: &Event) -> Option<Description> {
+    let mut action = action(event);
+    let (kind, mut attributes) = match (event, event.object()) {
+        (
+            Event::Updated {
+                old: Object::Node(old),
+                ..
+            },
+            Object::Node(new),
+        ) => ("node", node_change(old, new)?),
+        (_, Object::Node(node)) => ("node", named(node.display_name())),
+        (
+            Event::Updated {
+                old: Object::Service(old),
+                ..
+            },
+            Object::Service(new),
+        ) => ("service", service_change(old, new)?),
+        (_, Object::Service(service)) => ("service", named(&service.spec.name)),
+        (_, Object::Secret(secret)) => ("secret", named(&secret.spec.annotations.name)),
+        (_, Object::Config(config)) => ("config", named(&config.spec.annotations.name)),
+        // Told of when the user deleted it.
+        (Event::Deleted(_), Object::Network(network)) if network.is_deleted() => return None,
+        (
+            Event::Updated {
+                old: Object::Network(old),
+                ..
+            },
+            Object::Network(network),
+        ) if network.is_deleted() => {
+            action = "remove";
+            ("network", network_attributes(old))
+        }
+        (_, Object::Network(network)) => ("network", network_attributes(network)),
+        (_, Object::Task(_) | Object::Cluster(_)) => return None,
+    };
+    add_stack(&mut attributes, event.object());
+    Some((kind, action, attributes))
+}
+
+/// Describes a change of a service's task. None for other objects, and for the managers' own bookkeeping.
+pub(super) fn describe_task(event: &Event) -> Option<Description> {
+    let Object::Task(task) = event.object() else {
+        return None;
+    };
+    let is_unchanged = matches!(event, Event::Updated { old: Object::Task(old), .. }
+        if old.status == task.status && old.desired == task.desired && old.node_id == task.node_id);
+    if is_unchanged || task.attached.is_some() {
+        return None;
+    }
+    let attributes = [
+        ("name", task.name()),
+        ("service.id", task.service_id.to_string()),
+        ("service.name", task.service.name.clone()),
+        ("node.id", task.node_id.to_string()),
+        ("slot", crate::convert::task::slot(task).to_string()),
+        ("state", task.status.state.name().to_owned()),
+        ("desiredstate", task.desired.name().to_owned()),
+    ];
+    let mut attributes = BTreeMap::from(attributes.map(|(key, value)| (key.to_owned(), value)));
+    add_stack(&mut attributes, event.object());
+    Some(("task", action(event), attributes))
+}
+
+fn action(event: &Event) -> &'static str {
+    match event {
+        Event::Created(_) => "create",
+        Event::Updated { .. } => "update",
+        Event::Deleted(_) => "remove",
+    }
+}
+
+fn add_stack(attributes: &mut BTreeMap<String, String>, object: &Object) {
+    let stack = match object {
+        Object::Service(service) => service.spec.labels.get(STACK),
+        Object::Task(task) => task.service.labels.get(STACK),
+        Object::Secret(secret) => secret.spec.annotations.labels.get(STACK),
+        Object::Config(config) => config.spec.annotations.labels.get(STACK),
+        Object::Network(network) => network.spec.annotations.labels.get(STACK),
+        _ => None,
+    };
+    attributes.extend(stack.map(|stack| (STACK.to_owned(), stack.clone())));
+}
+
+fn network_attributes(network: &Network) -> BTreeMap<String, String> {
+    let mut attributes = named(&network.spec.annotations.name);
+    attributes.insert("type".to_owned(), network.spec.driver.clone());
+    attributes
+}
+
+fn named(name: &str) -> BTreeMap<String, String> {
+    [("name".to_owned(), name.to_owned())].into()
+}
+
+/// What of a node's change a user would call one; nothing for a new certificate or description.
+fn node_change(old: &Node, new: &Node) -> Option<BTreeMap<String, String>> {
+    let mut attributes = named(new.display_name());
+    let mut changed = old.spec != new.spec;
+    let pairs = [
+        (
+            "availability",
+            availability(old.spec.availability),
+            availability(new.spec.availability),
+        ),
+        ("role", role(old.spec.role), role(new.spec.role)),
+        ("state", state(old.status.state), state(new.status.state)),
+    ];
+    for (key, old, new) in pairs {
+        if old != new {
+            attributes.insert(format!("{key}.old"), old.to_owned());
+            attributes.insert(format!("{key}.new"), new.to_owned());
+            changed = true;
+        }
+    }
+    changed.then_some(attributes)
+}
+
+fn service_change(old: &Service, new: &Service) -> Option<BTreeMap<String, String>> {
+    let mut attributes = named(&new.spec.name);
+    let mut changed = old.spec != new.spec;
+    if let (Some(old), Some(new)) = (replicas(old), replicas(new))
+        && old != new
+    {
+        attributes.insert("replicas.old".into(), old.to_string());
+        attributes.insert("replicas.new".into(), new.to_string());
+    }
+    let progress = |s: &Service| s.update_status.as_ref().map(|u| u.state);
+    if progress(old) != progress(new)
+        && let Some(now) = crate::convert::service::update_state(new)
+    {
+        if let Some(before) = crate::convert::service::update_state(old) {
+            attributes.insert("updatestate.old".into(), before.to_owned());
+        }
+        attributes.insert("updatestate.new".into(), now.to_owned());
+        changed = true;
+    }
+    changed.then_some(attributes)
+}
+
+fn replicas(service: &Service) -> Option<u64> {
+    service.spec.mode.replicated.as_ref().and_then(|r| r.replicas)
+}
