@@ -33,7 +33,7 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["secret", "ls"],
             also: &[&["secret", "list"]],
             about: "List secrets",
-            args: Listing::args,
+            args: |c| Listing::untruncated(Listing::args(c)),
             run: |s, m| {
                 let columns = &[
                     Column("ID", "ID"),
@@ -70,7 +70,7 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["config", "ls"],
             also: &[&["config", "list"]],
             about: "List configs",
-            args: Listing::args,
+            args: |c| Listing::untruncated(Listing::args(c)),
             run: |s, m| {
                 let columns = &[
                     Column("ID", "ID"),

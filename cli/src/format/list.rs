@@ -28,25 +28,29 @@ impl Listing<'_> {
         )
     }
 
-    /// `--format`, `-q`, `--no-trunc`, `-f`: what every list takes.
+    /// `--format`, `-q`, `--no-trunc` and `--filter`.
     pub fn args(command: Command) -> Command {
+        Listing::unfiltered_args(command).arg(
+            many(
+                "filter",
+                "Show only entries that match this filter (KEY=VALUE, such as label=team=web)",
+            )
+            .short('f')
+            .value_name("filter"),
+        )
+    }
+
+    /// For lists that have no filters.
+    pub fn unfiltered_args(command: Command) -> Command {
         command
             .arg(Listing::format_arg())
             .arg(bare("quiet", "Print IDs only").short('q'))
             .arg(bare("no-trunc", "Print IDs and long values in full"))
-            .arg(
-                many(
-                    "filter",
-                    "Show only entries that match this filter (KEY=VALUE, such as label=team=web)",
-                )
-                .short('f')
-                .value_name("filter"),
-            )
     }
 
-    /// For lists that have no filters, where `--filter` is accepted but has no effect.
-    pub fn unfiltered_args(command: Command) -> Command {
-        Listing::args(command).mut_arg("filter", |arg| arg.hide(true))
+    /// For lists that shorten nothing: `--no-trunc` is not offered, but scripts may pass it.
+    pub fn untruncated(command: Command) -> Command {
+        command.mut_arg("no-trunc", |arg| arg.hide(true))
     }
 
     /// Prints the rows as the options of [`Listing::args`] ask, and returns the command's exit code.

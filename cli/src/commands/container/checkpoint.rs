@@ -11,7 +11,7 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["checkpoint", "ls"],
             also: &[&["checkpoint", "list"]],
             about: "List a container's checkpoints",
-            args: |c| name(Listing::unfiltered_args(c), "CONTAINER"),
+            args: |c| name(Listing::untruncated(Listing::unfiltered_args(c)), "CONTAINER"),
             run: |s, m| {
                 Box::pin(async move {
                     let path = format!("/containers/{}/checkpoints", required(m, "name")?);

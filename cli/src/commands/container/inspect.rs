@@ -42,14 +42,12 @@ pub fn leaf() -> Leaf {
     }
 }
 
-/// For objects other than containers, where `--size` is accepted but has no effect.
-pub fn args(command: Command) -> Command {
-    container_args(command).mut_arg("size", |arg| arg.hide(true))
+pub fn container_args(command: Command) -> Command {
+    args(command.arg(switch("size", "Include the disk usage of containers").short('s')))
 }
 
-pub fn container_args(command: Command) -> Command {
+pub fn args(command: Command) -> Command {
     names(command, "NAME|ID")
-        .arg(switch("size", "Include the disk usage of containers").short('s'))
         .arg(
             switch("verbose", "Include the services and tasks of a swarm network")
                 .short('v')

@@ -29,7 +29,10 @@ pub fn print(images: &[Json], whole: bool) {
         }
         for name in names {
             lines.push([
-                name.to_owned(),
+                match image["Node"].as_str() {
+                    Some(node) => format!("{name} (on {node})"),
+                    None => name.to_owned(),
+                },
                 id(image["Id"].text()),
                 human_size_short(sum("Total")),
                 human_size_short(sum("Content")),

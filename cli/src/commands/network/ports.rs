@@ -13,7 +13,7 @@ pub fn leaf() -> Leaf {
         path: &["network", "ports"],
         also: &[&["ports"]],
         about: "List the open ports of containers and services, and who can reach each",
-        args: Listing::unfiltered_args,
+        args: |c| Listing::untruncated(Listing::unfiltered_args(c)),
         run: |s, m| {
             Box::pin(async move {
                 let containers: Vec<Json> = s.client.get("/containers/json").await?;

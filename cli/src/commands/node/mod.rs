@@ -19,7 +19,7 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["node", "ls"],
             also: &[&["node", "list"]],
             about: "List the cluster's nodes",
-            args: Listing::args,
+            args: |c| Listing::untruncated(Listing::args(c)),
             run: |s, m| Box::pin(ls(s, m)),
         },
         Leaf {

@@ -34,7 +34,7 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
     let list_of = |key: &str| usage[key].as_array().cloned().unwrap_or_default();
     let sum = |items: &[Json], size: &dyn Fn(&Json) -> f64| total_size(items.iter().map(size));
     if on(m, "verbose") {
-        return verbose(&usage, text(m, "format"));
+        return verbose(&usage, text(m, "format"), m.get_flag("no-trunc"));
     }
     let (images, containers, volumes) = (list_of("Images"), list_of("Containers"), list_of("Volumes"));
     let image_used = |i: &Json| i["Containers"].as_i64().unwrap_or(0) > 0;
@@ -119,9 +119,9 @@ async fn df(s: &Session, m: &ArgMatches) -> Result<u8> {
 }
 
 /// All things with their sizes: four tables, or one object for a template.
-fn verbose(usage: &Json, format: Option<&str>) -> Result<u8> {
+fn verbose(usage: &Json, format: Option<&str>, no_trunc: bool) -> Result<u8> {
     let list_of = |key: &str| usage[key].as_array().cloned().unwrap_or_default();
-    let whole = format.is_some();
+    let whole = no_trunc || format.is_some();
     let images: Vec<Json> = list_of("Images").iter().map(|i| image_row(i, whole)).collect();
     let containers = ls::rows(&list_of("Containers"), whole, false);
     let volumes: Vec<Json> = list_of("Volumes").iter().map(volume_row).collect();

@@ -43,7 +43,7 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["volume", "ls"],
             also: &[&["volume", "list"]],
             about: "List volumes",
-            args: Listing::args,
+            args: |c| Listing::untruncated(Listing::args(c)),
             run: |s, m| {
                 Box::pin(async move {
                     let found: Json =

@@ -12,11 +12,11 @@ fn shoal(host: &Host, line: &str) -> Command {
     command
 }
 
-fn out(host: &Host, line: &str) -> String {
+pub fn out(host: &Host, line: &str) -> String {
     run_ok(&mut shoal(host, line))
 }
 
-fn err(host: &Host, line: &str) -> String {
+pub fn err(host: &Host, line: &str) -> String {
     String::from_utf8(run(&mut shoal(host, line)).stderr).unwrap()
 }
 
@@ -91,6 +91,20 @@ fn node_names_work_in_lists_options_and_errors() {
         "in use",
     );
     has(&ok(near, &format!("images -f node={node}")), "only");
+    assert_eq!(out(near, "volume ls -q -f node=all"), format!("{node}/data"));
+    assert_eq!(out(near, "volume ls -q -f node=self"), "");
+    has(
+        &out(near, &format!("images --tree -f node={node}")),
+        &format!("only:far (on {node})"),
+    );
+    for line in [
+        "ports -f a=b",
+        "system df -f a=b",
+        "history -f a=b only:far",
+        "volume inspect --size data",
+    ] {
+        has(&err(far, line), "unexpected argument");
+    }
     assert_eq!(out(near, "images -f node=all --format {{.Node}} only"), node);
     assert_eq!(
         out(near, "stats --no-stream -f node=all --format {{.Name}}"),
