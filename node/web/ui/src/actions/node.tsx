@@ -1,0 +1,144 @@
+// What an admin can do to a node.
+import { useState } from "preact/hooks";
+import { updateSpec } from "../api/http";
+import type { SwarmNode } from "../api/types";
+import { Callout, Status, Text, usePaged } from "../components/basics";
+import { type Action, Confirm } from "../components/Dialog";
+import { type Column, Table } from "../components/Table";
+import type { NodeView } from "../model/cluster";
+import { type Consequence, planDrain } from "../model/drain";
+import { count } from "../model/format";
+import { shoal } from "../model/text";
+import { cluster, nodes } from "../state/cluster";
+import { openDialog } from "../state/overlays";
+import { can } from "../state/session";
+
+type Props = { view: NodeView };
+
+async function update({ id }: NodeView, change: (spec: SwarmNode["Spec"]) => void) {
+  await updateSpec(`/nodes/${id}`, change);
+  nodes.refresh(id);
+}
+
+const setAvailability = (view: NodeView, availability: string) => ({
+  command: shoal("node", "update", "--availability", availability, view.name),
+  run: () => update(view, (spec) => Object.assign(spec, { Availability: availability })),
+});
+
+const DRAIN_COLUMNS: Column<Consequence>[] = [
+  { title: "Replica", cell: ({ name }) => <Text>{name}</Text> },
+  {
+    title: "Outcome",
+    cell: ({ outcome }) => (
+      <>
+        <Status health={outcome} /> <span class="muted">{outcome.reason}</span>
+      </>
+    ),
+  },
+  { title: "Volumes that stay", cell: ({ volumes }) => <Text class="mono">{volumes.join(", ")}</Text> },
+];
+
+function Drain({ view }: Props) {
+  const plan = planDrain(view, cluster.value.nodes);
+  const [rows, more] = usePaged(plan, 50);
+  const losing = plan.filter(({ outcome }) => outcome.tone === "warn").length;
+  const plain = view.instances.filter(({ task }) => !task).length;
+  return (
+    <Confirm
+      verb="Drain"
+      what={`drain ${view.name}`}
+      done={`Draining ${view.name}.`}
+      danger
+      {...setAvailability(view, "drain")}
+    >
+      {losing > 0 && (
+        <Callout tone="warn" title={`${count(losing, "replica")} would start with empty volumes.`}>
+          The data stays on this node.
+        </Callout>
+      )}
+      {plan.length > 0 ? (
+        <Table label="Effects of the drain" columns={DRAIN_COLUMNS} rows={rows} />
+      ) : (
+        <p>No task runs on this node.</p>
+      )}
+      {more}
+      <p class="muted">
+        The node gets no new tasks. A replica that moves still needs a node with enough capacity.
+        {plain > 0 && ` Containers outside of services (${plain}) stay.`}
+      </p>
+    </Confirm>
+  );
+}
+
+function Activate({ view }: Props) {
+  return (
+    <Confirm
+      verb="Activate"
+      what={`activate ${view.name}`}
+      done={`Activated ${view.name}.`}
+      {...setAvailability(view, "active")}
+    >
+      <p>The node gets new tasks again. Tasks that have moved away do not move back.</p>
+    </Confirm>
+  );
+}
+
+export function AddLabel({ view }: Props) {
+  const [text, setText] = useState("");
+  const [name = "", ...value] = text.trim().split("=");
+  const run = () =>
+    update(view, (spec) => {
+      spec.Labels = { ...spec.Labels, [name]: value.join("=") };
+    });
+  return (
+    <Confirm
+      verb="Set label"
+      what={`set a label on ${view.name}`}
+      done={`Set the label ${name} on ${view.name}.`}
+      command={shoal("node", "update", "--label-add", text.trim() || "KEY=VALUE", view.name)}
+      disabled={!name}
+      run={run}
+    >
+      <label class="field">
+        Label
+        <input
+          type="text"
+          class="mono"
+          placeholder="zone=east"
+          spellcheck={false}
+          value={text}
+          onInput={(event) => setText(event.currentTarget.value)}
+        />
+      </label>
+      <p class="muted">Tasks whose constraints the node no longer meets are moved.</p>
+    </Confirm>
+  );
+}
+
+export function RemoveLabel({ view, name }: Props & { name: string }) {
+  return (
+    <Confirm
+      verb="Remove"
+      what={`remove the label ${name}`}
+      done={`Removed the label ${name} from ${view.name}.`}
+      command={shoal("node", "update", "--label-rm", name, view.name)}
+      danger
+      run={() => update(view, (spec) => delete spec.Labels?.[name])}
+    >
+      <p>Tasks whose constraints need this label are moved off the node.</p>
+    </Confirm>
+  );
+}
+
+export function nodeActions(view: NodeView): Action[] {
+  if (!view.node || !can("administer")) return [];
+  const { Availability } = view.node.Spec;
+  const offers = [
+    ["Activate", "play", Activate, Availability !== "active"],
+    ["Drain", "drain", Drain, Availability !== "drain"],
+    ["Add label", "edit", AddLabel, true],
+  ] as const;
+  return offers
+    .filter(([, , , offered]) => offered)
+    .map(([label, icon, Form]) => ({ label, icon, open: () => openDialog(<Form view={view} />) }));
+}

@@ -1,0 +1,273 @@
+// The parts of the API's JSON that the page reads. Go's empty lists and maps may be null or absent.
+
+export type Labels = Record<string, string>;
+type Maybe<T> = T | null;
+
+export type Role = "discovery" | "viewer" | "operator" | "deployer" | "admin";
+
+export interface Identity {
+  User: string;
+  Role: Role;
+  Stacks?: Maybe<string[]>;
+  Exec?: boolean;
+}
+
+export interface Info {
+  Name: string;
+  NCPU: number;
+  MemTotal: number;
+  ServerVersion: string;
+  Architecture: string;
+  OSType: string;
+  SystemTime: string;
+  Swarm?: { NodeID: string; NodeAddr: string; LocalNodeState: string; Error?: string };
+}
+
+interface Stored {
+  ID: string;
+  Version: { Index: number };
+  CreatedAt: string;
+  UpdatedAt: string;
+}
+
+export interface Resources {
+  NanoCPUs?: number;
+  MemoryBytes?: number;
+}
+
+export interface MountSpec {
+  Type?: string;
+  Source?: string;
+  Target: string;
+  VolumeOptions?: { DriverConfig?: { Name?: string; Options?: Maybe<Labels> } };
+}
+
+export interface TaskSpec {
+  ContainerSpec?: {
+    Image: string;
+    Mounts?: MountSpec[];
+    Secrets?: { SecretID: string; SecretName: string }[];
+    Configs?: { ConfigID: string; ConfigName: string }[];
+  };
+  Resources?: { Limits?: Resources; Reservations?: Resources };
+  Placement?: { Constraints?: string[] };
+  Networks?: { Target: string }[];
+  ForceUpdate?: number;
+}
+
+export interface ServiceSpec {
+  Name: string;
+  Labels?: Maybe<Labels>;
+  TaskTemplate: TaskSpec;
+  Mode: {
+    Replicated?: { Replicas?: number };
+    Global?: object;
+    ReplicatedJob?: { MaxConcurrent?: number; TotalCompletions?: number };
+    GlobalJob?: object;
+  };
+  Networks?: { Target: string }[];
+  UpdateConfig?: { Parallelism?: number; Order?: string; FailureAction?: string };
+}
+
+export interface PortConfig {
+  Protocol?: string;
+  TargetPort: number;
+  PublishedPort?: number;
+  PublishMode?: string;
+}
+
+export interface Service extends Stored {
+  Spec: ServiceSpec;
+  PreviousSpec?: ServiceSpec;
+  Endpoint?: { Ports?: PortConfig[] };
+  UpdateStatus?: { State?: string; StartedAt?: string; CompletedAt?: string; Message?: string };
+  JobStatus?: { JobIteration: { Index?: number } };
+}
+
+export interface ResolvedImage {
+  Image?: string;
+  Origin: string;
+  Node?: string;
+  Detail?: string;
+}
+
+export interface Task extends Stored {
+  Spec: TaskSpec;
+  ServiceID: string;
+  Slot?: number;
+  NodeID?: string;
+  DesiredState: string;
+  Status: {
+    Timestamp: string;
+    State: string;
+    Message?: string;
+    Err?: string;
+    ContainerStatus?: { ContainerID?: string; ExitCode?: number };
+  };
+  JobIteration?: { Index?: number };
+}
+
+export interface Explanation {
+  ResolvedImage?: Maybe<ResolvedImage[]>;
+  Nodes?: Maybe<NodeVerdict[]>;
+  Notes?: Maybe<string[]>;
+}
+
+export interface NodeVerdict {
+  ID: string;
+  Name: string;
+  Tasks: number;
+  UnreservedNanoCPUs: number;
+  UnreservedMemoryBytes: number;
+  Reasons?: Maybe<string[]>;
+}
+
+export interface SwarmNode extends Stored {
+  Spec: { Name?: string; Labels?: Maybe<Labels>; Role: string; Availability: string };
+  Description?: {
+    Hostname?: string;
+    Platform?: { Architecture?: string; OS?: string };
+    Resources?: Resources;
+    Engine?: { EngineVersion?: string };
+  };
+  Status: { State: string; Message?: string; Addr?: string };
+  ManagerStatus?: { Leader?: boolean; Reachability?: string };
+}
+
+export interface NodeStatus {
+  Node: string;
+  NodeID: string;
+  Version: string;
+  Manager?: Maybe<{ Leader: boolean; HasQuorum: boolean; LagEntries: number; Managers: number; Reachable: number }>;
+  CertificateExpiry?: Maybe<string>;
+  DiskFreeBytes: number;
+  DiskTotalBytes: number;
+  Warnings?: Maybe<string[]>;
+}
+
+export interface ClusterStatus {
+  Nodes?: Maybe<NodeStatus[]>;
+  Missing?: Maybe<string[]>;
+}
+
+export interface MountPoint {
+  Type: string;
+  Name?: string;
+  Source: string;
+  Destination: string;
+  RW: boolean;
+}
+
+type Endpoints = Record<string, { NetworkID?: string; IPAddress?: string; GlobalIPv6Address?: string }>;
+
+export interface Container {
+  Id: string;
+  Names: string[];
+  Image: string;
+  ImageID: string;
+  Created: number;
+  State: string;
+  Status: string;
+  Labels?: Maybe<Labels>;
+  Ports?: Maybe<{ IP?: string; PrivatePort: number; PublicPort?: number; Type: string }[]>;
+  Mounts?: Maybe<MountPoint[]>;
+  NetworkSettings?: { Networks?: Maybe<Endpoints> };
+}
+
+export interface ContainerDetails {
+  Id: string;
+  Name: string;
+  Path?: string;
+  Args?: Maybe<string[]>;
+  Created: string;
+  RestartCount: number;
+  State: {
+    Status: string;
+    Running: boolean;
+    OOMKilled: boolean;
+    ExitCode: number;
+    Error?: string;
+    StartedAt: string;
+    FinishedAt: string;
+    Health?: { Status: string; Log?: Maybe<{ Start: string; ExitCode: number; Output: string }[]> };
+  };
+  Config: { Image: string; Env?: Maybe<string[]>; Labels?: Maybe<Labels> };
+  HostConfig?: { Memory?: number; NanoCpus?: number; RestartPolicy?: { Name?: string } };
+  Mounts?: Maybe<MountPoint[]>;
+  NetworkSettings?: { Networks?: Maybe<Endpoints> };
+}
+
+export interface Image {
+  Id: string;
+  RepoTags?: Maybe<string[]>;
+  RepoDigests?: Maybe<string[]>;
+  Created: number;
+  Size: number;
+  Node?: string;
+}
+
+export interface Volume {
+  Name: string;
+  Driver: string;
+  CreatedAt?: string;
+  UsageData?: Maybe<{ Size: number }>;
+}
+
+export interface Network {
+  Id: string;
+  Name: string;
+  Created: string;
+  Driver: string;
+  Scope: string;
+  Ingress?: boolean;
+  ConfigOnly?: boolean;
+  IPAM?: { Config?: Maybe<{ Subnet?: string }[]> };
+}
+
+/** A secret or a config. */
+export interface StoredFile extends Stored {
+  Spec: { Name: string; Data?: string };
+}
+
+export type Samples = (number | null)[];
+
+export interface ContainerHistory {
+  ID: string;
+  Name: string;
+  Node: string;
+  ServiceID?: string;
+  Slot?: number;
+  CPU: Samples;
+  Memory: Samples;
+  Rx: Samples;
+  Tx: Samples;
+}
+
+export interface History {
+  StepSeconds: number;
+  End: number;
+  Containers?: Maybe<ContainerHistory[]>;
+  Missing?: Maybe<string[]>;
+}
+
+export interface EngineEvent {
+  Type: string;
+  Action: string;
+  Actor: { ID: string; Attributes?: Maybe<Labels> };
+  timeNano: number;
+}
+
+export interface AuditRecord {
+  Time: string;
+  Node: string;
+  User: string;
+  Via: string;
+  Address?: string;
+  Kind: string;
+  Action: string;
+  Object?: string;
+  Stack?: string;
+  Outcome: string;
+  Status?: number;
+  Fields?: Maybe<string[]>;
+}

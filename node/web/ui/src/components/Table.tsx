@@ -1,0 +1,117 @@
+// Tables. A long one draws only the rows in view, which needs rows of one height.
+import type { ComponentChildren, RefObject } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+
+/** As `.table.fixed td` in the style sheet. */
+const ROW_HEIGHT = 44;
+const OVERSCAN = 6;
+
+/** The rows of `list` that are in view, whichever element scrolls. */
+export function useVisibleRows(
+  list: RefObject<HTMLElement | null>,
+  count: number,
+  rowHeight: number,
+): [number, number] {
+  const [first, setFirst] = useState(0);
+  const [height, setHeight] = useState(innerHeight);
+  const measure = () => {
+    const above = -(list.current?.getBoundingClientRect().top ?? 0);
+    setFirst(Math.max(0, Math.floor(above / rowHeight) - OVERSCAN));
+    setHeight(innerHeight);
+  };
+  useLayoutEffect(() => {
+    addEventListener("scroll", measure, { capture: true, passive: true });
+    addEventListener("resize", measure);
+    return () => {
+      removeEventListener("scroll", measure, { capture: true });
+      removeEventListener("resize", measure);
+    };
+  }, []);
+  const size = Math.ceil(height / rowHeight) + 2 * OVERSCAN;
+  // A filter may have shortened the list before the browser has scrolled.
+  const start = Math.max(0, Math.min(first, count - size));
+  return [start, Math.min(count, start + size)];
+}
+
+export interface Column<T> {
+  title: string;
+  cell(row: T): ComponentChildren;
+  width?: string;
+  /** `right` aligns figures; `md` and `lg` leave the column out on narrower screens. */
+  class?: string;
+}
+
+interface TableProps<T> {
+  label: string;
+  columns: Column<T>[];
+  rows: T[];
+}
+
+function Head<T>({ columns }: { columns: Column<T>[] }) {
+  return (
+    <thead>
+      <tr>
+        {columns.map(({ title, width, class: className }) => (
+          <th key={title} scope="col" class={className} style={{ "--width": width }}>
+            {title}
+          </th>
+        ))}
+      </tr>
+    </thead>
+  );
+}
+
+const cells = <T,>(columns: Column<T>[], row: T) =>
+  columns.map((column) => (
+    <td key={column.title} class={column.class}>
+      {column.cell(row)}
+    </td>
+  ));
+
+/** A short table whose cells wrap. */
+export function Table<T>({ label, columns, rows }: TableProps<T>) {
+  return (
+    <table class="table" aria-label={label}>
+      <Head columns={columns} />
+      <tbody>
+        {rows.map((row, index) => (
+          <tr key={index}>{cells(columns, row)}</tr>
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+/** A click anywhere in a row follows the row's link. */
+function followRowLink({ target }: MouseEvent) {
+  if (!(target instanceof Element) || target.closest("a, button") || getSelection()?.toString()) return;
+  target.closest("tr")?.querySelector<HTMLElement>("a[data-row]")?.click();
+}
+
+interface LongTableProps<T> extends TableProps<T> {
+  keyOf(row: T): string;
+  classOf?(row: T): string | undefined;
+}
+
+export function LongTable<T>({ label, columns, rows, keyOf, classOf }: LongTableProps<T>) {
+  const table = useRef<HTMLTableElement>(null);
+  const [start, end] = useVisibleRows(table, rows.length, ROW_HEIGHT);
+  const spacer = (count: number) => (
+    <tbody aria-hidden="true">{count > 0 && <tr style={{ height: `${count * ROW_HEIGHT}px` }} />}</tbody>
+  );
+  return (
+    // biome-ignore lint/a11y/useKeyWithClickEvents: the keyboard reaches the link itself.
+    <table class="table fixed" ref={table} aria-label={label} aria-rowcount={rows.length + 1} onClick={followRowLink}>
+      <Head columns={columns} />
+      {spacer(start)}
+      <tbody>
+        {rows.slice(start, end).map((row, index) => (
+          <tr key={keyOf(row)} class={classOf?.(row)} aria-rowindex={start + index + 2}>
+            {cells(columns, row)}
+          </tr>
+        ))}
+      </tbody>
+      {spacer(rows.length - end)}
+    </table>
+  );
+}

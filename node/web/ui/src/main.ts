@@ -1,0 +1,4 @@
+// The bundle is both the page and the worker that searches logs, since the page's policy allows no inline scripts.
+void (typeof document === "undefined" ? import("./logs/worker") : import("./start"));
+
+export {};

@@ -1,0 +1,145 @@
+// Images, volumes, networks, secrets and configs as rows of one table, each with what uses it.
+import type { Container, Image, Network, ServiceSpec, StoredFile, Volume } from "../api/types";
+import { splitName } from "./containers";
+import { shortId, withoutDigest } from "./format";
+import { to } from "./routes";
+import type { ServiceView } from "./services";
+import { shoal } from "./text";
+
+export interface User {
+  name: string;
+  link: string;
+}
+
+export interface Resource {
+  key: string;
+  name: string;
+  /** Empty for objects of the whole cluster. */
+  node: string;
+  detail: string;
+  size?: number;
+  created: number;
+  users: User[];
+  /** Part of the engine, so never unused. */
+  builtIn?: boolean;
+  /** The paths to DELETE, in order. Absent if the serving node cannot remove it. */
+  removal?: string[];
+  command: string;
+}
+
+export interface Usage {
+  ownNode: string;
+  /** Maps `image:NODE/ID`, `volume:NODE/NAME`, `network:ID` and the like to their users. */
+  users: Map<string, Map<string, User>>;
+}
+
+const withTag = (image: string) => (/:[^/]*$/.test(image) ? image : `${image}:latest`);
+
+function references({ TaskTemplate: { ContainerSpec: container, Networks }, Networks: legacy }: ServiceSpec): string[] {
+  const volumes = container?.Mounts?.filter(({ Type }) => Type === "volume") ?? [];
+  return [
+    `tag:${withTag(withoutDigest(container?.Image ?? ""))}`,
+    ...volumes.map(({ Source }) => `volume:${Source}`),
+    ...[...(Networks ?? []), ...(legacy ?? [])].map(({ Target }) => `network:${Target}`),
+    ...(container?.Secrets ?? []).map(({ SecretName }) => `secret:${SecretName}`),
+    ...(container?.Configs ?? []).map(({ ConfigName }) => `config:${ConfigName}`),
+  ];
+}
+
+/** A service uses what its spec names even while it has no task, and what a rollback would need. */
+export function findUsage(containers: Container[], services: ServiceView[], ownNode: string): Usage {
+  const users: Usage["users"] = new Map();
+  const add = (keys: string[], user: User) => {
+    for (const key of keys) users.set(key, (users.get(key) ?? new Map()).set(user.link, user));
+  };
+  for (const { name, service } of services) {
+    const specs = [service.Spec, service.PreviousSpec].flatMap((spec) => (spec ? references(spec) : []));
+    add(specs, { name, link: to.service(name) });
+  }
+  for (const { Id, Names, ImageID, Labels, Mounts, NetworkSettings } of containers) {
+    const { node, name } = splitName(Names[0] ?? Id, ownNode);
+    const service = Labels?.["com.docker.swarm.service.name"];
+    const networks = Object.entries(NetworkSettings?.Networks ?? {});
+    const keys = [
+      `image:${node}/${ImageID}`,
+      ...(Mounts ?? []).map((mount) => `volume:${node}/${mount.Name}`),
+      ...networks.flatMap(([network, { NetworkID }]) => [`network:${NetworkID}`, `network:${node}/${network}`]),
+    ];
+    add(keys, service ? { name: service, link: to.service(service) } : { name, link: to.container(Id) });
+  }
+  return { ownNode, users };
+}
+
+const usersOf = ({ users }: Usage, ...keys: string[]) => [
+  ...new Map(keys.flatMap((key) => [...(users.get(key) ?? [])])).values(),
+];
+
+export function imageRows(images: Image[], usage: Usage): Resource[] {
+  return images.map(({ Id, RepoTags, Created, Size, Node: node = usage.ownNode }) => {
+    const tags = (RepoTags ?? []).filter((tag) => tag !== "<none>:<none>");
+    // An image with several tags is removed tag by tag, which needs no force.
+    const names = tags.length > 0 ? tags : [shortId(Id)];
+    return {
+      key: `${node}/${Id}`,
+      name: tags.join(", ") || "(untagged)",
+      node,
+      detail: shortId(Id),
+      size: Size,
+      created: Created * 1000,
+      users: usersOf(usage, `image:${node}/${Id}`, ...tags.map((tag) => `tag:${tag}`)),
+      removal: node === usage.ownNode ? names.map((name) => `/images/${name}`) : undefined,
+      command: shoal("image", "rm", ...names),
+    };
+  });
+}
+
+/** `measured` has the serving node's volumes with their sizes. */
+export function volumeRows(volumes: Volume[], measured: Volume[], usage: Usage): Resource[] {
+  const sizes = new Map(measured.map(({ Name, UsageData }) => [`${usage.ownNode}/${Name}`, UsageData?.Size ?? -1]));
+  return volumes.map(({ Name, Driver, CreatedAt }) => {
+    const { node, name } = splitName(Name, usage.ownNode);
+    const key = `${node}/${name}`;
+    const size = sizes.get(key) ?? -1;
+    return {
+      key,
+      name,
+      node,
+      detail: Driver,
+      size: size < 0 ? undefined : size,
+      created: Date.parse(CreatedAt ?? ""),
+      users: usersOf(usage, `volume:${key}`, `volume:${name}`),
+      removal: [`/volumes/${Name.split("/").map(encodeURIComponent).join("/")}`],
+      command: shoal("volume", "rm", Name),
+    };
+  });
+}
+
+export function networkRows(networks: Network[], usage: Usage): Resource[] {
+  return networks.map(({ Id, Name, Driver, Scope, Created, Ingress, ConfigOnly, IPAM }) => ({
+    key: Id,
+    name: Name,
+    node: Scope === "swarm" ? "" : usage.ownNode,
+    detail: [Driver, ...(IPAM?.Config ?? []).flatMap(({ Subnet }) => Subnet ?? [])].join(" "),
+    created: Date.parse(Created),
+    users: usersOf(usage, `network:${Id}`, `network:${Name}`, `network:${usage.ownNode}/${Name}`),
+    builtIn: Ingress || ConfigOnly || ["bridge", "host", "none", "docker_gwbridge"].includes(Name),
+    removal: [`/networks/${Id}`],
+    command: shoal("network", "rm", Name),
+  }));
+}
+
+export function fileRows(kind: "secret" | "config", files: StoredFile[], usage: Usage): Resource[] {
+  return files.map(({ ID, Spec, CreatedAt }) => ({
+    key: ID,
+    name: Spec.Name,
+    node: "",
+    detail: shortId(ID),
+    size: Spec.Data ? Math.floor((Spec.Data.replace(/=+$/, "").length * 3) / 4) : undefined,
+    created: Date.parse(CreatedAt),
+    users: usersOf(usage, `${kind}:${Spec.Name}`),
+    removal: [`/${kind}s/${ID}`],
+    command: shoal(kind, "rm", Spec.Name),
+  }));
+}
+
+export const isUnused = ({ users, builtIn }: Resource) => users.length === 0 && !builtIn;

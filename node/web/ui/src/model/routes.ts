@@ -1,0 +1,34 @@
+// The addresses of the page's views.
+
+export interface Route {
+  path: string[];
+  query: Record<string, string>;
+}
+
+function decode(segment: string): string {
+  try {
+    return decodeURIComponent(segment);
+  } catch {
+    return segment;
+  }
+}
+
+export function parseRoute(hash: string): Route {
+  const [, path = "", query = ""] = /^#\/([^?]*)\??(.*)$/s.exec(hash) ?? [];
+  return { path: path.split("/").filter(Boolean).map(decode), query: Object.fromEntries(new URLSearchParams(query)) };
+}
+
+export function href(path: string[], query: Record<string, string> = {}): string {
+  const search = new URLSearchParams(Object.entries(query).filter(([, value]) => value)).toString();
+  return `#/${path.map(encodeURIComponent).join("/")}${search && `?${search}`}`;
+}
+
+export const to = {
+  stack: (name: string) => href(["stacks", name]),
+  service: (name: string) => href(["services", name]),
+  container: (id: string) => href(["containers", id.slice(0, 12)]),
+  terminal: (id: string) => href(["containers", id.slice(0, 12), "terminal"]),
+  node: (name: string) => href(["nodes", name]),
+  logs: (query: { stack?: string; service?: string; container?: string; task?: string }) => href(["logs"], query),
+  activity: (object: string) => href(["activity"], { object }),
+};

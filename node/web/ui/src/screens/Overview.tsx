@@ -1,0 +1,165 @@
+// The first screen: the cluster's health in a sentence, what needs attention, and where everything runs.
+import { Ago, Command, Empty, Loading, Status, Text, usePaged } from "../components/basics";
+import { Replicas } from "../components/cells";
+import { Icon, ToneIcon } from "../components/Icon";
+import { Card, isUnavailable, useTitle } from "../components/layout";
+import { type Problem, summarize } from "../model/attention";
+import { linkTo } from "../model/cluster";
+import { capitalize, count } from "../model/format";
+import { type Health, sum } from "../model/health";
+import { href, to } from "../model/routes";
+import { isCurrent, type ServiceView } from "../model/services";
+import { cluster, inSwarm, problems, quorumLost, settled } from "../state/cluster";
+import { NodeTiles } from "./Nodes";
+
+const STACKS_SHOWN = 8;
+const NODES_SHOWN = 12;
+
+function headline(): Health {
+  if (quorumLost.value) return { tone: "bad", label: "The cluster has no leader." };
+  if (!settled.value) return { tone: "busy", label: "Loading…" };
+  if (problems.value.length === 0 && isUnavailable()) return { tone: "warn", label: "Part of the state is unknown." };
+  return summarize(cluster.value, problems.value);
+}
+
+function Headline() {
+  const { stacks, nodes, services } = cluster.value;
+  const { tone, label } = headline();
+  const ready = nodes.filter(
+    ({ node, health }) => node?.Status.State === "ready" && (health.tone === "ok" || health.tone === "idle"),
+  );
+  const facts = [
+    inSwarm.value ? `${ready.length} of ${count(nodes.length, "node")} up` : "A single host",
+    ...(inSwarm.value ? [count(services.length, "service")] : []),
+    `${sum(stacks, (stack) => stack.running)} of ${count(
+      sum(stacks, (stack) => stack.desired),
+      "container",
+    )} running`,
+  ];
+  return (
+    <header class={`headline ${tone}`}>
+      <ToneIcon tone={tone} />
+      <div>
+        <h1 aria-live="polite">{label}</h1>
+        <p class="muted">{settled.value && !quorumLost.value ? facts.join(" · ") : "\u00a0"}</p>
+      </div>
+    </header>
+  );
+}
+
+function ProblemRow({ problem: { kind, name, link, health } }: { problem: Problem }) {
+  return (
+    <li>
+      <a class={`problem ${health.tone}`} href={link} data-row>
+        <ToneIcon tone={health.tone} />
+        <span class="problem-title">
+          <Text class="strong">{name}</Text> <span class="problem-label">{health.label}</span>
+        </span>
+        <Text class="problem-reason">{capitalize(health.reason ?? `this ${kind} needs attention`)}</Text>
+        <Ago time={health.since} />
+        <Icon name="next" />
+      </a>
+    </li>
+  );
+}
+
+function Attention() {
+  const [shown, more] = usePaged(problems.value, 8);
+  const isEmpty = cluster.value.stacks.length === 0;
+  return (
+    <Card title="Needs attention">
+      {!settled.value ? (
+        <Loading />
+      ) : shown.length > 0 ? (
+        <ul class="rows">
+          {shown.map((problem) => (
+            <ProblemRow
+              key={`${problem.link}/${problem.health.label === "Warning" ? problem.health.reason : problem.kind === "node" && problem.health.label}`}
+              problem={problem}
+            />
+          ))}
+        </ul>
+      ) : isUnavailable() ? (
+        <Empty icon="warn" title="Unknown until the cluster responds" />
+      ) : isEmpty ? (
+        <Empty icon="stack" title="Deploy something, and it appears here at once">
+          <Command>{inSwarm.value ? "docker stack deploy -c compose.yaml NAME" : "docker compose up -d"}</Command>
+        </Empty>
+      ) : (
+        <Empty icon="ok" title="Nothing needs attention">
+          <p>Crash loops, waiting tasks, paused updates, lost nodes and full disks would be listed here.</p>
+        </Empty>
+      )}
+      {more}
+    </Card>
+  );
+}
+
+function Changing({ services }: { services: ServiceView[] }) {
+  const [shown, more] = usePaged(services, 5);
+  return (
+    <Card title="In progress">
+      <ul class="rows">
+        {shown.map((view) => {
+          const done = view.slots.filter(({ running }) => running && isCurrent(view, running)).length;
+          return (
+            <li key={view.id}>
+              <a class="summary" href={linkTo(view)} data-row>
+                <Text class="strong">{view.name}</Text>
+                <Status health={view.health} />
+                <Replicas running={view.mode === "job" ? view.running : done} desired={view.desired} />
+              </a>
+            </li>
+          );
+        })}
+      </ul>
+      {more}
+    </Card>
+  );
+}
+
+function StackList() {
+  const { stacks } = cluster.value;
+  return (
+    <Card title="Stacks" actions={<a href={href(["stacks"])}>All stacks</a>}>
+      <ul class="rows">
+        {stacks.slice(0, STACKS_SHOWN).map((stack) => (
+          <li key={stack.name}>
+            <a class="summary" href={stack.name ? to.stack(stack.name) : href(["stacks"])} data-row>
+              <Text class={stack.name ? "strong" : "muted"}>{stack.name || "No stack"}</Text>
+              <Status health={stack.health} />
+              <Replicas {...stack} />
+            </a>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  );
+}
+
+export function Overview() {
+  useTitle("Overview");
+  const { services, stacks, nodes } = cluster.value;
+  const changing = services.filter(({ health }) => health.tone === "busy");
+  return (
+    <>
+      <Headline />
+      <div class="columns">
+        <Attention />
+        {stacks.length > 0 && (
+          <div class="column">
+            {changing.length > 0 && <Changing services={changing} />}
+            <StackList />
+          </div>
+        )}
+      </div>
+      <section class="column" aria-label="Nodes">
+        <header class="section-head">
+          <h2>Nodes</h2>
+          {nodes.length > NODES_SHOWN && <a href={href(["nodes"])}>All {nodes.length} nodes</a>}
+        </header>
+        {settled.value && <NodeTiles nodes={nodes.slice(0, NODES_SHOWN)} />}
+      </section>
+    </>
+  );
+}

@@ -1,0 +1,74 @@
+// An update in progress: for each replica, the old task above the new one.
+import type { Task } from "../../api/types";
+import { Ago, Text } from "../../components/basics";
+import { Card } from "../../components/layout";
+import { shortImage } from "../../model/format";
+import type { Health } from "../../model/health";
+import { isCurrent, type ServiceView, type Slot, taskHealth } from "../../model/services";
+import { visible } from "../../model/text";
+import { cluster } from "../../state/cluster";
+
+const SLOTS_MAX = 60;
+
+interface LaneProps {
+  title: string;
+  tasks: (Task | undefined)[];
+  slots: Slot[];
+  healthOf(task: Task, slot: Slot): Health;
+}
+
+function Lane({ title, tasks, slots, healthOf }: LaneProps) {
+  const running = tasks.filter((task) => task?.Status.State === "running");
+  const image = (running[0] ?? tasks.find(Boolean))?.Spec.ContainerSpec?.Image ?? "";
+  return (
+    <div class={`lane lane-${title.toLowerCase()}`}>
+      <div>
+        <strong>{title}</strong> <Text class="mono muted">{shortImage(image)}</Text>
+      </div>
+      <div class="lane-cells">
+        {slots.slice(0, SLOTS_MAX).map((slot, index) => {
+          const task = tasks[index];
+          const health = task && healthOf(task, slot);
+          const label = visible(`${slot.name}: ${health?.label ?? "none"}`);
+          return (
+            <span
+              key={slot.name}
+              class={`square ${health?.tone ?? "idle"}`}
+              role="img"
+              aria-label={label}
+              title={label}
+            />
+          );
+        })}
+      </div>
+      <span>{running.length} running</span>
+    </div>
+  );
+}
+
+export function Rollout({ view }: { view: ServiceView }) {
+  const { context } = cluster.value;
+  const { State = "", StartedAt = "", Message } = view.service.UpdateStatus ?? {};
+  const { slots } = view;
+  const old = slots.map(({ tasks }) => tasks.find((task) => task.Status.State === "running" && !isCurrent(view, task)));
+  const fresh = slots.map(({ task }) => (isCurrent(view, task) ? task : undefined));
+  const done = fresh.filter((task) => task?.Status.State === "running").length;
+  const note = (
+    <>
+      {done} of {view.desired} replaced, started <Ago time={Date.parse(StartedAt)} />
+    </>
+  );
+  return (
+    <Card title={State.startsWith("rollback") ? "Rollback" : "Update"} note={note}>
+      <div class="lanes">
+        <Lane title="Old" tasks={old} slots={slots} healthOf={(task) => taskHealth(task, context)} />
+        <Lane title="New" tasks={fresh} slots={slots} healthOf={(_, slot) => slot.health} />
+      </div>
+      {State !== "updating" && (
+        <p class="footnote">
+          <Text>{Message}</Text>
+        </p>
+      )}
+    </Card>
+  );
+}

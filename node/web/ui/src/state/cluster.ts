@@ -1,0 +1,228 @@
+// The cluster as the page knows it: lists that are loaded once and kept current by the event stream.
+import { computed, effect, signal } from "@preact/signals";
+import { ApiError, get, missingNodes, request, withQuery } from "../api/http";
+import { jsonLines } from "../api/json";
+import { backoffMs, openStream } from "../api/socket";
+import type {
+  ClusterStatus,
+  Container,
+  ContainerDetails,
+  EngineEvent,
+  Info,
+  Service,
+  SwarmNode,
+  Task,
+} from "../api/types";
+import { findProblems, hasLostQuorum } from "../model/attention";
+import { buildCluster, killedContainers } from "../model/cluster";
+import { TASK_LABEL } from "../model/containers";
+import { everyVisible, now, serverTime, setServerTime } from "./clock";
+import { type Changes, LiveList, sleep } from "./list";
+import { session } from "./session";
+
+const STATUS_INTERVAL_MS = 20_000;
+/** How long to follow only this node's events before trying the cluster's again. */
+const LOCAL_EVENTS_MS = 10_000;
+/** An election or a node's return shows in the status a moment after its event. */
+const SETTLE_MS = 3000;
+const OOM_CHECKS_AT_ONCE = 4;
+
+const EVENT_TYPES = ["container", "service", "task", "node", "image", "volume", "network", "secret", "config"];
+/** Leaves out the exec events that every health check causes. */
+const EVENT_ACTIONS = [
+  ...["create", "update", "remove", "destroy", "delete", "start", "die", "oom", "pause", "unpause", "rename"],
+  ...["health_status", "pull", "load", "tag", "untag", "unreachable"],
+];
+
+export const info = signal<Info | undefined>(undefined);
+export const inSwarm = computed(() => info.value?.Swarm?.LocalNodeState === "active");
+export const status = signal<ClusterStatus | undefined>(undefined);
+/** Since when the page has had no events. */
+export const offlineSince = signal<number | undefined>(undefined);
+/** Nodes whose containers the list lacks. */
+export const missingFromList = signal<string[]>([]);
+const oomKilled = signal<ReadonlySet<string>>(new Set());
+
+/** The filter for every node's objects. A single host refuses it. */
+export const allNodes = () => (inSwarm.value ? ["all"] : undefined);
+
+function swarmList<T extends { ID: string }>(path: string) {
+  const read = async (changes?: Changes) =>
+    inSwarm.value ? get<T[]>(withQuery(path, { filters: changes && { id: changes.map(([id]) => id) } })) : [];
+  return new LiveList<T>((item) => item.ID, read);
+}
+
+/** Reads the containers that are no tasks. Those of tasks are described by the list of tasks. */
+async function readContainers(changes?: Changes): Promise<Container[]> {
+  const path = (node?: string[]) =>
+    withQuery("/containers/json", { all: 1, filters: { "is-task": ["false"], id: changes?.map(([id]) => id), node } });
+  if (!inSwarm.value || quorumLost.value) return get(path());
+  const response = await request(
+    "GET",
+    path(changes ? [...new Set(changes.map(([, node]) => node ?? "self"))] : ["all"]),
+  );
+  if (!changes) missingFromList.value = missingNodes(response);
+  return response.json();
+}
+
+export const services = swarmList<Service>("/services");
+export const tasks = swarmList<Task>("/tasks");
+export const nodes = swarmList<SwarmNode>("/nodes");
+export const containers = new LiveList<Container>((container) => container.Id, readContainers);
+export const lists = { services, tasks, nodes, containers };
+
+export const quorumLost = computed(
+  (): boolean => inSwarm.value && hasLostQuorum(status.value, services.failure.value?.error.message),
+);
+
+/** Whether the lists that every screen needs have arrived or failed. */
+export const settled = computed(
+  () =>
+    quorumLost.value ||
+    (inSwarm.value ? [services, tasks, nodes] : [containers]).every((list) => list.items.value || list.failure.value),
+);
+
+export const cluster = computed(() =>
+  buildCluster({
+    info: info.value,
+    // Services without their tasks would all look down.
+    services: (tasks.items.value && services.items.value?.values()) ?? [],
+    tasks: tasks.items.value?.values() ?? [],
+    nodes: nodes.items.value?.values() ?? [],
+    containers: containers.items.value?.values() ?? [],
+    status: status.value,
+    oomKilled: oomKilled.value,
+    now: now.value,
+  }),
+);
+
+export const problems = computed(() => findProblems(cluster.value, now.value));
+
+type Listener = (event?: EngineEvent) => void;
+const listeners = new Set<Listener>();
+
+/** Calls `listener` with each event, and without one when events may have been missed. Returns a stop function. */
+export function onEvent(listener: Listener): () => void {
+  listeners.add(listener);
+  return () => listeners.delete(listener);
+}
+
+export function eventsPath(since: number, node = allNodes()): string {
+  return withQuery("/events", {
+    since: (since / 1000).toFixed(3),
+    filters: { type: EVENT_TYPES, event: EVENT_ACTIONS, node },
+  });
+}
+
+let restartEvents = () => {};
+let statusRequests = 0;
+
+async function readStatus() {
+  const serial = ++statusRequests;
+  // The status adds detail. Its absence, as for a role that may not read it, is no error of the page.
+  const next = await get<ClusterStatus>("/shoal/status?node=all").catch(() => undefined);
+  if (!next || serial !== statusRequests) return;
+  const summary = (of?: ClusterStatus) =>
+    JSON.stringify([
+      of?.Missing,
+      of?.Nodes?.map(({ NodeID, Manager }) => [NodeID, Manager?.HasQuorum, Manager?.Leader]),
+    ]);
+  const changed = status.value && summary(status.value) !== summary(next);
+  status.value = next;
+  // The stream knows neither of nodes that joined after it began nor of a swarm that this host has since joined.
+  if (changed) restartEvents();
+}
+
+let statusTimers: number[] = [];
+
+function readStatusSoon() {
+  for (const timer of statusTimers) clearTimeout(timer);
+  statusTimers = [50, SETTLE_MS].map((delay) => window.setTimeout(readStatus, delay));
+}
+
+function handle(event: EngineEvent) {
+  const { ID: id, Attributes: attributes } = event.Actor;
+  if (event.Type === "service") services.refresh(id);
+  else if (event.Type === "task") tasks.refresh(id);
+  else if (event.Type === "container" && !attributes?.[TASK_LABEL]) containers.refresh(id, attributes?.["node.id"]);
+  else if (event.Type === "node") {
+    nodes.refresh(id);
+    readStatusSoon();
+  }
+  for (const listener of listeners) listener(event);
+}
+
+/** Resolves when the page ends the stream, and fails when anything else does. */
+function followEvents(path: string, opened: () => void, limitMs?: number): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const closed = (error = new ApiError("the event stream ended")) => reject(error);
+    const stream = openStream({ Method: "GET", Path: path }, { opened, data: jsonLines(handle), closed });
+    restartEvents = () => {
+      stream.close();
+      resolve();
+    };
+    if (limitMs) setTimeout(restartEvents, limitMs);
+  });
+}
+
+/** Loads everything, and follows events from just before that. */
+async function synchronize(opened: () => void) {
+  info.value = await get<Info>("/info");
+  setServerTime(Date.parse(info.value.SystemTime));
+  const since = serverTime() - 1000;
+  for (const list of Object.values(lists)) list.reload();
+  for (const listener of listeners) listener();
+  try {
+    await followEvents(eventsPath(since), opened);
+  } catch (error) {
+    // Without a quorum the cluster's events are refused, but this node's own are still there.
+    if (!inSwarm.value || ApiError.from(error).status === 0) throw error;
+    await followEvents(eventsPath(since, []), opened, LOCAL_EVENTS_MS);
+  }
+}
+
+/** Exit code 137 means only SIGKILL. Whether the kernel sent it for lack of memory is in the container's details. */
+function watchForOomKills() {
+  const checked = new Set<string>();
+  let running = 0;
+  effect(() => {
+    for (const id of killedContainers(cluster.value)) {
+      if (checked.has(id) || running >= OOM_CHECKS_AT_ONCE) continue;
+      if (checked.size >= 10_000) checked.clear();
+      checked.add(id);
+      running++;
+      get<ContainerDetails>(`/containers/${id}/json`)
+        .then(({ State }) => {
+          if (State.OOMKilled) oomKilled.value = new Set([...oomKilled.value, id].slice(-1000));
+        })
+        .catch(() => {})
+        .finally(() => running--);
+    }
+  });
+}
+
+export async function startSync() {
+  void readStatus();
+  watchForOomKills();
+  const stopPolling = everyVisible(STATUS_INTERVAL_MS, () => {
+    void readStatus();
+    for (const list of Object.values(lists))
+      if (list.failure.value && list.failure.value.error.status !== 403) list.reload();
+  });
+  let failures = 0;
+  const opened = () => {
+    if (offlineSince.value !== undefined) void readStatus();
+    offlineSince.value = undefined;
+  };
+  while (session.value.state === "active") {
+    const began = Date.now();
+    try {
+      await synchronize(opened);
+    } catch {
+      if (Date.now() - began > STATUS_INTERVAL_MS) failures = 0;
+      offlineSince.value ??= serverTime();
+      await sleep(backoffMs(failures++));
+    }
+  }
+  stopPolling();
+}
