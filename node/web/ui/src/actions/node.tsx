@@ -31,7 +31,7 @@ const DRAIN_COLUMNS: Column<Consequence>[] = [
     title: "Outcome",
     cell: ({ outcome }) => (
       <>
-        <Status health={outcome} /> <span class="muted">{outcome.reason}</span>
+        <Status health={outcome} /> {outcome.reason && <span class="muted">({outcome.reason})</span>}
       </>
     ),
   },

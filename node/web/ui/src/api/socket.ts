@@ -119,10 +119,12 @@ class Connection {
 
 let connection: Connection | undefined;
 
-export function openStream(request: StreamRequest, handlers: StreamHandlers): Stream {
+export function connect(): Connection {
   if (!connection || connection.lost) connection = new Connection();
-  return connection.open(request, handlers);
+  return connection;
 }
+
+export const openStream = (request: StreamRequest, handlers: StreamHandlers) => connect().open(request, handlers);
 
 /** The pause before another attempt: it doubles up to 15 s, with jitter so that pages do not return all at once. */
 export function backoffMs(failures: number): number {

@@ -138,7 +138,14 @@ export interface NodeStatus {
   Node: string;
   NodeID: string;
   Version: string;
-  Manager?: Maybe<{ Leader: boolean; HasQuorum: boolean; LagEntries: number; Managers: number; Reachable: number }>;
+  /** Only the leader knows how many managers are reachable. */
+  Manager?: Maybe<{
+    Leader: boolean;
+    HasQuorum: boolean;
+    LagEntries: number;
+    Managers: number;
+    Reachable?: Maybe<number>;
+  }>;
   CertificateExpiry?: Maybe<string>;
   DiskFreeBytes: number;
   DiskTotalBytes: number;

@@ -9,8 +9,8 @@ function NoQuorum() {
   return (
     <Callout tone="bad" title="The cluster has no quorum.">
       {own
-        ? `This manager reaches ${own.Reachable} of ${own.Managers} managers, and a majority is needed. `
-        : "Half of the managers or more are unreachable. "}
+        ? `A majority of the ${own.Managers} managers must be reachable. `
+        : "A majority of the managers must be reachable. "}
       Running tasks continue, but nothing can be changed or rescheduled.
       {since && ` Services and nodes are shown as of ${clock(since)}.`}
       <ol>

@@ -12,7 +12,7 @@ export function Dialog({ title, bare, children }: Children & { title: string; ba
   useLayoutEffect(() => {
     const dialog = element.current;
     dialog?.showModal();
-    const first = dialog?.querySelector<HTMLElement>("input, [data-focus]");
+    const first = dialog?.querySelector<HTMLElement>("input:not([type=checkbox]), [data-focus]");
     first?.focus();
     if (first instanceof HTMLInputElement) first.select();
     return () => dialog?.close();

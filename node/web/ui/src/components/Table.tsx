@@ -1,6 +1,6 @@
 // Tables. A long one draws only the rows in view, which needs rows of one height.
 import type { ComponentChildren, RefObject } from "preact";
-import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 
 /** As `.table.fixed td` in the style sheet. */
 const ROW_HEIGHT = 44;
@@ -88,6 +88,11 @@ function followRowLink({ target }: MouseEvent) {
   target.closest("tr")?.querySelector<HTMLElement>("a[data-row]")?.click();
 }
 
+/** Scrolling draws only the rows that come into view. */
+function Cells<T>({ columns, row }: { columns: Column<T>[]; row: T }) {
+  return useMemo(() => <>{cells(columns, row)}</>, [columns, row]);
+}
+
 interface LongTableProps<T> extends TableProps<T> {
   keyOf(row: T): string;
   classOf?(row: T): string | undefined;
@@ -107,7 +112,7 @@ export function LongTable<T>({ label, columns, rows, keyOf, classOf }: LongTable
       <tbody>
         {rows.slice(start, end).map((row, index) => (
           <tr key={keyOf(row)} class={classOf?.(row)} aria-rowindex={start + index + 2}>
-            {cells(columns, row)}
+            <Cells columns={columns} row={row} />
           </tr>
         ))}
       </tbody>

@@ -4,7 +4,7 @@ import { useState } from "preact/hooks";
 import type { Samples } from "../api/types";
 import { ago, dateTime } from "../model/format";
 import type { Health, Tone } from "../model/health";
-import { sparkPath } from "../model/history";
+import { sparkPaths } from "../model/history";
 import { visible } from "../model/text";
 import { now } from "../state/clock";
 import { Icon, type IconName, ToneIcon } from "./Icon";
@@ -154,9 +154,11 @@ export function Facts({ facts }: { facts: [name: string, value: ComponentChildre
 }
 
 export function Sparkline({ samples = [], floor }: { samples?: Samples; floor: number }) {
+  const { line, area } = sparkPaths(samples, 64, 20, floor);
   return (
     <svg class="sparkline" viewBox="0 0 64 20" preserveAspectRatio="none" aria-hidden="true">
-      <path d={sparkPath(samples, 64, 20, floor)} />
+      <path class="area" d={area} />
+      <path d={line} />
     </svg>
   );
 }

@@ -1,10 +1,10 @@
 // Events and audit records as entries of one time line.
-import type { AuditRecord, EngineEvent } from "../api/types";
+import type { AuditRecord, EngineEvent, Task } from "../api/types";
 import { TASK_LABEL } from "./containers";
 import { shortId } from "./format";
 import type { Tone } from "./health";
 import { to } from "./routes";
-import { STACK_LABEL } from "./services";
+import { changedAt, type ServiceView, STACK_LABEL } from "./services";
 
 export interface Entry {
   key: string;
@@ -79,18 +79,34 @@ export function fromEvent(event: EngineEvent, nameOf: NameOf): Entry | undefined
   }
   if (attributes[TASK_LABEL] && !/oom|unhealthy/.test(action)) return undefined;
 
-  const object = attributes.name || nameOf(Actor.ID) || (kind === "volume" ? Actor.ID : shortId(Actor.ID));
+  // The name of a task's container ends with the task's id.
+  const name = attributes.name?.replace(`.${attributes[TASK_LABEL]}`, "");
+  const object = name || nameOf(Actor.ID) || (kind === "volume" ? Actor.ID : shortId(Actor.ID));
   const details = Object.entries(attributes)
     .filter(([key]) => key.endsWith(".new") && kind !== "container")
     .map(([key, value]) => {
       const [field, before] = [key.slice(0, -4), attributes[`${key.slice(0, -4)}.old`]];
-      return `${field} ${before ? `${before} → ` : ""}${value}`;
+      return `${field.replace("updatestate", "state")} ${before ? `${before} → ` : ""}${value}`;
     });
   if (action === "die") details.push(`exit code ${attributes.exitCode}`);
   if (action === "unreachable" && attributes.error) details.push(attributes.error);
   const link = /destroy|remove/.test(action) ? undefined : linkTo(kind, object, Actor.ID);
   const verb = action.replace("health_status: ", "");
   return { ...common, tone: toneOf(event, attributes), kind, object, link, action: verb, detail: details.join(", ") };
+}
+
+/** The entry for a task's current state. */
+export function fromTask({ name, stack }: ServiceView, task: Task, nameOf: NameOf): Entry | undefined {
+  const Attributes = {
+    "service.name": name,
+    "node.id": task.NodeID ?? "",
+    slot: String(task.Slot ?? 0),
+    state: task.Status.State,
+    [STACK_LABEL]: stack,
+  };
+  const event = { Type: "task", Action: "update", Actor: { ID: task.ID, Attributes }, timeNano: changedAt(task) * 1e6 };
+  const entry = fromEvent(event, nameOf);
+  return entry && { ...entry, detail: task.Status.Err ?? "" };
 }
 
 export function fromAudit(record: AuditRecord, index: number, nameOf: NameOf): Entry {

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Container, Service, SwarmNode, Task, TaskSpec } from "../api/types";
 import { findProblems, hasLostQuorum, summarize } from "./attention";
-import { buildCluster, killedContainers, type Lists } from "./cluster";
+import { buildCluster, type Cluster, killedContainers, type Lists } from "./cluster";
 import { planDrain } from "./drain";
 import { total } from "./history";
 import { portLinks } from "./ports";
@@ -49,16 +49,11 @@ const container = (name: string, State: string, Status: string): Container => ({
   Labels: { "com.docker.compose.project": "blog" },
 });
 
-const build = (lists: Partial<Lists>) =>
-  buildCluster({
-    services: [],
-    tasks: [],
-    nodes: [node("a")],
-    containers: [],
-    oomKilled: new Set(),
-    now: NOW,
-    ...lists,
-  });
+const build = (lists: Partial<Lists>, previous?: Cluster) =>
+  buildCluster(
+    { services: [], tasks: [], nodes: [node("a")], containers: [], oomKilled: new Set(), now: NOW, ...lists },
+    previous,
+  );
 
 function health(of: Service, tasks: Task[], more: Partial<Lists> = {}): string {
   const found = build({ services: [of], tasks, ...more }).services[0]?.health;
@@ -70,6 +65,14 @@ const crashes = [task(1, "failed", 20, "task: non-zero exit (3)"), task(1, "fail
 test("a crash loop shows also while its task runs, and ends when the task has lasted", () => {
   assert.equal(health(service(1), [task(1, "running", 2), ...crashes]), "bad, Crash loop, exited with code 3");
   assert.equal(health(service(1), [task(1, "running", 2), ...crashes], { now: NOW + 90_000 }), "ok, Running");
+});
+
+test("a service keeps its view until its tasks or the nodes change", () => {
+  const lists = { services: [service(1)], tasks: [task(1, "running", 99)] };
+  const first = build(lists);
+  assert.equal(build(lists, first).services[0], first.services[0]);
+  assert.equal(build({ ...lists, nodes: [node("a", "down")] }, first).services[0]?.health.label, "Lost");
+  assert.equal(build({ ...lists, tasks: [] }, first).services[0]?.running, 0);
 });
 
 test("the failures of an earlier version do not count", () => {

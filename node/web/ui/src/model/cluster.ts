@@ -4,7 +4,7 @@ import { buildContainer, type ContainerView, exitCode } from "./containers";
 import { count, shortId } from "./format";
 import { groupBy, type Health, isTrouble, sum, troubleFirst } from "./health";
 import { to } from "./routes";
-import { buildService, type Context, containerOf, hasFailed, type ServiceView } from "./services";
+import { buildService, type Context, containerOf, hasFailed, isUnchanged, type ServiceView } from "./services";
 
 export type Workload = ServiceView | ContainerView;
 
@@ -148,7 +148,20 @@ function instancesOf(workload: Workload, context: Context): Instance[] {
   }));
 }
 
-export function buildCluster(lists: Lists): Cluster {
+const instanceCache = new WeakMap<Workload, Instance[]>();
+
+function cachedInstances(workload: Workload, context: Context): Instance[] {
+  const instances = instanceCache.get(workload) ?? instancesOf(workload, context);
+  instanceCache.set(workload, instances);
+  return instances;
+}
+
+/** The nodes' names and states are all that a service's view takes from them. */
+const nodeStates = (nodes: NodeView[]) =>
+  nodes.map(({ id, name, node }) => `${id} ${name} ${node?.Status.State}`).join();
+
+/** `previous` is the last result. Most services are as they were then, and keep their views. */
+export function buildCluster(lists: Lists, previous?: Cluster): Cluster {
   const nodes = buildNodes(lists).sort(troubleFirst);
   const nodeById = new Map(nodes.map((node) => [node.id, node]));
   const context: Context = {
@@ -158,7 +171,12 @@ export function buildCluster(lists: Lists): Cluster {
     isDown: (id) => nodeById.get(id ?? "")?.node?.Status.State === "down",
   };
   const tasks = groupBy(lists.tasks, (task) => task.ServiceID);
-  const services = Array.from(lists.services, (service) => buildService(service, tasks.get(service.ID) ?? [], context));
+  const reusable = previous && nodeStates(previous.nodes) === nodeStates(nodes) ? previous.services : [];
+  const views = new Map(reusable.map((view) => [view.service, view]));
+  const services = Array.from(lists.services, (service) => {
+    const [view, own] = [views.get(service), tasks.get(service.ID) ?? []];
+    return view && isUnchanged(view, own) ? view : buildService(service, own, context);
+  });
   const containers = Array.from(lists.containers, (one) =>
     buildContainer(one, lists.info?.Name ?? "", lists.oomKilled),
   );
@@ -170,7 +188,9 @@ export function buildCluster(lists: Lists): Cluster {
   const sortKey = (stack: StackView) => ({ health: stack.health, name: stack.name || "\uffff" });
   stacks.sort((a, b) => troubleFirst(sortKey(a), sortKey(b)));
 
-  const instances = stacks.flatMap(({ workloads }) => workloads.flatMap((workload) => instancesOf(workload, context)));
+  const instances = stacks.flatMap(({ workloads }) =>
+    workloads.flatMap((workload) => cachedInstances(workload, context)),
+  );
   const byNode = groupBy(instances, ({ node }) => node);
   for (const node of nodes) node.instances = byNode.get(node.name) ?? [];
   return { services, containers, stacks, nodes, instances, context };

@@ -55,14 +55,17 @@ export function usageBy(
 export const times = ({ End, StepSeconds }: History, length: number) =>
   Array.from({ length }, (_, index) => End - (length - 1 - index) * StepSeconds);
 
-/** An SVG path through the samples, scaled to the box. `floor` keeps noise near zero from looking like load. */
-export function sparkPath(samples: Samples, width: number, height: number, floor: number): string {
+/** SVG paths for the line through the samples and the area below it. `floor` keeps noise from looking like load. */
+export function sparkPaths(samples: Samples, width: number, height: number, floor: number) {
   const top = Math.max(floor, ...samples.map((value) => (value ?? 0) * 1.15));
   const step = width / Math.max(1, samples.length - 1);
-  const point = (value: number | null, index: number) => {
-    if (value === null) return "";
-    const position = `${(index * step).toFixed(1)} ${(height - 1 - (value / top) * (height - 2)).toFixed(1)}`;
-    return (samples[index - 1] ?? null) === null ? `M${position}h0` : `L${position}`;
-  };
-  return samples.map(point).join("");
+  let [line, area] = ["", ""];
+  samples.forEach((value, index) => {
+    if (value === null) return;
+    const [x, y] = [(index * step).toFixed(1), (height * (1 - value / top)).toFixed(1)];
+    const [begins, ends] = [index - 1, index + 1].map((neighbour) => typeof samples[neighbour] !== "number");
+    line += begins ? `M${x} ${y}h0` : `L${x} ${y}`;
+    area += `${begins ? `M${x} ${height}` : ""}L${x} ${y}${ends ? `V${height}z` : ""}`;
+  });
+  return { line, area };
 }

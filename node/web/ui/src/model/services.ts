@@ -73,7 +73,8 @@ export function taskHealth(task: Task, context: Context): Health {
   if (!isWanted(task)) return { tone: "idle", label: "Stopping", since };
   if (state === "running") return { tone: "ok", label: "Running", since };
   if (error) return { tone: "warn", label: "Pending", reason: error, since };
-  if (context.now - since > SLOW_START_MS && task.DesiredState !== "ready") {
+  if (task.DesiredState === "ready") return { tone: "busy", label: "Waiting", reason: "starts next", since };
+  if (context.now - since > SLOW_START_MS) {
     return { tone: "warn", label: "Slow to start", reason: `still ${state}`, since };
   }
   return { tone: "busy", label: "Starting", reason: state === "starting" ? undefined : state, since };
@@ -119,11 +120,17 @@ function serviceHealth(view: Omit<ServiceView, "health">, now: number): Health {
   const { State: update, Message: message, StartedAt, CompletedAt } = view.service.UpdateStatus ?? {};
   const since = Date.parse(CompletedAt ?? StartedAt ?? "") || undefined;
   const troubled = view.slots.filter((slot) => isTrouble(slot.health));
-  const worst = troubled.sort((a, b) => compareTones(a.health.tone, b.health.tone))[0]?.health;
+  const [worstSlot] = troubled.sort((a, b) => compareTones(a.health.tone, b.health.tone));
+  const worst = worstSlot?.health;
 
   if (update === "paused" || update === "rollback_paused") {
     const label = update === "paused" ? "Update paused" : "Rollback paused";
-    return { tone: "bad", label, reason: worst?.reason ? `a new task: ${worst.reason}` : message, since };
+    return {
+      tone: "bad",
+      label,
+      reason: worst?.reason ? `replica ${worstSlot?.name}: ${worst.reason}` : message,
+      since,
+    };
   }
   if (worst) {
     const share = view.slots.length > 1 ? `${troubled.length} of ${count(view.slots.length, "replica")}: ` : "";
@@ -167,13 +174,24 @@ export function buildService(service: Service, tasks: Task[], context: Context):
   return { ...view, health: serviceHealth(view, context.now) };
 }
 
+/** Whether a view still holds: it has the same tasks, and no state that changes with time alone. */
+export function isUnchanged(view: ServiceView, tasks: Task[]): boolean {
+  const isSteady = ({ label }: Health) => label === "Running" || label === "Pending";
+  return (
+    isSteady(view.health) &&
+    view.slots.every(({ health }) => isSteady(health)) &&
+    view.tasks.length === tasks.length &&
+    view.tasks.every((task, index) => task === tasks[index])
+  );
+}
+
 const fingerprints = new WeakMap<TaskSpec, string>();
 
 function fingerprint(spec: TaskSpec): string {
   let text = fingerprints.get(spec);
   if (text === undefined) {
-    // A change of placement alone replaces no task.
-    text = JSON.stringify({ ...spec, Placement: undefined });
+    // A change of placement alone replaces no task, and only services name their runtime.
+    text = JSON.stringify({ ...spec, Placement: undefined, Runtime: undefined });
     fingerprints.set(spec, text);
   }
   return text;

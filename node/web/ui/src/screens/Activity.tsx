@@ -5,10 +5,10 @@ import { jsonLines } from "../api/json";
 import { backoffMs, openStream, type Stream } from "../api/socket";
 import type { AuditRecord, EngineEvent } from "../api/types";
 import { Callout, Empty, Link, Loading, Text } from "../components/basics";
-import { Icon, ToneIcon } from "../components/Icon";
+import { Icon, type IconName, ToneIcon } from "../components/Icon";
 import { Filter, Loaded, MissingNodes, Page, Select } from "../components/layout";
 import { type Column, LongTable } from "../components/Table";
-import { type Entry, fromAudit, fromEvent, type NameOf } from "../model/activity";
+import { type Entry, fromAudit, fromEvent, fromTask, type NameOf } from "../model/activity";
 import { clock, dateTime } from "../model/format";
 import { matcher } from "../model/text";
 import { now, serverTime } from "../state/clock";
@@ -33,7 +33,7 @@ const nameOf: NameOf = (id) =>
 function useEvents() {
   const [entries, setEntries] = useState<Entry[]>();
   const [error, setError] = useState<string>();
-  const node = reachableNodes() ?? [];
+  const node = reachableNodes();
   useEffect(() => {
     if (!settled.value) return;
     const held = new Map<string, Entry>();
@@ -45,21 +45,22 @@ function useEvents() {
       for (const { key } of sorted.splice(EVENTS_MAX)) held.delete(key);
       setEntries(sorted);
     };
-    const receive = (event: EngineEvent) => {
-      const entry = fromEvent(event, nameOf);
+    const add = (entry?: Entry) => {
       if (!entry || held.has(entry.key)) return;
       held.set(entry.key, entry);
       flushTimer ||= window.setTimeout(flush, FLUSH_MS);
     };
+    // Task events are not replayed, but each task still has its last one.
+    for (const view of cluster.peek().services) for (const task of view.tasks) add(fromTask(view, task, nameOf));
     const open = () => {
       stream = openStream(
-        { Method: "GET", Path: eventsPath(serverTime() - DAY_MS, node) },
+        { Method: "GET", Path: eventsPath(node, serverTime() - DAY_MS) },
         {
           opened() {
             setError(undefined);
             flushTimer ||= window.setTimeout(flush, FLUSH_MS);
           },
-          data: jsonLines(receive),
+          data: jsonLines<EngineEvent>((event) => add(fromEvent(event, nameOf))),
           closed(reason) {
             setError(reason?.message ?? "the stream ended");
             retryTimer = window.setTimeout(open, backoffMs(++failures));
@@ -73,7 +74,7 @@ function useEvents() {
       clearTimeout(flushTimer);
       clearTimeout(retryTimer);
     };
-  }, [settled.value, node.length]);
+  }, [settled.value, node?.length]);
   return { entries, error };
 }
 
@@ -86,22 +87,33 @@ function When({ time }: { time: number }) {
   );
 }
 
+const KIND_ICONS: Record<string, IconName> = {
+  service: "service",
+  task: "service",
+  container: "container",
+  node: "node",
+};
+
 const COLUMNS: Column<Entry>[] = [
-  { title: "Time", width: "108px", cell: ({ time }) => <When time={time} /> },
+  { title: "Time", width: "100px", cell: ({ time }) => <When time={time} /> },
   {
     title: "What",
-    width: "220px",
+    width: "200px",
     cell: ({ source, tone, kind, action }) => (
       <span class={`status ${tone}`}>
-        {source === "audit" && tone === "idle" ? <Icon name="user" /> : <ToneIcon tone={tone} />}
+        {tone === "idle" ? (
+          <Icon name={source === "audit" ? "user" : (KIND_ICONS[kind] ?? "resources")} />
+        ) : (
+          <ToneIcon tone={tone} />
+        )}
         <Text>{`${kind} ${action}`}</Text>
       </span>
     ),
   },
   { title: "Object", cell: ({ object, link }) => (link ? <Link href={link}>{object}</Link> : <Text>{object}</Text>) },
-  { title: "Details", class: "lg", cell: ({ detail }) => <Text class="muted">{detail}</Text> },
-  { title: "User", width: "130px", class: "md", cell: ({ user }) => <Text class="strong">{user}</Text> },
-  { title: "Node", width: "120px", class: "md", cell: ({ node }) => <Text class="muted">{node}</Text> },
+  { title: "Details", width: "32%", class: "lg", cell: ({ detail }) => <Text class="muted">{detail}</Text> },
+  { title: "User", width: "110px", class: "md", cell: ({ user }) => <Text class="strong">{user}</Text> },
+  { title: "Node", width: "110px", class: "md", cell: ({ node }) => <Text class="muted">{node}</Text> },
 ];
 
 export function Activity() {

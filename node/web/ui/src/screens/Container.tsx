@@ -103,7 +103,7 @@ function Environment({ details }: Props) {
         facts={variables.map(([name = "", value]) => [
           name,
           <Text key="" class="mono">
-            {revealed ? value || "(empty or withheld)" : "••••••"}
+            {revealed ? value : "••••••"}
           </Text>,
         ])}
       />

@@ -8,7 +8,7 @@ import { type Column, LongTable } from "../components/Table";
 import type { Instance } from "../model/cluster";
 import { shortImage } from "../model/format";
 import { isTrouble } from "../model/health";
-import { usageBy } from "../model/history";
+import { type Usage, usageBy } from "../model/history";
 import { matcher } from "../model/text";
 import { cluster, inSwarm, settled } from "../state/cluster";
 import { useRecentHistory } from "../state/query";
@@ -16,16 +16,7 @@ import { param } from "../state/router";
 
 const imageOf = ({ task, workload }: Instance) => shortImage(task?.Spec.ContainerSpec?.Image ?? workload.image);
 
-export function InstanceTable({
-  instances,
-  history,
-  showNode,
-}: {
-  instances: Instance[];
-  history?: History;
-  showNode?: boolean;
-}) {
-  const usage = useMemo(() => usageBy(history, ({ ID }) => ID), [history]);
+function columnsWith(usage: Map<string, Usage>, showNode?: boolean): Column<Instance>[] {
   const usageOf = ({ containerId = "" }: Instance) => usage.get(containerId);
   const node: Column<Instance> = {
     title: "Node",
@@ -33,7 +24,7 @@ export function InstanceTable({
     class: "md",
     cell: (row) => <NodeLink name={row.node} />,
   };
-  const columns: Column<Instance>[] = [
+  return [
     {
       title: "Name",
       cell: (row) => (
@@ -58,6 +49,23 @@ export function InstanceTable({
       cell: (row) => <Trend metric="memory" samples={usageOf(row)?.memory} />,
     },
   ];
+}
+
+interface Props {
+  instances: Instance[];
+  history?: History;
+  showNode?: boolean;
+}
+
+export function InstanceTable({ instances, history, showNode }: Props) {
+  const columns = useMemo(
+    () =>
+      columnsWith(
+        usageBy(history, ({ ID }) => ID),
+        showNode,
+      ),
+    [history, showNode],
+  );
   const rows = [
     ...instances.filter(({ health }) => isTrouble(health)),
     ...instances.filter(({ health }) => !isTrouble(health)),

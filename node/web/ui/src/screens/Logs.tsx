@@ -116,7 +116,7 @@ export function Logs() {
   const about = (
     <>
       {source.command && <Text class="mono muted md">{source.command}</Text>}
-      <a class="button" href={source.link}>
+      <a class="button md" href={source.link}>
         Open {kind}
       </a>
     </>

@@ -36,7 +36,7 @@ function Capacity({ view, history }: Props & { history?: History }) {
   const used = (metric: "CPU" | "Memory") => latest(total(history?.Containers ?? [], metric));
   const meter = (label: string, value: number | undefined, max: number, format: (value: number) => string) => (
     <Meter label={label} value={value} max={max}>
-      {format(value ?? 0)} <span class="muted">of {format(max)}</span>
+      {format(value ?? 0).replace(/ CPUs?$/, "")} <span class="muted">of {format(max)}</span>
     </Meter>
   );
   return (
@@ -83,13 +83,17 @@ function Details({ view }: Props) {
   const raft = status?.Manager;
   const platform = node?.Description?.Platform;
   const expiry = Date.parse(status?.CertificateExpiry ?? "");
-  const lag = raft && (raft.Leader ? "leader" : raft.LagEntries > 0 ? `${raft.LagEntries} entries behind` : "no lag");
+  const lag = raft && (!raft.HasQuorum ? "no quorum" : raft.Leader ? "leader" : `follower; lag ${raft.LagEntries}`);
   return (
     <Card title="Details">
       <Facts
         facts={[
           ["Availability", node?.Spec.Availability],
-          ["Raft", raft && `${lag}; ${raft.Reachable} of ${count(raft.Managers, "manager")} reachable`],
+          [
+            "Raft",
+            raft &&
+              (raft.Reachable ? `${lag}; ${raft.Reachable} of ${count(raft.Managers, "manager")} reachable` : lag),
+          ],
           [
             "Version",
             [

@@ -1,5 +1,6 @@
 // All nodes, as tiles with a square for each task.
 import { useMemo } from "preact/hooks";
+import type { History } from "../api/types";
 import { Empty, Link, Loading, Meter, Status, Text, usePaged } from "../components/basics";
 import { Squares } from "../components/cells";
 import { Filter, Page } from "../components/layout";
@@ -54,9 +55,8 @@ function Tile({ view, usage }: { view: NodeView; usage?: Usage }) {
   );
 }
 
-export function NodeTiles({ nodes }: { nodes: NodeView[] }) {
-  const { data } = useRecentHistory();
-  const usage = useMemo(() => usageBy(data, ({ Node }) => Node), [data]);
+export function NodeTiles({ nodes, history }: { nodes: NodeView[]; history?: History }) {
+  const usage = useMemo(() => usageBy(history, ({ Node }) => Node), [history]);
   return (
     <ul class="tiles">
       {nodes.map((view) => (
@@ -72,6 +72,7 @@ function searchText({ name, role, address, health, node }: NodeView): string {
 }
 
 export function Nodes() {
+  const history = useRecentHistory().data;
   const matches = matcher(param("q"));
   const found = cluster.value.nodes.filter((node) => matches(searchText(node)));
   const [shown, more] = usePaged(found, 48);
@@ -81,7 +82,7 @@ export function Nodes() {
       {!settled.value ? (
         <Loading />
       ) : found.length > 0 ? (
-        <NodeTiles nodes={shown} />
+        <NodeTiles nodes={shown} history={history} />
       ) : (
         <Empty icon="search" title="No node matches" />
       )}

@@ -1,15 +1,19 @@
 // The first screen: the cluster's health in a sentence, what needs attention, and where everything runs.
-import { Ago, Command, Empty, Loading, Status, Text, usePaged } from "../components/basics";
+import { useMemo } from "preact/hooks";
+import type { History } from "../api/types";
+import { Ago, Command, Empty, Loading, Sparkline, Status, Text, usePaged } from "../components/basics";
 import { Replicas } from "../components/cells";
 import { Icon, ToneIcon } from "../components/Icon";
 import { Card, isUnavailable, useTitle } from "../components/layout";
 import { type Problem, summarize } from "../model/attention";
 import { linkTo } from "../model/cluster";
-import { capitalize, count } from "../model/format";
+import { bytes, capitalize, count, cpuPercent, rate } from "../model/format";
 import { type Health, sum } from "../model/health";
+import { latest, type Metric, span, total } from "../model/history";
 import { href, to } from "../model/routes";
 import { isCurrent, type ServiceView } from "../model/services";
 import { cluster, inSwarm, problems, quorumLost, settled } from "../state/cluster";
+import { useRecentHistory } from "../state/query";
 import { NodeTiles } from "./Nodes";
 
 const STACKS_SHOWN = 8;
@@ -22,7 +26,37 @@ function headline(): Health {
   return summarize(cluster.value, problems.value);
 }
 
-function Headline() {
+/** What all containers together use. */
+function Vitals({ history }: { history?: History }) {
+  const vitals = useMemo(() => {
+    const samples = (metric: Metric) => total(history?.Containers ?? [], metric, span(history));
+    return [
+      { title: "CPU", samples: samples("CPU"), format: cpuPercent, floor: 0.02 },
+      { title: "Memory", samples: samples("Memory"), format: bytes, floor: 1 << 20 },
+      { title: "Received", samples: samples("Rx"), format: rate, floor: 1024 },
+    ];
+  }, [history]);
+  return (
+    <dl class="vitals lg">
+      {vitals.map(({ title, samples, format, floor }) => {
+        const value = latest(samples);
+        return (
+          value !== undefined && (
+            <div key={title}>
+              <dt>{title}</dt>
+              <dd>
+                {format(value)}
+                <Sparkline samples={samples} floor={floor} />
+              </dd>
+            </div>
+          )
+        );
+      })}
+    </dl>
+  );
+}
+
+function Headline({ history }: { history?: History }) {
   const { stacks, nodes, services } = cluster.value;
   const { tone, label } = headline();
   const ready = nodes.filter(
@@ -43,6 +77,7 @@ function Headline() {
         <h1 aria-live="polite">{label}</h1>
         <p class="muted">{settled.value && !quorumLost.value ? facts.join(" · ") : "\u00a0"}</p>
       </div>
+      <Vitals history={history} />
     </header>
   );
 }
@@ -73,10 +108,7 @@ function Attention() {
       ) : shown.length > 0 ? (
         <ul class="rows">
           {shown.map((problem) => (
-            <ProblemRow
-              key={`${problem.link}/${problem.health.label === "Warning" ? problem.health.reason : problem.kind === "node" && problem.health.label}`}
-              problem={problem}
-            />
+            <ProblemRow key={problem.link + (problem.kind === "node" ? problem.health.reason : "")} problem={problem} />
           ))}
         </ul>
       ) : isUnavailable() ? (
@@ -139,11 +171,12 @@ function StackList() {
 
 export function Overview() {
   useTitle("Overview");
+  const history = useRecentHistory().data;
   const { services, stacks, nodes } = cluster.value;
   const changing = services.filter(({ health }) => health.tone === "busy");
   return (
     <>
-      <Headline />
+      <Headline history={history} />
       <div class="columns">
         <Attention />
         {stacks.length > 0 && (
@@ -158,7 +191,7 @@ export function Overview() {
           <h2>Nodes</h2>
           {nodes.length > NODES_SHOWN && <a href={href(["nodes"])}>All {nodes.length} nodes</a>}
         </header>
-        {settled.value && <NodeTiles nodes={nodes.slice(0, NODES_SHOWN)} />}
+        {settled.value && <NodeTiles nodes={nodes.slice(0, NODES_SHOWN)} history={history} />}
       </section>
     </>
   );

@@ -48,8 +48,7 @@ function columns(kind: Kind, known: boolean): Column<Resource>[] {
     { title: "Used by", cell: (resource) => <UsedBy resource={resource} known={known} /> },
     inSwarm.value && {
       title: "Node",
-      width: "130px",
-      class: "md",
+      width: "100px",
       cell: ({ node }) => (node ? <NodeLink name={node} /> : <span class="muted">cluster</span>),
     },
     {
@@ -62,7 +61,7 @@ function columns(kind: Kind, known: boolean): Column<Resource>[] {
       kind !== "secrets" && {
         title: "Size",
         width: "96px",
-        class: "right",
+        class: "md right",
         cell: ({ size }) => (size === undefined ? "–" : bytes(size)),
       },
     { title: "Created", width: "130px", class: "md right", cell: ({ created }) => <Ago time={created} /> },

@@ -26,6 +26,7 @@ const VERDICT_COLUMNS: Column<NodeVerdict>[] = [
   {
     title: "One more fits",
     width: "50%",
+    class: "apart",
     cell: ({ Reasons }) =>
       Reasons?.length ? (
         <>

@@ -60,7 +60,7 @@ function LogsLink({ row }: { row: Row }) {
   );
 }
 
-function columns(usage: Map<string, Usage>): Column<Row>[] {
+function columnsWith(usage: Map<string, Usage>): Column<Row>[] {
   const ofWorkload = (cell: Column<Workload>["cell"]) => (row: Row) => !isStack(row) && cell(row);
   return [
     { title: "Name", cell: (row) => <Name row={row} /> },
@@ -71,12 +71,12 @@ function columns(usage: Map<string, Usage>): Column<Row>[] {
     },
     {
       title: "Running",
-      width: "84px",
+      width: "76px",
       class: "right",
       cell: (row) => <Replicas running={row.running} desired={row.desired} />,
     },
-    { title: "Image", class: "md", cell: ofWorkload(({ image }) => <Text class="mono muted">{image}</Text>) },
-    { title: "Ports", width: "130px", class: "md", cell: ofWorkload((row) => <Ports workload={row} />) },
+    { title: "Image", class: "md apart", cell: ofWorkload(({ image }) => <Text class="mono muted">{image}</Text>) },
+    { title: "Ports", width: "104px", class: "md", cell: ofWorkload((row) => <Ports workload={row} />) },
     {
       title: "CPU",
       width: "130px",
@@ -94,7 +94,7 @@ function columns(usage: Map<string, Usage>): Column<Row>[] {
 }
 
 function Workloads({ stacks, history, grouped }: { stacks: StackView[]; history?: History; grouped?: boolean }) {
-  const usage = useMemo(() => usageBy(history, ({ ServiceID, ID }) => ServiceID || ID), [history]);
+  const columns = useMemo(() => columnsWith(usageBy(history, ({ ServiceID, ID }) => ServiceID || ID)), [history]);
   const matches = matcher(param("q"));
   const onlyTrouble = !!param("trouble");
   const rows = stacks.flatMap((stack): Row[] => {
@@ -108,7 +108,7 @@ function Workloads({ stacks, history, grouped }: { stacks: StackView[]; history?
   return (
     <LongTable
       label="Services and containers"
-      columns={columns(usage)}
+      columns={columns}
       rows={rows}
       keyOf={(row) => (isStack(row) ? `stack/${row.name}` : row.id)}
       classOf={(row) => (isStack(row) ? "group" : grouped ? "member" : undefined)}

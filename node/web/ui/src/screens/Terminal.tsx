@@ -74,10 +74,13 @@ function connect(containerId: string, element: HTMLElement, setState: (state: St
 
   setState({ phase: "connecting" });
   start().catch((error) => end(ApiError.from(error).message, true));
+  // An exec outlives its stream, so an idle shell is told to exit: Ctrl-C, then Ctrl-D.
+  const hangUp = () => stream?.send(Uint8Array.of(3, 4));
+  addEventListener("pagehide", hangUp);
   return () => {
     active = false;
-    // An exec outlives its stream, so an idle shell is told to exit: Ctrl-C, then Ctrl-D.
-    stream?.send(Uint8Array.of(3, 4));
+    removeEventListener("pagehide", hangUp);
+    hangUp();
     stream?.close();
     screen?.destroy();
   };

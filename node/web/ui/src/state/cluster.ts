@@ -2,7 +2,7 @@
 import { computed, effect, signal } from "@preact/signals";
 import { ApiError, get, missingNodes, request, withQuery } from "../api/http";
 import { jsonLines } from "../api/json";
-import { backoffMs, openStream } from "../api/socket";
+import { backoffMs, connect, openStream } from "../api/socket";
 import type {
   ClusterStatus,
   Container,
@@ -14,7 +14,7 @@ import type {
   Task,
 } from "../api/types";
 import { findProblems, hasLostQuorum } from "../model/attention";
-import { buildCluster, killedContainers } from "../model/cluster";
+import { buildCluster, type Cluster, killedContainers } from "../model/cluster";
 import { TASK_LABEL } from "../model/containers";
 import { everyVisible, now, serverTime, setServerTime } from "./clock";
 import { type Changes, LiveList, sleep } from "./list";
@@ -25,6 +25,7 @@ const STATUS_INTERVAL_MS = 20_000;
 const LOCAL_EVENTS_MS = 10_000;
 /** An election or a node's return shows in the status a moment after its event. */
 const SETTLE_MS = 3000;
+const SUBSCRIBE_WAIT_MS = 500;
 const OOM_CHECKS_AT_ONCE = 4;
 
 const EVENT_TYPES = ["container", "service", "task", "node", "image", "volume", "network", "secret", "config"];
@@ -82,19 +83,25 @@ export const settled = computed(
     (inSwarm.value ? [services, tasks, nodes] : [containers]).every((list) => list.items.value || list.failure.value),
 );
 
-export const cluster = computed(() =>
-  buildCluster({
-    info: info.value,
-    // Services without their tasks would all look down.
-    services: (tasks.items.value && services.items.value?.values()) ?? [],
-    tasks: tasks.items.value?.values() ?? [],
-    nodes: nodes.items.value?.values() ?? [],
-    containers: containers.items.value?.values() ?? [],
-    status: status.value,
-    oomKilled: oomKilled.value,
-    now: now.value,
-  }),
-);
+let previous: Cluster | undefined;
+
+export const cluster = computed(() => {
+  previous = buildCluster(
+    {
+      info: info.value,
+      // Services without their tasks would all look down.
+      services: (tasks.items.value && services.items.value?.values()) ?? [],
+      tasks: tasks.items.value?.values() ?? [],
+      nodes: nodes.items.value?.values() ?? [],
+      containers: containers.items.value?.values() ?? [],
+      status: status.value,
+      oomKilled: oomKilled.value,
+      now: now.value,
+    },
+    previous,
+  );
+  return previous;
+});
 
 export const problems = computed(() => findProblems(cluster.value, now.value));
 
@@ -107,9 +114,9 @@ export function onEvent(listener: Listener): () => void {
   return () => listeners.delete(listener);
 }
 
-export function eventsPath(since: number, node = allNodes()): string {
+export function eventsPath(node: string[] | undefined, since?: number): string {
   return withQuery("/events", {
-    since: (since / 1000).toFixed(3),
+    since: since && Math.floor(since / 1000),
     filters: { type: EVENT_TYPES, event: EVENT_ACTIONS, node },
   });
 }
@@ -129,7 +136,7 @@ async function readStatus() {
     ]);
   const changed = status.value && summary(status.value) !== summary(next);
   status.value = next;
-  // The stream knows neither of nodes that joined after it began nor of a swarm that this host has since joined.
+  // No event reports that a quorum was lost or regained, or that this host joined or left a swarm.
   if (changed) restartEvents();
 }
 
@@ -165,19 +172,29 @@ function followEvents(path: string, opened: () => void, limitMs?: number): Promi
   });
 }
 
-/** Loads everything, and follows events from just before that. */
-async function synchronize(opened: () => void) {
-  info.value = await get<Info>("/info");
-  setServerTime(Date.parse(info.value.SystemTime));
-  const since = serverTime() - 1000;
+function loadLists() {
   for (const list of Object.values(lists)) list.reload();
   for (const listener of listeners) listener();
+}
+
+/** Subscribes to events and then loads the lists, so that no change falls between the two. */
+async function synchronize(connected: () => void) {
+  connect();
+  info.value = await get<Info>("/info");
+  setServerTime(Date.parse(info.value.SystemTime));
+  // A node that has just died delays the subscription. The lists are then loaded twice rather than late.
+  const early = setTimeout(loadLists, SUBSCRIBE_WAIT_MS);
+  const opened = () => {
+    clearTimeout(early);
+    loadLists();
+    connected();
+  };
   try {
-    await followEvents(eventsPath(since), opened);
+    await followEvents(eventsPath(allNodes()), opened);
   } catch (error) {
     // Without a quorum the cluster's events are refused, but this node's own are still there.
     if (!inSwarm.value || ApiError.from(error).status === 0) throw error;
-    await followEvents(eventsPath(since, []), opened, LOCAL_EVENTS_MS);
+    await followEvents(eventsPath(undefined), opened, LOCAL_EVENTS_MS);
   }
 }
 

@@ -83,5 +83,5 @@ export function useHistory(selection: Selection | false, everyMs = 30_000): Quer
 /** The history for small charts. The more containers there are, the fewer points each gets. */
 export function useRecentHistory(selection: Selection = {}): Query<History> {
   const containers = cluster.value.instances.length;
-  return useHistory(settled.value && { ...selection, points: containers > 1000 ? 6 : containers > 100 ? 30 : 120 });
+  return useHistory(settled.value && { ...selection, points: containers > 1000 ? 6 : containers > 100 ? 30 : 90 });
 }

@@ -47,7 +47,11 @@ function Details({ line, origin, close }: { line: Line; origin: Origin; close():
 export function LogList({ lines, search, originOf, following, pause, children }: Props) {
   const scroller = useRef<HTMLDivElement>(null);
   const list = useRef<HTMLDivElement>(null);
-  const [selected, select] = useState<Line>();
+  const [selected, setSelected] = useState<Line>();
+  const select = (line?: Line) => {
+    setSelected(line);
+    if (line && following) pause();
+  };
   const inView = useVisibleRows(list, lines.length, LINE_HEIGHT);
   const [start, end] = following ? [Math.max(0, lines.length - (inView[1] - inView[0])), lines.length] : inView;
 

@@ -107,7 +107,7 @@ export function LogView({ name, targets }: { name: string; targets: Target[] }) 
           {frozen ? "Follow" : "Pause"}
         </Button>
         <Button icon="download" disabled={lines.length === 0} onClick={save}>
-          Download
+          <span class="wide-label">Download</span>
         </Button>
       </div>
       {search.error.value && <Callout tone="bad" title={<Text>{search.error.value}</Text>} />}
