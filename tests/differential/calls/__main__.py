@@ -80,8 +80,8 @@ def check(sequences: dict[str, Sequence], reference: Callable[[Sequence], Json],
     for name, sequence in sequences.items():
         try:
             expected = reference(sequence)
-        except TimeoutError:
-            print(f"{name}: not compared, the reference engine did not respond")
+        except (TimeoutError, ConnectionError):
+            print(f"{name}: not compared, the reference engine hung or crashed")
             continue
         differences, calls = compare(sequence, expected, ours.play(sequence), accepted)
         differing += bool(differences)
