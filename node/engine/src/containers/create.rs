@@ -175,6 +175,7 @@ impl Creator {
 
     /// The same for links on the default bridge.
     fn name_links(&self, host: &mut HostConfig, legacy: bool) -> Result<()> {
+        let has_resolver = !legacy && host.network_mode != "none";
         for link in host.links.iter_mut() {
             if link.is_empty() {
                 return Err(invalid("empty string specified for links"));
@@ -186,7 +187,7 @@ impl Creator {
             let other = match self.registry.get(name) {
                 Ok(other) => other,
                 // The resolver looks for the name whenever it is asked: that container may come later.
-                Err(_) if !legacy => continue,
+                Err(_) if has_resolver => continue,
                 Err(e) => {
                     return Err(invalid(format!(
                         "could not get container for {name}: {}",

@@ -218,11 +218,15 @@ pub(super) fn shows_exposed_ports(view: &View) -> bool {
     view.phase().is_live() && drivers.any(|d| !matches!(d, Driver::Host | Driver::Null | Driver::Plugin(_)))
 }
 
-/// With the address that was asked for on its main network, where clients used to find it.
+/// Adds the MAC address that was requested on the main network, where older clients read it.
 fn config(record: &Record) -> Config {
     let mut config = record.config.clone();
     let mode = record.host.network_mode.as_str();
-    if let Some(asked) = record.networks.get(mode)
+    // Endpoints are stored by the network's name, also if the mode is its id.
+    let is_id = mode.len() >= 12 && mode.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let only = record.networks.values().next();
+    let by_id = only.filter(|_| is_id && record.networks.len() == 1);
+    if let Some(asked) = record.networks.get(mode).or(by_id)
         && !matches!(mode, "host" | "none")
         && !config.network_disabled
         && config.mac_address.is_empty()

@@ -43,6 +43,9 @@ impl Checks {
         for port in config.exposed_ports.keys() {
             ports::parse_exposed(port).map_err(invalid)?;
         }
+        for host_entry in host.extra_hosts.iter() {
+            extra_host(host_entry)?;
+        }
         published(host)?;
         let policy = Policy::parse(&host.restart_policy.name, host.restart_policy.maximum_retry_count)
             .map_err(invalid)?;
@@ -89,9 +92,6 @@ impl Checks {
             return Err(invalid(
                 "invalid Annotations: the empty string is not permitted as an annotation key",
             ));
-        }
-        for host_entry in host.extra_hosts.iter() {
-            extra_host(host_entry)?;
         }
         for server in host.dns.iter() {
             let address = server
