@@ -28,6 +28,12 @@ export interface Chart {
   destroy(): void;
 }
 
+/** A sample between two gaps has no line, so it is drawn as a dot. */
+function isolatedPoints(plot: uPlot, series: number): number[] {
+  const samples = Array.from(plot.data[series] ?? [], (value) => typeof value === "number");
+  return samples.flatMap((present, index) => (present && !samples[index - 1] && !samples[index + 1] ? index : []));
+}
+
 /** Takes the colours of text and grid from `element`. The number of series is fixed. */
 export function createChart(element: HTMLElement, first: ChartData, options: ChartOptions): Chart {
   let data = first;
@@ -99,7 +105,7 @@ export function createChart(element: HTMLElement, first: ChartData, options: Cha
           stroke: colour,
           width: 1.5,
           fill: data.series.length <= 2 ? `${colour}1f` : undefined,
-          points: { show: false },
+          points: { show: false, size: 4, fill: colour, filter: isolatedPoints },
         })),
       ],
       hooks: { draw: [annotate], setCursor: [({ cursor }) => options.hover(cursor.idx ?? undefined)] },

@@ -9,6 +9,7 @@ export const STACK_LABEL = "com.docker.stack.namespace";
 const RECENT_MS = 10 * 60_000;
 /** A task that has run this long has recovered. */
 const STABLE_MS = 60_000;
+const REPLACEMENT_MS = 5000;
 const SLOW_START_MS = 3 * 60_000;
 const ROLLBACK_NOTICE_MS = 60 * 60_000;
 
@@ -89,7 +90,8 @@ function slotHealth(task: Task, tasks: Task[], context: Context): Health {
     (other) => hasFailed(other) && context.now - changedAt(other) < RECENT_MS && sameVersion(other.Spec, task.Spec),
   );
   const [last] = failures;
-  if (!last || !isWanted(task)) return own;
+  // A failed task is the newest one for a moment, until its replacement is known.
+  if (!last || (!isWanted(task) && context.now - changedAt(task) > REPLACEMENT_MS)) return own;
   const causes = failures.map((failure) => taskHealth(failure, context));
   const cause = causes.find(({ label }) => label === "Out of memory") ?? taskHealth(last, context);
   if (failures.length === 1) return own.tone === "ok" ? own : { ...cause, tone: "warn", label: "Restarting" };

@@ -30,7 +30,7 @@ const VERDICT_COLUMNS: Column<NodeVerdict>[] = [
     cell: ({ Reasons }) =>
       Reasons?.length ? (
         <>
-          <Status health={{ tone: "warn", label: "No" }} /> <Text class="muted">{Reasons.join("; ")}</Text>
+          <Status health={{ tone: "warn", label: "No" }} /> <Text class="muted">{`(${Reasons.join("; ")})`}</Text>
         </>
       ) : (
         <Status health={{ tone: "ok", label: "Yes" }} />

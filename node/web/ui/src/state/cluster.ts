@@ -72,9 +72,7 @@ export const nodes = swarmList<SwarmNode>("/nodes");
 export const containers = new LiveList<Container>((container) => container.Id, readContainers);
 export const lists = { services, tasks, nodes, containers };
 
-export const quorumLost = computed(
-  (): boolean => inSwarm.value && hasLostQuorum(status.value, services.failure.value?.error.message),
-);
+export const quorumLost = computed((): boolean => hasLostQuorum(status.value, services.failure.value?.error.message));
 
 /** Whether the lists that every screen needs have arrived or failed. */
 export const settled = computed(
@@ -123,11 +121,14 @@ export function eventsPath(node: string[] | undefined, since?: number): string {
 
 let restartEvents = () => {};
 let statusRequests = 0;
+let statusPending = 0;
 
 async function readStatus() {
   const serial = ++statusRequests;
+  statusPending++;
   // The status adds detail. Its absence, as for a role that may not read it, is no error of the page.
   const next = await get<ClusterStatus>("/shoal/status?node=all").catch(() => undefined);
+  statusPending--;
   if (!next || serial !== statusRequests) return;
   const summary = (of?: ClusterStatus) =>
     JSON.stringify([
@@ -226,6 +227,8 @@ export async function startSync() {
     for (const list of Object.values(lists))
       if (list.failure.value && list.failure.value.error.status !== 403) list.reload();
   });
+  // An election looks like a lost quorum, and must not for long.
+  const stopQuorumPolling = everyVisible(SETTLE_MS, () => quorumLost.value && statusPending === 0 && readStatus());
   let failures = 0;
   const opened = () => {
     if (offlineSince.value !== undefined) void readStatus();
@@ -242,4 +245,5 @@ export async function startSync() {
     }
   }
   stopPolling();
+  stopQuorumPolling();
 }
