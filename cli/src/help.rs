@@ -5,8 +5,8 @@ use std::fmt::Write;
 
 /// The commands of the overview, by topic.
 const TOPICS: [(&str, &str); 6] = [
-    ("Common commands", "run ps logs exec build pull images service"),
-    ("Cluster", "swarm node secret config"),
+    ("Common commands", "run ps logs exec build pull images service ui"),
+    ("Cluster", "swarm node secret config user whoami"),
     (
         "Containers",
         "container create start stop restart kill rm pause unpause attach wait rename update cp diff export commit top stats port checkpoint",
@@ -16,7 +16,7 @@ const TOPICS: [(&str, &str); 6] = [
         "image push tag rmi history save load import search login logout trust",
     ),
     ("Networks and storage", "network ports volume plugin"),
-    ("System", "system info version events inspect completion help"),
+    ("System", "system info version events audit inspect completion help"),
 ];
 
 /// A command's path, and command lines for it. The words are separated by single spaces, so that a test can parse them.
@@ -45,13 +45,19 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("trust policy set", &["trust policy set --key ci=cosign.pub policy.json"]),
     ("trust verify", &["trust verify registry.example/web:1"]),
     ("trust audit", &["trust audit --policy policy.json --key ci=cosign.pub"]),
+    ("ui", &["ui", "-H ssh://admin@node1 ui --port 8000 --no-open", "ui --link"]),
+    ("user add", &["user add --role admin -o ann.tar ann", "user add --role deployer --stack shop --expires 90d -o ci.tar ci"]),
+    ("user ls", &["user ls --format json"]),
+    ("user rm", &["user rm ci"]),
     ("login", &["login -u ci registry.example"]),
     ("network create", &["network create --subnet 10.8.0.0/24 backend", "network create -d overlay --attachable shared"]),
     ("network connect", &["network connect --alias db backend postgres"]),
     ("plugin install", &["plugin install --alias rclone rclone/docker-volume-rclone:amd64 args=-v"]),
     ("plugin set", &["plugin set rclone config.source=/etc/rclone"]),
     ("volume create", &["volume create --label team=web data"]),
-    ("system events", &["events --since 10m --filter type=container"]),
+    ("volume ls", &["volume ls --filter node=all"]),
+    ("system audit", &["audit --since 24h --stack shop", "audit --outcome refused", "audit --user ann --format json"]),
+    ("system events", &["events --since 10m --filter type=container", "events --filter type=task --filter service=web"]),
     ("system prune", &["system prune --filter until=24h"]),
     ("swarm init", &["swarm init --advertise-addr eth1"]),
     ("swarm join", &["swarm join --token TOKEN 10.0.0.1:2377"]),

@@ -34,6 +34,11 @@ impl Connector {
         Ok(Connector { target, tls })
     }
 
+    pub(crate) fn with_tls(self, config: ClientConfig) -> Connector {
+        let tls = Some(Arc::new(config));
+        Connector { tls, ..self }
+    }
+
     pub(crate) async fn open(&self) -> Result<Box<dyn Duplex>> {
         let failed = |source| Error::Connect {
             target: self.target.to_string(),

@@ -20,6 +20,8 @@ pub enum Error {
     Request(#[from] http::Error),
     #[error("invalid TLS configuration: {0}")]
     Tls(#[from] shoal_api_tls::Error),
+    #[error("could not create a key: {0}")]
+    Key(#[from] rcgen::Error),
     #[error("{0}")]
     Target(String),
 }

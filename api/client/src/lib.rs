@@ -9,9 +9,11 @@ mod context;
 mod error;
 mod request;
 mod target;
+mod users;
 
 pub use connect::Duplex;
 pub use context::resolve;
 pub use error::{Error, Result};
 pub use request::{Body, ByteStream, Client, query};
 pub use target::{Target, TlsFiles};
+pub use users::UserCredentials;

@@ -66,6 +66,12 @@ impl Client {
         Client { headers, ..self }
     }
 
+    /// The same with a TLS configuration that is not read from files.
+    pub(crate) fn with_tls(self, config: rustls::ClientConfig) -> Client {
+        let connector = self.connector.with_tls(config);
+        Client { connector, ..self }
+    }
+
     /// Speaks exactly this API, whatever the daemon's is.
     pub fn speak(&mut self, version: &str) {
         self.version = version.to_owned();

@@ -18,7 +18,9 @@ mod shared_args;
 mod swarm;
 mod system;
 pub mod trust;
+mod ui;
 mod upload;
+mod user;
 mod volume;
 
 use crate::app::Leaf;
@@ -40,6 +42,8 @@ pub fn all() -> &'static [Leaf] {
         all.extend(service::leaves());
         all.extend(secret::leaves());
         all.extend(trust::leaves());
+        all.extend(user::leaves());
+        all.push(ui::leaf());
         all
     });
     &ALL
@@ -60,6 +64,7 @@ pub fn noun(name: &str) -> &'static str {
         "service" => "Manage services",
         "trust" => "Control which images may run",
         "policy" => "Manage the trust policy",
+        "user" => "Manage users who connect over TLS",
         "secret" => "Manage secrets",
         "config" => "Manage configs",
         _ => "",

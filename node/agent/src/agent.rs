@@ -16,7 +16,7 @@ use crate::worker::Worker;
 use shoal_api_wire::dispatcher::DialBack;
 use shoal_node_core_host::overlay::{NetworkEntries, NetworkUpdate};
 use shoal_node_drivers_certs::{Credentials, Files};
-use shoal_raft_objects::NodeId;
+use shoal_raft_objects::{Cluster, NodeId};
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -36,6 +36,9 @@ const CHANGES_TIMEOUT: Duration = Duration::from_secs(2);
 /// Called when a manager asks for a connection to this node's engine, with the channel to that manager. Returns at once.
 pub type OnDialBack = Arc<dyn Fn(Channel, DialBack) + Send + Sync>;
 
+/// Called with the cluster object, which has no secrets: the saved one at the start, then each new one once it is saved.
+pub type OnCluster = Arc<dyn Fn(&Cluster) + Send + Sync>;
+
 pub struct Config {
     /// Who this node is; replaced in place when its certificate is renewed.
     pub credentials: Credentials,
@@ -53,6 +56,7 @@ pub struct Config {
     pub data_path_addr: watch::Receiver<String>,
     pub executor: Arc<dyn Executor>,
     pub dial_back: OnDialBack,
+    pub on_cluster: OnCluster,
 }
 
 /// A cheap handle to the running agent. Dropping all handles does not stop it: [`Agent::stop`] does.
@@ -81,6 +85,7 @@ impl Agent {
             &config.state_dir,
             config.managers,
         ));
+        (config.on_cluster)(&managers.get().cluster.cluster);
         let (channel, open_channel) = watch::channel(None);
         let peers = Peers::new(config.credentials.clone(), open_channel.clone());
         let attachments = Attachments::new(
@@ -132,6 +137,7 @@ impl Agent {
             connected,
             channel,
             dial_back: config.dial_back,
+            on_cluster: config.on_cluster,
             removed,
             leaving: leaving.clone(),
             stop: stop.clone(),

@@ -29,7 +29,7 @@ mod saved_tasks;
 mod session;
 mod worker;
 
-pub use agent::{Agent, Config, OnDialBack};
+pub use agent::{Agent, Config, OnCluster, OnDialBack};
 pub use attachments::{Attachments, CallError};
 pub use executor::{
     Executor, Exit, LogLine, LogOptions, LogStream, SecretsAndConfigs, ServiceFilter, Started, TaskError,

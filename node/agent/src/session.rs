@@ -3,7 +3,7 @@
 mod conversation;
 mod image_query;
 
-use crate::agent::OnDialBack;
+use crate::agent::{OnCluster, OnDialBack};
 use crate::managers::{ClusterView, Managers};
 use crate::peers::Peers;
 use crate::runner::Shared;
@@ -89,6 +89,7 @@ pub(crate) struct Session {
     /// The channel to that manager.
     pub channel: watch::Sender<Option<Channel>>,
     pub dial_back: OnDialBack,
+    pub on_cluster: OnCluster,
     /// Set when the managers say that this node is not part of the cluster any more.
     pub removed: watch::Sender<Option<String>>,
     /// Set before `stop` when the node leaves its cluster.
@@ -285,11 +286,12 @@ impl Session {
         self.managers.set(|known| {
             known.worker_forwarding = welcome.worker_forwarding;
             known.cluster = ClusterView {
-                cluster,
+                cluster: cluster.clone(),
                 nodes: welcome.nodes,
                 managers: welcome.managers,
             };
         });
+        (self.on_cluster)(&cluster);
     }
 
     async fn describe(&self) -> NodeDescription {

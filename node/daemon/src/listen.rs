@@ -101,7 +101,7 @@ fn tcp(rest: &str, tls: Option<&TlsFiles>, allow_plain: bool) -> Result<Socket> 
 }
 
 /// `--tls` encrypts, `--tlsverify` asks for the client's certificate too. Files default to `~/.docker`, as dockerd's.
-fn tls(config: &Config) -> Result<Option<TlsFiles>> {
+pub fn tls(config: &Config) -> Result<Option<TlsFiles>> {
     if !config.tls && !config.tlsverify {
         return Ok(None);
     }
@@ -168,14 +168,18 @@ pub async fn bind(sockets: &Sockets) -> Result<Bound> {
 }
 
 impl Bound {
+    /// The TCP ports, including those that are not free yet.
+    pub fn ports(&self) -> Vec<u16> {
+        let bound = self.listeners.iter().filter_map(Listener::tcp_address);
+        let occupied =
+            (self.occupied.iter()).filter_map(|port| port.address.rsplit_once(':')?.1.parse::<u16>().ok());
+        bound.map(|address| address.port()).chain(occupied).collect()
+    }
+
     /// Serves `api` until `shutdown`. An occupied port is served once it is free, and is a warning until then.
     pub fn serve(self, api: &Router, warnings: &Warnings, shutdown: &CancellationToken) -> TaskTracker {
         let serving = TaskTracker::new();
-        let options = || Serving {
-            shutdown: shutdown.clone(),
-            grace: GRACE,
-            ..Serving::default()
-        };
+        let options = || serving_until(shutdown);
         for listener in self.listeners {
             serving.spawn(serve(listener, api.clone(), options()));
         }
@@ -194,6 +198,23 @@ impl Bound {
         serving.close();
         serving
     }
+}
+
+pub fn serving_until(shutdown: &CancellationToken) -> Serving {
+    Serving {
+        shutdown: shutdown.clone(),
+        grace: GRACE,
+        ..Serving::default()
+    }
+}
+
+/// The TCP ports of the API, users, metrics and the dashboard.
+pub fn all_ports(config: &Config, bound: &Bound, users: Option<std::net::SocketAddr>) -> Vec<u16> {
+    let addresses = config.metrics_addr.iter().chain([&config.dashboard_addr]);
+    let mut ports = bound.ports();
+    ports.extend(addresses.filter_map(|address| address.rsplit_once(':')?.1.parse::<u16>().ok()));
+    ports.extend(users.map(|address| address.port()));
+    ports
 }
 
 impl OccupiedPort {

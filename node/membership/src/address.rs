@@ -262,6 +262,13 @@ fn interfaces() -> Result<Vec<(String, IpAddr)>> {
         .collect())
 }
 
+/// The addresses at which other hosts may reach this one, IPv4 first.
+pub fn external() -> Vec<IpAddr> {
+    let all = interfaces().unwrap_or_default().into_iter();
+    let external = all.filter(|(name, ip)| !ip.is_loopback() && !is_bridge(name));
+    external.map(|(_, ip)| ip).collect()
+}
+
 /// The address that packets to `host:port` leave from. Connecting a datagram socket sends nothing.
 fn source_towards(addr: &str) -> Option<IpAddr> {
     let socket = UdpSocket::bind("0.0.0.0:0").ok()?;

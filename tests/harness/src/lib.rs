@@ -9,6 +9,7 @@ mod host;
 mod image;
 mod process;
 mod registry;
+mod user;
 mod world;
 
 pub use api::{Answer, request, request_raw};
@@ -16,6 +17,7 @@ pub use host::Host;
 pub use image::{busybox_tar, tar_of};
 pub use process::{family, kill_family, run, run_ok};
 pub use registry::{Guests, Registry};
+pub use user::User;
 pub use world::World;
 
 use std::path::PathBuf;

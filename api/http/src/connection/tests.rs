@@ -2,7 +2,7 @@
 
 use super::*;
 use futures_util::FutureExt;
-use tokio::io::{AsyncReadExt, DuplexStream};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 
 fn connected(bytes: usize) -> (DuplexStream, Requests<Replies<Linger<DuplexStream>>>, Exchange) {
     let (client, server) = tokio::io::duplex(bytes);

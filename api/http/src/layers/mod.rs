@@ -3,7 +3,10 @@
 //! A layer either responds itself or calls [`Next::run`], and may change the request before and the response after
 //! that call. To add one, write such a function and list it in [`LAYERS`].
 
+mod audit;
+mod lookup;
 mod path;
+mod roles;
 
 use crate::access::Access;
 use crate::connection::Origin;
@@ -21,9 +24,11 @@ type Layer = for<'a> fn(Request, Next<'a>) -> BoxFuture<'a, Answer>;
 
 /// Outermost first. Layers before `path::version` see the request as the client sent it.
 const LAYERS: &[Layer] = &[
+    |request, next| Box::pin(audit::audit(request, next)),
     |request, next| Box::pin(authorize(request, next)),
     |request, next| Box::pin(path::version(request, next)),
     |request, next| Box::pin(path::normalize(request, next)),
+    |request, next| Box::pin(roles::enforce(request, next)),
     |request, next| Box::pin(access(request, next)),
     |request, next| Box::pin(other_node(request, next)),
     |request, next| Box::pin(leader(request, next)),
@@ -111,7 +116,10 @@ async fn other_node(request: Request, next: Next<'_>) -> Answer {
 async fn leader(request: Request, next: Next<'_>) -> Answer {
     let (method, path) = (request.method(), request.uri().path());
     let forwarding = &next.router.backends.forwarding;
-    let route = if next.origin.peer.is_some() || !forward::is_cluster_call(method, path) {
+    // A host without a swarm keeps its own users.
+    let users = next.router.backends.users.as_deref();
+    let is_for_host = || path.starts_with("/shoal/users") && users.is_none_or(|users| users.is_standalone());
+    let route = if next.origin.peer.is_some() || !forward::is_cluster_call(method, path) || is_for_host() {
         Route::Local
     } else if forward::is_log(method, path) {
         forwarding.route_log().await

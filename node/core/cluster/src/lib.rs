@@ -34,6 +34,7 @@ pub mod reports;
 pub mod roles;
 pub mod scheduler;
 pub mod secret_versions;
+pub mod server_names;
 mod step;
 mod task;
 pub mod validate;

@@ -83,6 +83,7 @@ pub fn check(config: &Config) -> Result<(), String> {
             config.default_cgroupns_mode
         ));
     }
+    shoal_node_users::listen_address(&config.users_addr, &[])?;
     if let Some(address) = &config.metrics_addr
         && !address.is_empty()
         && address
@@ -109,6 +110,7 @@ pub fn check(config: &Config) -> Result<(), String> {
         ));
     }
     config.min_api_version()?;
+    crate::dashboard::public_address(config)?;
     if config.default_runtime.is_empty() {
         return Err("the default runtime has no name".into());
     }
@@ -123,6 +125,7 @@ pub fn check(config: &Config) -> Result<(), String> {
         }
     }
     address_pools::parse(&config.default_address_pools)?;
+    config.audit_bytes()?;
     config.shm_bytes()?;
     config.ulimits()?;
     for path in [&config.data_root, &config.exec_root] {

@@ -90,6 +90,11 @@ fn a_single_host_serves_users_while_it_has_any() {
     ] {
         has(&stderr(&mut shoal(&host, line), false), error);
     }
+    // The reader has gone, as `docker context import` does for a name that is taken.
+    let mut unread = shoal(&host, "user add ann --role admin");
+    unread.stdout(std::io::pipe().unwrap().1);
+    has(&stderr(&mut unread, false), "could not write the context");
+    assert_eq!(run_ok(&mut shoal(&host, "user ls -q")), "");
     let taken = host.within(|| std::net::TcpListener::bind("0.0.0.0:2376").unwrap());
     has(
         &stderr(&mut shoal(&host, "user add ann --role admin"), false),
@@ -129,7 +134,7 @@ fn a_single_host_serves_users_while_it_has_any() {
     host.start();
     await_access(&ann, &host);
     let brief = host.add_user("brief", &["--role", "admin", "--expires", "3s"]);
-    host.docker_ok(&["volume", "create", "v"]);
+    host.docker_ok(&["volume", "create", "data"]);
     await_end(&mut stream(&brief, &host, "events --since 1h"));
     has(&brief.docker_err(&host, &["ps"]), "has expired");
 
@@ -172,8 +177,8 @@ fn init_keeps_the_hosts_users_and_join_and_leave_end_them() {
 
 #[test]
 fn a_user_reaches_every_node_until_it_is_removed() {
-    let mut c = Cluster::form(1, 2);
-    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
+    let mut c = Cluster::form(2, 2);
+    let (manager, worker) = (&c.hosts[0], &c.hosts[2]);
     // The worker's second address stands for a public one.
     run_ok(
         worker
@@ -183,14 +188,14 @@ fn a_user_reaches_every_node_until_it_is_removed() {
     let ann = worker.add_user("ann", ADMIN);
     assert!(!is_valid_for(&ann, worker, "10.84.0.200"));
     let keeper = worker.add_user("keeper", &["--role", "admin", "--host", "10.84.0.200"]);
-    assert_eq!(run_ok(&mut keeper.context_command(manager, NAME)), "host2");
-    for (host, name) in c.hosts.iter().zip(["host1", "host2", "host3"]) {
+    assert_eq!(run_ok(&mut keeper.context_command(manager, NAME)), "host3");
+    for (host, name) in c.hosts.iter().zip(["host1", "host2", "host3", "host4"]) {
         assert_eq!(ann.docker_ok(host, NAME), name);
         assert!(is_valid_for(&ann, host, name));
     }
     worker.add_user("other", &["--role", "admin", "--host", &manager.address]);
-    assert!(!is_valid_for(&ann, worker, &manager.address) && !is_valid_for(&ann, &c.hosts[2], "10.84.0.200"));
-    assert_eq!(ann.docker_ok(worker, &["node", "ls", "-q"]).lines().count(), 3);
+    assert!(!is_valid_for(&ann, worker, &manager.address) && !is_valid_for(&ann, &c.hosts[3], "10.84.0.200"));
+    assert_eq!(ann.docker_ok(worker, &["node", "ls", "-q"]).lines().count(), 4);
     for path in ["/swarm", "/info", "/shoal/users"] {
         assert!(!manager.api("GET", path, None).text().contains("PRIVATE KEY"));
     }
@@ -221,34 +226,36 @@ fn a_user_reaches_every_node_until_it_is_removed() {
         "-c",
         "echo up; sleep 1000",
     ]);
-    let mut streams = vec![
+    let mut streams = [
         stream(&ann, manager, "logs -f one"),
         stream(&ann, manager, "events --since 1h"),
         stream(&ann, manager, "exec -i one cat /etc/hostname -"),
         stream(&ann, worker, "exec -i host1/one cat /etc/hostname -"),
     ];
     let mut kept = stream(&keeper, manager, "logs -f one");
-    c.hosts[2].kill();
+    c.hosts[3].kill();
     let warning = stderr(&mut shoal(&c.hosts[1], "user rm ann"), true);
-    has(&warning, "no confirmation from host3:");
-    for host in &c.hosts[..2] {
+    has(&warning, "no confirmation from host4:");
+    for host in &c.hosts[..3] {
         has(&ann.docker_err(host, &["ps"]), UNKNOWN);
     }
     streams.iter_mut().for_each(await_end);
     assert!(kept.try_wait().unwrap().is_none());
-    c.hosts[2].start();
-    await_access(&keeper, &c.hosts[2]);
+    c.hosts[3].start();
+    await_access(&keeper, &c.hosts[3]);
     eventually("the removal arrives", LIMIT, || {
-        (!ann.docker(&c.hosts[2], &["ps"]).status.success()).then_some(())
+        (!ann.docker(&c.hosts[3], &["ps"]).status.success()).then_some(())
     });
 
-    // Users and certificate come from the disk while no manager runs.
+    // Without a quorum, users and certificate come from the disk.
     c.hosts[0].kill();
     await_end(&mut kept);
-    c.hosts[2].kill();
-    c.hosts[2].start();
-    await_access(&keeper, &c.hosts[2]);
-    has(&ann.docker_err(&c.hosts[2], &["ps"]), UNKNOWN);
+    for host in &mut c.hosts[1..3] {
+        host.kill();
+        host.start();
+        await_access(&keeper, host);
+        has(&ann.docker_err(host, &["ps"]), UNKNOWN);
+    }
 }
 
 #[test]
