@@ -69,7 +69,7 @@ export function createChart(element: HTMLElement, first: ChartData, options: Cha
   }
 
   const range = (_: uPlot, _least: number, most: number | null): uPlot.Range.MinMax => {
-    const limit = data.limit && data.limit < (most ?? 0) * 20 ? data.limit : 0;
+    const limit = data.limit && data.limit < (most ?? 0) * 10 ? data.limit : 0;
     return [0, Math.max(options.floor, (most ?? 0) * 1.15, limit * 1.15)];
   };
   const timeOfDay = (time: number) => new Date(time * 1000).toTimeString().slice(0, 5);

@@ -20,8 +20,11 @@ export function merge(held: readonly Line[], added: Line[]): Line[] {
   return start > 0 ? lines.slice(start) : lines;
 }
 
-/** Returns a test for lines outside the period that is held of their source, for a stream that repeats some. */
-export function notYetHeld(held: readonly Line[]): (line: Line) => boolean {
+/**
+ * Returns a test for lines outside the period that is held of their source, for a stream that repeats some.
+ * `earlierOnly` leaves later lines to the stream that follows the source, and passes those of the period's first time.
+ */
+export function notYetHeld(held: readonly Line[], earlierOnly = false): (line: Line) => boolean {
   const periods = new Map<string, { first: string; last: string }>();
   for (const { source, stamp } of held) {
     const period = periods.get(source);
@@ -30,6 +33,7 @@ export function notYetHeld(held: readonly Line[]): (line: Line) => boolean {
   }
   return ({ source, stamp }) => {
     const period = periods.get(source);
+    if (earlierOnly) return period ? stamp <= period.first : stamp < (held.at(-1)?.stamp ?? "");
     return !period || stamp < period.first || stamp > period.last;
   };
 }

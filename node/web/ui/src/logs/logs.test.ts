@@ -89,3 +89,8 @@ test("a repeated stream adds only what is outside each source's period", () => {
   const isNew = notYetHeld([line(3), line(5)]);
   assert.deepEqual([line(2), line(3), line(5), line(6), line(4, "b")].map(isNew), [true, false, false, true, true]);
 });
+
+test("loading earlier lines does not repeat those that arrive meanwhile", () => {
+  const isNew = notYetHeld([line(3), line(5)], true);
+  assert.deepEqual([line(2), line(6), line(4, "b"), line(6, "b")].map(isNew), [true, false, true, false]);
+});

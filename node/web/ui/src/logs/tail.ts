@@ -62,20 +62,40 @@ export class Tail {
     this.earlier.value = "loading";
     this.depth = Math.min(LINES_MAX, this.depth * 5);
     let found = 0;
+    const dropRepeated = this.replaceFirstBursts();
     for (const { target } of [...this.followers.values()]) {
       await new Promise<unknown>((closed) => {
-        this.backfill = this.read(target, { tail: this.depth }, (lines) => (found += lines.length), closed);
+        const received = (lines: Line[]) => (found += lines.length - dropRepeated(lines));
+        this.backfill = this.read(target, { tail: this.depth }, received, closed);
       });
     }
     this.flush();
     const full = this.depth === LINES_MAX || this.lines.value.length >= LINES_MAX;
-    this.earlier.value = found === 0 || full ? "none" : "available";
+    this.earlier.value = found <= 0 || full ? "none" : "available";
   }
 
   close() {
     this.follow([]);
     this.backfill?.close();
     clearTimeout(this.flushTimer);
+  }
+
+  /**
+   * The lines of one write share a time, and a tail may begin among them. The returned function drops a source's first
+   * such lines when a longer tail repeats them, and returns their number.
+   */
+  private replaceFirstBursts(): (lines: Line[]) => number {
+    this.flush();
+    const firstStamps = new Map([...this.lines.value].reverse().map(({ source, stamp }) => [source, stamp]));
+    return (lines) => {
+      const before = this.lines.value.length;
+      for (const { source, stamp } of lines) {
+        if (firstStamps.get(source) !== stamp) continue;
+        firstStamps.delete(source);
+        this.lines.value = this.lines.value.filter((line) => line.source !== source || line.stamp !== stamp);
+      }
+      return before - this.lines.value.length;
+    };
   }
 
   private open(follower: Follower) {
@@ -103,7 +123,7 @@ export class Tail {
     closed: (error?: ApiError) => void,
   ) {
     this.flush();
-    const isNew = notYetHeld(this.lines.value);
+    const isNew = notYetHeld(this.lines.value, !query.follow);
     const details = target.kind === "service";
     const parser = new LogParser(target.id, details, (message) => this.setError(target, message));
     const add = (lines: Line[]) => {

@@ -154,6 +154,26 @@ test("a service without tasks still uses its image and volume", () => {
   assert.deepEqual(volumeRows(volumes, [], usage).map(isUnused), [false, true]);
 });
 
+test("a volume is used if a template may name it, or if another node mounts it through a plugin", () => {
+  const Mounts = ["{{.Service.Name}}-{{.Task.Slot}}-db", "{{.Task.ID}}"].map((Source) => ({
+    Type: "volume",
+    Source,
+    Target: "/d",
+  }));
+  const { services } = build({ services: [service(0, {}, { ContainerSpec: { Image: "web", Mounts } })] });
+  const mount = { Type: "volume", Name: "nas", Source: "", Destination: "/d", RW: true };
+  const mounting = { ...container("db", "running", ""), Mounts: [mount] };
+  const usage = findUsage([mounting], services, "a");
+  const unused = (Driver: string, ...names: string[]) =>
+    volumeRows(
+      names.map((Name) => ({ Name, Driver })),
+      [],
+      usage,
+    ).map(isUnused);
+  assert.deepEqual(unused("local", "b/web-7-db", "b/api-7-db", "b/web-db", "b/nas"), [false, true, true, true]);
+  assert.deepEqual(unused("nfs", "b/nas", "b/other"), [false, true]);
+});
+
 test("a port becomes a link only with a plain host", () => {
   const [view] = build({
     services: [service(1, { Endpoint: { Ports: [{ TargetPort: 80, PublishedPort: 8080 }] } })],

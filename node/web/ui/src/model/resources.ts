@@ -35,11 +35,12 @@ export interface Usage {
 
 const withTag = (image: string) => (/:[^/]*$/.test(image) ? image : `${image}:latest`);
 
-function references({ TaskTemplate: { ContainerSpec: container, Networks }, Networks: legacy }: ServiceSpec): string[] {
+function references({ Name, TaskTemplate, Networks: legacy }: ServiceSpec): string[] {
+  const { ContainerSpec: container, Networks } = TaskTemplate;
   const volumes = container?.Mounts?.filter(({ Type }) => Type === "volume") ?? [];
   return [
     `tag:${withTag(withoutDigest(container?.Image ?? ""))}`,
-    ...volumes.map(({ Source }) => `volume:${Source}`),
+    ...volumes.map(({ Source }) => `volume:${Source?.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, Name)}`),
     ...[...(Networks ?? []), ...(legacy ?? [])].map(({ Target }) => `network:${Target}`),
     ...(container?.Secrets ?? []).map(({ SecretName }) => `secret:${SecretName}`),
     ...(container?.Configs ?? []).map(({ ConfigName }) => `config:${ConfigName}`),
@@ -62,7 +63,7 @@ export function findUsage(containers: Container[], services: ServiceView[], ownN
     const networks = Object.entries(NetworkSettings?.Networks ?? {});
     const keys = [
       `image:${node}/${ImageID}`,
-      ...(Mounts ?? []).map((mount) => `volume:${node}/${mount.Name}`),
+      ...(Mounts ?? []).flatMap((mount) => [`volume:${node}/${mount.Name}`, `mounted:${mount.Name}`]),
       ...networks.flatMap(([network, { NetworkID }]) => [`network:${NetworkID}`, `network:${node}/${network}`]),
     ];
     add(keys, service ? { name: service, link: to.service(service) } : { name, link: to.container(Id) });
@@ -93,13 +94,31 @@ export function imageRows(images: Image[], usage: Usage): Resource[] {
   });
 }
 
+/** Whether a template such as `data-{{.Task.Slot}}` may expand to `text`. */
+function mayExpandTo(template: string, text: string): boolean {
+  const [first = "", ...parts] = template.split(/\{\{[^{}]*\}\}/);
+  const last = parts.pop() ?? "";
+  let at = first.length;
+  for (const part of parts) {
+    const found = text.indexOf(part, at);
+    if (found < 0) return false;
+    at = found + part.length;
+  }
+  return text.startsWith(first) && text.slice(at).endsWith(last);
+}
+
 /** `measured` has the serving node's volumes with their sizes. */
 export function volumeRows(volumes: Volume[], measured: Volume[], usage: Usage): Resource[] {
   const sizes = new Map(measured.map(({ Name, UsageData }) => [`${usage.ownNode}/${Name}`, UsageData?.Size ?? -1]));
+  // No later task uses a volume that is named after one task.
+  const templates = [...usage.users.keys()].filter((key) => key.includes("{{") && !/\.Task\.(ID|Name)/.test(key));
   return volumes.map(({ Name, Driver, CreatedAt }) => {
     const { node, name } = splitName(Name, usage.ownNode);
     const key = `${node}/${name}`;
     const size = sizes.get(key) ?? -1;
+    // A plugin's volume may be the same on every node.
+    const mounted = Driver === "local" ? `volume:${key}` : `mounted:${name}`;
+    const expansions = templates.filter((template) => mayExpandTo(template, `volume:${name}`));
     return {
       key,
       name,
@@ -107,7 +126,7 @@ export function volumeRows(volumes: Volume[], measured: Volume[], usage: Usage):
       detail: Driver,
       size: size < 0 ? undefined : size,
       created: Date.parse(CreatedAt ?? ""),
-      users: usersOf(usage, `volume:${key}`, `volume:${name}`),
+      users: usersOf(usage, mounted, `volume:${name}`, ...expansions),
       removal: [`/volumes/${Name.split("/").map(encodeURIComponent).join("/")}`],
       command: shoal("volume", "rm", Name),
     };

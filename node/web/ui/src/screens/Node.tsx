@@ -42,14 +42,15 @@ function Capacity({ view, history }: Props & { history?: History }) {
   return (
     <Card title="Capacity" note="as used by containers">
       <div class="meters wide">
-        {meter("CPU reserved", sum(reservations, ({ NanoCPUs }) => NanoCPUs) / 1e9, view.cpus, cpus)}
+        {view.node && meter("CPU reserved", sum(reservations, ({ NanoCPUs }) => NanoCPUs) / 1e9, view.cpus, cpus)}
         {meter("CPU used", used("CPU"), view.cpus, cpus)}
-        {meter(
-          "Memory reserved",
-          sum(reservations, ({ MemoryBytes }) => MemoryBytes),
-          view.memory,
-          bytes,
-        )}
+        {view.node &&
+          meter(
+            "Memory reserved",
+            sum(reservations, ({ MemoryBytes }) => MemoryBytes),
+            view.memory,
+            bytes,
+          )}
         {meter("Memory used", used("Memory"), view.memory, bytes)}
         <DiskMeter view={view} />
       </div>

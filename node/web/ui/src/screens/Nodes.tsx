@@ -60,7 +60,7 @@ export function NodeTiles({ nodes, history }: { nodes: NodeView[]; history?: His
   return (
     <ul class="tiles">
       {nodes.map((view) => (
-        <Tile key={view.id} view={view} usage={usage.get(view.name)} />
+        <Tile key={view.id} view={view} usage={view.health.tone === "bad" ? undefined : usage.get(view.name)} />
       ))}
     </ul>
   );

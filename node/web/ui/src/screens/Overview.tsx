@@ -75,9 +75,15 @@ function Headline({ history }: { history?: History }) {
       <ToneIcon tone={tone} />
       <div>
         <h1 aria-live="polite">{label}</h1>
-        <p class="muted">{settled.value && !quorumLost.value ? facts.join(" · ") : "\u00a0"}</p>
+        <p class="muted">
+          {quorumLost.value
+            ? "The state below may be out of date or incomplete."
+            : settled.value
+              ? facts.join(" · ")
+              : "\u00a0"}
+        </p>
       </div>
-      <Vitals history={history} />
+      {stacks.length > 0 && <Vitals history={history} />}
     </header>
   );
 }

@@ -10,6 +10,11 @@ import { shoal } from "../model/text";
 
 const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"];
 
+const [CTRL_C, CTRL_D] = [3, 4];
+/** For the shell to return to its prompt after Ctrl-C. */
+const INTERRUPT_MS = 500;
+const EXIT_MS = 5000;
+
 let styles: Promise<unknown> | undefined;
 
 function loadStyles() {
@@ -61,7 +66,7 @@ function connect(containerId: string, element: HTMLElement, setState: (state: St
           setState({ phase: "open" });
           screen?.focus();
         },
-        data: (bytes) => screen?.write(bytes),
+        data: (bytes) => active && screen?.write(bytes),
         async closed(error) {
           resize = () => {};
           if (error) return end(error.message, true);
@@ -74,14 +79,16 @@ function connect(containerId: string, element: HTMLElement, setState: (state: St
 
   setState({ phase: "connecting" });
   start().catch((error) => end(ApiError.from(error).message, true));
-  // An exec outlives its stream, so an idle shell is told to exit: Ctrl-C, then Ctrl-D.
-  const hangUp = () => stream?.send(Uint8Array.of(3, 4));
+  // An exec outlives its stream, so the shell is told to exit. A page that is being closed cannot wait between keys.
+  const hangUp = () => stream?.send(Uint8Array.of(CTRL_C, CTRL_D));
   addEventListener("pagehide", hangUp);
   return () => {
     active = false;
     removeEventListener("pagehide", hangUp);
-    hangUp();
-    stream?.close();
+    stream?.send(Uint8Array.of(CTRL_C));
+    setTimeout(() => stream?.send(Uint8Array.of(CTRL_D)), INTERRUPT_MS);
+    // Closing discards the input that is still on its way.
+    setTimeout(() => stream?.close(), EXIT_MS);
     screen?.destroy();
   };
 }

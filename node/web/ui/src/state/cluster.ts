@@ -101,7 +101,10 @@ export const cluster = computed(() => {
   return previous;
 });
 
-export const problems = computed(() => findProblems(cluster.value, now.value));
+export const problems = computed(() =>
+  // That the quorum was at risk is out of date once it is lost.
+  findProblems(cluster.value, now.value).filter(({ kind }) => kind !== "cluster" || !quorumLost.value),
+);
 
 type Listener = (event?: EngineEvent) => void;
 const listeners = new Set<Listener>();
@@ -151,8 +154,11 @@ function readStatusSoon() {
 function handle(event: EngineEvent) {
   const { ID: id, Attributes: attributes } = event.Actor;
   if (event.Type === "service") services.refresh(id);
-  else if (event.Type === "task") tasks.refresh(id);
-  else if (event.Type === "container" && !attributes?.[TASK_LABEL]) containers.refresh(id, attributes?.["node.id"]);
+  else if (event.Type === "task") {
+    tasks.refresh(id);
+    // A service gets its ports and addresses with its tasks, and has no event for that.
+    if (event.Action === "create" && attributes?.["service.id"]) services.refresh(attributes["service.id"]);
+  } else if (event.Type === "container" && !attributes?.[TASK_LABEL]) containers.refresh(id, attributes?.["node.id"]);
   else if (event.Type === "node") {
     nodes.refresh(id);
     readStatusSoon();

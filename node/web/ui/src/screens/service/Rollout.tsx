@@ -4,9 +4,8 @@ import { Ago, Text } from "../../components/basics";
 import { Card } from "../../components/layout";
 import { shortImage } from "../../model/format";
 import type { Health } from "../../model/health";
-import { isCurrent, type ServiceView, type Slot, taskHealth } from "../../model/services";
+import { isCurrent, type ServiceView, type Slot } from "../../model/services";
 import { visible } from "../../model/text";
-import { cluster } from "../../state/cluster";
 
 const SLOTS_MAX = 60;
 
@@ -14,7 +13,7 @@ interface LaneProps {
   title: string;
   tasks: (Task | undefined)[];
   slots: Slot[];
-  healthOf(task: Task, slot: Slot): Health;
+  healthOf(slot: Slot): Health;
 }
 
 function Lane({ title, tasks, slots, healthOf }: LaneProps) {
@@ -28,7 +27,7 @@ function Lane({ title, tasks, slots, healthOf }: LaneProps) {
       <div class="lane-cells">
         {slots.slice(0, SLOTS_MAX).map((slot, index) => {
           const task = tasks[index];
-          const health = task && healthOf(task, slot);
+          const health = task && healthOf(slot);
           const label = visible(`${slot.name}: ${health?.label ?? "none"}`);
           return (
             <span
@@ -47,7 +46,6 @@ function Lane({ title, tasks, slots, healthOf }: LaneProps) {
 }
 
 export function Rollout({ view }: { view: ServiceView }) {
-  const { context } = cluster.value;
   const { State = "", StartedAt = "", Message } = view.service.UpdateStatus ?? {};
   const { slots } = view;
   const old = slots.map(({ tasks }) => tasks.find((task) => task.Status.State === "running" && !isCurrent(view, task)));
@@ -61,8 +59,8 @@ export function Rollout({ view }: { view: ServiceView }) {
   return (
     <Card title={State.startsWith("rollback") ? "Rollback" : "Update"} note={note}>
       <div class="lanes">
-        <Lane title="Old" tasks={old} slots={slots} healthOf={(task) => taskHealth(task, context)} />
-        <Lane title="New" tasks={fresh} slots={slots} healthOf={(_, slot) => slot.health} />
+        <Lane title="Old" tasks={old} slots={slots} healthOf={() => ({ tone: "ok", label: "Running" })} />
+        <Lane title="New" tasks={fresh} slots={slots} healthOf={(slot) => slot.health} />
       </div>
       {State !== "updating" && (
         <p class="footnote">
