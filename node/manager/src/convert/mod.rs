@@ -1,6 +1,7 @@
 //! Docker's JSON ⇄ cluster objects, one resource per file. Nothing is decided here, and nothing is looked up.
 
 pub mod cluster;
+pub(crate) mod event;
 pub mod network;
 pub mod node;
 pub mod secrets_and_configs;

@@ -70,7 +70,7 @@ fn with_spec(state: &State, task: &Task, spec: Arc<TaskSpec>) -> api::Task {
 }
 
 /// Docker counts the slots of jobs from 0, and clients that wait for a job look for that one. Here all are counted from 1.
-pub(crate) fn slot(task: &Task) -> i64 {
+pub(super) fn slot(task: &Task) -> i64 {
     let of_job = u64::from(task.job_iteration.is_some());
     i64::try_from(task.slot.saturating_sub(of_job)).unwrap_or(i64::MAX)
 }

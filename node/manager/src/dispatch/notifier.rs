@@ -2,7 +2,7 @@
 
 use super::sessions::{News, Sessions};
 use super::tally::Tally;
-use crate::events::describe;
+use crate::convert::event::describe;
 use crate::host::Events;
 use shoal_node_core_cluster::concern::{self, Concern};
 use shoal_node_core_cluster::mesh;

@@ -3,12 +3,8 @@
 //! A listener holds only a log index. So nothing is done or stored while there is none, a slow one queues nothing, and
 //! it can continue on any other manager without a gap or a repetition.
 
-mod describe;
-
-pub(crate) use describe::describe;
-
+use crate::convert::event::{describe, describe_task};
 use crate::manager::Manager;
-use describe::describe_task;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use shoal_api_types::Timestamp;

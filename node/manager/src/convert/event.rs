@@ -1,6 +1,6 @@
 //! Changes of stored objects as events.
 
-use crate::convert::node::{availability, role, state};
+use super::node::{availability, role, state};
 use shoal_api_types::event::STACK;
 use shoal_raft_objects::{Event, Network, Node, Object, Service};
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ pub(crate) fn describe(event: &Event) -> Option<Description> {
 }
 
 /// Describes a change of a service's task. None for other objects, and for the managers' own bookkeeping.
-pub(super) fn describe_task(event: &Event) -> Option<Description> {
+pub(crate) fn describe_task(event: &Event) -> Option<Description> {
     let Object::Task(task) = event.object() else {
         return None;
     };
@@ -64,7 +64,7 @@ pub(super) fn describe_task(event: &Event) -> Option<Description> {
         ("service.id", task.service_id.to_string()),
         ("service.name", task.service.name.clone()),
         ("node.id", task.node_id.to_string()),
-        ("slot", crate::convert::task::slot(task).to_string()),
+        ("slot", super::task::slot(task).to_string()),
         ("state", task.status.state.name().to_owned()),
         ("desiredstate", task.desired.name().to_owned()),
     ];
@@ -137,9 +137,9 @@ fn service_change(old: &Service, new: &Service) -> Option<BTreeMap<String, Strin
     }
     let progress = |s: &Service| s.update_status.as_ref().map(|u| u.state);
     if progress(old) != progress(new)
-        && let Some(now) = crate::convert::service::update_state(new)
+        && let Some(now) = super::service::update_state(new)
     {
-        if let Some(before) = crate::convert::service::update_state(old) {
+        if let Some(before) = super::service::update_state(old) {
             attributes.insert("updatestate.old".into(), before.to_owned());
         }
         attributes.insert("updatestate.new".into(), now.to_owned());
