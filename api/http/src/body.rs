@@ -55,7 +55,7 @@ async fn read(headers: &HeaderMap, body: Body) -> Result<Bytes, Failure> {
     Ok(bytes)
 }
 
-async fn read_any_type(body: Body) -> Result<Bytes, Failure> {
+pub(crate) async fn read_any_type(body: Body) -> Result<Bytes, Failure> {
     let whole = Limited::new(body, JSON_BYTES_MAX).collect();
     let Ok(whole) = tokio::time::timeout(JSON_TIME_MAX, whole).await else {
         return Err(Error::invalid("timed out reading the request body").into());

@@ -1,5 +1,6 @@
 //! `version`, `info`, `events`, `system …`, `completion`.
 
+mod audit;
 mod df;
 mod events;
 mod info;
@@ -25,6 +26,7 @@ pub fn leaves() -> Vec<Leaf> {
         },
         info::leaf(),
         events::leaf(),
+        audit::leaf(),
         df::leaf(),
         prune::leaf(),
         Leaf {

@@ -22,7 +22,7 @@ use shoal_node_core_access::{Match, changed_fields, stack_of};
 use std::time::Duration;
 
 /// Without a leader a lookup waits for one, and so will the request after it.
-const LOOKUP_TIMEOUT: Duration = Duration::from_millis(300);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The part that all specs and all responses to a create have in common.
 #[derive(Default, Deserialize)]
