@@ -55,6 +55,8 @@ pub(crate) struct Managers {
     known: watch::Sender<Known>,
     /// The address at which a manager was found last while this node had no session.
     found: watch::Sender<Option<String>>,
+    /// The manager that last refused this node's certificate.
+    refuser: Mutex<Option<String>>,
     /// The file is older than `known`. Locked while it is written.
     unsaved: Mutex<bool>,
     save_failed: Notify,
@@ -78,6 +80,7 @@ impl Managers {
             path,
             known: watch::Sender::new(known),
             found: watch::Sender::new(None),
+            refuser: Mutex::new(None),
             unsaved: Mutex::new(false),
             save_failed: Notify::new(),
         }
@@ -155,5 +158,36 @@ impl Managers {
             others.insert(0, own);
         }
         others
+    }
+
+    pub fn note_refusal(&self, addr: &str) {
+        *self.refuser.lock() = Some(addr.to_owned());
+    }
+
+    /// As `candidates`, but a manager that has just refused the certificate comes first. A demoted node's own manager waits
+    /// for a leader until the request times out, and by then the node is marked down and has lost its tasks.
+    pub fn candidates_for_renewal(&self, own: Option<String>) -> Vec<String> {
+        let mut candidates = self.candidates(own);
+        let refuser = self.refuser.lock().take();
+        candidates.sort_by_key(|addr| refuser.as_ref() != Some(addr));
+        candidates
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_renewal_asks_the_manager_that_refused_before_its_own() {
+        let other = ManagerPeer {
+            node: NodeId::from("other"),
+            addr: "other:2377".into(),
+        };
+        let managers = Managers::load(NodeId::from("me"), Path::new("/nonexistent"), vec![other]);
+        let order = || managers.candidates_for_renewal(Some("own:2377".into()));
+        managers.note_refusal("other:2377");
+        assert_eq!(order(), ["other:2377", "own:2377"]);
+        assert_eq!(order(), ["own:2377", "other:2377"]);
     }
 }

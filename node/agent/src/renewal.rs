@@ -66,7 +66,7 @@ impl Renewal {
                     }
                 }
             }
-            let candidates = self.managers.candidates(self.own.borrow().clone());
+            let candidates = self.managers.candidates_for_renewal(self.own.borrow().clone());
             match renew(&self.credentials, &self.files, &candidates).await {
                 Ok(()) => {
                     due = self.credentials.identity().renew_at(rand::random());

@@ -130,6 +130,7 @@ impl Session {
                             }
                             // The certificate is void: of another role than the node's by now, perhaps.
                             if source.code() == tonic::Code::PermissionDenied {
+                                self.managers.note_refusal(&addr);
                                 self.renew.notify_one();
                             }
                         }
