@@ -23,6 +23,8 @@ const CONNECTIONS_MAX: usize = 64;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(5);
+/// Time for the browser to read a refusal.
+const LINGER: Duration = Duration::from_secs(5);
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -72,9 +74,14 @@ async fn run(Session { client }: &Session, m: &ArgMatches) -> Result<u8> {
     if !m.get_flag("no-open") && link.starts_with(&format!("{origin}/#")) {
         open_browser(&link);
     }
+    let refusal = async {
+        let error = watch_daemon(client, &origin).await;
+        sleep(LINGER).await;
+        error
+    };
     tokio::select! {
         error = accept(client, listener) => Err(error),
-        error = watch_daemon(client, &origin) => Err(error),
+        error = refusal => Err(error),
         never = print_links_on_enter(client, &origin) => match never {},
     }
 }
@@ -197,21 +204,25 @@ async fn splice(client: &Client, mut browser: TcpStream) -> std::io::Result<()> 
         Ok((_, mut daemon)) => tokio::io::copy_bidirectional(&mut browser, &mut daemon)
             .await
             .map(drop),
-        Err(_) => report_unreachable(browser).await,
+        Err(error) => report_failure(browser, &error).await,
     }
 }
 
 /// The text is fixed, since this response passes no check of the host or the origin.
-async fn report_unreachable(mut browser: TcpStream) -> std::io::Result<()> {
-    let response = "HTTP/1.1 502 Bad Gateway\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n\
-                    {\"message\":\"`shoal ui` could not reach the daemon: see its terminal\"}\n";
+async fn report_failure(mut browser: TcpStream, error: &shoal_api_client::Error) -> std::io::Result<()> {
+    let status = match error.status() {
+        // The user was removed. The page then signs out.
+        Some(401) => "401 Unauthorized",
+        _ => "502 Bad Gateway",
+    };
+    let body = r#"{"message":"`shoal ui` could not reach the daemon: see its terminal"}"#;
+    let response =
+        format!("HTTP/1.1 {status}\r\nContent-Type: application/json\r\nConnection: close\r\n\r\n{body}");
     browser.write_all(response.as_bytes()).await?;
     browser.shutdown().await?;
     // Closing with the request unread would reset the connection, and the browser would miss the response.
-    timeout(
-        RETRY_PAUSE_MAX,
-        tokio::io::copy(&mut browser, &mut tokio::io::sink()),
-    )
-    .await?
-    .map(drop)
+    let mut sink = tokio::io::sink();
+    timeout(LINGER, tokio::io::copy(&mut browser, &mut sink))
+        .await?
+        .map(drop)
 }

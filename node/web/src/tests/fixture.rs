@@ -6,7 +6,7 @@ use crate::{Config, Web};
 use async_trait::async_trait;
 use axum::body::Body;
 use bytes::Bytes;
-use futures_util::{SinkExt, StreamExt, stream};
+use futures_util::{FutureExt, SinkExt, StreamExt, stream};
 use http::{Request, StatusCode};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -216,10 +216,8 @@ async fn serve_api(io: Box<dyn Duplex>, caller: Caller, seen: Arc<Seen>) {
         )))
     });
     let connection = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(io), service);
-    let _ = caller
-        .revoked
-        .run_until_cancelled(connection.with_upgrades())
-        .await;
+    let connection = connection.with_upgrades().boxed();
+    let _ = caller.revoked.run_until_cancelled(connection).await;
     seen.connections.fetch_sub(1, Ordering::SeqCst);
 }
 

@@ -98,7 +98,7 @@ fn shoal_ui_serves_the_page_and_outlives_the_daemon() {
     let (_, identity) = tab.request(&host, "api/shoal/whoami", &[]);
     assert_eq!([&identity["User"], &identity["Via"]], ["root", "dashboard"]);
     assert_eq!(
-        tab.request(&host, "api/volumes/create", &["--json", r#"{"Name":"v"}"#])
+        tab.request(&host, "api/volumes/create", &["--json", r#"{"Name":"data"}"#])
             .0,
         201
     );

@@ -1,0 +1,115 @@
+// The page says what is wrong when a session, a node or the quorum is lost, and recovers by itself.
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { describe, it } from "node:test";
+import { button, findFlaws, go, heading, link, newTab, problem, see, setUp, signIn } from "./browser.mjs";
+import { api, cluster, eventually, shoal, startUi } from "./cluster.mjs";
+
+const FAILED_REQUEST = /^Failed to load resource|^WebSocket connection/;
+const HEALTHY = "Everything is running as it should.";
+
+async function isAudited(action) {
+  const { Records } = await api("GET", "/shoal/audit?outcome=refused");
+  return Records.some(({ Action }) => Action === action);
+}
+
+describe("failures", () => {
+  setUp("stacks");
+
+  it("a link works once, and signing out ends its session", async (t) => {
+    const [page, second] = [await newTab(t), await newTab(t, { expected: /status of 401/ })];
+    const address = await startUi()();
+    await page.goto(address);
+    await heading(page, HEALTHY).waitFor();
+    assert.doesNotMatch(page.url(), /code/);
+    assert.deepEqual(await page.context().cookies(), []);
+    await second.goto(address);
+    await heading(second, "This link is not valid").waitFor();
+    assert.deepEqual(await findFlaws(second), []);
+    await eventually(() => isAudited("login: used link"));
+
+    await button(page, "Sign out").click();
+    await heading(page, "Your session has ended").waitFor();
+    await page.reload();
+    await heading(page, "Sign in with a link").waitFor();
+  });
+
+  it("a page on another port can neither use a link nor open the socket", async (t) => {
+    const page = await newTab(t, { expected: /CORS|Failed to load|WebSocket/ });
+    const other = createServer((_, response) => response.end()).listen(0, "127.0.0.1");
+    await once(other, "listening");
+    const address = await startUi()();
+    await page.goto(`http://127.0.0.1:${other.address().port}/`).finally(() => other.close());
+    const opened = await page.evaluate(async (address) => {
+      const [base, Code] = address.split("#code=");
+      await fetch(`${base}login`, { method: "POST", body: JSON.stringify({ Code }) }).catch(() => {});
+      const socket = new WebSocket(`${base.replace("http", "ws")}ws`);
+      return new Promise((resolve) => {
+        socket.onopen = () => resolve(true);
+        socket.onerror = () => resolve(false);
+      });
+    }, address);
+    assert.equal(opened, false);
+    await eventually(() => isAudited("request: another origin"));
+    await page.goto(address);
+    await heading(page, HEALTHY).waitFor();
+  });
+
+  it("a removed user's page loses its access", async (t) => {
+    await cluster("user vera --role viewer");
+    const page = await signIn(t, { node: 2, user: "vera", expected: FAILED_REQUEST });
+    await shoal("user rm vera");
+    await heading(page, "Your session has ended").waitFor();
+  });
+
+  it("a restarted daemon ends the session, and shoal ui prints a new link", async (t) => {
+    const page = await newTab(t, { expected: FAILED_REQUEST });
+    const nextLink = startUi(3);
+    await page.goto(await nextLink());
+    await heading(page, HEALTHY).waitFor();
+    await cluster("restart 3");
+    await heading(page, "Your session has ended").waitFor();
+    await page.goto(await nextLink());
+    await heading(page, HEALTHY).waitFor();
+  });
+
+  it("a killed node shows as down, its tasks move, and its own page says that it is stale", async (t) => {
+    const page = await signIn(t, { expected: FAILED_REQUEST });
+    const own = await signIn(t, { node: 3, expected: FAILED_REQUEST });
+    await heading(page, HEALTHY).waitFor();
+    await cluster("kill 3");
+    await see(own, /No updates from node3 since \d/);
+    await link(own, "node1").waitFor();
+    await problem(page, /node3.*Down/).waitFor();
+    await problem(page, /Quorum at risk.*2 of 3/).waitFor();
+    assert.deepEqual(await findFlaws(page), []);
+    await go(page, "#/services/shop_web");
+    await see(page, "4 of 4 replicas running");
+    await link(page.getByRole("region", { name: "Replicas" }), "node3")
+      .first()
+      .waitFor({ state: "detached" });
+  });
+
+  it("without a quorum the page opens, says what to do, and recovers", async (t) => {
+    const open = await signIn(t, { expected: FAILED_REQUEST });
+    await cluster("kill 2");
+    await see(open.getByRole("alert"), "The cluster has no quorum.");
+    const fresh = await signIn(t, { expected: FAILED_REQUEST });
+    await see(fresh.getByRole("alert"), "A majority of the 3 managers");
+    await see(fresh.getByRole("alert"), "--force-new-cluster");
+    assert.deepEqual(await findFlaws(fresh), []);
+    await link(fresh, "Containers").click();
+    await link(fresh, "wiki-app-1").click();
+    await link(fresh.getByRole("main"), "Logs").click();
+    await see(fresh.getByRole("log"), "GET /");
+    await link(fresh, /^Overview/).click();
+
+    await cluster("start 2");
+    await cluster("start 3");
+    for (const page of [open, fresh]) {
+      await see(page, "3 of 3 nodes up");
+      await page.getByText("The cluster has no quorum.").waitFor({ state: "detached" });
+    }
+  });
+});
