@@ -183,6 +183,7 @@ mod tests {
         let other = ManagerPeer {
             node: NodeId::from("other"),
             addr: "other:2377".into(),
+            hostname: String::new(),
         };
         let managers = Managers::load(NodeId::from("me"), Path::new("/nonexistent"), vec![other]);
         let order = || managers.candidates_for_renewal(Some("own:2377".into()));
