@@ -5,19 +5,21 @@
 //! necessarily a power failure. There is no thread and no timer. `api/http` decides what is recorded.
 
 mod line;
+mod search;
 mod segments;
 #[cfg(test)]
 mod tests;
 
 use async_trait::async_trait;
 use parking_lot::Mutex;
+use search::newest;
 use segments::Segments;
 use shoal_api_backend::{Audit, Error, ReadAudit, Result};
 use shoal_api_types::access::Role;
 use shoal_api_types::audit::{AuditRecord, Outcome};
 use shoal_node_metrics::Counter;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
@@ -98,37 +100,4 @@ impl Audit for AuditLog {
         let records = reading.await.map_err(Error::internal)?;
         records.map_err(|error| Error::internal(error).context("could not read the audit log"))
     }
-}
-
-/// The last matching records of one series, oldest first. A line that is not a record is skipped.
-fn newest(dir: &Path, series: &str, query: &ReadAudit) -> io::Result<Vec<AuditRecord>> {
-    let mut records = Vec::new();
-    for (_, path) in segments::list(dir, series)?.into_iter().rev() {
-        if records.len() == query.limit {
-            break;
-        }
-        let text = match std::fs::read(path) {
-            // It was rotated away meanwhile.
-            Err(error) if error.kind() == io::ErrorKind::NotFound => break,
-            text => text?,
-        };
-        let lines = text.rsplit(|byte| *byte == b'\n');
-        let found = lines.filter_map(|line| serde_json::from_slice::<AuditRecord>(line).ok());
-        let wanted = query.limit - records.len();
-        records.extend(found.filter(|record| matches(record, query)).take(wanted));
-    }
-    records.reverse();
-    Ok(records)
-}
-
-fn matches(record: &AuditRecord, query: &ReadAudit) -> bool {
-    let is = |wanted: &str, found: &str| wanted.is_empty() || wanted == found;
-    let object = query.object.as_str();
-    let is_id = |id: &str| object.len() >= shoal_api_backend::SHORT_ID && id.starts_with(object);
-    query.since.is_none_or(|since| record.time >= since)
-        && query.until.is_none_or(|until| record.time <= until)
-        && query.outcome.is_none_or(|outcome| record.outcome == outcome)
-        && is(&query.user, &record.user)
-        && is(&query.stack, &record.stack)
-        && (is(object, &record.object) || is_id(&record.object_id) || is_id(&record.object))
 }

@@ -38,6 +38,12 @@ pub(crate) fn encode(mut record: AuditRecord) -> io::Result<Vec<u8>> {
     Ok(line.into_bytes())
 }
 
+/// A text as it appears within a line.
+pub(crate) fn escaped(text: &str) -> String {
+    let quoted = to_ascii(serde_json::Value::from(text).to_string());
+    quoted[1..quoted.len() - 1].to_owned()
+}
+
 fn shorten(text: &mut String) {
     if text.len() > TEXT_BYTES_MAX {
         let end = (0..=TEXT_BYTES_MAX).rfind(|end| text.is_char_boundary(*end));

@@ -17,6 +17,7 @@ pub(crate) struct Segments {
 
 struct Newest {
     file: File,
+    path: PathBuf,
     number: u64,
     bytes: u64,
 }
@@ -37,7 +38,8 @@ impl Segments {
             None => self.open(list(&self.dir, self.name)?.last().map_or(1, |last| last.0))?,
         };
         let length = line.len() as u64;
-        if newest.bytes + length > self.file_bytes_max {
+        // No reader would find the lines of a file that was removed or moved away.
+        if newest.bytes + length > self.file_bytes_max || !newest.path.exists() {
             self.remove_oldest()?;
             newest = self.open(newest.number.saturating_add(1))?;
         }
@@ -57,7 +59,7 @@ impl Segments {
             .append(true)
             .create(true)
             .mode(0o600)
-            .open(path)?;
+            .open(&path)?;
         let mut bytes = file.metadata()?.len();
         let mut last = [b'\n'];
         if let Some(offset) = bytes.checked_sub(1) {
@@ -67,7 +69,12 @@ impl Segments {
             file.write_all(b"\n")?;
             bytes += 1;
         }
-        Ok(Newest { file, number, bytes })
+        Ok(Newest {
+            file,
+            path,
+            number,
+            bytes,
+        })
     }
 
     /// Makes room for one more file. It counts bytes, not files, since those of an earlier run may have another size.

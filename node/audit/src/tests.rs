@@ -1,5 +1,6 @@
 use super::*;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 fn change(object: &str) -> AuditRecord {
     AuditRecord {
@@ -69,6 +70,37 @@ async fn conditions_select_the_newest_records() {
     ] {
         assert_eq!(objects(&log, query.clone()).await, expected, "{query:?}");
     }
+}
+
+#[tokio::test]
+async fn periods_and_escaped_names_are_found_in_any_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = AuditLog::new(dir.path().into(), BYTES_MIN);
+    let name = |n: usize| format!("\"é\n{n}\"");
+    (0..2_000).for_each(|n| log.record(change(&name(n))));
+    assert!(segments::list(dir.path(), CHANGES).unwrap().len() > 2);
+    let named = ReadAudit {
+        object: name(700),
+        ..last(9)
+    };
+    let time = log.read(named).await.unwrap()[0].time;
+    let period = ReadAudit {
+        since: Some(time),
+        until: Some(time),
+        ..last(2_000)
+    };
+    assert!(objects(&log, period).await.contains(&name(700)));
+}
+
+#[tokio::test]
+async fn a_file_that_is_taken_away_is_followed_by_another() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = AuditLog::new(dir.path().into(), BYTES_MIN);
+    log.record(change("shipped"));
+    std::fs::rename(dir.path().join("changes-000001.log"), dir.path().join("shipped")).unwrap();
+    log.record(change("next"));
+    assert_eq!(objects(&log, last(9)).await, ["next"]);
+    assert!(dir.path().join("changes-000002.log").exists());
 }
 
 #[tokio::test]
