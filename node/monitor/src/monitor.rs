@@ -1,6 +1,7 @@
 //! The handle, and the responses that it assembles.
 
 use crate::containers::{self, ContainerLabels};
+use crate::details::Details;
 use crate::history::{self, History};
 use crate::host::{self, Disk};
 use crate::server::{self, Pages};
@@ -37,6 +38,7 @@ struct Inner {
     /// Unset while the daemon starts. Metrics plugins may scrape by then.
     node: OnceLock<Node>,
     labels: ContainerLabels,
+    details: Arc<Details>,
     slow: Arc<SlowValues>,
     history: Arc<History>,
 }
@@ -54,6 +56,7 @@ impl Monitor {
             engine: engine.clone(),
             node: OnceLock::new(),
             labels: ContainerLabels::new(&config.container_labels),
+            details: Arc::default(),
             slow: Arc::default(),
             history: Arc::default(),
             config,
@@ -100,7 +103,7 @@ impl Pages for Inner {
         let this = self.clone();
         let read = tokio::task::spawn_blocking(move || {
             let mut out = Scrape::default();
-            let readings = this.engine.containers.read_full_usage();
+            let readings = this.details.read(&this.engine.containers);
             let slow = this.slow.get(&this.engine.containers, &readings);
             containers::add(&mut out, &this.labels, &readings, &slow);
             if let Some(node) = this.node.get() {

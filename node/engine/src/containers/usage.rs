@@ -12,6 +12,8 @@ use std::sync::Arc;
 const CONTAINERS_PER_THREAD: usize = 48;
 const THREADS_MAX: usize = 4;
 
+type Selection<'a> = &'a (dyn Fn(&View) -> bool + Sync);
+
 /// One running container at one moment.
 pub struct Reading {
     pub view: Arc<View>,
@@ -21,26 +23,22 @@ pub struct Reading {
 }
 
 impl Containers {
-    /// Reads CPU time, memory and traffic. Blocks.
-    pub fn read_basic_usage(&self) -> Vec<Reading> {
-        let running = self.running();
-        self.with_traffic(&running, self.read_cgroups(&running, false))
-    }
-
-    /// Reads all of [`Usage`], on several threads if there are many containers. Blocks.
-    pub fn read_full_usage(&self) -> Vec<Reading> {
+    /// Reads CPU time, memory and traffic, and the rest of [`Usage`] for the containers that `details` selects. Blocks, and
+    /// uses several threads if there are many containers.
+    pub fn read_usage(&self, details: Selection<'_>) -> Vec<Reading> {
         let running = self.running();
         let threads = THREADS_MAX.min(self.describer.confinement.host.cpus as usize);
         let share = running.len().div_ceil(threads).max(CONTAINERS_PER_THREAD);
         let usages = std::thread::scope(|scope| {
             let (own, rest) = running.split_at(share.min(running.len()));
-            let spawn =
-                |part| std::thread::Builder::new().spawn_scoped(scope, move || self.read_cgroups(part, true));
+            let spawn = |part| {
+                std::thread::Builder::new().spawn_scoped(scope, move || self.read_cgroups(part, details))
+            };
             let others: Vec<_> = rest.chunks(share).map(|part| (part, spawn(part))).collect();
-            let mut usages = self.read_cgroups(own, true);
+            let mut usages = self.read_cgroups(own, details);
             for (part, thread) in others {
                 let read = thread.ok().and_then(|thread| thread.join().ok());
-                usages.extend(read.unwrap_or_else(|| self.read_cgroups(part, true)));
+                usages.extend(read.unwrap_or_else(|| self.read_cgroups(part, details)));
             }
             usages
         });
@@ -73,11 +71,12 @@ impl Containers {
         all.filter(|(_, view)| view.phase().is_live()).collect()
     }
 
-    fn read_cgroups(&self, running: &[(Handle, Arc<View>)], details: bool) -> Vec<Option<Usage>> {
+    fn read_cgroups(&self, running: &[(Handle, Arc<View>)], details: Selection<'_>) -> Vec<Option<Usage>> {
         let mut meters: HashMap<&str, Vec<Meter>> = HashMap::new();
         let mut usages = Vec::with_capacity(running.len());
         for (_, view) in running {
             let limits = &view.record.host.resources;
+            let details = details(view);
             // Without a limit these counters stay at zero.
             let wanted = Wanted {
                 details,

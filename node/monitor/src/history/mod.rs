@@ -59,7 +59,7 @@ impl History {
 
     fn sample(&self, containers: &Containers) {
         let (at, time) = (Instant::now(), now());
-        let readings = containers.read_basic_usage();
+        let readings = containers.read_usage(&|_| false);
         // The nearest step, because the timer's clock and the wall clock may drift apart.
         let step = (time.as_secs() + STEP_SECONDS / 2) / STEP_SECONDS;
         self.add(step, readings.iter().map(|reading| Sample::of(reading, at, time)));

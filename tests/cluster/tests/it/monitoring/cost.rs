@@ -57,6 +57,7 @@ fn a_scrape_of_200_tasks_takes_under_20_ms() {
     let c = Cluster::form_with(1, 0, CONFIG);
     run_tasks(&c, 200);
     let mut response = Vec::new();
+    let before = cpu_time(&c.hosts[0]);
     let mut times = c.hosts[0].within(|| {
         // The first scrape starts the measurement of the layers, whose series belong in the others.
         timed_scrape(&mut response);
@@ -68,8 +69,14 @@ fn a_scrape_of_200_tasks_takes_under_20_ms() {
         Vec::from_iter((0..SCRAPES).map(scrape))
     });
     times.sort();
+    let cpu = (cpu_time(&c.hosts[0]) - before) / (SCRAPES as u32 + 1);
+    println!("the daemon's CPU time for each scrape, with all its other work: {cpu:.1?}");
     let text = String::from_utf8(response).unwrap();
     assert_eq!(text.matches("\ncontainer_fs_usage_bytes{").count(), 200);
+    let processes = text
+        .lines()
+        .filter(|line| line.starts_with("container_processes{"));
+    assert_eq!(processes.filter(|line| line.ends_with(" 1")).count(), 200);
     let (median, lines, kb) = (times[SCRAPES / 2], text.lines().count(), text.len() / 1000);
     println!(
         "200 tasks: {lines} lines, {kb} kB, median {median:.1?}, from {:.1?} to {:.1?}",
