@@ -125,6 +125,14 @@ async fn ensure_own(networks: &dyn Networks, wanted: &NodeNetwork) -> Result<(),
 /// Takes these networks away, as far as no container is on them any more.
 pub async fn forget_own(runner: &TaskRunner, names: &str) {
     for name in names.split(',').filter(|name| !name.is_empty()) {
+        // The names are a label's, which a container can also inherit from a deployer's image.
+        let network = runner.networks.inspect(name, false, "local").await;
+        let is_instance = network.is_ok_and(|network| {
+            !network.config_from.network.is_empty() || network.labels.contains_key(SWARM_SCOPE_LABEL)
+        });
+        if !is_instance {
+            continue;
+        }
         let mut filters = Filters::new();
         filters.add("network", name);
         let on = ListContainers {

@@ -65,7 +65,7 @@ fn corresponds(rule: &str, route: &str) -> bool {
 
 #[test]
 fn every_route_has_a_rule_and_every_rule_a_route() {
-    let routes = routes(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"));
+    let routes = routes(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/routes"));
     for (method, pattern) in &routes {
         let mut rules = RULES.iter().filter(|rule| rule.method == method);
         assert!(

@@ -174,7 +174,7 @@ impl Deployer<'_> {
         specs.filter(|spec| !covers(self.grant, service_stack(spec)) || !host_access(spec).is_empty())
     }
 
-    fn stack<'a>(self, label: Option<&'a String>) -> Verdict<&'a str> {
+    fn stack(self, label: Option<&String>) -> Verdict<&str> {
         let is_plain = |name: &str| {
             name.bytes()
                 .all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b))

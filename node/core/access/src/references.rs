@@ -205,6 +205,13 @@ impl Judge<'_> {
                 "the volume {name:?} has another owner, or a service with access to its host uses it, so it"
             ),
         )?;
+        // Its options may name a directory of the host. An admin's `stack deploy` gives such a volume the stack's label too.
+        let mut existing = self.around.volumes.iter();
+        let is_plain = |volume: &Volume| volume.driver == "local" && volume.options.is_empty();
+        refuse_if(
+            is_new && existing.any(|volume| may_coincide(name, &volume.name) && !is_plain(volume)),
+            format_args!("the volume {name:?} has a driver or options, so adding it to a service"),
+        )?;
         let is_ambiguous = !possible_stacks(name).all(|stack| covers(self.deployer.grant, Some(stack)));
         if is_new && is_ambiguous && self.around.volumes_incomplete {
             return Err(Denied(format!(

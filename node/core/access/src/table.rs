@@ -162,7 +162,6 @@ pub static RULES: &[Rule] = &[
 
     get("/shoal/whoami", "user", "whoami", Discovery),
     get("/shoal/users", "user", "list", Admin),
-    get("/shoal/users/-/endpoint", "user", "endpoint", Admin),
     post("/shoal/users", "user", "add", Admin),
     delete("/shoal/users/{name}", "user", "remove", Admin),
     get("/shoal/users/-/endpoint", "user", "endpoint", Admin),

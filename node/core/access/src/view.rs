@@ -1,13 +1,15 @@
 //! The part of a response that a user may see.
 
+use crate::admit::{Verdict, refuse_if};
 use crate::redact::{Hide, redact, redact_processes};
 use crate::rule::{Check, Reply, Rule};
 use crate::stacks::{covers, is_limited, possible_stacks, stack_of};
 use crate::subject::Subject;
 use serde_json::Value;
 use serde_json::value::RawValue;
+use shoal_api_types::Filters;
 use shoal_api_types::access::{Grant, Role};
-use shoal_api_types::event::EventMessage;
+use shoal_api_types::event::{EventMessage, WITH_STACK};
 
 /// For a user who is not an admin.
 #[derive(Clone, Copy)]
@@ -86,6 +88,20 @@ impl View<'_> {
         }
     }
 
+    /// Judges the filters of an event stream, and asks for the attribute by which [`Self::event`] selects the swarm's events.
+    pub fn event_filters(self, filters: &mut Filters) -> Verdict {
+        // Filters match by prefix and before redaction, so they would reveal a command letter by letter.
+        let names_command = |action: &str| action.starts_with("exec_") && action.contains(':');
+        refuse_if(
+            filters.get("event").any(names_command),
+            "filtering by an exec's command",
+        )?;
+        if is_limited(self.0) {
+            filters.add(WITH_STACK, "true");
+        }
+        Ok(())
+    }
+
     /// Redacts an event, and decides whether to send it.
     pub fn event(self, event: &mut EventMessage) -> Sight {
         // `exec_create: COMMAND` and `exec_start: COMMAND`, which health checks emit too.
@@ -103,13 +119,9 @@ impl View<'_> {
         }
         let attribute = |key: &str| event.actor.attributes.get(key).map(String::as_str);
         match Subject::of(&event.kind) {
-            Some(Subject::Container | Subject::Image | Subject::Task)
-                if covers(self.0, stack_of(attribute)) =>
-            {
-                Sight::Shown
-            }
-            Some(Subject::Container | Subject::Image | Subject::Task | Subject::Exec) | None => Sight::Hidden,
-            Some(subject) => {
+            Some(_) if covers(self.0, stack_of(attribute)) => Sight::Shown,
+            // The engine's events of these have no labels.
+            Some(subject @ (Subject::Network | Subject::Volume)) if event.scope != "swarm" => {
                 // The name rules out most objects without a lookup. A volume's name is its id.
                 let name = attribute("name").unwrap_or(&event.actor.id);
                 let is_own = |stack| covers(self.0, Some(stack));
@@ -119,6 +131,7 @@ impl View<'_> {
                 let if_gone = possible_stacks(name).all(is_own);
                 Sight::LookUp { subject, if_gone }
             }
+            _ => Sight::Hidden,
         }
     }
 }

@@ -103,6 +103,9 @@ impl Judge<'_> {
             // The options of `ps` can show the environment.
             set_target(request, &rule.path(found.object), None)?;
         }
+        if rule.reply == Reply::Events {
+            responses::set_event_filters(request, self.grant)?;
+        }
         let subject = match (rule.check, Subject::of(rule.kind)) {
             (Check::None | Check::AllStacks, _) => return Ok(()),
             (Check::Visible | Check::Owned, _) if !is_limited(self.grant) => return Ok(()),

@@ -1,11 +1,12 @@
 //! Filters and redacts responses.
 
-use super::Judge;
+use super::{Judge, Stop, set_target};
 use crate::connection::Origin;
-use crate::layers::Next;
+use crate::layers::{Next, Request};
+use crate::params::Params;
 use crate::reply::{self, Answer};
 use crate::router::Router;
-use crate::{escaped, forward};
+use crate::{escaped, filters, forward};
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
@@ -38,6 +39,20 @@ pub(super) async fn filter(response: Response, rule: &Rule, grant: &Grant, next:
         Body::from(shown)
     };
     Ok(Response::from_parts(head, body))
+}
+
+pub(super) fn set_event_filters(request: &mut Request, grant: &Grant) -> Result<(), Stop> {
+    let uri = request.uri().clone();
+    let mut filters = filters::any(&Params::of(&uri))?;
+    View(grant).event_filters(&mut filters)?;
+    let filters = serde_json::to_string(&filters.0).map_err(Error::internal)?;
+    // The handler reads the first value of a parameter.
+    let query = format!(
+        "filters={}&{}",
+        escaped(&filters),
+        uri.query().unwrap_or_default()
+    );
+    Ok(set_target(request, uri.path(), Some(&query))?)
 }
 
 /// The context of an event stream, which outlives its request.

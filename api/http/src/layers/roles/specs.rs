@@ -162,6 +162,10 @@ impl Judge<'_> {
             let list: VolumeListResponse = lookup::fetch(self.next, &format!("/volumes?{ALL_NODES}")).await?;
             around.volumes_incomplete = !list.warnings.is_empty();
             around.volumes = list.volumes;
+            // The list has them as `NODE/NAME`.
+            for volume in &mut around.volumes {
+                volume.name.drain(..volume.name.rfind('/').map_or(0, |at| at + 1));
+            }
         }
         if !references::new_ports(spec, stored).is_empty() {
             around.containers = lookup::fetch(self.next, &format!("/containers/json?{ALL_NODES}")).await?;

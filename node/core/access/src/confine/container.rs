@@ -1,6 +1,6 @@
 //! Exec and attach: a shell in a container has all the access that the container has.
 
-use super::{Findings, one_of};
+use super::{Findings, is_default_capability, one_of};
 use crate::admit::{Denied, Verdict, refuse_if};
 use shoal_api_types::container::{ContainerInspect, HostConfig};
 use shoal_api_types::exec::{ExecCreateRequest, ExecInspect};
@@ -90,7 +90,7 @@ impl Findings {
             init: _,
         } = host;
         self.add_if(*privileged, "all privileges");
-        self.add_unless("the capability", cap_add, |_| false);
+        self.add_unless("the capability", cap_add, is_default_capability);
         let only_confines = |option: &String| option.starts_with("no-new-privileges");
         self.add_if(!security_opt.iter().all(only_confines), "a security option");
         for paths in [masked_paths, readonly_paths] {

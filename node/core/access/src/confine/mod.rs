@@ -19,6 +19,29 @@ const HARMLESS_LABELS: [&str; 5] = [
     "shoal.restart-unhealthy",
 ];
 
+/// Those that every container has. Hardened stacks drop all capabilities, and add some of these again.
+const DEFAULT_CAPABILITIES: [&str; 14] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "MKNOD",
+    "NET_BIND_SERVICE",
+    "NET_RAW",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+];
+
+fn is_default_capability(name: &str) -> bool {
+    let upper = name.to_ascii_uppercase();
+    DEFAULT_CAPABILITIES.contains(&upper.strip_prefix("CAP_").unwrap_or(&upper))
+}
+
 /// Whether a label grants something, or makes its object pass for another. The stack's label is judged by its value.
 pub(crate) fn is_reserved_label(key: &str) -> bool {
     let lower = key.to_ascii_lowercase();

@@ -1,6 +1,6 @@
 //! The fields of a service's spec. Networks, volumes, secrets, configs and ports are judged in `references`.
 
-use super::{Findings, is_reserved_label, one_of};
+use super::{Findings, is_default_capability, is_reserved_label, one_of};
 use shoal_api_types::mount::{Driver, Mount, MountType, TmpfsOptions, VolumeOptions};
 use shoal_api_types::swarm::{
     ConfigReference, ContainerSpec, DnsConfig, NetworkAttachmentConfig, Privileges, ResourceRequirements,
@@ -50,7 +50,7 @@ pub(crate) fn host_access(spec: &ServiceSpec) -> Vec<String> {
         unknown,
     } = spec;
     let mut found = Findings::default();
-    found.labels(labels.keys());
+    found.labels(labels.iter());
     found.networks(networks);
     found.add_unless("the unknown field", unknown.keys(), |_| false);
     found.task(task_template);
@@ -58,8 +58,11 @@ pub(crate) fn host_access(spec: &ServiceSpec) -> Vec<String> {
 }
 
 impl Findings {
-    fn labels<'a>(&mut self, keys: impl Iterator<Item = &'a String>) {
-        self.add_unless("the label", keys, |key| !is_reserved_label(key));
+    /// With their values, so that a rollback from `shoal.run.privileged=false` to `true` differs in its findings.
+    fn labels<'a>(&mut self, labels: impl Iterator<Item = (&'a String, &'a String)>) {
+        for (key, value) in labels.filter(|(key, _)| is_reserved_label(key)) {
+            self.add(format_args!("the label {key:?} with the value {value:?}"));
+        }
     }
 
     fn task(&mut self, task: &TaskSpec) {
@@ -150,10 +153,10 @@ impl Findings {
             pull_auth: _,
             unknown,
         } = container;
-        self.labels(labels.keys());
+        self.labels(labels.iter());
         self.add_unless("the isolation", [isolation], one_of(&["", "default"]));
         self.add_unless("the sysctl", sysctls.keys(), one_of(&SYSCTLS));
-        self.add_unless("the capability", capability_add, |_| false);
+        self.add_unless("the capability", capability_add, is_default_capability);
         self.add_unless(
             "the ulimit",
             ulimits.iter().map(|limit| &limit.name),
@@ -234,7 +237,7 @@ impl Findings {
             driver_config,
         }) = volume_options
         {
-            self.labels(labels.keys());
+            self.labels(labels.iter());
             if let Some(Driver { name, options }) = driver_config {
                 self.add_unless("the volume driver", [name], one_of(&["", "local"]));
                 self.add_unless("the volume option", options.keys(), |_| false);

@@ -56,9 +56,11 @@ fn surroundings() -> Surroundings {
         ])),
         secrets: typed(json!([file("s1", "a"), file("s2", "a_b")])),
         configs: typed(json!([file("c1", "a"), file("c2", "a_b")])),
-        volumes: typed(
-            json!([{"Name": "a_data", "Labels": labels("a")}, {"Name": "a_root"}, {"Name": "a_v1"}]),
-        ),
+        volumes: typed(json!([
+            {"Name": "a_data", "Labels": labels("a"), "Driver": "local"},
+            {"Name": "a_etc", "Labels": labels("a"), "Driver": "local", "Options": {"device": "/etc"}},
+            {"Name": "a_root"}, {"Name": "a_v1"},
+        ])),
         volumes_incomplete: false,
         containers: typed(json!([{"Ports": [{"PublicPort": 5432}]}])),
         daemon_ports: vec![4000],
@@ -127,6 +129,8 @@ fn a_service_reaches_neither_the_host_nor_another_stack() {
         (volume("a_{{.Service.Labels.x}}"), "may contain only"),
         (volume("a_/../b"), "may contain only"),
         (container(json!({"CapabilityAdd": ["CAP_NET_ADMIN"]})), "capability"),
+        (container(json!({"CapabilityAdd": ["ALL"]})), "capability"),
+        (container(json!({"CapabilityAdd": ["CAP_NET_BIND_SERVICE", "chown"]})), ""),
         (container(json!({"CapabilityDrop": ["ALL"], "OomScoreAdj": 5})), ""),
         (container(json!({"OomScoreAdj": -1})), "OOM"),
         (container(json!({"Sysctls": {"net.core.somaxconn": "9"}})), ""),
@@ -197,6 +201,8 @@ fn an_update_keeps_its_stack_and_an_admins_ports() {
         (bind.clone(), bind.clone(), "mount"),
         (bind, json!({}), "changing a service with"),
         (json!({}), volume("a_new"), ""),
+        (json!({}), volume("a_etc"), "driver or options"),
+        (volume("a_etc"), volume("a_etc"), ""),
         (json!({}), volume("a_c_new"), "unreachable"),
         (volume("a_c_old"), volume("a_c_old"), ""),
     ] {

@@ -55,6 +55,7 @@ fn an_operator_writes_back_what_it_read_and_no_hidden_value_is_stored() {
 fn a_rollback_restores_no_access_that_was_removed() {
     let operator = grant(Role::Operator, &["a"]);
     let bind = |source: &str| container(json!({"Mounts": [{"Type": "bind", "Source": source}]}));
+    let privileged = |value: &str| container(json!({"Labels": {"shoal.run.privileged": value}}));
     let rollback = |current: Value, previous: &Value| {
         let [current, previous] = [current, previous.clone()].map(|patch| typed(patched(stored(), patch)));
         operate::rollback(&operator, &current, &previous)
@@ -63,6 +64,7 @@ fn a_rollback_restores_no_access_that_was_removed() {
         (json!({}), container(json!({"Image": "web:0"})), ""),
         (bind("/srv"), bind("/srv"), ""),
         (bind("/srv"), bind("/"), "restoring"),
+        (privileged("false"), privileged("true"), "restoring"),
         (json!({}), json!({"Labels": {STACK_LABEL: "b"}}), "moving"),
     ] {
         assert_verdict(rollback(current, &previous), expected, &previous);

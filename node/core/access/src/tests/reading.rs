@@ -122,19 +122,34 @@ fn lists_hold_only_the_users_stacks() {
 }
 
 #[test]
+fn an_event_filter_cannot_test_a_hidden_command() {
+    for (action, expected) in [
+        ("exec_start", ""),
+        ("health_status: healthy", ""),
+        ("exec_start: sh -c C", "command"),
+    ] {
+        let asked = json!({"event": ["health_status", action]});
+        let mut filters = shoal_api_types::Filters::parse(&asked.to_string()).unwrap();
+        let verdict = View(&grant(Role::Discovery, &[])).event_filters(&mut filters);
+        super::assert_verdict(verdict, expected, &asked);
+    }
+}
+
+#[test]
 fn events_are_filtered_and_show_no_command() {
     let viewer = grant(Role::Viewer, &["a"]);
-    let service = |if_gone| Sight::LookUp {
-        subject: Subject::Service,
+    let network = |if_gone| Sight::LookUp {
+        subject: Subject::Network,
         if_gone,
     };
     for (kind, attributes, expected) in [
         ("container", json!({STACK_LABEL: "a"}), Sight::Shown),
         ("container", json!({"name": "a_web"}), Sight::Hidden),
         ("task", json!({STACK_LABEL: "b"}), Sight::Hidden),
-        ("service", json!({"name": "a_web"}), service(true)),
-        ("service", json!({"name": "a_b_web"}), service(false)),
-        ("service", json!({"name": "b_web"}), Sight::Hidden),
+        ("service", json!({"name": "a_web"}), Sight::Hidden),
+        ("network", json!({"name": "a_net"}), network(true)),
+        ("network", json!({"name": "a_b_net"}), network(false)),
+        ("network", json!({"name": "b_net"}), Sight::Hidden),
         ("node", json!({}), Sight::Shown),
         ("plugin", json!({}), Sight::Hidden),
     ] {

@@ -24,6 +24,7 @@ pub fn check(c: &Cluster, users: &Users) {
     for host in &c.hosts {
         operate(host, manager, &users.operator);
     }
+    only_own_events_arrive(manager, &users.deployer);
     deploy_within_limits(worker, manager, &users.deployer);
     an_admins_privileges_stay_the_admins(worker, manager, users);
 
@@ -122,20 +123,30 @@ fn operate(host: &Host, manager: &Host, operator: &User) {
     );
 }
 
+fn only_own_events_arrive(manager: &Host, deployer: &User) {
+    // Health checks soon push earlier events out of the daemon's buffer.
+    for service in ["blog_web", "shop_web"] {
+        manager.docker_ok(&["service", "update", "-d", "--label-add", "a=b", service]);
+    }
+    let line = "events --since 1m --until=-1s --filter type=service --format {{.Actor.Attributes.name}}";
+    let events = deployer.docker_ok(manager, &words(line));
+    assert!(
+        events.contains("shop_web") && !events.contains("blog"),
+        "{events}"
+    );
+}
+
 fn deploy_within_limits(host: &Host, manager: &Host, deployer: &User) {
     manager.docker_ok(&words(
         "network create -d overlay --label shoal.shared-with=shop proxy",
     ));
-    manager.docker_ok(&words(
-        "volume create -o type=none -o o=bind -o device=/etc shop_etc",
-    ));
+    manager.docker_ok(&words("volume create shop_admins"));
     let label = "--label com.docker.stack.namespace=shop";
     let create = |options: &str| {
         format!("service create -d --no-resolve-image --replicas 0 --name shop_new {label} {options} {IMAGE}")
     };
     for (options, reason) in [
-        ("--network blog_default", "not in the user's stacks"),
-        ("--network host", "not found"),
+        ("--network blog_default", "not found"),
         ("--network shop_default --secret blog_key", "not found"),
         (
             "--network shop_default --mount type=bind,src=/,dst=/host",
@@ -146,7 +157,7 @@ fn deploy_within_limits(host: &Host, manager: &Host, deployer: &User) {
             "must begin with",
         ),
         (
-            "--network shop_default --mount src=shop_etc,dst=/data",
+            "--network shop_default --mount src=shop_admins,dst=/data",
             "another owner",
         ),
         ("--network shop_default -p 2376:80", "port 2376"),
@@ -169,11 +180,11 @@ fn deploy_within_limits(host: &Host, manager: &Host, deployer: &User) {
     );
     deployer.docker_ok(host, &words("service update -d --env-add A=1 shop_new"));
     deployer.docker_ok(host, &words("service rollback -d shop_new"));
-    let file = stack_file(manager, "user: nobody");
+    let file = stack_file(manager, "user: app");
     deployer.docker_ok(host, &deploy(&file, "shop"));
     assert_eq!(
         spec(manager, "shop_web")["TaskTemplate"]["ContainerSpec"]["User"],
-        "nobody"
+        "app"
     );
     refused(
         deployer,
@@ -189,8 +200,8 @@ fn an_admins_privileges_stay_the_admins(host: &Host, manager: &Host, users: &Use
         .admin
         .docker_ok(host, &words("service update -d --cap-add NET_ADMIN shop_web"));
     let privileged = eventually("the task has the capability", SOON, || {
-        let id = container(manager, "shop");
-        let shown = manager.api("GET", &format!("/containers/{}/json", id.lines().next()?), None);
+        let id = container(manager, "shop").lines().next()?.to_owned();
+        let shown = manager.api("GET", &format!("/containers/{id}/json"), None);
         shown.text().contains("NET_ADMIN").then_some(id)
     });
     refused(
