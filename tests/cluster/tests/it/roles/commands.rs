@@ -4,7 +4,7 @@ use super::{CANARY, SOON, Users, container, deploy, stack_file};
 use crate::across_nodes::words;
 use serde_json::Value;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, User, eventually};
+use shoal_tests_harness::{Host, User, eventually, run_ok};
 
 #[track_caller]
 fn refused(user: &User, host: &Host, line: &str, reason: &str) {
@@ -103,6 +103,7 @@ fn operate(host: &Host, manager: &Host, operator: &User) {
     assert_eq!(spec(manager, "blog_web"), before);
 
     operator.docker_ok(host, &words("service update -d --force blog_web"));
+    run_ok(&mut operator.shoal_command(host, &words("service update -d --force blog_web")));
     let (before, after) = (
         &before["TaskTemplate"],
         &spec(manager, "blog_web")["TaskTemplate"],
@@ -182,6 +183,7 @@ fn deploy_within_limits(host: &Host, manager: &Host, deployer: &User) {
     deployer.docker_ok(host, &words("service rollback -d shop_new"));
     let file = stack_file(manager, "user: app");
     deployer.docker_ok(host, &deploy(&file, "shop"));
+    run_ok(&mut deployer.shoal_command(host, &words("service update -d --label-add b=c shop_web")));
     assert_eq!(
         spec(manager, "shop_web")["TaskTemplate"]["ContainerSpec"]["User"],
         "app"
