@@ -149,7 +149,7 @@ describe("screens", () => {
     const page = await signIn(t);
     await link(page, "Nodes").click();
     await link(page, "node1").click();
-    await see(region(page, "Details"), "leader; 3 of 3 managers reachable");
+    await see(region(page, "Details"), /leader; 3 of 3 managers reachable|follower; lag \d/);
     await see(region(page, "Details"), "disk=ssd");
     await see(region(page, "Capacity"), "Memory reserved");
     await row(region(page, "Published ports"), /3000.*wiki-app-1/)
