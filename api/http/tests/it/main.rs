@@ -4,6 +4,7 @@
 mod fake;
 mod wire;
 
+mod audit;
 mod errors;
 mod forwarding;
 mod gates;
@@ -12,6 +13,7 @@ mod leaving;
 mod limits;
 mod listeners;
 mod mutated;
+mod route_table;
 mod stock_cli;
 mod streams;
 mod takeover;
