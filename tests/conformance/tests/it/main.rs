@@ -13,6 +13,7 @@ mod compose;
 mod container_requests;
 mod daemon_config;
 mod daemon_settings;
+mod dashboard;
 mod differential;
 mod docker_py;
 mod dockerfiles;
