@@ -15,7 +15,13 @@ pub enum Role {
 }
 
 impl Role {
-    pub const ALL: [Self; 5] = [Self::Discovery, Self::Viewer, Self::Operator, Self::Deployer, Self::Admin];
+    pub const ALL: [Self; 5] = [
+        Self::Discovery,
+        Self::Viewer,
+        Self::Operator,
+        Self::Deployer,
+        Self::Admin,
+    ];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -38,7 +44,9 @@ impl std::str::FromStr for Role {
     type Err = String;
     fn from_str(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|role| role.as_str() == text);
-        found.ok_or_else(|| format!("unknown role {text:?}: use discovery, viewer, operator, deployer or admin"))
+        found.ok_or_else(|| {
+            format!("unknown role {text:?}: use discovery, viewer, operator, deployer or admin")
+        })
     }
 }
 
