@@ -16,7 +16,10 @@ const TOPICS: [(&str, &str); 6] = [
         "image push tag rmi history save load import search login logout trust",
     ),
     ("Networks and storage", "network ports volume plugin"),
-    ("System", "system info version events audit inspect completion help"),
+    (
+        "System",
+        "system info version events audit inspect completion help",
+    ),
 ];
 
 /// A command's path, and command lines for it. The words are separated by single spaces, so that a test can parse them.
