@@ -92,6 +92,10 @@ pub trait Services: Send + Sync {
     /// `status` adds the counts of tasks.
     async fn services(&self, filters: Filters, status: bool) -> Result<Vec<Service>>;
     async fn service(&self, id: &str, insert_defaults: bool) -> Result<Service>;
+    /// This manager's copy, which may be outdated. Waits for no other node.
+    fn last_known_service(&self, _id: &str) -> Option<Service> {
+        None
+    }
     /// `registry_auth` is `X-Registry-Auth` as it came.
     async fn create_service(&self, spec: ServiceSpec, registry_auth: String)
     -> Result<ServiceCreateResponse>;

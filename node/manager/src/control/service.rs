@@ -41,6 +41,11 @@ impl Services for Control {
         Ok(convert::service(&service, None, insert_defaults))
     }
 
+    fn last_known_service(&self, id: &str) -> Option<api::Service> {
+        let service = find_service(&self.manager.ledger.state(), id).ok()?;
+        Some(convert::service(&service, None, false))
+    }
+
     async fn create_service(
         &self,
         spec: api::ServiceSpec,

@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use shoal_api_backend::Identified;
 use shoal_api_types::audit::AuditRecord;
 use shoal_api_types::container::UpdateConfig;
@@ -67,10 +67,13 @@ pub(super) async fn describe(
         }
         ("container", "start") => {}
         _ => {
-            let old = match inspect_path(kind, action, &record.object).filter(|_| !is_local) {
-                Some(path) => look_up(record, &path, next).await,
-                None => None,
+            let known = known_service(kind, &record.object, &params, next);
+            let path = inspect_path(kind, action, &record.object).filter(|_| !is_local);
+            let old = match (known, path) {
+                (None, Some(path)) => look_up(&path, next).await,
+                (known, _) => known,
             };
+            old.iter().for_each(|old| name_object(record, old));
             if kind == "service" && params.get("rollback") == "previous" {
                 record.action = "rollback".to_owned();
             } else if let ("update", Some(compare)) = (action, comparison(kind)) {
@@ -159,10 +162,21 @@ fn inspect_path(kind: &str, action: &str, object: &str) -> Option<String> {
     }
 }
 
-/// Names the object at `path` in the record, and returns it.
-async fn look_up(record: &mut AuditRecord, path: &str, next: Next<'_>) -> Option<Value> {
+/// On a manager this saves a change the round trip of a consistent read. An update names the version that it replaces.
+fn known_service(kind: &str, reference: &str, params: &Params, next: Next<'_>) -> Option<Value> {
+    let control = (kind == "service").then(|| next.router.backends.swarm.control().ok())??;
+    let service = control.last_known_service(reference)?;
+    let version = params.get("version");
+    let is_current = version.is_empty() || version.parse() == Ok(service.meta.version.index);
+    is_current.then(|| json!({"ID": service.id, "Spec": service.spec}))
+}
+
+async fn look_up(path: &str, next: Next<'_>) -> Option<Value> {
     let found = tokio::time::timeout(LOOKUP_TIMEOUT, lookup::get(next, path)).await;
-    let found = found.ok().flatten().filter(Value::is_object)?;
+    found.ok().flatten().filter(Value::is_object)
+}
+
+fn name_object(record: &mut AuditRecord, found: &Value) {
     let text = |pointers: &[&str]| {
         let mut texts = pointers
             .iter()
@@ -182,7 +196,6 @@ async fn look_up(record: &mut AuditRecord, path: &str, next: Next<'_>) -> Option
     if record.kind != "swarm" {
         set_object(record, identified);
     }
-    Some(found)
 }
 
 fn set_object(record: &mut AuditRecord, found: Identified) {
