@@ -17,9 +17,10 @@ export const cpuPercent = (cores: number) =>
 
 export const cpus = (cores: number) => `${Number(cores.toFixed(2))} CPU${cores === 1 ? "" : "s"}`;
 
-const numbers = new Intl.NumberFormat("en");
+/** `Intl` would delay the first view while it loads its data. */
+const grouped = (n: number) => String(n).replace(/\B(?=(\d{3})+$)/g, ",");
 
-export const count = (n: number, noun: string) => `${numbers.format(n)} ${noun}${n === 1 ? "" : "s"}`;
+export const count = (n: number, noun: string) => `${grouped(n)} ${noun}${n === 1 ? "" : "s"}`;
 
 export function duration(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1000));

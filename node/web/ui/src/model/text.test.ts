@@ -5,7 +5,7 @@ import { allows } from "./access";
 import { diffSpecs } from "./diff";
 import { bytes, cpuPercent, nameList } from "./format";
 import { href, parseRoute } from "./routes";
-import { commandLine, matcher, rank, shoal, visible } from "./text";
+import { commandLine, compareNames, matcher, rank, shoal, visible } from "./text";
 
 test("hidden characters become visible", () => {
   assert.equal(visible("a\u202eb\x1b[2J\r\u009b\u2066"), "a‹U+202E›b␛[2J␍‹U+009B›‹U+2066›");
@@ -54,4 +54,9 @@ test("a difference names each changed field, and marks environment values", () =
     { field: "Image", before: "a:1", after: "a:2", sensitive: false },
     { field: "Env.K", before: "1", after: "2=3", sensitive: true },
   ]);
+});
+
+test("names sort by their numbers, whatever their case", () => {
+  const sorted = ["api", "Web", "web.2", "web.10", "web.12a", "web.100", "web1", "web1a", "web9", "web10"];
+  assert.deepEqual([...sorted].reverse().sort(compareNames), sorted);
 });

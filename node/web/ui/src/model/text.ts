@@ -56,4 +56,20 @@ export function rank(query: string, text: string): number {
 }
 
 /** Orders names with their numbers: web.2 before web.10. */
-export const compareNames = new Intl.Collator("en", { numeric: true }).compare;
+export function compareNames(a: string, b: string): number {
+  // Not `Intl.Collator`, which would delay the first view while it loads its data.
+  const [left, right] = [a.toLowerCase(), b.toLowerCase()];
+  let at = 0;
+  while (at < left.length && left[at] === right[at]) at++;
+  // Of two numbers that begin alike, the longer is the greater.
+  const [leftDigits, rightDigits] = [digitsFrom(left, at), digitsFrom(right, at)];
+  const inNumbers = (leftDigits > 0 && rightDigits > 0) || digitsFrom(left, at - 1) > 0;
+  if (inNumbers && leftDigits !== rightDigits) return leftDigits - rightDigits;
+  return (left.charCodeAt(at) || 0) - (right.charCodeAt(at) || 0);
+}
+
+function digitsFrom(text: string, start: number): number {
+  let end = start;
+  while (text.charCodeAt(end) >= 48 && text.charCodeAt(end) <= 57) end++;
+  return end - start;
+}

@@ -21,6 +21,8 @@ import { type Changes, LiveList, sleep } from "./list";
 import { session } from "./session";
 
 const STATUS_INTERVAL_MS = 20_000;
+/** The status asks every node. It lets the lists go first, which the first view needs. */
+const FIRST_STATUS_DELAY_MS = 150;
 /** How long to follow only this node's events before trying the cluster's again. */
 const LOCAL_EVENTS_MS = 10_000;
 /** An election or a node's return shows in the status a moment after its event. */
@@ -226,7 +228,7 @@ function watchForOomKills() {
 }
 
 export async function startSync() {
-  void readStatus();
+  setTimeout(readStatus, FIRST_STATUS_DELAY_MS);
   watchForOomKills();
   const stopPolling = everyVisible(STATUS_INTERVAL_MS, () => {
     void readStatus();
