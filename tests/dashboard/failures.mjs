@@ -57,6 +57,8 @@ describe("failures", () => {
   });
 
   it("a removed user's page loses its access", async (t) => {
+    // Without any user the port closes, and the page can only say that the node is unreachable.
+    await cluster("user otto --role operator");
     await cluster("user vera --role viewer");
     const page = await signIn(t, { node: 2, user: "vera", expected: FAILED_REQUEST });
     await shoal("user rm vera");
