@@ -217,18 +217,21 @@ fn mixed_builds_run_one_image_and_roll_back_to_it() {
     c.hosts[0].start();
     c.await_ready(2);
     has(&shoal(&c.hosts[0], "service explain web"), "unpinned");
-    eventually("new services are pinned", SOON, || {
-        ok(
-            &c.hosts[0],
-            &format!("service create -d {QUICK} --replicas 0 --name probe {LOCAL}"),
-        );
-        let explained = shoal(&c.hosts[0], "service explain probe");
-        ok(&c.hosts[0], "service rm probe");
-        explained.contains(&first).then_some(())
-    });
+    let await_resolves_to = |image: &str| {
+        eventually("a new service is pinned to the image", SOON, || {
+            let create = format!("service create -d {QUICK} --replicas 0 --name probe {LOCAL}");
+            ok(&c.hosts[0], &create);
+            let explained = shoal(&c.hosts[0], "service explain probe");
+            ok(&c.hosts[0], "service rm probe");
+            explained.contains(image).then_some(())
+        });
+    };
+    await_resolves_to(&first);
     assert_eq!([c.pids(0), c.pids(1)], before);
 
     let second = build(&c.hosts[1], LOCAL, 2);
+    // So soon after its demotion and the manager's restart, the worker's images may not count yet.
+    await_resolves_to(&second);
     update(&c, "--force");
     await_all(&c, "web", &second);
     ok(&c.hosts[0], "service rollback -d web");
