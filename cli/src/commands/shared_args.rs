@@ -23,3 +23,13 @@ pub fn env() -> Arg {
     let help = "Environment variable (NAME=VALUE, or NAME to copy it from this shell)";
     many("env", help).short('e')
 }
+
+pub fn since() -> Arg {
+    let help = "Start at this time (2026-01-31T12:00:00) or this long ago (15m)";
+    one("since", "string", help)
+}
+
+pub fn until() -> Arg {
+    let help = "End at this time (2026-01-31T12:00:00) or this long ago (15m)";
+    one("until", "string", help)
+}

@@ -2,6 +2,7 @@
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
+use crate::commands::shared_args;
 use crate::format::duration_of;
 use crate::terminal::demultiplex;
 use anyhow::Result;
@@ -41,16 +42,8 @@ pub fn args(command: Command) -> Command {
             "Also show the labels and environment variables selected with --log-opt",
         ))
         .arg(switch("follow", "Keep printing new lines").short('f'))
-        .arg(one(
-            "since",
-            "string",
-            "Start at this time (2026-01-31T12:00:00) or this long ago (15m)",
-        ))
-        .arg(one(
-            "until",
-            "string",
-            "End at this time (2026-01-31T12:00:00) or this long ago (15m)",
-        ))
+        .arg(shared_args::since())
+        .arg(shared_args::until())
         .arg(
             one("tail", "string", "Print only the last N lines")
                 .short('n')

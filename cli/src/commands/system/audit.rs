@@ -3,6 +3,7 @@
 use crate::app::{Leaf, Session};
 use crate::commands::container_shared::logs::moment;
 use crate::commands::parse::*;
+use crate::commands::shared_args;
 use crate::format::{align_to, ellipsis, render};
 use anyhow::Result;
 use clap::ArgMatches;
@@ -22,45 +23,37 @@ pub fn leaf() -> Leaf {
         also: &[&["audit"]],
         about: "Show who changed what, on all nodes",
         args: |c| {
-            c.arg(one(
-                "since",
-                "string",
-                "Start at this time (2026-01-31T12:00:00) or this long ago (15m)",
-            ))
-            .arg(one(
-                "until",
-                "string",
-                "End at this time (2026-01-31T12:00:00) or this long ago (15m)",
-            ))
-            .arg(one("user", "string", "Show only this user's requests"))
-            .arg(one(
-                "object",
-                "string",
-                "Show only requests about the object with this name or ID",
-            ))
-            .arg(one(
-                "stack",
-                "string",
-                "Show only requests about this stack or Compose project",
-            ))
-            .arg(
-                one("outcome", "string", "Show only requests that ended this way")
-                    .value_parser(Outcome::ALL.map(Outcome::as_str)),
-            )
-            .arg(many(
-                "node",
-                "Read the log of this node, or of `self` (default all)",
-            ))
-            .arg(
-                one(
-                    "last",
-                    "int",
-                    "Show the N newest records (default 100, at most 10000)",
+            c.arg(shared_args::since())
+                .arg(shared_args::until())
+                .arg(one("user", "string", "Show only this user's requests"))
+                .arg(one(
+                    "object",
+                    "string",
+                    "Show only requests about the object with this name or ID",
+                ))
+                .arg(one(
+                    "stack",
+                    "string",
+                    "Show only requests about this stack or Compose project",
+                ))
+                .arg(
+                    one("outcome", "string", "Show only requests that ended this way")
+                        .value_parser(Outcome::ALL.map(Outcome::as_str)),
                 )
-                .short('n'),
-            )
-            .arg(bare("no-trunc", "Print names and changed fields in full"))
-            .arg(one("format", "string", "Output format: 'json' or a Go template"))
+                .arg(many(
+                    "node",
+                    "Read the log of this node, or of `self` (default all)",
+                ))
+                .arg(
+                    one(
+                        "last",
+                        "int",
+                        "Show the N newest records (default 100, at most 10000)",
+                    )
+                    .short('n'),
+                )
+                .arg(bare("no-trunc", "Print names and changed fields in full"))
+                .arg(one("format", "string", "Output format: 'json' or a Go template"))
         },
         run: |s, m| Box::pin(audit(s, m)),
     }

@@ -3,6 +3,7 @@
 use crate::app::{Leaf, Session};
 use crate::commands::container_shared::logs::moment;
 use crate::commands::parse::*;
+use crate::commands::shared_args;
 use crate::format::render;
 use crate::json::JsonExt;
 use anyhow::Result;
@@ -28,16 +29,8 @@ pub fn leaf() -> Leaf {
                 .short('f'),
             )
             .arg(one("format", "string", "Output format: 'json' or a Go template"))
-            .arg(one(
-                "since",
-                "string",
-                "Start at this time (2026-01-31T12:00:00) or this long ago (15m)",
-            ))
-            .arg(one(
-                "until",
-                "string",
-                "End at this time (2026-01-31T12:00:00) or this long ago (15m)",
-            ))
+            .arg(shared_args::since())
+            .arg(shared_args::until())
         },
         run: |s, m| Box::pin(events(s, m)),
     }
