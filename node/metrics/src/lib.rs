@@ -9,8 +9,10 @@
 mod labels;
 mod registry;
 mod scrape;
+mod text;
 
 pub use labels::Labels;
 pub use prometheus_client::metrics::counter::Counter;
 pub use registry::{Counters, REQUEST_BUCKETS, Timer, Timers, counter, enable};
 pub use scrape::{CONTENT_TYPE, Scrape};
+pub use text::Text;

@@ -138,7 +138,7 @@ mod tests {
         run(Err(()));
         counter("things", "Help").inc();
         Counters::register("lost", "Help", "reason", &["full", "late"]).add("late", 3);
-        let text = crate::Scrape::default().encode();
+        let text: String = crate::Scrape::default().encode().collect();
         for line in [
             "t_seconds_bucket{action=\"start\",le=\"10\"} 1",
             "t_seconds_count{action=\"start\"} 1",

@@ -4,19 +4,38 @@
 
 use crate::labels::Labels;
 use crate::registry::REGISTRY;
+use crate::text::{Insertion, Text};
 use prometheus_client::encoding::prometheus_text;
+use std::borrow::Borrow;
 use std::fmt::Write;
 
 pub use prometheus_text::CONTENT_TYPE;
 
+/// A typical line without its shared labels.
+const OUTLINE_BYTES_PER_SERIES: usize = 64;
+
 /// Writing to a string cannot fail, so the results of `write!` are ignored.
 #[derive(Default)]
-pub struct Scrape(String);
+pub struct Scrape {
+    /// The text without the shared labels.
+    outline: String,
+    insertions: Vec<Insertion>,
+}
 
 impl Scrape {
-    /// Makes room for this much more text.
-    pub fn reserve(&mut self, bytes: usize) {
-        self.0.reserve(bytes);
+    /// Makes room for this many more series.
+    pub fn reserve(&mut self, series: usize) {
+        self.outline.reserve(series * OUTLINE_BYTES_PER_SERIES);
+        self.insertions.reserve(series);
+    }
+
+    /// Adds the metrics that another thread has collected.
+    pub fn append(&mut self, other: Scrape) {
+        let start = self.outline.len();
+        self.outline.push_str(&other.outline);
+        for (offset, labels) in other.insertions {
+            self.insertions.push((start + offset, labels));
+        }
     }
 
     /// Adds a gauge without labels, unless its value is unknown.
@@ -25,7 +44,7 @@ impl Scrape {
     }
 
     /// `L` is [`Labels`] or a reference to them.
-    pub fn gauges<L: AsRef<str>>(
+    pub fn gauges<L: Borrow<Labels>>(
         &mut self,
         name: &str,
         help: &str,
@@ -35,7 +54,7 @@ impl Scrape {
     }
 
     /// Adds counters that something else keeps, such as the kernel. `_total` is appended to the name.
-    pub fn counters<L: AsRef<str>>(
+    pub fn counters<L: Borrow<Labels>>(
         &mut self,
         name: &str,
         help: &str,
@@ -45,34 +64,42 @@ impl Scrape {
     }
 
     /// Prometheus' text format.
-    pub fn encode(mut self) -> String {
-        let _ = prometheus_text::encode(&mut self.0, &REGISTRY.lock());
-        self.0
+    pub fn encode(mut self) -> Text {
+        let _ = prometheus_text::encode(&mut self.outline, &REGISTRY.lock());
+        Text::new(self.outline, self.insertions)
     }
 
-    fn add<L: AsRef<str>>(
+    fn add<L: Borrow<Labels>>(
         &mut self,
         kind: &str,
         name: &str,
         help: &str,
         series: impl IntoIterator<Item = (L, f64)>,
     ) {
-        let text = &mut self.0;
         let mut series = series.into_iter().peekable();
         if series.peek().is_some() {
-            let _ = writeln!(text, "# HELP {name} {help}.\n# TYPE {name} {kind}");
+            let _ = writeln!(self.outline, "# HELP {name} {help}.\n# TYPE {name} {kind}");
         }
         for (labels, value) in series {
-            match labels.as_ref() {
-                "" => text.push_str(name),
-                labels => text.extend([name, "{", labels, "}"]),
-            }
-            // Most values are integers, which are formatted several times faster.
-            let _ = match value as i64 {
-                integer if integer as f64 == value => writeln!(text, " {integer}"),
-                _ => writeln!(text, " {value}"),
-            };
+            self.add_sample(name, <L as Borrow<Labels>>::borrow(&labels), value);
         }
+    }
+
+    fn add_sample(&mut self, name: &str, labels: &Labels, value: f64) {
+        let text = &mut self.outline;
+        text.push_str(name);
+        if !labels.is_empty() {
+            text.push('{');
+            self.insertions.push((text.len(), labels.shared.clone()));
+            text.push_str(&labels.added);
+            text.push('}');
+        }
+        // Most values are zero or another integer, which are formatted several times faster.
+        let _ = match value as i64 {
+            _ if value == 0.0 => text.write_str(" 0\n"),
+            integer if integer as f64 == value => writeln!(text, " {integer}"),
+            _ => writeln!(text, " {value}"),
+        };
     }
 }
 
@@ -88,7 +115,20 @@ mod tests {
         scrape.gauge("b", "Help", 3e12);
         let expected = "# HELP a_total Help.\n# TYPE a_total counter\na_total{x=\"q\\\"\\n\"} 7.5\n\
                         # HELP b Help.\n# TYPE b gauge\nb 3000000000000\n";
-        let text = scrape.encode();
+        let text: String = scrape.encode().collect();
         assert!(text.starts_with(expected), "{text}");
+    }
+
+    #[test]
+    fn appended_samples_keep_their_labels() {
+        let (mut first, mut second) = (Scrape::default(), Scrape::default());
+        let labels = Labels::new([("x", "1")]);
+        first.gauges("a", "Help", [(&labels, 0.0)]);
+        second.gauges("b", "Help", [(labels.with("y", "2"), 1.0)]);
+        first.append(second);
+        let text: String = first.encode().collect();
+        let samples: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
+        assert_eq!(samples[0], r#"a{x="1"} 0"#);
+        assert_eq!(samples[1], r#"b{x="1",y="2"} 1"#);
     }
 }

@@ -21,8 +21,8 @@ const ORCHESTRATION_LABELS: [&str; 8] = [
 
 /// The kernel's default, in microseconds.
 const CPU_PERIOD: i64 = 100_000;
-/// To reserve the text's memory at once: a container with two interfaces has about this many series.
-const SERIES_PER_CONTAINER: usize = 48;
+/// To reserve the text's memory at once: a container with two interfaces has at most this many series.
+const SERIES_PER_CONTAINER: usize = 50;
 
 /// A name, its help text and its value.
 type Metric<T, V> = (&'static str, &'static str, fn(&T) -> V);
@@ -113,8 +113,7 @@ impl ContainerLabels {
 /// `slow` has one entry for each reading.
 pub(crate) fn add(out: &mut Scrape, labels: &ContainerLabels, readings: &[Reading], slow: &[Slow]) {
     let labels: Vec<Labels> = readings.iter().map(|reading| labels.of(&reading.view)).collect();
-    let line_bytes = |labels: &Labels| labels.as_ref().len() + 80;
-    out.reserve(labels.iter().map(line_bytes).sum::<usize>() * SERIES_PER_CONTAINER);
+    out.reserve(readings.len() * SERIES_PER_CONTAINER);
     let all = || labels.iter().zip(readings);
 
     for (name, help, value) in TIMES {

@@ -13,7 +13,7 @@ use shoal_api_backend::{self as api, Error, ReadHistory, Result, Swarm as _, Sys
 use shoal_api_types::monitor::{HistoryResponse, NodeStatus, TargetGroup};
 use shoal_node_engine::Engine;
 use shoal_node_membership::Swarm;
-use shoal_node_metrics::Scrape;
+use shoal_node_metrics::{Scrape, Text};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -95,27 +95,37 @@ impl Inner {
         let node = self.node.get();
         node.ok_or_else(|| Error::unavailable("the daemon is still starting"))
     }
+
+    /// Blocks.
+    fn container_metrics(&self) -> Scrape {
+        let mut out = Scrape::default();
+        let readings = self.details.read(&self.engine.containers);
+        let slow = self.slow.get(&self.engine.containers, &readings);
+        containers::add(&mut out, &self.labels, &readings, &slow);
+        out
+    }
+
+    /// Blocks.
+    fn node_metrics(&self) -> Scrape {
+        let mut out = Scrape::default();
+        if let Some(node) = self.node.get() {
+            node.swarm.add_metrics(&mut out);
+        }
+        host::add_disk(&mut out, &self.config.data_root);
+        host::add_process(&mut out);
+        host::add_engine(&mut out, &self.engine.system.summary());
+        out
+    }
 }
 
 #[async_trait]
 impl Pages for Inner {
-    async fn metrics(self: Arc<Self>) -> Result<String> {
+    async fn metrics(self: Arc<Self>) -> Result<Text> {
         let this = self.clone();
-        let read = tokio::task::spawn_blocking(move || {
-            let mut out = Scrape::default();
-            let readings = this.details.read(&this.engine.containers);
-            let slow = this.slow.get(&this.engine.containers, &readings);
-            containers::add(&mut out, &this.labels, &readings, &slow);
-            if let Some(node) = this.node.get() {
-                node.swarm.add_metrics(&mut out);
-            }
-            host::add_disk(&mut out, &this.config.data_root);
-            host::add_process(&mut out);
-            out
-        });
-        let info = self.engine.system.info().await?;
-        let mut out = read.await.map_err(Error::internal)?;
-        host::add_engine(&mut out, &info);
+        let of_containers = tokio::task::spawn_blocking(move || this.container_metrics());
+        let of_node = tokio::task::spawn_blocking(move || self.node_metrics());
+        let mut out = of_containers.await.map_err(Error::internal)?;
+        out.append(of_node.await.map_err(Error::internal)?);
         Ok(out.encode())
     }
 

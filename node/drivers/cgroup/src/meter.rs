@@ -5,7 +5,7 @@
 
 use rustix::fs::{Mode, OFlags};
 
-use crate::dir::{Dir, keyed};
+use crate::dir::Dir;
 use crate::error::Result;
 use crate::hierarchy::{Controller, Hierarchy, Layout, below};
 
@@ -222,10 +222,15 @@ impl Files<'_> {
         name: &str,
         keys: [&str; N],
     ) -> Option<[Option<u64>; N]> {
-        let mut values = [None; N];
-        for (key, value) in keyed(self.read(parent, name)?) {
-            if let Some(at) = keys.iter().position(|wanted| *wanted == key) {
-                values[at] = Some(value);
+        let mut values: [Option<u64>; N] = [None; N];
+        // `memory.stat` has dozens of lines, so only the wanted ones are parsed.
+        for line in self.read(parent, name)?.split('\n') {
+            let is_key = |key: &&str| line.as_bytes().get(key.len()) == Some(&b' ') && line.starts_with(*key);
+            if let Some(at) = keys.iter().position(is_key) {
+                values[at] = line[keys[at].len()..].trim().parse().ok();
+                if values.iter().all(Option::is_some) {
+                    break;
+                }
             }
         }
         Some(values)

@@ -7,6 +7,7 @@ use shoal_node_drivers_cgroup::{Meter, Usage, Wanted};
 use shoal_node_drivers_network::{Counters, Traffic};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A thread is worth starting for this many containers.
 const CONTAINERS_PER_THREAD: usize = 48;
@@ -27,22 +28,26 @@ impl Containers {
     /// uses several threads if there are many containers.
     pub fn read_usage(&self, details: Selection<'_>) -> Vec<Reading> {
         let running = self.running();
-        let threads = THREADS_MAX.min(self.describer.confinement.host.cpus as usize);
-        let share = running.len().div_ceil(threads).max(CONTAINERS_PER_THREAD);
-        let usages = std::thread::scope(|scope| {
-            let (own, rest) = running.split_at(share.min(running.len()));
-            let spawn = |part| {
-                std::thread::Builder::new().spawn_scoped(scope, move || self.read_cgroups(part, details))
-            };
-            let others: Vec<_> = rest.chunks(share).map(|part| (part, spawn(part))).collect();
-            let mut usages = self.read_cgroups(own, details);
-            for (part, thread) in others {
-                let read = thread.ok().and_then(|thread| thread.join().ok());
-                usages.extend(read.unwrap_or_else(|| self.read_cgroups(part, details)));
+        let cpus = THREADS_MAX.min(self.describer.confinement.host.cpus as usize);
+        let threads = cpus.min(running.len().div_ceil(CONTAINERS_PER_THREAD));
+        let next = AtomicUsize::new(0);
+        let read = || self.read_cgroups(&running, &next, details);
+        let (traffic, found) = std::thread::scope(|scope| {
+            let others: Vec<_> = (1..threads)
+                .filter_map(|_| std::thread::Builder::new().spawn_scoped(scope, read).ok())
+                .collect();
+            let traffic = Traffic::read().unwrap_or_default();
+            let mut found = read();
+            for thread in others {
+                found.extend(thread.join().unwrap_or_default());
             }
-            usages
+            (traffic, found)
         });
-        self.with_traffic(&running, usages)
+        let mut usages: Vec<Option<Usage>> = vec![None; running.len()];
+        for (at, usage) in found {
+            usages[at] = Some(usage);
+        }
+        self.with_traffic(&running, usages, &traffic)
     }
 
     /// Waits, without a timer, until a container is running. Supports one caller at a time.
@@ -71,10 +76,21 @@ impl Containers {
         all.filter(|(_, view)| view.phase().is_live()).collect()
     }
 
-    fn read_cgroups(&self, running: &[(Handle, Arc<View>)], details: Selection<'_>) -> Vec<Option<Usage>> {
+    /// Returns usages with their index in `running`. The threads take one container at a time from `next`, so that none
+    /// waits for another that started late or has other work.
+    fn read_cgroups(
+        &self,
+        running: &[(Handle, Arc<View>)],
+        next: &AtomicUsize,
+        details: Selection<'_>,
+    ) -> Vec<(usize, Usage)> {
         let mut meters: HashMap<&str, Vec<Meter>> = HashMap::new();
         let mut usages = Vec::with_capacity(running.len());
-        for (_, view) in running {
+        loop {
+            let at = next.fetch_add(1, Ordering::Relaxed);
+            let Some((_, view)) = running.get(at) else {
+                return usages;
+            };
             let limits = &view.record.host.resources;
             let details = details(view);
             // Without a limit these counters stay at zero.
@@ -85,18 +101,22 @@ impl Containers {
             };
             let open = || self.describer.groups.meters(&limits.cgroup_parent);
             let meters = meters.entry(&limits.cgroup_parent).or_insert_with(open);
-            usages.push(
-                meters
-                    .iter()
-                    .find_map(|meter| meter.read(&view.record.id, wanted)),
-            );
+            if let Some(usage) = meters
+                .iter()
+                .find_map(|meter| meter.read(&view.record.id, wanted))
+            {
+                usages.push((at, usage));
+            }
         }
-        usages
     }
 
     /// Leaves out the containers that have exited meanwhile.
-    fn with_traffic(&self, running: &[(Handle, Arc<View>)], usages: Vec<Option<Usage>>) -> Vec<Reading> {
-        let traffic = Traffic::read().unwrap_or_default();
+    fn with_traffic(
+        &self,
+        running: &[(Handle, Arc<View>)],
+        usages: Vec<Option<Usage>>,
+        traffic: &Traffic,
+    ) -> Vec<Reading> {
         let read = |((handle, view), usage): (&(Handle, Arc<View>), Option<Usage>)| {
             let owner = self.registry.network_owner(handle);
             let owner = owner.map_or_else(|| view.clone(), |owner| owner.view());

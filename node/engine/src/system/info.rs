@@ -3,14 +3,12 @@
 use super::System;
 use crate::clock;
 use crate::config::{Live, OWN_RUNTIMES, SeccompDefault};
-use crate::version::{SERVER_VERSION, STORAGE_DRIVER};
 use shoal_api_types::Slice;
 use shoal_api_types::system::{
     AddressPool, Commit, DeviceInfo, FirewallInfo, IndexInfo, Info, PluginsInfo, RegistryServiceConfig,
     Runtime,
 };
 use shoal_node_core_host::image_gc::Policy;
-use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_core_host::masked;
 use shoal_node_drivers_plugins::kind;
 use std::collections::BTreeMap;
@@ -36,16 +34,6 @@ impl System {
     /// Reads a few files: blocks.
     pub(super) fn describe(&self) -> Info {
         let (config, host, live) = (&self.config, &self.confinement.host, self.live());
-        let phases: Vec<Phase> = self
-            .containers
-            .registry
-            .all()
-            .iter()
-            .map(|h| h.view())
-            .filter(|v| !v.gone)
-            .map(|v| v.phase())
-            .collect();
-        let count = |test: fn(Phase) -> bool| phases.iter().filter(|p| test(**p)).count() as i64;
         let support = self.groups.support;
         let text = |yes: bool| if yes { "true" } else { "false" };
         let commit = || Commit {
@@ -90,15 +78,7 @@ impl System {
             security.push("name=no-new-privileges".into());
         }
         Info {
-            id: self.engine_id.clone(),
-            containers: phases.len() as i64,
-            containers_running: count(|p| matches!(p, Phase::Running | Phase::Restarting)),
-            containers_paused: count(|p| p == Phase::Paused),
-            containers_stopped: count(|p| {
-                matches!(p, Phase::Created | Phase::Exited | Phase::Dead | Phase::Removing)
-            }),
             images: self.images.store().list().len() as i64,
-            driver: STORAGE_DRIVER.into(),
             driver_status: [
                 ["Backing Filesystem", self.backing_fs.name],
                 ["Supports d_type", text(self.backing_fs.has_d_type)],
@@ -150,7 +130,6 @@ impl System {
             pids_limit: support.pids,
             ipv4_forwarding: shoal_node_drivers_network::forwarding::is_enabled(false).unwrap_or(false),
             debug: live.debug,
-            n_fd: std::fs::read_dir("/proc/self/fd").map_or(-1, |d| d.count() as i64),
             oom_kill_disable: support.oom_kill_disable,
             n_goroutines: tokio::runtime::Handle::try_current()
                 .map_or(0, |h| h.metrics().num_alive_tasks() as i64),
@@ -158,16 +137,8 @@ impl System {
             logging_driver: config.defaults.log_driver.clone(),
             cgroup_driver: "cgroupfs".into(),
             cgroup_version: if host.cgroup_v2 { "2" } else { "1" }.into(),
-            n_events_listener: self.events.listeners() as i64,
-            kernel_version: host.kernel_release.clone(),
-            operating_system: host.operating_system.clone(),
-            os_version: host.os_version.clone(),
-            os_type: "linux".into(),
-            architecture: host.architecture.clone(),
             index_server_address: HUB.into(),
             registry_config: Some(registries(&live)),
-            n_cpu: i64::from(host.cpus),
-            mem_total: i64::try_from(host.memory).unwrap_or(i64::MAX),
             generic_resources: Slice::nil(),
             docker_root_dir: config.data_root.to_string_lossy().into_owned(),
             http_proxy: masked::url(&config.proxies.http),
@@ -176,7 +147,6 @@ impl System {
             name: crate::host::Host::name_now(),
             labels: live.labels.clone().into(),
             experimental_build: false,
-            server_version: SERVER_VERSION.into(),
             runtimes: others
                 .chain(OWN_RUNTIMES[..2].iter().map(|name| ours(name)))
                 .collect(),
@@ -209,7 +179,7 @@ impl System {
                 })
                 .collect(),
             warnings: self.warnings(),
-            ..Info::default()
+            ..self.summary()
         }
     }
 

@@ -2,6 +2,7 @@
 
 mod events;
 mod info;
+mod summary;
 mod usage;
 
 use crate::blocking::blocking;
