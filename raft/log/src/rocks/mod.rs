@@ -1,5 +1,6 @@
 //! The log on RocksDB.
 
+mod exit;
 mod failure;
 mod latency;
 mod log;

@@ -131,6 +131,7 @@ pub fn open<RT: AsyncRuntime>(options: Options) -> Result<Opened<RT>, Error> {
         }
     };
     let db = open_db(&path)?;
+    super::exit::skip_static_destructors();
     let (closing, closed) = tokio::sync::oneshot::channel();
     let base = Base {
         db,

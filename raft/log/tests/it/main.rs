@@ -2,5 +2,6 @@
 
 mod damage;
 mod durable;
+mod exit;
 mod torn;
 mod world;
