@@ -168,10 +168,7 @@ async fn serve_with(
 
     tokio::spawn(swarm.clone().keep_resuming());
     systemd_notify::notify(systemd_notify::READY);
-    tokio::spawn(async {
-        tokio::time::sleep(STARTUP_TAIL).await;
-        shoal_node_drivers_shim::release_program_pages();
-    });
+    tokio::spawn(release_startup_pages(swarm.clone()));
     let (signals, host_stops) = handle_signals(signals, loaded, &engine, &authorization).await;
     systemd_notify::notify(systemd_notify::STOPPING);
     let done = CancellationToken::new();
@@ -193,6 +190,17 @@ async fn serve_with(
     done.cancel();
     tracing::info!("daemon shutdown complete");
     Ok(())
+}
+
+/// Much of the code that starts the daemon, or joins a cluster, never runs again.
+async fn release_startup_pages(swarm: Swarm) {
+    loop {
+        let tail = tokio::time::timeout(STARTUP_TAIL, swarm.role_started());
+        if tail.await.is_err() {
+            shoal_node_drivers_shim::release_program_pages();
+            swarm.role_started().await;
+        }
+    }
 }
 
 fn audit_log(config: &Config) -> Result<Option<Arc<dyn Audit>>> {
