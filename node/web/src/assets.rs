@@ -3,6 +3,8 @@
 use crate::gzip;
 use crate::reply::{self, Response, header_text, set_header};
 use axum::body::Body;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use sha2::{Digest, Sha256};
 use std::sync::OnceLock;
@@ -28,11 +30,9 @@ macro_rules! asset {
 }
 
 static INDEX: Asset = asset!("index.html", "text/html");
-static ASSETS: [Asset; 7] = [
-    asset!("app.css", "text/css"),
+static ASSETS: [Asset; 5] = [
     asset!("app.js", "text/javascript"),
     asset!("charts.js", "text/javascript"),
-    asset!("icon.svg", "image/svg+xml"),
     asset!("licenses.txt", "text/plain"),
     asset!("terminal.css", "text/css"),
     asset!("terminal.js", "text/javascript"),
@@ -55,6 +55,17 @@ pub(crate) fn get(path: &str, headers: &HeaderMap) -> Option<Response> {
     set_header(&mut response, header::CACHE_CONTROL, "no-cache");
     set_header(&mut response, header::VARY, "accept-encoding");
     Some(response)
+}
+
+/// The digest of the page's one inline script, as a content security policy names it.
+pub(crate) fn inline_script_hash() -> String {
+    let page = std::str::from_utf8(INDEX.content).unwrap_or_default();
+    let (_, rest) = page.split_once("<script>").unwrap_or_default();
+    let (script, _) = rest.split_once("</script>").unwrap_or_default();
+    format!(
+        "sha256-{}",
+        STANDARD.encode(&Sha256::digest(script.as_bytes())[..])
+    )
 }
 
 impl Asset {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! shoal ui ── tunnel ──┐                       ┌─ assets    /, /assets/NAME
-//!                      ├─ connection ─ guard ──┼─ login     /login, /logout ── sessions
+//!                      ├─ connection ─ guard ──┼─ login     /login, /logout ── sessions, preload
 //! browser ── listener ─┘                       ├─ proxy     /api/… ──┬─ the API's router, over streams in memory
 //!                                              └─ socket    /ws ─────┘
 //! ```
@@ -18,6 +18,7 @@ mod guard;
 mod gzip;
 mod listener;
 mod login;
+mod preload;
 mod proxy;
 mod quota;
 mod reply;

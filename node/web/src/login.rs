@@ -2,8 +2,10 @@
 //! publishes a port on the same host would receive them.
 
 use crate::connection::Visitor;
-use crate::reply::{self, Refusal, Reply, Request, header_text};
+use crate::reply::{self, Refusal, Reply, Request, Response, header_text, set_header};
 use crate::sessions::Session;
+use crate::{gzip, preload};
+use axum::body::Body;
 use http::{HeaderMap, StatusCode, header};
 use serde::Deserialize;
 use serde_json::json;
@@ -19,9 +21,13 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 #[serde(rename_all = "PascalCase")]
 struct Login {
     code: String,
+    /// Paths of the API, whose responses are returned as `Preloaded`.
+    #[serde(default)]
+    preload: Vec<String>,
 }
 
 pub(crate) async fn log_in(visitor: &Visitor, request: Request) -> Reply {
+    let accepts_gzip = gzip::is_accepted(request.headers());
     let body = axum::body::to_bytes(request.into_body(), BODY_BYTES_MAX);
     let body = tokio::time::timeout(BODY_TIMEOUT, body)
         .await
@@ -47,10 +53,19 @@ pub(crate) async fn log_in(visitor: &Visitor, request: Request) -> Reply {
         })?;
     let identity = session.caller(&visitor.address).identity;
     audit(visitor, &identity, "login", StatusCode::OK);
-    Ok(reply::json(
-        StatusCode::OK,
-        &json!({"Token": token, "Identity": identity}),
-    ))
+    let preloaded = preload::read_all(visitor, &session, &login.preload).await;
+    let (token, identity) = (json!(token), json!(identity));
+    let mut body = format!(r#"{{"Token":{token},"Identity":{identity},"Preloaded":"#).into_bytes();
+    body.extend_from_slice(&preloaded);
+    body.push(b'}');
+    let mut response = Response::new(Body::from(body));
+    set_header(&mut response, header::CONTENT_TYPE, "application/json");
+    // The compressed length cannot give the token away: each token is sent only once.
+    if accepts_gzip {
+        set_header(&mut response, header::CONTENT_ENCODING, "gzip");
+        response = response.map(gzip::compress_body);
+    }
+    Ok(response)
 }
 
 pub(crate) fn log_out(visitor: &Visitor, headers: &HeaderMap) -> Reply {

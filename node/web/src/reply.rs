@@ -1,20 +1,25 @@
 //! Builds responses, and adds the headers that each one carries.
 
+use crate::assets;
 use axum::body::Body;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use serde_json::{Value, json};
+use std::sync::LazyLock;
 
 pub(crate) type Request = http::Request<Body>;
 pub(crate) type Response = http::Response<Body>;
 pub(crate) type Reply = Result<Response, Refusal>;
 
-const SECURITY_HEADERS: [(&str, &str); 5] = [
-    // xterm.js creates <style> elements.
-    (
-        "content-security-policy",
-        "default-src 'self'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; object-src 'none'; \
-         base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
-    ),
+/// Inline styles are allowed because xterm.js creates `<style>` elements.
+static POLICY: LazyLock<String> = LazyLock::new(|| {
+    format!(
+        "default-src 'self'; script-src 'self' '{}'; style-src 'self' 'unsafe-inline'; img-src 'self' data:; \
+         object-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
+        assets::inline_script_hash()
+    )
+});
+
+const SECURITY_HEADERS: [(&str, &str); 4] = [
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
     // Not `no-referrer`, with which a browser sends `Origin: null` in the page's own requests.
@@ -51,6 +56,7 @@ pub(crate) fn json(status: StatusCode, value: &Value) -> Response {
 pub(crate) fn finish(reply: Reply) -> Response {
     let mut response =
         reply.unwrap_or_else(|refusal| json(refusal.status, &json!({"message": refusal.message})));
+    set_header(&mut response, header::CONTENT_SECURITY_POLICY, POLICY.as_str());
     for (name, value) in SECURITY_HEADERS {
         set_header(&mut response, HeaderName::from_static(name), value);
     }

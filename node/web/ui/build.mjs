@@ -1,6 +1,6 @@
 // Builds the dashboard into ../dist, or into the directory given as an argument. The output depends only on the
 // sources and the pinned packages.
-import { copyFile, mkdir, readFile, writeFile } from "node:fs/promises";
+import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
@@ -8,26 +8,43 @@ import { build } from "esbuild";
 const here = fileURLToPath(new URL(".", import.meta.url));
 const outdir = resolve(process.argv[2] ?? join(here, "../dist"));
 
+const options = {
+  absWorkingDir: here,
+  bundle: true,
+  minify: true,
+  target: ["chrome123", "firefox120", "safari17.5"],
+  legalComments: "none",
+  preserveSymlinks: true,
+  logLevel: "warning",
+};
+
+async function inline(entry, format) {
+  const { outputFiles } = await build({ ...options, entryPoints: [entry], format, write: false });
+  return outputFiles[0].text.trim();
+}
+
 await mkdir(outdir, { recursive: true });
 await build({
-  absWorkingDir: here,
+  ...options,
   entryPoints: [
     { in: "src/main.ts", out: "app" },
-    { in: "src/styles/index.css", out: "app" },
     { in: "src/lazy/charts.ts", out: "charts" },
     { in: "src/lazy/terminal.ts", out: "terminal" },
     { in: "@xterm/xterm/css/xterm.css", out: "terminal" },
   ],
   outdir,
-  bundle: true,
-  minify: true,
   format: "esm",
-  target: ["chrome123", "firefox120", "safari17.5"],
-  legalComments: "none",
-  preserveSymlinks: true,
-  logLevel: "warning",
 });
-for (const name of ["index.html", "icon.svg"]) await copyFile(join(here, "static", name), join(outdir, name));
+
+// Each of these would cost the first view a request. The server puts the script's hash into the page's policy.
+const parts = {
+  icon: `data:image/svg+xml;base64,${await readFile(join(here, "static/icon.svg"), "base64")}`,
+  boot: await inline("src/boot.ts", "iife"),
+  styles: await inline("src/styles/index.css"),
+};
+const template = await readFile(join(here, "static/index.html"), "utf8");
+const page = template.replace(/\{(icon|boot|styles)\}/g, (_, name) => parts[name]);
+await writeFile(join(outdir, "index.html"), page);
 
 const { packages } = JSON.parse(await readFile(join(here, "package-lock.json"), "utf8"));
 const notices = ["The dashboard includes the following packages.\n"];

@@ -144,3 +144,14 @@ fn a_session_cannot_extend_itself() {
         Class::Forbidden
     );
 }
+
+#[tokio::test]
+async fn a_login_preloads_as_its_user_and_leaves_out_what_fails() {
+    let f = Fixture::new();
+    let login = json!({"Code": f.code(), "Preload": ["/info", "no path", "/flood"]}).to_string();
+    let preloaded = json_of(&send(f.tunnel(), "POST /login", &[], &login).await)["Preloaded"].clone();
+    assert_eq!(preloaded[0]["Uri"], "/info");
+    assert_eq!(preloaded[0]["Identity"]["Role"], "viewer");
+    assert_eq!(preloaded.as_array().unwrap().len(), 3);
+    assert!(preloaded[1].is_null() && preloaded[2].is_null());
+}

@@ -2,6 +2,7 @@
 import { computed, effect, signal } from "@preact/signals";
 import { ApiError, get, missingNodes, request, withQuery } from "../api/http";
 import { jsonLines } from "../api/json";
+import type { Preloaded } from "../api/login";
 import { backoffMs, connect, openStream } from "../api/socket";
 import type {
   ClusterStatus,
@@ -21,7 +22,7 @@ import { type Changes, LiveList, sleep } from "./list";
 import { session } from "./session";
 
 const STATUS_INTERVAL_MS = 20_000;
-/** The status asks every node. It lets the lists go first, which the first view needs. */
+/** The status asks every node. It lets the lists go first, which the first view may still need. */
 const FIRST_STATUS_DELAY_MS = 150;
 /** How long to follow only this node's events before trying the cluster's again. */
 const LOCAL_EVENTS_MS = 10_000;
@@ -184,6 +185,17 @@ function followEvents(path: string, opened: () => void, limitMs?: number): Promi
 function loadLists() {
   for (const list of Object.values(lists)) list.reload();
   for (const listener of listeners) listener();
+}
+
+/** Shows what came with the login. It predates the subscription to events, so `startSync` reads it again. */
+export function seed([ownInfo, allServices, allTasks, allSwarmNodes, allContainers, ownContainers]: Preloaded) {
+  if (!ownInfo) return;
+  info.value = ownInfo;
+  setServerTime(Date.parse(ownInfo.SystemTime));
+  containers.seed(inSwarm.value ? allContainers : ownContainers);
+  services.seed(inSwarm.value ? allServices : []);
+  tasks.seed(inSwarm.value ? allTasks : []);
+  nodes.seed(inSwarm.value ? allSwarmNodes : []);
 }
 
 /** Subscribes to events and then loads the lists, so that no change falls between the two. */

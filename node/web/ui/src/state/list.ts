@@ -35,6 +35,11 @@ export class LiveList<T> {
     private readonly read: (changes?: Changes) => Promise<T[]>,
   ) {}
 
+  /** Shows `items` until the first response. */
+  seed(items: T[] | null) {
+    if (items) this.items.value = new Map(items.map((item) => [this.idOf(item), item]));
+  }
+
   reload() {
     this.wantsAll = true;
     void this.run(0);

@@ -1,6 +1,7 @@
 // Trades the link's one-time code for a token. The token is in sessionStorage: a cookie would also be sent to every
 // container that publishes a port on this host.
 import { signal } from "@preact/signals";
+import { linkCode, type Preloaded } from "../api/login";
 import type { Identity } from "../api/types";
 import { allows, type Permission } from "../model/access";
 
@@ -19,36 +20,32 @@ export function can(permission: Permission): boolean {
   return session.value.state === "active" && allows(session.value.identity, permission);
 }
 
-const linkCode = () => /^#code=([^&]+)/.exec(location.hash)?.[1];
 const authorized = () => ({ headers: { Authorization: `Bearer ${token()}` } });
 
-async function authenticate(): Promise<Session> {
-  const code = linkCode();
-  if (code) {
-    history.replaceState(null, "", "#/");
-    const response = await fetch("login", {
-      method: "POST",
-      headers: { "Content-Type": "application/json" },
-      body: JSON.stringify({ Code: code }),
-    });
-    const body = await response.json().catch(() => ({}));
-    if (response.ok) {
-      sessionStorage.setItem(TOKEN_KEY, body.Token);
-      return { state: "active", identity: body.Identity };
-    }
-    // A tab that is signed in may open its used link again.
-    if (!token()) return { state: response.status < 500 ? "refused" : "unreachable", detail: body.message };
+async function authenticate(preloaded: (data: Preloaded) => void): Promise<Session> {
+  const login = await window.pendingLogin;
+  window.pendingLogin = undefined;
+  if (login?.ok) {
+    sessionStorage.setItem(TOKEN_KEY, login.body.Token);
+    if (login.body.Preloaded) preloaded(login.body.Preloaded);
+    return { state: "active", identity: login.body.Identity };
   }
+  // A tab that is signed in may open its used link again.
+  if (login && !token())
+    return { state: login.status > 0 && login.status < 500 ? "refused" : "unreachable", detail: login.message };
   if (!token()) return { state: "none" };
   const response = await fetch("api/shoal/whoami", authorized());
   if (response.ok) return { state: "active", identity: await response.json() };
   return { state: response.status === 401 ? "ended" : "unreachable" };
 }
 
-export async function signIn(): Promise<boolean> {
+/** Calls `preloaded` if the login brings the first view's data. */
+export async function signIn(preloaded: (data: Preloaded) => void): Promise<boolean> {
   // A link that is pasted into an open tab changes only the fragment.
-  addEventListener("hashchange", () => linkCode() && location.reload());
-  session.value = await authenticate().catch((): Session => ({ state: "unreachable" }));
+  const reloadForLink = () => linkCode() && location.reload();
+  addEventListener("hashchange", reloadForLink);
+  reloadForLink();
+  session.value = await authenticate(preloaded).catch((): Session => ({ state: "unreachable" }));
   return session.value.state === "active";
 }
 
