@@ -60,6 +60,7 @@ impl Images {
     ) -> Result<Vec<Deleted>> {
         let (name, in_use) = (name.to_owned(), in_use.to_vec());
         self.blocking(move |store| {
+            let _alone = store.exclude_collections();
             work(Removal {
                 store,
                 name,

@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
+use parking_lot::MutexGuard;
 use shoal_node_core_image::{Digest, Result};
 
 use crate::Store;
@@ -40,12 +41,18 @@ impl Store {
         }
     }
 
+    /// Holds off all other collections, so that a removal's own collection reports every layer that the removal freed.
+    pub fn exclude_collections(&self) -> MutexGuard<'_, ()> {
+        self.collecting.lock()
+    }
+
     /// Collects on a thread of its own, since the caller may be an async thread. Without a thread the next collection does it.
     pub fn collect_in_background(self: &Arc<Self>) {
         let store = self.clone();
         let _ = std::thread::Builder::new()
             .name("images-collect".into())
             .spawn(move || {
+                let _alone = store.exclude_collections();
                 if let Err(error) = store.collect() {
                     tracing::warn!(%error, "could not remove unused layers");
                 }

@@ -90,6 +90,7 @@ impl Store {
 
     /// Deletes what nothing but these owners kept. Returns the bytes of the unpacked layers that went.
     pub fn let_go(&self, owners: &[String]) -> Result<u64> {
+        let _alone = self.exclude_collections();
         {
             let _writing = self.writing.lock();
             for owner in owners {

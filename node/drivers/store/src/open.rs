@@ -56,6 +56,7 @@ impl Store {
             syncing: Mutex::default(),
             trash,
             fault,
+            collecting: Mutex::default(),
             collector: OnceLock::new(),
             partial_downloads: PartialDownloads::default(),
         };

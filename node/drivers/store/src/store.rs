@@ -23,6 +23,8 @@ pub struct Store {
     pub(crate) writing: Mutex<()>,
     /// Held while content is brought to the disk and named: who finds nothing to sync has waited for who did it.
     pub(crate) syncing: Mutex<()>,
+    /// See [`Store::exclude_collections`]. Taken before every other lock.
+    pub(crate) collecting: Mutex<()>,
     pub(crate) sync_schedule: Mutex<SyncSchedule>,
     /// Open from the beginning on: it hears of each failure of the disk since then.
     pub(crate) filesystem: File,

@@ -8,10 +8,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
-use shoal_node_drivers_images::{Child, Error, Image, Images, Platform, Sink};
+use shoal_node_drivers_images::{
+    Child, Deleted, Error, FaultHook, Image, Images, Platform, RegistryConfig, Sink,
+};
 
 use crate::registry::{INDEX, Layer, OCI, Registry};
-use crate::{archive, file, open, reference};
+use crate::{archive, file, import, open, reference, try_import};
 
 /// Every file of every layer holds its own name.
 fn layer(names: &[&str]) -> Layer {
@@ -196,4 +198,34 @@ async fn everybody_at_once() {
     ] {
         assert_eq!(count(root.path(), place), left, "{place}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removal_reports_its_layers_although_a_failed_import_collects() {
+    let root = tempfile::tempdir().expect("dir");
+    let (paused, mut pause) = tokio::sync::mpsc::unbounded_channel();
+    let (collected, collection) = std::sync::mpsc::channel();
+    let collection = std::sync::Mutex::new(collection);
+    let fault: FaultHook = Arc::new(move |step| match step {
+        "record-removed" => {
+            let collection = collection.lock().expect("lock");
+            collection.try_iter().for_each(drop);
+            paused.send(()).expect("send");
+            // Times out if the other collection waits, as it should.
+            let _ = collection.recv_timeout(Duration::from_millis(500));
+        }
+        "collected" => collected.send(()).expect("send"),
+        _ => {}
+    });
+    let images = Images::open_with_faults(root.path(), RegistryConfig::default(), Some(fault)).expect("open");
+    import(&images, archive(&[file("a", b"a")]), "a").await;
+    let failing = async {
+        pause.recv().await;
+        try_import(&images, &b"not an archive"[..], None).await
+    };
+    let (report, failed) = tokio::join!(images.remove("a", false, false, &[]), failing);
+    failed.expect_err("import");
+    let report = report.expect("remove");
+    let deleted = report.iter().filter(|item| matches!(item, Deleted::Deleted(_)));
+    assert_eq!(deleted.count(), 2, "the image and its layer: {report:?}");
 }
