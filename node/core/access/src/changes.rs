@@ -22,9 +22,12 @@ pub fn changed_fields(old: &Value, new: &Value) -> Vec<String> {
 }
 
 fn compare(path: &str, old: &Value, new: &Value, changed: &mut Vec<String>) {
+    if old == new {
+        return;
+    }
     let field = path.rsplit('.').next().unwrap_or_default();
     if MAPS.contains(&field) || !(old.is_object() || new.is_object()) {
-        if old != new && !(is_zero(old) && is_zero(new)) {
+        if !(is_zero(old) && is_zero(new)) {
             changed.push(path.to_owned());
         }
         return;
