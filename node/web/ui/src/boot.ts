@@ -2,10 +2,7 @@
 import { linkCode, logIn } from "./api/login";
 
 const code = linkCode();
-if (code) {
-  window.pendingLogin = logIn(code);
-  history.replaceState(null, "", "#/");
-}
+if (code) window.pendingLogin = logIn(code);
 
 // The first use of each storage blocks until another of the browser's processes responds.
 sessionStorage.key(0);

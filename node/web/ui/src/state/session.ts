@@ -25,6 +25,8 @@ const authorized = () => ({ headers: { Authorization: `Bearer ${token()}` } });
 async function authenticate(preloaded: (data: Preloaded) => void): Promise<Session> {
   const login = await window.pendingLogin;
   window.pendingLogin = undefined;
+  // Not earlier, when it would compete with the requests for the browser's main process.
+  if (login) history.replaceState(null, "", "#/");
   if (login?.ok) {
     sessionStorage.setItem(TOKEN_KEY, login.body.Token);
     if (login.body.Preloaded) preloaded(login.body.Preloaded);
@@ -42,9 +44,7 @@ async function authenticate(preloaded: (data: Preloaded) => void): Promise<Sessi
 /** Calls `preloaded` if the login brings the first view's data. */
 export async function signIn(preloaded: (data: Preloaded) => void): Promise<boolean> {
   // A link that is pasted into an open tab changes only the fragment.
-  const reloadForLink = () => linkCode() && location.reload();
-  addEventListener("hashchange", reloadForLink);
-  reloadForLink();
+  addEventListener("hashchange", () => linkCode() && location.reload());
   session.value = await authenticate(preloaded).catch((): Session => ({ state: "unreachable" }));
   return session.value.state === "active";
 }
