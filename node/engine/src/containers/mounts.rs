@@ -66,6 +66,19 @@ struct Resolver<'a> {
     read_only_non_recursive: bool,
 }
 
+fn check_bind_source(mount: &Mount) -> Result<()> {
+    let source = binds::clean(&mount.source);
+    let is_created = mount
+        .bind_options
+        .as_ref()
+        .is_some_and(|options| options.create_mountpoint);
+    match Path::new(&source).try_exists() {
+        Err(e) => Err(bad(mount, format!("stat {source}: {e}"))),
+        Ok(false) if !is_created => Err(bad(mount, format!("bind source path does not exist: {source}"))),
+        Ok(_) => Ok(()),
+    }
+}
+
 impl Resolver<'_> {
     async fn all(&mut self, config: &Config, host: &HostConfig) -> Result<()> {
         // Everything is judged before anything is made.
@@ -77,6 +90,9 @@ impl Resolver<'_> {
         }
         for mount in host.mounts.iter() {
             check(mount)?;
+            if mount.kind == MountType::Bind {
+                check_bind_source(mount)?;
+            }
         }
         for from in host.volumes_from.iter() {
             self.from(from)?;
@@ -287,10 +303,6 @@ impl Resolver<'_> {
     fn typed_bind(&mut self, mount: &Mount, destination: String) -> Result<()> {
         let options = mount.bind_options.clone().unwrap_or_default();
         let source = binds::clean(&mount.source);
-        let exists = Path::new(&source).try_exists();
-        if !exists.map_err(|e| bad(mount, format!("stat {source}: {e}")))? && !options.create_mountpoint {
-            return Err(bad(mount, format!("bind source path does not exist: {source}")));
-        }
         let propagation = self.propagation(&source, &options.propagation)?;
         self.claim(&destination)?;
         self.out.mounts.push(MountRecord {

@@ -66,7 +66,10 @@ fn end_with(s: &mut State, send: Effect, signal: i32) -> Vec<Effect> {
         return vec![send, kill];
     }
     s.phase = Phase::Running;
-    vec![send, Effect::Thaw, kill, Effect::Emit(Action::Unpause)]
+    let mut effects = vec![send, Effect::Thaw, kill];
+    // After SIGKILL the process never runs again, and Docker reports no unpause.
+    effects.extend((signal != SIGKILL).then_some(Effect::Emit(Action::Unpause)));
+    effects
 }
 
 /// As a user's restart, but counted with the restarts that nobody asked for. Whoever is stopping it already goes first.

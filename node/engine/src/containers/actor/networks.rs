@@ -30,14 +30,14 @@ impl Actor {
                 "cannot connect container to host network - container must be created in host network mode",
             ));
         }
-        if found.config_only {
-            return Err(forbidden("cannot create endpoint on configuration-only network"));
-        }
         let mut others = self.record.networks.keys().filter(|name| **name != found.name);
         if others.any(|name| name == "none" || found.driver == Driver::Null) {
             return Err(invalid(
                 "container cannot be connected to multiple networks with one of the networks in private (none) mode",
             ));
+        }
+        if found.config_only {
+            return Err(forbidden("cannot create endpoint on configuration-only network"));
         }
         let known = self.record.networks.contains_key(&found.name);
         if known && live && found.driver == Driver::Overlay {
