@@ -66,10 +66,11 @@ def exclude_with_wildcard(d: Difference) -> bool:
     for instruction in d.case.instructions:
         patterns = re.findall(r"--exclude=(\S+)", instruction)
         if patterns and re.search(r"[*?]|\[[^\"]", re.sub(r"--\S+", "", instruction)):
-            # The dropped file itself, or a directory that only it would have created.
+            # The dropped file under its own name or the destination's, or a directory that only it would have created.
             name = posixpath.basename(d.path)
             is_dropped = any(fnmatch.fnmatchcase(name, posixpath.basename(pattern.rstrip("/"))) for pattern in patterns)
-            if is_dropped or (d.kind == "file" and d.ours is None and d.reference["type"] == "dir"):
+            is_absent = d.kind == "file" and d.ours is None
+            if is_dropped or (is_absent and (d.reference["type"] == "dir" or name == posixpath.basename(instruction))):
                 return True
     return False
 
@@ -141,7 +142,7 @@ def classic_is_lenient(d: Difference) -> bool:
         "more than one source file",
         "cannot determine filename for source",
         # --chown=:GROUP and --chown=USER:
-        "no such (user|group): $",
+        "can't find (uid for user|gid for group) : ",
     )
     # --chown=USER where the image has no group of that name.
     users = re.findall(r"--chown=(\w+) ", d.case.dockerfile)
