@@ -31,7 +31,9 @@ impl Actor {
             ));
         }
         let mut others = self.record.networks.keys().filter(|name| **name != found.name);
-        if others.any(|name| name == "none" || found.driver == Driver::Null) {
+        // A configuration-only network has the null driver too.
+        let is_none = found.driver == Driver::Null && !found.config_only;
+        if others.any(|name| name == "none" || is_none) {
             return Err(invalid(
                 "container cannot be connected to multiple networks with one of the networks in private (none) mode",
             ));
