@@ -9,7 +9,7 @@ use axum::extract::FromRequestParts;
 use axum::response::Response;
 use futures_util::FutureExt;
 use http::request::Parts;
-use http::{HeaderValue, Request, StatusCode, header};
+use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Body as _;
 use shoal_api_backend::{ApiVersion, Authorizer};
 use std::convert::Infallible;
@@ -26,12 +26,14 @@ pub struct Router {
     pub(crate) oldest: ApiVersion,
     pub(crate) authorizer: Option<Arc<dyn Authorizer>>,
     pub(crate) daemon_ports: Arc<OnceLock<Vec<u16>>>,
+    headers: Arc<[(HeaderName, HeaderValue)]>,
 }
 
 pub fn router(backends: Backends) -> Router {
     let backends = Arc::new(backends);
     Router {
         routes: routes::all(backends.clone()),
+        headers: common_headers(&backends),
         backends,
         cut_execs: CutExecs::default(),
         oldest: ApiVersion::MIN,
@@ -87,7 +89,9 @@ impl Router {
             )
         });
         tracing::debug!(%method, path, status = response.status().as_u16(), "handled request");
-        self.add_headers(&mut response);
+        for (name, value) in self.headers.iter() {
+            response.headers_mut().insert(name, value.clone());
+        }
         response
     }
 
@@ -99,21 +103,23 @@ impl Router {
             None => response.map(|body| origin.until_gone(body)),
         }
     }
+}
 
-    fn add_headers(&self, response: &mut Response) {
-        let ping = self.backends.system.ping();
-        let headers = response.headers_mut();
-        headers.insert(
-            "api-version",
-            HeaderValue::from_static(shoal_api_types::API_VERSION),
-        );
-        headers.insert("ostype", HeaderValue::from_static("linux"));
-        headers.insert(
+/// The headers of every response. They do not change while the daemon runs.
+fn common_headers(backends: &Backends) -> Arc<[(HeaderName, HeaderValue)]> {
+    let ping = backends.system.ping();
+    let server = format!("Docker/{} (linux)", ping.version);
+    let headers = [
+        ("api-version", shoal_api_types::API_VERSION),
+        ("ostype", "linux"),
+        (
             "docker-experimental",
-            HeaderValue::from_static(if ping.experimental { "true" } else { "false" }),
-        );
-        if let Ok(server) = HeaderValue::from_str(&format!("Docker/{} (linux)", ping.version)) {
-            headers.insert(header::SERVER, server);
-        }
-    }
+            if ping.experimental { "true" } else { "false" },
+        ),
+        ("server", server.as_str()),
+    ];
+    let parse = |(name, value): (&'static str, &str)| {
+        Some((HeaderName::from_static(name), HeaderValue::from_str(value).ok()?))
+    };
+    headers.into_iter().filter_map(parse).collect()
 }

@@ -107,10 +107,11 @@ pub(crate) async fn serve_connection<IO>(
     let origin = Origin {
         exchange,
         peer: client.peer,
-        caller: client.caller,
+        caller: client.caller.map(Arc::new),
         certificates: client.certificates.into(),
         socket: client.socket,
     };
+    let router = Arc::new(router);
     let service = service_fn(move |request: http::Request<Incoming>| {
         let (router, origin) = (router.clone(), origin.clone());
         async move {

@@ -33,7 +33,7 @@ pub(crate) struct Origin {
     /// The node that passed the request on; None for a client of this daemon.
     pub peer: Option<Peer>,
     /// The client of this daemon; None for another node.
-    pub caller: Option<Caller>,
+    pub caller: Option<Arc<Caller>>,
     /// The client's, in DER; empty without TLS.
     pub certificates: Arc<[Vec<u8>]>,
     pub socket: ClientSocket,

@@ -10,6 +10,7 @@ use super::head::{Facts, end_of_head, may_be_request, with_escaped_target, with_
 use crate::listen::limit::Idle;
 use bytes::BytesMut;
 use std::io;
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -146,8 +147,8 @@ impl<IO: AsyncRead + Unpin> Requests<IO> {
 
     /// Reads bytes behind those that are there, and says how many came. Nothing is held for a client that sends nothing.
     fn poll_ahead(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        let mut space = [0; READ_BYTES];
-        let mut more = ReadBuf::new(&mut space);
+        let mut space = [MaybeUninit::uninit(); READ_BYTES];
+        let mut more = ReadBuf::uninit(&mut space);
         ready!(Pin::new(&mut self.io).poll_read(cx, &mut more))?;
         self.ahead.extend_from_slice(more.filled());
         Poll::Ready(Ok(more.filled().len()))

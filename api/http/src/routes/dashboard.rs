@@ -42,6 +42,6 @@ fn dashboard(api: &Backends) -> Result<&dyn Dashboard> {
 }
 
 fn caller(origin: &Origin) -> Result<&Caller> {
-    let caller = origin.caller.as_ref();
+    let caller = origin.caller.as_deref();
     caller.ok_or_else(|| Error::forbidden("the dashboard is not available to other nodes"))
 }

@@ -73,7 +73,11 @@ impl<'a> Match<'a> {
 
 /// Finds the rule for a path without a version prefix. A request without a rule is for admins only.
 pub fn classify<'a>(method: &str, path: &'a str) -> Option<Match<'a>> {
-    let mut rules = RULES.iter().filter(|rule| rule.method == method);
+    // Every request comes here, and one byte rules out most patterns.
+    let initial = |path: &str| path.as_bytes().get(1).copied();
+    let mut rules = RULES
+        .iter()
+        .filter(|rule| initial(rule.pattern) == initial(path) && rule.method == method);
     rules.find_map(|rule| rule.object_in(path).map(|object| Match { rule, object }))
 }
 
