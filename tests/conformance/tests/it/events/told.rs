@@ -127,16 +127,20 @@ fn restarting_a_stopped_container_emits_restart() {
 }
 
 #[test]
-fn ending_a_paused_container_emits_unpause() {
+fn ending_a_paused_container_emits_unpause_unless_by_sigkill() {
     let e = Engine::start();
-    for end in [&["stop", "-t", "0"][..], &["kill"], &["rm", "-f"]] {
+    for (end, expected) in [
+        (&["stop", "-t", "0"][..], &["pause", "unpause", "die"][..]),
+        (&["kill"], &["pause", "die"]),
+        (&["rm", "-f"], &["pause", "die"]),
+    ] {
         let (since, name) = (now(), e.name(end[0]));
         e.ok(&["run", "-d", "--name", &name, IMAGE, "sleep", "100"]);
         e.ok(&["pause", &name]);
         e.ok(&[end, &[name.as_str()]].concat());
-        let filters = json!({"container": [name], "event": ["pause", "unpause"]});
+        let filters = json!({"container": [name], "event": ["pause", "unpause", "die"]});
         eventually(end[0], Duration::from_secs(20), || {
-            (actions(&told(&e, &since, &filters)) == ["pause", "unpause"]).then_some(())
+            (actions(&told(&e, &since, &filters)) == expected).then_some(())
         });
         e.docker(&["rm", &name]);
     }
