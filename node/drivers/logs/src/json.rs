@@ -47,8 +47,7 @@ pub(crate) fn line(out: &mut Vec<u8>, text: &[u8], tail: &[u8]) {
         [body @ .., b'\n'] => (body, &b"\\n"[..]),
         body => (body, &b""[..]),
     };
-    let (special, high) = classes(body);
-    if special == 0 && (high < 0x80 || plain_text(body)) {
+    if needs_no_escape(body) {
         out.extend_from_slice(body);
     } else {
         escape(out, body);
@@ -57,20 +56,26 @@ pub(crate) fn line(out: &mut Vec<u8>, text: &[u8], tail: &[u8]) {
     out.extend_from_slice(tail);
 }
 
-/// Whether there is a byte to be escaped, and all bytes or'ed together. Written so that it becomes vector code: this looks at
-/// every byte that a container prints.
-fn classes(bytes: &[u8]) -> (u8, u8) {
-    let (mut special, mut high) = (0u8, 0u8);
-    for &b in bytes {
-        special |= u8::from(b < 0x20)
-            | u8::from(b == b'"')
-            | u8::from(b == b'\\')
-            | u8::from(b == b'<')
-            | u8::from(b == b'>')
-            | u8::from(b == b'&');
-        high |= b;
+/// Whether `bytes` can be copied without escaping. This reads every byte that a container prints, and a build for size
+/// vectorizes no loop, so it tests eight bytes at a time.
+fn needs_no_escape(bytes: &[u8]) -> bool {
+    const ONES: u64 = u64::from_ne_bytes([1; 8]);
+    const HIGH: u64 = 0x80 * ONES;
+    // The high bit of an ASCII byte is set by the borrow.
+    let below = |word: u64, limit: u8| word.wrapping_sub(u64::from(limit) * ONES);
+    let equal = |word: u64, byte: u8| below(word ^ (u64::from(byte) * ONES), 1);
+    let (words, rest) = bytes.as_chunks::<8>();
+    let mut last = [b' '; 8];
+    last[..rest.len()].copy_from_slice(rest);
+    let (mut special, mut all) = (0, 0);
+    for word in words.iter().chain([&last]) {
+        let word = u64::from_ne_bytes(*word);
+        // `"` differs from `&` in one bit, and `<` from `>`.
+        let pairs = equal(word | (4 * ONES), b'&') | equal(word | (2 * ONES), b'>');
+        special |= (below(word, b' ') | equal(word, b'\\') | pairs) & !word;
+        all |= word;
     }
-    (special, high)
+    special & HIGH == 0 && (all & HIGH == 0 || plain_text(bytes))
 }
 
 /// Whether bytes beyond ASCII can stay: UTF-8, without the two separators that Docker escapes.
@@ -279,6 +284,19 @@ fn slow<'a>(line: &'a [u8], scratch: &'a mut Vec<u8>) -> Option<Line<'a>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_fast_path_agrees_with_escape_for_every_byte_at_every_position() {
+        for around in ["abcdefghijklmnopqrs", " !#%';=?[]\x7f ", "éééééééééé"] {
+            for (at, byte) in (0..=around.len()).flat_map(|at| (0..=u8::MAX).map(move |byte| (at, byte))) {
+                let mut text = around.as_bytes().to_vec();
+                text.insert(at, byte);
+                let mut escaped = Vec::new();
+                escape(&mut escaped, &text);
+                assert_eq!(needs_no_escape(&text), escaped == text, "{text:?}");
+            }
+        }
+    }
 
     fn record(log: &[u8], stream: Stream, attrs: &str, time: &str) -> Vec<u8> {
         let (mut out, mut end) = (Vec::new(), Vec::new());
