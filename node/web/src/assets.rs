@@ -30,10 +30,11 @@ macro_rules! asset {
 }
 
 static INDEX: Asset = asset!("index.html", "text/html");
-static ASSETS: [Asset; 5] = [
+static ASSETS: [Asset; 6] = [
     asset!("app.js", "text/javascript"),
     asset!("charts.js", "text/javascript"),
     asset!("licenses.txt", "text/plain"),
+    asset!("search.js", "text/javascript"),
     asset!("terminal.css", "text/css"),
     asset!("terminal.js", "text/javascript"),
 ];

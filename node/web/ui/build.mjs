@@ -27,7 +27,8 @@ await mkdir(outdir, { recursive: true });
 await build({
   ...options,
   entryPoints: [
-    { in: "src/main.ts", out: "app" },
+    { in: "src/main.tsx", out: "app" },
+    { in: "src/logs/worker.ts", out: "search" },
     { in: "src/lazy/charts.ts", out: "charts" },
     { in: "src/lazy/terminal.ts", out: "terminal" },
     { in: "@xterm/xterm/css/xterm.css", out: "terminal" },

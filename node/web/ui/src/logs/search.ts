@@ -11,7 +11,7 @@ let idleWorker: Worker | undefined;
 
 /** Rejects, and ends the worker, if the pattern takes too long. */
 function runInWorker(request: SearchRequest): Promise<SearchResponse> {
-  const worker = idleWorker ?? new Worker(import.meta.url, { type: "module" });
+  const worker = idleWorker ?? new Worker(new URL("search.js", import.meta.url), { type: "module" });
   idleWorker = undefined;
   return new Promise((resolve, reject) => {
     const fail = () => {

@@ -28,5 +28,7 @@ const worthDrawing = new Promise<void>((resolve) => {
 void worthDrawing.then(() => {
   document.getElementById("fonts")?.remove();
   render(<App />, document.body);
+  // Computes the layout during the wait for the next frame.
+  document.body.getBoundingClientRect();
   setTimeout(showIcon, DRAWING_MS);
 });

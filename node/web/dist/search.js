@@ -1,0 +1,1 @@
+addEventListener("message",({data:{pattern:s,texts:r}})=>{let a=[];r.forEach((n,o)=>{if(n.search(s)<0)return;let t=[];for(let e of n.matchAll(s))if(t.push([e.index,e.index+e[0].length])===20)break;a.push([o,t])}),postMessage(a)});
