@@ -14,7 +14,7 @@ fn imports_point_one_way() {
     let all = packages(&metadata());
     for (name, package) in &all {
         let room = name.strip_prefix("shoal-").unwrap_or(name);
-        if room == name && name != "base2histogram" {
+        if room == name && !["async-trait", "base2histogram"].contains(&room) {
             wrong.push(format!("{name} is ours and not named shoal-*"));
         }
         let Some((_, allowed)) = MAY_IMPORT.iter().find(|(r, _)| *r == room) else {

@@ -310,6 +310,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("api-types", &[]),
     // raft/histogram: openraft's counters, patched in under the name of the crate that it stands in for.
     ("base2histogram", &[]),
+    ("async-trait", &[]),
     // Tests stand outside the house and may look at what they test.
     (
         "tests-sim",
