@@ -215,6 +215,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         &["node-core-image", "api-outbound", "api-tls", "api-types"],
     ),
     ("node-drivers-signatures", &["node-core-image"]),
+    ("node-drivers-cni", &[]),
     (
         "node-drivers-store",
         &["node-os", "node-core-host", "node-core-image"],
@@ -305,6 +306,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     // Every crate that may do I/O may count into it, without an entry here.
     ("node-metrics", &[]),
     ("api-outbound", &["api-tls"]),
+    ("api-streaming", &[]),
     ("api-tls", &["api-types"]),
     ("raft-objects", &["api-types"]),
     ("api-types", &[]),
