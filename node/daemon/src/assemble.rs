@@ -16,6 +16,7 @@ use shoal_api_types::swarm::AllowList;
 use shoal_node_audit::AuditLog;
 use shoal_node_builder::{Builder, Builds};
 use shoal_node_core_host::task::generic;
+use shoal_node_cri::Endpoint;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_engine::Engine;
 use shoal_node_membership::{Config as SwarmConfig, Swarm};
@@ -155,6 +156,8 @@ async fn serve_with(
 
     dashboard::serve(&web, &api, &users, config).await?;
     monitor.start(swarm.clone(), warnings.clone(), &shutdown).await?;
+    let mut cri = Endpoint::new(engine.clone(), config.data_root.clone(), config.exec_root.clone());
+    crate::cri::configure(&mut cri, config).await?;
     let mut bound = listen::bind(&sockets).await?;
     bound.listeners.extend(discovery);
     engine.containers.renew_sockets(sockets.files()).await;
@@ -169,7 +172,7 @@ async fn serve_with(
     tokio::spawn(swarm.clone().keep_resuming());
     systemd_notify::notify(systemd_notify::READY);
     tokio::spawn(release_startup_pages(swarm.clone()));
-    let (signals, host_stops) = handle_signals(signals, loaded, &engine, &authorization).await;
+    let (signals, host_stops) = handle_signals(signals, loaded, &engine, &authorization, cri).await;
     systemd_notify::notify(systemd_notify::STOPPING);
     let done = CancellationToken::new();
     tokio::spawn(signals.impatient(done.clone()));
@@ -299,12 +302,14 @@ fn backends(
     })
 }
 
-/// Serves signals until one of them ends the daemon. Also returns whether the host is shutting down.
+/// Serves signals until one of them ends the daemon. Also returns whether the host is shutting down. The CRI
+/// socket closes then, so that kubelet replaces no container that the shutdown stops.
 async fn handle_signals(
     mut signals: Signals,
     loaded: &Loaded,
     engine: &Engine,
     authorization: &Authorization,
+    mut cri: Endpoint,
 ) -> (Signals, bool) {
     loop {
         match signals.next().await {
@@ -325,6 +330,9 @@ async fn handle_signals(
                             .images
                             .trust()
                             .set_host_policy(config.trust_policy().as_deref());
+                        if let Err(error) = crate::cri::configure(&mut cri, &config).await {
+                            tracing::error!("{error:#}");
+                        }
                         crate::reload::emit_event(engine, &config);
                     }
                     Err(e) => tracing::error!("could not reload the configuration: {e:#}"),

@@ -8,6 +8,7 @@ mod assemble;
 mod authz;
 mod builds;
 mod config;
+mod cri;
 mod dashboard;
 mod discovery;
 mod engine_config;

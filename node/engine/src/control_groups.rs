@@ -158,7 +158,11 @@ impl ControlGroups {
         for warning in self.support.discard(&mut limits) {
             tracing::warn!(id = record.id, warning, "could not apply a resource limit");
         }
-        Ok(resources::resources(&with_devices(&limits)?))
+        let mut resources = resources::resources(&with_devices(&limits)?);
+        if let Some(pod) = &record.pod {
+            crate::limits::add_extra(&mut resources, &pod.limits);
+        }
+        Ok(resources)
     }
 
     /// Applies a record's limits to its running container.

@@ -15,6 +15,7 @@ use crate::images::{Collecting, ImagesService};
 use crate::launch::{Confinement, Init, Preparer, Profiles, Starter};
 use crate::logging::Maintenance;
 use crate::networks::Networks;
+use crate::pods::Pods;
 use crate::processes::Processes;
 use crate::rootfs::Files;
 use crate::roots::Roots;
@@ -47,6 +48,8 @@ pub struct Engine {
     pub steps: Steps,
     /// Long-lived processes without a container, for managed plugins.
     pub processes: Processes,
+    /// Sandboxes and their containers, for Kubernetes.
+    pub pods: Pods,
     pub system: System,
     pub events: Events,
     home: Arc<Home>,
@@ -327,6 +330,9 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         confinement,
     };
     Ok(Engine {
+        pods: Pods {
+            containers: containers.clone(),
+        },
         containers,
         execs,
         images,

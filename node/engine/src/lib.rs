@@ -8,6 +8,7 @@
 //!
 //! ```text
 //!   system/      info, version, events, disk usage
+//!   pods/        sandboxes and their containers, for node/cri
 //!   containers/  one operation per file, and actor/
 //!   execs/       processes in running containers
 //!   steps/       one process without a container, for builds
@@ -43,6 +44,7 @@ mod metrics;
 #[cfg(test)]
 mod mutated;
 mod networks;
+pub mod pods;
 mod processes;
 mod rootfs;
 mod roots;

@@ -1,9 +1,11 @@
 //! Converts the limits of the API to those of `core/host`.
 
 use crate::error::{Result, system};
+use oci_spec::runtime::{LinuxHugepageLimitBuilder, LinuxResources};
 use shoal_api_types::container::{Resources, ThrottleDevice};
 use shoal_node_core_host::limit_support::Support;
 use shoal_node_core_host::ocispec::resources::{DeviceLimit, DeviceLimits, Limits};
+use shoal_node_core_pod::ExtraLimits;
 use std::os::unix::fs::MetadataExt;
 
 pub fn limits(r: &Resources) -> Limits {
@@ -75,6 +77,20 @@ pub fn with_devices(r: &Resources) -> Result<Limits> {
         },
         ..limits(r)
     })
+}
+
+pub fn add_extra(resources: &mut LinuxResources, extra: &ExtraLimits) {
+    let pages = extra.hugepages.iter().filter_map(|(size, bytes)| {
+        let limit = LinuxHugepageLimitBuilder::default().page_size(size.clone());
+        limit
+            .limit(i64::try_from(*bytes).unwrap_or(i64::MAX))
+            .build()
+            .ok()
+    });
+    resources.set_hugepage_limits(Some(pages.collect()));
+    if !extra.unified.is_empty() {
+        resources.set_unified(Some(extra.unified.clone().into_iter().collect()));
+    }
 }
 
 fn device(path: &str, value: u64) -> Result<DeviceLimit> {

@@ -103,6 +103,10 @@ impl EventLoop {
                 Reply::Status(Box::new(self.status()))
             }
             Request::Start => self.start(),
+            Request::ReopenLog => match self.log.reopen() {
+                Ok(()) => Reply::Done,
+                Err(error) => Reply::Refused(error.to_string()),
+            },
             Request::Signal {
                 target: Target::Container,
                 signal,

@@ -62,6 +62,10 @@ fn streams_of(launch: &Launch) -> Result<(runtime::Stdio, Ends), StartError> {
 fn open_log_and_socket(launch: &Launch) -> Result<(Option<Writer>, OwnedFd), StartError> {
     let log = match &launch.log {
         LogTarget::None => None,
+        LogTarget::Cri(path) => {
+            let log = Writer::open(path, Format::Cri, Rotation::default(), "");
+            Some(log.map_err(|e| because("open the log")(&e))?)
+        }
         LogTarget::File {
             path,
             local,

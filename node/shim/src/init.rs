@@ -57,6 +57,21 @@ pub fn run() -> i32 {
     serve(child, &wanted)
 }
 
+/// Process 1 of a pod that shares its PID namespace: reaps orphans until it is terminated.
+pub fn pause() -> i32 {
+    // SAFETY: a signal set is plain data, and it is live during the calls; this process has one thread.
+    unsafe {
+        // The kernel reaps the children of a process that ignores this signal.
+        libc::signal(libc::SIGCHLD, libc::SIG_IGN);
+        let mut wanted = std::mem::zeroed::<libc::sigset_t>();
+        libc::sigaddset(&mut wanted, libc::SIGTERM);
+        libc::sigaddset(&mut wanted, libc::SIGINT);
+        libc::sigprocmask(libc::SIG_SETMASK, &wanted, std::ptr::null_mut());
+        while libc::sigwaitinfo(&wanted, std::ptr::null_mut()) < 0 {}
+    }
+    0
+}
+
 /// The child: become the command.
 fn exec(program: &CString, args: &[CString], mask: &libc::sigset_t) -> ! {
     let argv: Vec<*const libc::c_char> = args

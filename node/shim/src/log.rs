@@ -42,6 +42,10 @@ impl Log {
         self.after(done);
     }
 
+    pub fn reopen(&mut self) -> Result<(), shoal_node_drivers_logs::Error> {
+        self.writer.as_mut().map_or(Ok(()), Writer::reopen)
+    }
+
     /// The end of both streams.
     pub fn finish(&mut self, at: SystemTime) {
         for stream in [Stream::Stdout, Stream::Stderr] {

@@ -10,7 +10,7 @@
 //! ```text
 //! start (launch → running) ─▶ event loop { listener · control · attach · process · out-of-memory } ─▶ finish (exit)
 //! ```
-//! Called as `docker-init` it is instead the init of `--init` containers ([`init`]).
+//! Called as `docker-init` it is instead the init of `--init` containers ([`init`]), and as `/pause` that of a pod.
 
 mod attach;
 mod control;
@@ -32,6 +32,8 @@ fn main() {
     let name = std::env::args_os().next().unwrap_or_default();
     let code = if std::path::Path::new(&name).file_name() == Some("docker-init".as_ref()) {
         init::run()
+    } else if name == "/pause" {
+        init::pause()
     } else {
         match start::run() {
             Ok(()) => 0,

@@ -23,6 +23,10 @@ pub(crate) fn apply_v1(dir: &Dir, resources: &LinuxResources) -> Result<()> {
 pub(crate) fn apply_v2(dir: &Dir, resources: &LinuxResources) -> Result<()> {
     for limit in resources.hugepage_limits().iter().flatten() {
         let size = limit.page_size();
+        // kubelet sends a limit of 0 for every page size, also where the controller is not enabled.
+        if limit.limit() == 0 && !dir.has(&format!("hugetlb.{size}.max")) {
+            continue;
+        }
         dir.write(&format!("hugetlb.{size}.max"), &limit.limit().to_string())?;
         dir.write_if_there(&format!("hugetlb.{size}.rsvd.max"), &limit.limit().to_string())?;
     }

@@ -37,6 +37,8 @@ pub struct Usage {
     pub inactive_file: u64,
     pub anonymous: u64,
     pub cache: u64,
+    pub page_faults: u64,
+    pub major_page_faults: u64,
     /// `None` if the kernel does not count it.
     pub swap: Option<u64>,
     /// As [`crate::Memory::failures`].
@@ -125,9 +127,23 @@ fn read_v1(files: &mut Files<'_>, trees: &Trees, wanted: Wanted) -> Option<Usage
     }
     if let Some(dir) = &trees.memory {
         usage.memory = files.number(dir, "memory.usage_in_bytes")?;
-        let keys = ["total_inactive_file", "total_rss", "total_cache", "total_swap"];
+        let keys = [
+            "total_inactive_file",
+            "total_rss",
+            "total_cache",
+            "total_swap",
+            "total_pgfault",
+            "total_pgmajfault",
+        ];
         let values = files.values(dir, "memory.stat", keys)?;
-        [usage.inactive_file, usage.anonymous, usage.cache, _] = or_zero(Some(values));
+        [
+            usage.inactive_file,
+            usage.anonymous,
+            usage.cache,
+            _,
+            usage.page_faults,
+            usage.major_page_faults,
+        ] = or_zero(Some(values));
         usage.swap = values[3];
         if wanted.memory_events {
             usage.memory_failures = files.number(dir, "memory.failcnt")?;
@@ -158,8 +174,18 @@ fn read_v2(files: &mut Files<'_>, dir: &Dir, wanted: Wanted) -> Option<Usage> {
     let mut usage = Usage::default();
     if let Some(memory) = files.number(dir, "memory.current") {
         usage.memory = memory;
-        let values = files.values(dir, "memory.stat", ["inactive_file", "anon", "file"]);
-        [usage.inactive_file, usage.anonymous, usage.cache] = or_zero(values);
+        let values = files.values(
+            dir,
+            "memory.stat",
+            ["inactive_file", "anon", "file", "pgfault", "pgmajfault"],
+        );
+        [
+            usage.inactive_file,
+            usage.anonymous,
+            usage.cache,
+            usage.page_faults,
+            usage.major_page_faults,
+        ] = or_zero(values);
     }
     if wanted.memory_events {
         let values = files.values(dir, "memory.events", ["oom", "oom_kill"]);
@@ -270,6 +296,8 @@ mod tests {
         inactive_file: 100,
         anonymous: 600,
         cache: 300,
+        page_faults: 0,
+        major_page_faults: 0,
         swap: Some(50),
         memory_failures: 2,
         oom_kills: 1,

@@ -16,6 +16,7 @@
 //! ```
 
 mod compress;
+mod cri;
 mod cutter;
 #[cfg(feature = "tls")]
 pub mod delivery;

@@ -7,6 +7,8 @@ pub enum Format {
     Json,
     /// Our own, for the `local` driver.
     Local,
+    /// The lines that kubelet reads.
+    Cri,
 }
 
 /// When the writer starts a new file and how many it keeps, the current one included.

@@ -147,6 +147,7 @@ impl Reader {
             while let Some(record) = self.window.record() {
                 let decoded = match self.format {
                     Format::Json => json::decode(record, &mut self.scratch),
+                    Format::Cri => crate::cri::decode(record, &mut self.scratch),
                     Format::Local => local::decode(record, &mut self.scratch),
                 };
                 let Some(line) = decoded else { continue };

@@ -17,7 +17,7 @@ pub(crate) fn start(file: &File, format: Format, want: u64) -> io::Result<(u64, 
         return Ok((size, 0));
     }
     match format {
-        Format::Json => lines(file, size, want),
+        Format::Json | Format::Cri => lines(file, size, want),
         Format::Local => records(file, size, want),
     }
 }

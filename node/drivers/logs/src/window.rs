@@ -43,7 +43,7 @@ impl Window {
     /// The next whole record.
     pub fn record(&mut self) -> Option<&[u8]> {
         match self.format {
-            Format::Json => self.line(),
+            Format::Json | Format::Cri => self.line(),
             Format::Local => self.framed(),
         }
     }

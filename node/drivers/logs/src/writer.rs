@@ -58,7 +58,7 @@ struct Batch {
     bytes: Vec<u8>,
     records: u64,
     text_bytes: u64,
-    /// The end of every JSON record of this stream and time.
+    /// The end of every JSON record, or the start of every CRI record, of this stream and time.
     tail: Vec<u8>,
     tail_of: Option<(Stream, u64)>,
 }
@@ -72,7 +72,7 @@ impl Writer {
             .map_err(|e| Error::new("open", path, e))?;
         let failed = |e| Error::new("read the end of", path, e);
         let (size, torn, number) = match format {
-            Format::Json => ending(&mut file).map(|(size, torn)| (size, torn, 0)),
+            Format::Json | Format::Cri => ending(&mut file).map(|(size, torn)| (size, torn, 0)),
             Format::Local => mended(path, &file).map(|(size, number)| (size, false, number)),
         }
         .map_err(failed)?;
@@ -111,6 +111,14 @@ impl Writer {
         self.cutter = cutter;
         cut?;
         self.end()
+    }
+
+    /// Continues in the file that has the log's name now, after another program has renamed the old one. An unfinished line
+    /// is kept. After an error the old file stays in use.
+    pub fn reopen(&mut self) -> Result<()> {
+        let new = Writer::open(&self.path, self.format, self.rotation, "")?;
+        (self.file, self.size, self.torn) = (new.file, new.size, new.torn);
+        Ok(())
     }
 
     /// What was lost since this was asked last.
@@ -157,6 +165,14 @@ impl Writer {
                 }
                 json::line(&mut batch.bytes, piece.text, &batch.tail);
             }
+            Format::Cri => {
+                if batch.tail_of != Some((stream, piece.time)) {
+                    batch.tail.clear();
+                    crate::cri::prefix(&mut batch.tail, stream, piece.time);
+                    batch.tail_of = Some((stream, piece.time));
+                }
+                crate::cri::line(&mut batch.bytes, &batch.tail, piece.text);
+            }
             Format::Local => {
                 self.number += 1;
                 local::line(&mut batch.bytes, stream, piece, self.number);
@@ -173,7 +189,7 @@ impl Writer {
             return Ok(());
         }
         // The next record must begin on a new line. (A torn file in the local format was cut to its last whole record.)
-        if self.torn && self.format == Format::Json {
+        if self.torn && self.format != Format::Local {
             batch.bytes.insert(0, b'\n');
         }
         let written = self.file.write_all(&batch.bytes);
@@ -187,7 +203,7 @@ impl Writer {
                 self.lost.bytes += batch.text_bytes;
                 self.torn = true;
                 match self.format {
-                    Format::Json => self.size += batch.bytes.len() as u64,
+                    Format::Json | Format::Cri => self.size += batch.bytes.len() as u64,
                     Format::Local => {
                         // A gap in the numbers would make a reader count these records as lost a second time.
                         self.number -= batch.records;

@@ -28,6 +28,7 @@ mod mount_options;
 mod mounts;
 mod namespaces;
 mod passwd;
+pub mod pinned;
 mod process;
 pub mod quota;
 pub mod renew;

@@ -104,6 +104,8 @@ pub enum LogTarget {
         /// A JSON object that goes into every record of a json-file; empty for none.
         attrs: String,
     },
+    /// A file in kubelet's format. kubelet rotates it.
+    Cri(PathBuf),
     /// Nothing is kept.
     None,
 }

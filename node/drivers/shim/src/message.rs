@@ -27,6 +27,8 @@ pub enum Request {
     Attach(Attach),
     /// Run another process. After the reply `Started` this connection is its stream if one was asked for.
     Exec(Box<Exec>),
+    /// Open the log file again by its name. Shims before 0.3.0 do not know it.
+    ReopenLog,
 }
 
 /// Which process of the container a request means.

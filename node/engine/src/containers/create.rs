@@ -15,6 +15,7 @@ use shoal_api_types::container::{CreateRequest, CreateResponse, HostConfig};
 use shoal_api_types::mount::MountType;
 use shoal_api_types::network::EndpointSettings;
 use shoal_node_core_host::{binds, labels, names, signals};
+use shoal_node_core_pod::Member;
 use shoal_node_drivers_images::{Image, Images};
 use shoal_node_drivers_runtime::quota::Quotas;
 use shoal_node_networks::NetworkTable;
@@ -39,6 +40,14 @@ pub struct Creator {
 impl Containers {
     /// Undoes its work on errors only: the caller must not drop the future.
     pub async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
+        self.create_in(None, request).await
+    }
+
+    pub(crate) async fn create_in(
+        &self,
+        pod: Option<Box<Member>>,
+        request: CreateContainer,
+    ) -> Result<CreateResponse> {
         let id = ids::new();
         let name = match request.name.as_str() {
             "" => self.registry.reserve_generated(&id)?,
@@ -48,7 +57,7 @@ impl Containers {
                 given.to_string()
             }
         };
-        let done = self.creator.create(&id, &name, request).await;
+        let done = self.creator.create(&id, &name, pod, request).await;
         if done.is_err() {
             self.registry.release(&name, &id);
         }
@@ -57,7 +66,13 @@ impl Containers {
 }
 
 impl Creator {
-    async fn create(&self, id: &str, name: &str, request: CreateContainer) -> Result<CreateResponse> {
+    async fn create(
+        &self,
+        id: &str,
+        name: &str,
+        pod: Option<Box<Member>>,
+        request: CreateContainer,
+    ) -> Result<CreateResponse> {
         let CreateContainer {
             name: _,
             platform,
@@ -71,7 +86,12 @@ impl Creator {
             mut host_config,
             networking_config,
         } = request;
+        // Docker's bounds, such as 6 MiB of memory, are not those of Kubernetes.
+        let pod_limits = pod.is_some().then(|| std::mem::take(&mut host_config.resources));
         let mut warnings = self.checks.check(&config, &mut host_config)?;
+        if let Some(limits) = pod_limits {
+            host_config.resources = limits;
+        }
         self.checks.complete(&mut host_config);
         self.actors
             .logs
@@ -91,12 +111,19 @@ impl Creator {
         }
         // In Docker's order, which decides the error if several things are wrong.
         let endpoints = networking_config.endpoints_config.into_map();
-        let networks = self
-            .endpoints(networks(&host_config.network_mode, endpoints))
-            .await?;
+        let networks = match pod {
+            Some(_) => BTreeMap::new(),
+            None => {
+                self.endpoints(networks(&host_config.network_mode, endpoints))
+                    .await?
+            }
+        };
         self.name_containers(&mut host_config)?;
         let own_hostname = config.hostname.clone();
-        let mut config = image_config::merge(config, crate::images::config_of(&image));
+        let mut config = match pod {
+            Some(_) => image_config::merge_for_pod(config, crate::images::config_of(&image)),
+            None => image_config::merge(config, crate::images::config_of(&image)),
+        };
         image_config::expand_port_ranges(&mut config)?;
         let (path, args) = image_config::command(&config)?;
         config.hostname = self.hostname(id, own_hostname, &host_config);
@@ -132,6 +159,7 @@ impl Creator {
             mounts: resolved.mounts.clone(),
             stop_signal,
             of_task,
+            pod,
             whole_layer: true,
             inherited: Default::default(),
         };

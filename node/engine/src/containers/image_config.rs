@@ -79,6 +79,16 @@ pub fn merge(mut own: Config, image: &ImageConfig) -> Config {
     own
 }
 
+/// Kubernetes has its own probes and ports. An image's labels would make Compose or a proxy take the container for theirs.
+pub fn merge_for_pod(own: Config, image: &ImageConfig) -> Config {
+    Config {
+        labels: own.labels.clone(),
+        healthcheck: None,
+        exposed_ports: Default::default(),
+        ..merge(own, image)
+    }
+}
+
 /// Replaces each range of exposed ports by its ports, as the CLI and the builder do.
 pub fn expand_port_ranges(config: &mut Config) -> Result<()> {
     let Some(exposed) = &mut config.exposed_ports.0 else {

@@ -47,6 +47,9 @@ impl Describer {
             }
         };
         let log_path = match record.host.log_config.kind.as_str() {
+            _ if record.pod.is_some() => crate::logging::file(record, dir)
+                .map(|(path, _)| path.to_string_lossy().into_owned())
+                .unwrap_or_default(),
             "json-file" if started => record.log_path(dir).to_string_lossy().into_owned(),
             _ => String::new(),
         };

@@ -76,6 +76,12 @@ fn is_of(mount: &MountPoint, wanted: &str) -> bool {
     name == wanted || mount.destination == wanted
 }
 
+/// Pods' containers are listed only on request, so that `docker rm -f $(docker ps -aq)` spares a cluster.
+fn includes_pods(filters: &Filters) -> bool {
+    ["id", "label", "is-task"].iter().any(|key| filters.contains(key))
+        || filters.get("name").any(|name| name.contains("k8s"))
+}
+
 /// The filters of one list, checked once.
 struct Filter<'a> {
     options: &'a ListContainers,
@@ -84,6 +90,7 @@ struct Filter<'a> {
     ancestors: Vec<String>,
     names: Patterns,
     all: bool,
+    with_pods: bool,
     /// By name; looked up only for a filter.
     network_ids: HashMap<String, String>,
 }
@@ -152,6 +159,7 @@ impl<'a> Filter<'a> {
             ancestors,
             names: Patterns::of(filters, "name"),
             all: options.all || implied,
+            with_pods: includes_pods(filters),
             network_ids: match filters.contains("network") {
                 true => describer
                     .networks
@@ -197,7 +205,7 @@ impl<'a> Filter<'a> {
                 .any(|b| b.host_port == p && b.protocol == proto)
         };
         let exposed = |p: u16, proto: &str| record.config.exposed_ports.contains_key(&format!("{p}/{proto}"));
-        (self.all || phase.counts_as_running())
+        (self.all || phase.counts_as_running()) && (self.with_pods || record.pod.is_none())
             && self.before.is_none_or(|at| record.created < at)
             && self.since.is_none_or(|at| record.created > at)
             && filters.matches_prefix("id", &record.id)

@@ -19,7 +19,13 @@ impl Containers {
             let excluded = filters.contains("label!") && filters.matches_labels("label!", label);
             let idle = matches!(view.phase(), Phase::Created | Phase::Exited | Phase::Dead);
             let old = until.is_none_or(|t| view.record.created < t);
-            if !idle || !old || excluded || !filters.matches_labels("label", label) {
+            // kubelet reads restart counts and earlier logs from exited containers.
+            if view.record.pod.is_some()
+                || !idle
+                || !old
+                || excluded
+                || !filters.matches_labels("label", label)
+            {
                 continue;
             }
             let size = self.images.usage(handle.id()).await.unwrap_or(0);

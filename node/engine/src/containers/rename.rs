@@ -8,6 +8,7 @@ use shoal_node_core_host::names;
 impl Containers {
     pub async fn rename(&self, reference: &str, name: &str) -> Result<()> {
         let handle = self.registry.get(reference)?;
+        handle.view().record.refuse_in_pod("rename")?;
         if name.is_empty() {
             return Err(invalid("Neither old nor new names may be empty"));
         }

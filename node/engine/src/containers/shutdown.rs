@@ -7,13 +7,13 @@ use shoal_node_core_host::lifecycle::Then;
 
 impl Containers {
     /// Stops every container, all at the same time, each by its own signal and timeout, none for longer than
-    /// `seconds_max`. Policies apply again at the next start.
+    /// `seconds_max`. Policies apply again at the next start. Pods keep running.
     pub(crate) async fn stop_all(&self, seconds_max: Option<u64>) {
         let stops = self
             .registry
             .all()
             .into_iter()
-            .filter(|h| h.view().phase().counts_as_running())
+            .filter(|h| h.view().phase().counts_as_running() && h.view().record.pod.is_none())
             .map(|handle| async move {
                 let own = timeout_ms(&handle.view().record, None);
                 let limit = seconds_max.map(|s| s.saturating_mul(1000));

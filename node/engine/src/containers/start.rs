@@ -21,6 +21,7 @@ impl Containers {
 
 /// A task's container runs once: the cluster has another task in its place by now, and would never learn of a second run.
 pub(super) fn once(record: &Record, state: &State) -> Result<()> {
+    record.refuse_in_pod("start")?;
     if !record.of_task || state.started_at.0 == 0 || state.phase.counts_as_running() {
         return Ok(());
     }

@@ -21,6 +21,7 @@ impl Containers {
             .get(reference)?
             .ask(|reply| crate::state::Input::Update {
                 update: Box::new(update),
+                extra: Default::default(),
                 reply,
             })
             .await?;

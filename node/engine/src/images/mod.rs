@@ -6,6 +6,7 @@ mod filters;
 mod image_gc;
 mod manifests;
 mod new_name;
+mod pods;
 mod prune;
 mod registries;
 mod services;
@@ -35,6 +36,7 @@ pub struct ImagesService {
     events: Events,
     exchange: Arc<Exchange>,
     releases: Arc<image_gc::Releases>,
+    pod_pulls: Arc<pods::Pulls>,
     services: Arc<parking_lot::RwLock<Option<Arc<dyn ServiceImages>>>>,
 }
 
@@ -49,6 +51,7 @@ impl ImagesService {
         ImagesService {
             releases: Arc::new(image_gc::Releases::open(data_root)),
             services: Arc::default(),
+            pod_pulls: Arc::new(pods::Pulls::new(data_root)),
             exchange: Exchange::new(store.clone()),
             store,
             trust,
@@ -71,9 +74,14 @@ impl ImagesService {
         self.store.for_client(shoal_api_backend::user_agent())
     }
 
-    /// Publishes an event of an image, with its labels.
+    /// Publishes an event of an image, with its labels. An image that a user has pulled, loaded, built or tagged is theirs
+    /// from then on, even if a pod pulled it first.
     pub fn emit(&self, action: &str, id: &str, name: &str) {
-        self.emit_why(action, id, name, self.store.get(id).ok().as_ref(), None);
+        let image = self.store.get(id).ok();
+        if let Some(image) = image.as_ref().filter(|_| !matches!(action, "save" | "push")) {
+            self.pod_pulls.disown(&image.id);
+        }
+        self.emit_why(action, id, name, image.as_ref(), None);
     }
 
     /// The event carries the labels of `image`, which may have been removed by now.

@@ -341,6 +341,7 @@ impl ImagesService {
             }
             Deleted::Deleted(digest) => {
                 if images.contains(&digest) {
+                    self.pod_pulls.disown(&digest);
                     self.emit_why("delete", &digest, &digest, None, reason);
                 }
                 ImageDeleteItem {

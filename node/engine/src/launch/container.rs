@@ -49,7 +49,7 @@ impl Starter {
         crate::files::remove_file(&dir.join(EXIT)).map_err(io("clear the last exit of", &record.id))?;
         let registry = &self.preparer.registry;
         let network = namespaces::network(registry, record)?;
-        let joins = matches!(network, namespaces::Network::Of { .. });
+        let joins = record.pod.is_some() || matches!(network, namespaces::Network::Of { .. });
         if !joins && !record.config.network_disabled {
             run.endpoints = network::addresses(&self.networks, record).await?;
         }

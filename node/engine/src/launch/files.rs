@@ -27,6 +27,10 @@ pub fn write(
     network: &Network,
     endpoints: &[Endpoint],
 ) -> Result<Vec<(PathBuf, &'static str)>> {
+    if let Some(pod) = &record.pod {
+        let shared = |name: &str| pod.sandbox.dir.join(name);
+        return Ok(targets(shared(HOSTS), shared(HOSTNAME), shared(RESOLV_CONF)));
+    }
     let from = match network {
         // A shared network comes with the files of the container that it belongs to.
         Network::Of { id, .. } => {

@@ -24,7 +24,7 @@ impl Source {
         Ok(Source::Root(fd))
     }
 
-    pub(super) fn text(&self, path: &str) -> Result<String> {
+    pub(crate) fn text(&self, path: &str) -> Result<String> {
         let bytes = match self {
             Source::Layers(layers) => layers.read(path, users::FILE_BYTES_MAX),
             Source::Root(root) => root::read(root, path, users::FILE_BYTES_MAX as u64),

@@ -55,7 +55,7 @@ pub fn mounts(
         }
         out.push(match mount.point.kind {
             MountType::Image => super::image_mount::for_start(roots, mount)?,
-            _ => one(mount, &mut table, places, held)?,
+            _ => one(record, mount, &mut table, places, held)?,
         });
     }
     for (destination, options) in record.host.tmpfs.iter() {
@@ -105,6 +105,7 @@ fn make_source(source: &Path, ids: Option<&IdMap>) -> Result<()> {
 
 /// `table` is this host's mounts, read when first needed.
 fn one(
+    record: &Record,
     mount: &MountRecord,
     table: &mut Option<String>,
     places: &BTreeMap<String, PathBuf>,
@@ -155,7 +156,11 @@ fn one(
         read_only,
         recursive: !mount.non_recursive,
         propagation,
-        mapped: point.kind == MountType::Volume,
+        mapped: point.kind == MountType::Volume
+            || record
+                .pod
+                .as_ref()
+                .is_some_and(|pod| pod.mapped_mounts.contains(&point.destination)),
     })
 }
 

@@ -19,6 +19,8 @@ pub enum Network {
     /// Loopback only.
     None,
     Bridged,
+    /// A pod's, by the file that it is bound to.
+    Pinned(PathBuf),
     /// Of a running process.
     Of {
         pid: i32,
@@ -28,6 +30,9 @@ pub enum Network {
 }
 
 pub fn network(registry: &Registry, record: &Record) -> Result<Network> {
+    if let Some(pod) = &record.pod {
+        return Ok(pod.sandbox.netns().map_or(Network::Host, Network::Pinned));
+    }
     match record.host.network_mode.as_str() {
         "host" => Ok(Network::Host),
         "none" => Ok(Network::None),
@@ -58,6 +63,7 @@ pub fn namespaces(
     let host = &record.host;
     let network = match network {
         Network::Host => Ns::Host,
+        Network::Pinned(path) => Ns::Of(path.clone()),
         Network::None | Network::Bridged => Ns::Own,
         Network::Of { pid, .. } => Ns::Of(namespace(*pid, "net")),
     };
@@ -84,13 +90,17 @@ pub fn namespaces(
         "host" => false,
         _ => confinement.host.cgroup_v2,
     };
-    Ok(Namespaces {
+    let namespaces = Namespaces {
         pid: of(&host.pid_mode, PID, "pid")?,
         ipc: of(&host.ipc_mode, IPC, "ipc")?,
         uts,
         cgroup: if private_cgroup { Ns::Own } else { Ns::Host },
         user,
         network,
+    };
+    Ok(match &record.pod {
+        Some(pod) => pod.join(namespaces),
+        None => namespaces,
     })
 }
 

@@ -190,6 +190,9 @@ impl Preparer {
     }
 
     fn shm(&self, record: &Record, namespaces: &Namespaces) -> Result<Shm> {
+        if let Some(pod) = &record.pod {
+            return Ok(Shm::Bind(pod.sandbox.shm()));
+        }
         let host = &record.host;
         Ok(match &namespaces.ipc {
             _ if host.ipc_mode == "none" => Shm::None,

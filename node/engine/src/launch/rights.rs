@@ -48,13 +48,16 @@ impl Confinement {
     /// Those of a process of this container that runs as `user` (empty: root).
     pub fn rights(&self, record: &Record, source: &Source, user: &str, privileged: bool) -> Result<Rights> {
         let host = &record.host;
-        let user = users::resolve(
-            user,
-            &host.group_add,
-            &source.text("/etc/passwd")?,
-            &source.text("/etc/group")?,
-        )
-        .map_err(rejected)?;
+        let user = match &record.pod {
+            Some(pod) if user == record.config.user => pod.user.clone().into(),
+            _ => users::resolve(
+                user,
+                &host.group_add,
+                &source.text("/etc/passwd")?,
+                &source.text("/etc/group")?,
+            )
+            .map_err(rejected)?,
+        };
         let caps = caps::resolve(
             &host.cap_add,
             &host.cap_drop,

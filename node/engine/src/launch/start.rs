@@ -69,7 +69,11 @@ impl Start {
             // One that the user namespace owns: made with it, and reached by the process's number.
             Network::None | Network::Bridged if mapped => (shim::Netns::New, None),
             Network::None | Network::Bridged => (shim::Netns::Given, None),
-            Network::Of { pid, .. } => (shim::Netns::Given, Some(open_netns(*pid)?)),
+            Network::Of { pid, .. } => (
+                shim::Netns::Given,
+                Some(open_netns(format!("/proc/{pid}/ns/net").as_ref())?),
+            ),
+            Network::Pinned(path) => (shim::Netns::Given, Some(open_netns(path)?)),
         };
         // Our own runtime puts the init in front itself; another finds it in the specification.
         let init = match self.runtime {
@@ -115,10 +119,10 @@ impl Start {
     }
 }
 
-fn open_netns(pid: i32) -> Result<OwnedFd> {
-    let file = std::fs::File::open(format!("/proc/{pid}/ns/net"));
+fn open_netns(path: &Path) -> Result<OwnedFd> {
+    let file = std::fs::File::open(path);
     Ok(file
-        .map_err(io("open the network namespace of process", pid))?
+        .map_err(io("open the network namespace", path.display()))?
         .into())
 }
 

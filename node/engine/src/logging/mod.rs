@@ -77,6 +77,12 @@ fn understood(record: &Record, dir: &Path) -> Result<LogSetup, String> {
             attributes::json(record, tag::tag(record, get("tag").unwrap_or(""))?)?,
         ),
         Format::Local => (Kept::local(get)?, String::new()),
+        Format::Cri => {
+            return Ok(LogSetup {
+                target: LogTarget::Cri(path),
+                compress: false,
+            });
+        }
     };
     Ok(LogSetup {
         target: LogTarget::File {
@@ -185,6 +191,9 @@ pub fn readable(record: &Record, dir: &Path) -> Option<(PathBuf, Format)> {
 
 /// Where the shim writes this container's log. `None` keeps nothing.
 pub fn file(record: &Record, dir: &Path) -> Option<(PathBuf, Format)> {
+    if let Some(pod) = &record.pod {
+        return pod.log.clone().map(|path| (path, Format::Cri));
+    }
     match record.host.log_config.kind.as_str() {
         "none" => None,
         "local" => Some((dir.join("local-logs").join(FILE), Format::Local)),
@@ -195,6 +204,11 @@ pub fn file(record: &Record, dir: &Path) -> Option<(PathBuf, Format)> {
 
 /// Makes the directory that the file lies in, if it has one of its own.
 pub fn prepare(target: &LogTarget, dir: &Path) -> Result<(), Error> {
+    if let LogTarget::Cri(path) = target
+        && let Some(parent) = path.parent()
+    {
+        std::fs::create_dir_all(parent).map_err(crate::error::io("create", parent.display()))?;
+    }
     if let LogTarget::File { path, .. } = target
         && let Some(own) = path.parent().filter(|parent| *parent != dir)
     {

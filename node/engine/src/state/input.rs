@@ -44,6 +44,8 @@ pub enum Input {
     },
     Update {
         update: Box<UpdateConfig>,
+        /// Further limits of a pod's container.
+        extra: shoal_node_core_pod::ExtraLimits,
         reply: Reply<()>,
     },
     /// One legacy link less.

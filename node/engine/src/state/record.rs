@@ -39,6 +39,9 @@ pub struct Record {
     pub stop_signal: i32,
     /// It is run for the cluster, which has given it its places on networks.
     pub of_task: bool,
+    /// Set if kubelet owns the container.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod: Option<Box<shoal_node_core_pod::Member>>,
     /// Its layer holds whole files and directories only. That of a container of an earlier daemon was written to as the
     /// kernel's defaults are, and may need the image's layers to be read.
     pub whole_layer: bool,
@@ -100,6 +103,17 @@ impl Record {
             auto_remove: self.host.auto_remove,
             stop_signal: self.stop_signal,
             restart_unhealthy: self.asks_for(shoal_node_core_host::labels::RESTART_UNHEALTHY),
+        }
+    }
+
+    /// Refuses an operation that would bypass kubelet.
+    pub(crate) fn refuse_in_pod(&self, verb: &str) -> crate::error::Result<()> {
+        match self.pod {
+            None => Ok(()),
+            Some(_) => Err(crate::error::conflict(format!(
+                "cannot {verb} container {}: it belongs to a Kubernetes pod; use kubectl",
+                self.name
+            ))),
         }
     }
 

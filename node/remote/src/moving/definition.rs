@@ -14,6 +14,10 @@ pub(super) fn obstacle(container: &ContainerInspect) -> Option<&'static str> {
             "it is a task of a service; change the service's constraints instead",
         ),
         (
+            container.config.labels.contains_key("io.kubernetes.sandbox.id"),
+            "it belongs to a Kubernetes pod",
+        ),
+        (
             host.auto_remove,
             "it was run with --rm, so stopping it would delete it",
         ),

@@ -27,6 +27,22 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node-cri",
+        &[
+            "api-backend",
+            "api-cri",
+            "api-streaming",
+            "api-types",
+            "node-core-cri",
+            "node-core-pod",
+            "node-drivers-cni",
+            "node-drivers-images",
+            "node-drivers-shim",
+            "node-engine",
+            "node-os",
+        ],
+    ),
+    (
         "node-monitor",
         &[
             "api-backend",
@@ -114,6 +130,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         &[
             "node-trust",
             "node-networks",
+            "node-core-pod",
             "node-os",
             "api-types",
             "api-backend",
@@ -268,6 +285,18 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-os",
         ],
     ),
+    (
+        "node-core-cri",
+        &[
+            "api-cri",
+            "api-types",
+            "node-core-host",
+            "node-core-image",
+            "node-core-pod",
+        ],
+    ),
+    ("node-core-pod", &["node-core-host"]),
+    ("api-cri", &[]),
     ("node-web", &["api-backend", "api-types"]),
     ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
@@ -359,6 +388,16 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
     ),
     (
         "node-core-access",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
+    ),
+    (
+        "node-core-cri",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
+    ),
+    (
+        "node-core-pod",
         &["tokio", "rand", "nix", "rustix", "libc"],
         "it is pure",
     ),

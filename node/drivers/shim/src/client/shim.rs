@@ -132,6 +132,11 @@ impl Shim {
         .await
     }
 
+    /// Continue the log in a new file, after the old one has been renamed.
+    pub async fn reopen_log(&self) -> Result<(), Error> {
+        self.ask(Request::ReopenLog).await
+    }
+
     pub async fn status(&self) -> Result<Status, Error> {
         match self.inner.connection.ask(&Request::Status).await? {
             Reply::Status(status) => Ok(*status),

@@ -8,6 +8,7 @@ use crate::state::{Input, Reply, Verdict};
 use shoal_api_types::Slice;
 use shoal_api_types::container::UpdateConfig;
 use shoal_node_core_host::lifecycle;
+use shoal_node_core_pod::ExtraLimits;
 use shoal_node_drivers_shim::Exit;
 
 impl Actor {
@@ -72,7 +73,7 @@ impl Actor {
                 }
             }
             Input::Rename { name, reply } => drop(reply.send(self.rename(name))),
-            Input::Update { update, reply } => drop(reply.send(self.update(*update).await)),
+            Input::Update { update, extra, reply } => drop(reply.send(self.update(*update, extra).await)),
             Input::Unlink { alias, reply } => drop(reply.send(self.unlink(&alias).await)),
             Input::Connect {
                 network,
@@ -186,7 +187,7 @@ impl Actor {
         Ok(())
     }
 
-    async fn update(&mut self, update: UpdateConfig) -> Result<()> {
+    async fn update(&mut self, update: UpdateConfig, extra: ExtraLimits) -> Result<()> {
         let mut record = (*self.record).clone();
         let cannot = |e: Error| e.context(format!("Cannot update container {}", self.record.id));
         if matches!(
@@ -198,6 +199,9 @@ impl Actor {
             )));
         }
         super::super::update::merge(&mut record, update).map_err(cannot)?;
+        if let Some(pod) = &mut record.pod {
+            pod.limits.merge(extra);
+        }
         if self.run.state.phase.is_live() {
             self.services.groups.limit(&record).map_err(cannot)?;
         }

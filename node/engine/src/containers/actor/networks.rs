@@ -222,6 +222,7 @@ impl Actor {
     }
 
     fn may_change(&self) -> Result<()> {
+        self.record.refuse_in_pod("change the networks of")?;
         match self.run.state.phase {
             Phase::Removing | Phase::Dead => Err(conflict(format!(
                 "container {} is marked for removal and cannot be connected or disconnected to the network",

@@ -1,0 +1,28 @@
+//! Applies `--cri-socket` and the CNI options to `node/cri`.
+
+use crate::config::Config;
+use anyhow::{Context, Result};
+use shoal_node_cri::{Endpoint, Settings};
+use std::path::PathBuf;
+
+/// Upstream's directory, Debian's and Fedora's.
+const CNI_BIN_DIRS: [&str; 3] = ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"];
+
+/// At the start and at each reload.
+pub async fn configure(endpoint: &mut Endpoint, config: &Config) -> Result<()> {
+    let socket = config.cri_socket.trim_start_matches("unix://");
+    anyhow::ensure!(
+        !socket.contains("://"),
+        "invalid cri-socket {socket}: expected the path of a Unix socket"
+    );
+    let settings = (!socket.is_empty()).then(|| Settings {
+        socket: socket.into(),
+        cni_conf_dir: config.cni_conf_dir.clone(),
+        cni_bin_dirs: match config.cni_bin_dirs.as_slice() {
+            [] => CNI_BIN_DIRS.map(PathBuf::from).into(),
+            given => given.into(),
+        },
+    });
+    let configured = Box::pin(endpoint.configure(settings)).await;
+    configured.with_context(|| format!("could not serve cri-socket {socket}"))
+}
