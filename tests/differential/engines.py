@@ -26,7 +26,7 @@ import tarfile
 import tempfile
 import threading
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, contextmanager, suppress
 from dataclasses import dataclass
@@ -39,6 +39,7 @@ API_VERSION = "1.51"
 START_TIMEOUT = 120
 CACHE = Path(os.environ.get("SHOAL_CACHE", Path.home() / ".cache/shoal"))
 CLONE_NEWNET = 0x40000000
+RESPAWN = ("bash", "-c", 'while true; do "$@"; sleep 0.1; done', "respawn")
 
 # Arguments: the caller's mount namespace, the engine's folder, a root file system ("/" to keep ours), the daemon's command.
 INIT = r"""
@@ -153,36 +154,65 @@ class Engine:
 
     def listen(self, port: int) -> socket.socket:
         """Returns a TCP listener on the engine's own 127.0.0.1."""
+        return self._open_socket(lambda: socket.create_server(("127.0.0.1", port)))
 
-        def enter_and_listen() -> socket.socket:
+    def dial(self, host: str, port: int) -> socket.socket:
+        """Returns a TCP connection from the engine's network namespace."""
+        return self._open_socket(lambda: socket.create_connection((host, port), timeout=60))
+
+    def _open_socket(self, create: Callable[[], socket.socket]) -> socket.socket:
+        def enter_and_create() -> socket.socket:
             with open(f"/proc/{self.pid}/ns/net") as namespace:
                 if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
                     raise OSError(ctypes.get_errno(), f"could not enter the network namespace of {self.name}")
-            return socket.create_server(("127.0.0.1", port))
+            return create()
 
         # setns changes only the calling thread.
         with ThreadPoolExecutor(1) as thread:
-            return thread.submit(enter_and_listen).result()
+            return thread.submit(enter_and_create).result()
+
+
+def our_daemon() -> str:
+    if "SHOAL_TEST_BIN" not in os.environ:
+        sys.exit("set SHOAL_TEST_BIN to the folder with shoald and shoal-shim")
+    return str(Path(os.environ["SHOAL_TEST_BIN"], "shoald").absolute())
+
+
+def reference_root() -> Path:
+    """Returns LAB_ROOT, or the place where tests/perf/prepare puts it."""
+    root = Path(os.environ.get("LAB_ROOT", CACHE / "lab/root"))
+    if not (root / ".lab-ready").exists():
+        sys.exit(f"no reference engine in {root}: run tests/perf/prepare")
+    return root
 
 
 def start_ours(*arguments: str, respawn: bool = False) -> AbstractContextManager[Engine]:
     """Starts the shoald in SHOAL_TEST_BIN; with `respawn`, again whenever it exits."""
-    if "SHOAL_TEST_BIN" not in os.environ:
-        sys.exit("set SHOAL_TEST_BIN to the folder with shoald and shoal-shim")
-    loop = ["bash", "-c", 'while true; do "$@"; sleep 0.1; done', "respawn"] if respawn else []
-    return _start("ours", Path("/"), [*loop, str(Path(os.environ["SHOAL_TEST_BIN"], "shoald").absolute()), *arguments])
+    daemon = [*(RESPAWN if respawn else ()), our_daemon(), *arguments]
+    return start("ours", Path("/"), lambda folder: [*daemon, *daemon_options(folder)])
 
 
 def start_reference(*arguments: str) -> AbstractContextManager[Engine]:
-    """Starts the dockerd in LAB_ROOT, or in the place where tests/perf/prepare puts it."""
-    root = Path(os.environ.get("LAB_ROOT", CACHE / "lab/root"))
-    if not (root / ".lab-ready").exists():
-        sys.exit(f"no reference engine in {root}: run tests/perf/prepare")
-    return _start("reference", root, ["dockerd", *arguments])
+    return start("reference", reference_root(), lambda folder: ["dockerd", *arguments, *daemon_options(folder)])
+
+
+def daemon_options(folder: Path, data: str = "data") -> list[str]:
+    return [
+        *("--data-root", f"{folder}/{data}/root", "--exec-root", "/run/engine", "--pidfile", "/run/engine.pid"),
+        *("--config-file", f"{folder}/daemon.json", "--cgroup-parent", f"/{folder.name}", "--log-level", "warn"),
+        *("-H", f"unix://{folder}/api.sock"),
+    ]
+
+
+def _responds_to_ping(engine: Engine) -> bool:
+    return engine.request("GET", "/_ping").status == 200
 
 
 @contextmanager
-def _start(name: str, root: Path, daemon: list[str]) -> Iterator[Engine]:
+def start(
+    name: str, root: Path, daemon: Callable[[Path], list[str]], ready: Callable[[Engine], bool] = _responds_to_ping
+) -> Iterator[Engine]:
+    """Runs the command that `daemon` returns for the engine's folder."""
     if threading.current_thread() is threading.main_thread():
         for number in (signal.SIGTERM, signal.SIGHUP):
             signal.signal(number, lambda received, _: sys.exit(128 + received))
@@ -194,10 +224,7 @@ def _start(name: str, root: Path, daemon: list[str]) -> Iterator[Engine]:
         (folder / "daemon.json").write_text("{}")
         command = [
             *("unshare", "--mount", "--net", "--pid", "--uts", "--ipc", "--fork", "--kill-child", "--propagation", "private"),
-            *("bash", "-euc", INIT, "init", os.readlink("/proc/self/ns/mnt"), str(folder), str(root), *daemon),
-            *("--data-root", f"{folder}/data/root", "--exec-root", "/run/engine", "--pidfile", "/run/engine.pid"),
-            *("--config-file", f"{folder}/daemon.json", "--cgroup-parent", f"/{folder.name}", "--log-level", "warn"),
-            *("-H", f"unix://{folder}/api.sock"),
+            *("bash", "-euc", INIT, "init", os.readlink("/proc/self/ns/mnt"), str(folder), str(root), *daemon(folder)),
         ]
         environment = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": f"{folder}/data"}
         with (
@@ -208,7 +235,7 @@ def _start(name: str, root: Path, daemon: list[str]) -> Iterator[Engine]:
             ) as process,
         ):
             engine = Engine(name, folder, process.pid)
-            _wait_until_ready(engine, process)
+            _wait_until_ready(engine, process, ready)
             try:
                 yield engine
             finally:
@@ -221,11 +248,11 @@ def _start(name: str, root: Path, daemon: list[str]) -> Iterator[Engine]:
         shutil.rmtree(folder, ignore_errors=True)
 
 
-def _wait_until_ready(engine: Engine, process: subprocess.Popen[bytes]) -> None:
+def _wait_until_ready(engine: Engine, process: subprocess.Popen[bytes], ready: Callable[[Engine], bool]) -> None:
     deadline = time.monotonic() + START_TIMEOUT
     while process.poll() is None and time.monotonic() < deadline:
         with suppress(OSError, http.client.HTTPException):
-            if engine.request("GET", "/_ping").status == 200:
+            if ready(engine):
                 return
         time.sleep(0.05)
     raise RuntimeError(f"could not start the engine '{engine.name}':\n{engine.log()}")

@@ -59,3 +59,13 @@ fn authorization_and_metrics_plugins_get_the_reference_calls() {
 fn a_log_plugin_misses_nothing_across_restarts() {
     run_package(&["plugins", "restarts"]);
 }
+
+#[test]
+fn cri_calls_match_containerd() {
+    run_package(&["cri", "quick"]);
+}
+
+#[test]
+fn cri_faults_leave_nothing_behind() {
+    run_package(&["cri", "faults", "quick"]);
+}
