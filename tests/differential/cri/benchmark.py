@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import itertools
 import re
+import socket
 import statistics
+import struct
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -18,6 +21,41 @@ METADATA: Fields = {"labels": LABELS, "annotations": {f"io.kubernetes.container.
 WORKLOAD = ["sleep", "999999"]
 # Lets both daemons finish their background work and return memory.
 SETTLE_SECONDS = 5
+
+
+class BareClient:
+    """Sends requests without fields over plain HTTP/2 and decodes nothing, so that nearly all of the time is the runtime's."""
+
+    DATA, HEADERS, SETTINGS, PING, WINDOW_UPDATE = 0, 1, 4, 6, 8
+    END_STREAM, ACK, END_HEADERS = 1, 1, 4
+
+    def __init__(self, node: Node) -> None:
+        self.socket, self.ids = socket.socket(socket.AF_UNIX), itertools.count(1, 2)
+        self.socket.connect(str(node.folder / "cri.sock"))
+        self.reader, window = self.socket.makefile("rb", 1 << 18), (1 << 30).to_bytes(4)
+        self.socket.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + self.frame(self.SETTINGS, 0, 0, b"\0\4" + window))
+        self.socket.sendall(self.frame(self.WINDOW_UPDATE, 0, 0, window))
+
+    @staticmethod
+    def frame(kind: int, flags: int, stream: int, payload: bytes) -> bytes:
+        return len(payload).to_bytes(3) + bytes([kind, flags]) + stream.to_bytes(4) + payload
+
+    def call(self, method: bytes) -> int:
+        """Returns the size of the response."""
+        stream, size, path = next(self.ids), 0, b"/runtime.v1.RuntimeService/" + method
+        # HPACK: POST, http, and literal values for the path, authority and content type.
+        headers = b"\x83\x86\x04%c%s\x01\x09localhost\x0f\x10\x10application/grpc" % (len(path), path)
+        request = self.frame(self.HEADERS, self.END_HEADERS, stream, headers)
+        self.socket.sendall(request + self.frame(self.DATA, self.END_STREAM, stream, bytes(5)))
+        while True:
+            length, kind, flags = struct.unpack("3sBB4x", self.reader.read(9))
+            payload = self.reader.read(int.from_bytes(length))
+            if kind == self.DATA:
+                size += len(payload)
+            elif kind == self.HEADERS and flags & self.END_STREAM:
+                return size
+            elif kind in (self.SETTINGS, self.PING) and not flags & self.ACK:
+                self.socket.sendall(self.frame(kind, self.ACK, 0, payload if kind == self.PING else b""))
 
 
 def start_pod(node: Node) -> str:
@@ -67,6 +105,11 @@ def measure(pods: int) -> dict[tuple[str, float | None], list[float]]:
         def relist(node: Node) -> None:
             assert len(node.call("ListPodSandbox").items) == len(node.call("ListContainers").containers) == pods
 
+        bare = {node: BareClient(node) for node in nodes}
+
+        def relist_bare(node: Node) -> None:
+            assert min(bare[node].call(b"ListPodSandbox"), bare[node].call(b"ListContainers")) > 500 * pods
+
         time.sleep(SETTLE_SECONDS)
         before = {node: memory(node) for node in nodes}
         starts = time_in_turns(nodes, pods - 1, start_pod)
@@ -76,7 +119,7 @@ def measure(pods: int) -> dict[tuple[str, float | None], list[float]]:
             ("memory per pod, MiB", 0.15): [(memory(node) - before[node]) / (pods - 1) for node in nodes],
             ("exec probe, ms", 0.2): time_in_turns(nodes, 50, probe),
             (f"listing {pods} pods and their containers, ms", 0.5): time_in_turns(nodes, 200, relist),
-            ("two empty calls, ms", None): time_in_turns(nodes, 200, lambda node: [node.call("Version") for _ in range(2)]),
+            ("the same without a gRPC library, ms", None): time_in_turns(nodes, 200, relist_bare),
             ("statistics of all containers, ms", None): time_in_turns(nodes, 5, lambda node: node.call("ListContainerStats")),
         }
 

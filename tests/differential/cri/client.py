@@ -42,7 +42,7 @@ class Client:
             "grpc.max_reconnect_backoff_ms": 100,
         }
         self.channel = grpc.insecure_channel(f"unix://{path}", list(options.items()))
-        self.called: set[str] = set()
+        self.stubs: dict[str, Any] = {}
 
     def begin(self, name: str, /, deadline: float = TIMEOUT, **fields: Any) -> Any:
         """Returns the call's future, or its stream of responses. Nested messages are dicts."""
@@ -58,11 +58,12 @@ class Client:
             raise Status(name, error) from None
 
     def _prepare(self, name: str, fields: dict[str, Any]) -> tuple[Any, bytes]:
-        self.called.add(name)
         method = METHODS[name]
-        kind = self.channel.unary_stream if method.server_streaming else self.channel.unary_unary
-        stub = kind(f"/{method.containing_service.full_name}/{name}", None, getattr(api, method.output_type.name).FromString)
-        return stub, getattr(api, method.input_type.name)(**fields).SerializeToString()
+        if name not in self.stubs:
+            kind = self.channel.unary_stream if method.server_streaming else self.channel.unary_unary
+            decode = getattr(api, method.output_type.name).FromString
+            self.stubs[name] = kind(f"/{method.containing_service.full_name}/{name}", None, decode)
+        return self.stubs[name], getattr(api, method.input_type.name)(**fields).SerializeToString()
 
 
 def to_dict(message: Any) -> Any:

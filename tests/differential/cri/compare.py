@@ -23,7 +23,7 @@ def play(runtime: str, names: Sequence[str]) -> Iterator[tuple[str, Transcript]]
 
     def observe(name: str, node: Node) -> Transcript:
         SCENARIOS[name](node, transcript := Transcript(node))
-        called.update(node.call.called)
+        called.update(node.call.stubs)
         return transcript
 
     yield from runtimes.run_each(runtime, names or SCENARIOS, observe)

@@ -48,7 +48,7 @@ def propagation(node: Node, see: Transcript) -> None:
     for mode in ("PRIVATE", "HOST_TO_CONTAINER", "BIDIRECTIONAL"):
         source = f"{node.folder}/data/{mode}"
         node.host(f"mkdir -p {source}/host {source}/container")
-        mount = {"container_path": "/mnt", "host_path": source, "propagation": f"PROPAGATION_{mode}"}
+        mount: Fields = {"container_path": "/mnt", "host_path": source, "propagation": f"PROPAGATION_{mode}"}
         container = node.start(pod, mounts=[mount], security={"privileged": True})
         node.host(f"mount -t tmpfs host {source}/host; touch {source}/host/from-host")
         inside = node.exec(container, "mount -t tmpfs own /mnt/container && touch /mnt/container/from-container; ls /mnt/host")
