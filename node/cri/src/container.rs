@@ -105,7 +105,10 @@ impl Container {
             id: record.id.clone(),
             metadata: config.metadata,
             image: Some(cri::ImageSpec {
-                image: closest_name(&tags, requested).unwrap_or_else(|| full_name(requested)),
+                image: match record.image_id.contains(requested.as_str()) {
+                    true => closest_name(&tags, requested).unwrap_or_else(|| record.image_id.clone()),
+                    false => full_name(requested),
+                },
                 ..config.image.unwrap_or_default()
             }),
             image_ref: closest_name(&digests, requested).unwrap_or_else(|| record.image_id.clone()),

@@ -26,21 +26,17 @@ impl Runtime {
         let sandbox = self.sandboxes.get(&request.pod_sandbox_id)?;
         let _turn = sandbox.turn.read().await;
         sandbox.require_ready()?;
-        let (
-            Plan {
-                name,
-                request,
-                member,
-                run_as,
-            },
-            image,
-        ) = self
+        let (plan, image) = self
             .plan_container(&sandbox, request.config.unwrap_or_default())
             .await?;
+        let name = plan.name;
+        if !plan.skipped_capabilities.is_empty() {
+            tracing::warn!(name, capabilities = ?plan.skipped_capabilities, "could not add unknown capabilities");
+        }
         let created = self
             .engine
             .pods
-            .create(name.clone(), request, member, run_as, image)
+            .create(name.clone(), plan.request, plan.member, plan.run_as, image)
             .await;
         let handle = created.map_err(|error| match error.class {
             Class::Conflict => Status::already_exists(error.message),

@@ -16,6 +16,8 @@ use tokio::sync::Semaphore;
 /// Bounds the open descriptors. Deeper directories are not counted.
 const DEPTH_MAX: usize = 512;
 const WAIT: Duration = Duration::from_millis(250);
+/// After a long walk, a directory is left alone for this multiple of the time that it took.
+const REST_FACTOR: u32 = 20;
 static WALKS: Semaphore = Semaphore::const_new(2);
 
 /// The time until which one call waits for all its measurements.
@@ -51,6 +53,7 @@ struct Cache {
     last: Measurement,
     version: Option<u64>,
     is_measuring: bool,
+    rests_until: Option<Instant>,
 }
 
 impl DiskUsage {
@@ -58,7 +61,10 @@ impl DiskUsage {
     pub(crate) fn get(&self, dir: PathBuf, version: u64, deadline: Instant) -> Measurement {
         let (cache, measured) = &*self.0;
         let mut cache = cache.lock();
-        if !cache.is_measuring && cache.version.replace(version) != Some(version) {
+        if !cache.is_measuring
+            && cache.rests_until.is_none_or(|until| until <= Instant::now())
+            && cache.version.replace(version) != Some(version)
+        {
             cache.is_measuring = true;
             tokio::spawn(DiskUsage(self.0.clone()).refresh(dir));
         }
@@ -68,6 +74,7 @@ impl DiskUsage {
 
     async fn refresh(self, dir: PathBuf) {
         let _permit = WALKS.acquire().await;
+        let began = Instant::now();
         let result = tokio::task::spawn_blocking(move || measure(&dir)).await;
         let (cache, measured) = &*self.0;
         let mut cache = cache.lock();
@@ -76,6 +83,9 @@ impl DiskUsage {
             _ => cache.version = None,
         }
         cache.is_measuring = false;
+        cache.rests_until = Some(began.elapsed())
+            .filter(|took| *took > WAIT)
+            .map(|took| began + took * REST_FACTOR);
         measured.notify_all();
     }
 }

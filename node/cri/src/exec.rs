@@ -3,6 +3,7 @@
 use crate::error::{Result, blocking, engine, failed, invalid};
 use crate::runtime::Runtime;
 use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt;
 use shoal_api_cri::{ExecSyncRequest, ExecSyncResponse, MESSAGE_BYTES_MAX};
 use shoal_api_streaming::{Streams, TerminalSize};
 use shoal_api_types::exec::ExecCreateRequest;
@@ -18,6 +19,8 @@ use tonic::Status;
 /// Of both streams together, so that the response fits into one message. The rest is discarded.
 const OUTPUT_BYTES_MAX: usize = MESSAGE_BYTES_MAX - 64;
 const CHUNK_BYTES: usize = 32 << 10;
+/// For the input that a client sent before it left. Some WebSocket clients can end their input only by leaving.
+const LAST_INPUT_TIMEOUT: Duration = Duration::from_secs(5);
 const SIGHUP: i32 = 1;
 
 impl Runtime {
@@ -188,17 +191,16 @@ async fn relay<F: Future>(
         let mut output = Output::new(reader, tty);
         while let Some((is_stderr, bytes)) = output.next().await {
             let target = if is_stderr { &stderr } else { &stdout };
-            if let Some(target) = target
-                && target.send(bytes).await.is_err()
-            {
-                return;
+            if let Some(target) = target {
+                let _ = target.send(bytes).await;
             }
         }
     };
     tokio::select! {
         () = output => {}
-        () = disconnected.cancelled() => {}
-        _ = futures_util::future::join3(sizes, input, pending::<()>()) => {}
+        () = input.then(|()| disconnected.cancelled()) => {}
+        () = disconnected.cancelled().then(|()| tokio::time::sleep(LAST_INPUT_TIMEOUT)) => {}
+        () = sizes.then(|()| pending()) => {}
     }
 }
 

@@ -82,20 +82,12 @@ impl Runtime {
     }
 
     pub(crate) async fn attach_network(&self, sandbox: &Sandbox) -> Result<()> {
-        const ATTEMPT: &str = "set up the network of sandbox";
         let Some(mut attachment) = sandbox.state.lock().network.clone() else {
             return Ok(());
         };
         let added = self.cni().add(&mut attachment).await;
-        let has_address = !attachment.addresses().is_empty();
         sandbox.state.lock().network = Some(attachment);
-        added.map_err(|error| status(ATTEMPT, sandbox, &error))?;
-        match has_address {
-            true => Ok(()),
-            false => Err(failed(ATTEMPT, sandbox.id())(
-                "the CNI programs gave it no address",
-            )),
-        }
+        added.map_err(|error| status("set up the network of sandbox", sandbox, &error))
     }
 
     pub(crate) async fn detach_network(&self, sandbox: &Sandbox) -> Result<()> {

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The socket opens after this time even if CNI programs are still cleaning up.
-const CLEANUP_WAIT: Duration = Duration::from_secs(2);
+const CLEANUP_WAIT: Duration = Duration::from_secs(4);
 const CLEANUPS_MAX: usize = 4;
 
 enum Cleanup {

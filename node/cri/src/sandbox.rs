@@ -1,5 +1,5 @@
 //! One sandbox and its two files. `sandbox.json` is durable, and is written before any CNI program runs, so that an address
-//! is released even after a power cut. `state.json` in the run directory is newer, and is written when the setup is complete.
+//! is released even after a power cut. `state.json` is written when the setup is complete, without waiting for the disk.
 
 use crate::error::{Result, blocking, failed};
 use crate::runtime::ListItem;
@@ -92,7 +92,7 @@ impl Sandbox {
         // The data root may have moved.
         definition.shared.dir = dir.to_owned();
         if state.phase != Phase::Stopped
-            && let Some(newer) = read(&definition.shared.run_dir.join(STATE))?
+            && let Ok(Some(newer)) = read(&dir.join(STATE))
         {
             state = newer;
         }
@@ -119,7 +119,7 @@ impl Sandbox {
 
     pub(crate) fn save_state(&self) -> Result<()> {
         let bytes = serde_json::to_vec(&*self.state.lock()).map_err(failed("save sandbox", self.id()))?;
-        file::replace_unsynced(&self.shared().run_dir.join(STATE), &bytes, 0o600)
+        file::replace_unsynced(&self.shared().dir.join(STATE), &bytes, 0o600)
             .map_err(failed("save sandbox", self.id()))
     }
 
@@ -158,6 +158,15 @@ impl Sandbox {
         }
     }
 
+    pub(crate) fn addresses(&self) -> Vec<std::net::IpAddr> {
+        self.state
+            .lock()
+            .network
+            .iter()
+            .flat_map(Attachment::addresses)
+            .collect()
+    }
+
     pub(crate) fn list_item(&self) -> Bytes {
         let state = self.readiness();
         self.item.get(state, || {
@@ -184,8 +193,7 @@ impl Sandbox {
 
     pub(crate) fn status(&self) -> PodSandboxStatus {
         let config = &self.definition.config;
-        let addresses = self.state.lock().network.as_ref().map(Attachment::addresses);
-        let mut addresses = addresses.iter().flatten().map(ToString::to_string);
+        let mut addresses = self.addresses().into_iter().map(|address| address.to_string());
         PodSandboxStatus {
             id: self.id().into(),
             metadata: config.metadata.clone(),

@@ -3,6 +3,7 @@
 use crate::error::{Result, blocking, engine, failed, if_found, invalid};
 use crate::runtime::{Runtime, info, now};
 use crate::sandbox::{Definition, Phase, Sandbox, State};
+use futures_util::FutureExt;
 use futures_util::future::join_all;
 use serde_json::json;
 use shoal_api_cri::ContainerEventType::*;
@@ -13,8 +14,12 @@ use shoal_node_drivers_shim::Shim;
 use shoal_node_engine::pods::Setup;
 use shoal_node_os::file;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
+
+/// For the CNI programs of a cancelled call. One that is killed halfway can leave what its DEL does not find.
+const CANCEL_GRACE: Duration = Duration::from_secs(1);
 
 impl Runtime {
     pub(crate) async fn run_pod_sandbox(
@@ -106,8 +111,13 @@ impl Runtime {
             false => tokio::join!(sandbox.save_record(), pods.create_sandbox(shared, &setup)),
         };
         let process = saved.and(process.map_err(engine("create sandbox", id)))?;
-        let attached = cancel.run_until_cancelled(self.attach_network(sandbox)).await;
-        attached.ok_or_else(|| Status::cancelled("the client cancelled the call"))??;
+        tokio::select! {
+            attached = self.attach_network(sandbox) => attached?,
+            () = cancel.cancelled().then(|()| tokio::time::sleep(CANCEL_GRACE)) => {}
+        }
+        if cancel.is_cancelled() {
+            return Err(Status::cancelled("the client cancelled the call"));
+        }
         pods.configure_sandbox(shared, &setup)
             .await
             .map_err(engine("configure sandbox", id))?;
@@ -165,8 +175,11 @@ impl Runtime {
         if sandbox.phase() == Phase::Stopped {
             return Ok(());
         }
-        // The namespaces go even if a CNI program fails: its next DEL needs only the record.
         let detached = self.detach_network(sandbox).await;
+        // The next DEL may need the interface, to find its NAT rules or to return its device.
+        if !sandbox.addresses().is_empty() {
+            return detached;
+        }
         let destroyed = self.engine.pods.destroy_sandbox(sandbox.shared()).await;
         let done = detached.and(destroyed.map_err(engine("stop sandbox", id)));
         if done.is_ok() {

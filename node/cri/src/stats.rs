@@ -111,6 +111,12 @@ impl Runtime {
             swap_available_bytes: available(limits.memory_swap.saturating_sub(limits.memory), used),
         });
         let period = clock_gettime(ClockId::Monotonic).tv_sec.unsigned_abs() / LAYER_PERIOD_SECONDS;
+        // Only a running container writes.
+        let period = if usage.is_some() {
+            period
+        } else {
+            u64::MAX - container.state() as u64
+        };
         let rootfs = self.engine.images.store().rootfs(container.id());
         let layer = rootfs.map(|rootfs| container.layer.get(rootfs.upper, period, deadline));
         ContainerStats {

@@ -8,6 +8,14 @@ use std::path::PathBuf;
 /// Upstream's directory, Debian's and Fedora's.
 const CNI_BIN_DIRS: [&str; 3] = ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"];
 
+/// Written by `shoal kubernetes up`, whose bridge is forwarded like the daemon's own.
+const LOCAL_NETWORK: &str = "00-shoal.conflist";
+
+/// Whether the host must route between interfaces that a CNI network creates.
+pub fn needs_routing(config: &Config) -> bool {
+    !config.cri_socket.is_empty() && !config.cni_conf_dir.join(LOCAL_NETWORK).exists()
+}
+
 /// At the start and at each reload.
 pub async fn configure(endpoint: &mut Endpoint, config: &Config) -> Result<()> {
     let socket = config.cri_socket.trim_start_matches("unix://");

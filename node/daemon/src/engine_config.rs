@@ -41,8 +41,8 @@ pub fn engine_config(config: &Config) -> Result<EngineConfig> {
         icc: config.icc,
         masquerade: config.ip_masq,
         forward: config.ip_forward,
-        // A Kubernetes node routes for the interfaces of its CNI network.
-        drop_between_others: !config.ip_forward_no_drop && config.cri_socket.is_empty(),
+
+        drop_between_others: !config.ip_forward_no_drop && !crate::cri::needs_routing(config),
         iptables: config.iptables,
         ip6tables: config.ip6tables,
         gateway: network("default-gateway", &config.default_gateway)?,

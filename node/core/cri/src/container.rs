@@ -30,6 +30,8 @@ pub struct Plan {
     pub request: CreateRequest,
     pub member: Member,
     pub run_as: RunAs,
+    /// Requested, but unknown.
+    pub skipped_capabilities: Vec<String>,
 }
 
 pub fn plan(config: &ContainerConfig, context: &Context<'_>) -> Result<Plan> {
@@ -78,7 +80,10 @@ pub fn plan(config: &ContainerConfig, context: &Context<'_>) -> Result<Plan> {
     };
     let directory = &context.pod.log_directory;
     let has_log = !directory.is_empty() && !config.log_path.is_empty();
+    let mut skipped_capabilities = security.capabilities.unwrap_or_default().add_capabilities;
+    skipped_capabilities.retain(|name| !security::is_capability(name));
     Ok(Plan {
+        skipped_capabilities,
         name: name(config, context),
         request: CreateRequest {
             config: process(config, context, &run_as)?,
@@ -130,6 +135,9 @@ fn process(config: &ContainerConfig, context: &Context<'_>, run_as: &RunAs) -> R
 
 /// The error omits the value, which may be a secret.
 fn variable(KeyValue { key, value }: &KeyValue) -> Result<String> {
+    let Ok(value) = std::str::from_utf8(value) else {
+        return refuse(format!("environment variable {key:?} is not valid UTF-8"));
+    };
     if key.is_empty() || key.contains(['=', '\0']) || value.contains('\0') {
         return refuse(format!(
             "environment variable {key:?} has an invalid name or contains a NUL byte"

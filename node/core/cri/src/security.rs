@@ -110,15 +110,18 @@ fn options(security: &Security, context: &Context<'_>) -> Result<Vec<String>> {
     Ok(options)
 }
 
+pub(crate) fn is_capability(name: &str) -> bool {
+    name.eq_ignore_ascii_case("all") || caps::parse(name).is_some()
+}
+
 /// A capability in both lists is dropped; Docker would add it.
 fn capabilities(mut given: Capability) -> Result<(Vec<String>, Vec<String>)> {
     if !given.add_ambient_capabilities.is_empty() {
         return refuse("ambient capabilities are not supported");
     }
-    // A container never has a capability that is unknown here.
-    given
-        .drop_capabilities
-        .retain(|name| name.eq_ignore_ascii_case("all") || caps::parse(name).is_some());
+    // Manifests with misspelled names run on other runtimes.
+    given.add_capabilities.retain(|name| is_capability(name));
+    given.drop_capabilities.retain(|name| is_capability(name));
     let drop = caps::normalize(&given.drop_capabilities, "drop_capabilities").or_else(refuse)?;
     let mut add = caps::normalize(&given.add_capabilities, "add_capabilities").or_else(refuse)?;
     add.retain(|name| !drop.contains(name));

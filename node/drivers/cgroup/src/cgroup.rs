@@ -27,6 +27,8 @@ pub struct Config {
 #[derive(Debug)]
 pub struct Cgroup {
     groups: Groups,
+    /// Version 1 directories that another process's [`Cgroup::update`] may add.
+    later: Vec<PathBuf>,
 }
 
 #[derive(Debug)]
@@ -69,6 +71,20 @@ impl Cgroup {
         Self::create_in(hierarchy, config, true)
     }
 
+    fn of(groups: Groups) -> Cgroup {
+        Cgroup {
+            groups,
+            later: Vec::new(),
+        }
+    }
+
+    fn added_later(&self) -> Vec<Dir> {
+        self.later
+            .iter()
+            .filter_map(|path| Dir::open(path.clone()).ok())
+            .collect()
+    }
+
     fn create_in(hierarchy: &Hierarchy, config: &Config, all_trees: bool) -> Result<Cgroup> {
         let cgroup = Self::make(hierarchy, config, all_trees)?;
         match cgroup.apply(&config.resources) {
@@ -100,7 +116,7 @@ impl Cgroup {
             }
             Layout::V2 { mount, .. } => Groups::V2(Dir::open(group_path(mount, parent, name)?)?),
         };
-        Ok(Cgroup { groups })
+        Ok(Cgroup::of(groups))
     }
 
     pub fn version(&self) -> Version {
@@ -171,8 +187,10 @@ impl Cgroup {
     pub fn join_files(&self) -> Result<Vec<OwnedFd>> {
         match &self.groups {
             Groups::V1(groups) => {
-                let open = |group: &Group| group.dir.open_file("tasks", OFlags::WRONLY);
-                groups.iter().filter(|g| g.tree != UNIFIED).map(open).collect()
+                let own = groups.iter().filter(|g| g.tree != UNIFIED).map(|g| &g.dir);
+                own.chain(&self.added_later())
+                    .map(|dir| dir.open_file("tasks", OFlags::WRONLY))
+                    .collect()
             }
             Groups::V2(_) => Ok(Vec::new()),
         }
@@ -313,7 +331,7 @@ impl Cgroup {
     /// process went, so a refusal is tried again for up to two seconds.
     pub fn delete(self) -> Result<()> {
         let mut first = None;
-        for dir in self.dirs() {
+        for dir in self.dirs().chain(&self.added_later()) {
             if let Err(e) = remove::tree(dir.path()) {
                 first.get_or_insert(e);
             }
@@ -346,15 +364,17 @@ impl Cgroup {
                         // A tree that limits nothing may be read-only, as `name=systemd` is for a daemon in a container.
                         Err(_) if !mount.controllers.iter().any(needed) => {}
                         Err(e) => {
-                            let _ = Cgroup {
-                                groups: Groups::V1(groups),
-                            }
-                            .delete();
+                            let _ = Cgroup::of(Groups::V1(groups)).delete();
                             return Err(e);
                         }
                     }
                 }
+                let unused = mounts
+                    .iter()
+                    .filter(|m| !all_trees && !m.controllers.is_empty() && !m.controllers.iter().any(needed));
+                let later = unused.filter_map(|m| group_path(&m.path, &config.parent, &config.name).ok());
                 Ok(Cgroup {
+                    later: later.collect(),
                     groups: Groups::V1(groups),
                 })
             }
@@ -369,9 +389,7 @@ impl Cgroup {
                         enable_controllers(mount, &below(mount, &config.parent)?, controllers)?;
                     }
                 }
-                Ok(Cgroup {
-                    groups: Groups::V2(dir),
-                })
+                Ok(Cgroup::of(Groups::V2(dir)))
             }
         }
     }
@@ -406,6 +424,10 @@ impl Cgroup {
                 for (name, value) in resources.unified().iter().flatten() {
                     if name.contains('/') {
                         return Err(Error::Invalid(format!("cgroup file {name:?} is not a file name")));
+                    }
+                    // kubelet sends it also to a kernel without swap accounting.
+                    if name == "memory.swap.max" && matches!(value.as_str(), "0" | "max") && !dir.has(name) {
+                        continue;
                     }
                     dir.write(name, value)?;
                 }

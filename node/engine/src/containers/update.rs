@@ -93,6 +93,7 @@ pub fn merge(record: &mut Record, update: UpdateConfig) -> Result<()> {
     let policy = update.restart_policy;
     if !policy.name.is_empty() {
         Policy::parse(&policy.name, policy.maximum_retry_count).map_err(invalid)?;
+        record.refuse_in_pod("change the restart policy of")?;
         if record.host.auto_remove && policy.name != "no" {
             return Err(conflict(
                 "Restart policy cannot be updated because AutoRemove is enabled for the container",

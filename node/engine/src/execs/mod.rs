@@ -204,7 +204,7 @@ pub(crate) fn emit(
     events.publish("container", &action, &record.id, attributes);
 }
 
-fn running(view: &Arc<View>, id: &str) -> Result<Arc<View>> {
+pub(crate) fn running(view: &Arc<View>, id: &str) -> Result<Arc<View>> {
     match view.phase() {
         Phase::Running if view.shim.is_some() => Ok(view.clone()),
         Phase::Paused => Err(conflict(format!(

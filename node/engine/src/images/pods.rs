@@ -5,7 +5,7 @@ use crate::blocking::blocking;
 use crate::error::{Result, conflict, io};
 use crate::metrics::METRICS;
 use parking_lot::Mutex;
-use shoal_node_drivers_images::{AuthConfig, Digest, Image, Reference, Sink};
+use shoal_node_drivers_images::{AuthConfig, Digest, Error, Image, Reference, Sink};
 use shoal_node_os::file;
 use shoal_node_trust::Subject;
 use std::collections::HashSet;
@@ -97,12 +97,13 @@ impl ImagesService {
     pub fn belongs_to_pods(&self, image: &Image) -> bool {
         let is_other_user = |handle: &crate::state::Handle| {
             let record = &handle.view().record;
-            record.pod.is_none() && record.image_id == image.id
+            record.pod.is_none()
+                && (record.image_id == image.id || record.mounts.iter().any(|mount| mount.image == image.id))
         };
         self.pod_pulls.owns(&image.id) && !self.registry.all().iter().any(is_other_user)
     }
 
-    /// Removes an image with all its names, if it belongs to pods and nothing uses it.
+    /// Removes an image that belongs to pods. While a container uses it, it loses only its names.
     pub async fn remove_for_pods(&self, image: &Image) -> Result<()> {
         let id = &image.id;
         if self.needed_by_services().await.contains(id) || !self.belongs_to_pods(image) {
@@ -110,16 +111,21 @@ impl ImagesService {
                 "image {id} is pinned, because a user or a service has it too; remove it with `docker rmi`"
             )));
         }
-        let in_use = self.in_use();
-        if let Some(user) = in_use.iter().find(|user| user.image == *id) {
-            return Err(conflict(format!(
-                "image {id} is in use by container {}",
-                user.container
-            )));
-        }
+        let mut in_use = self.in_use();
+        // Force would delete the image of a stopped container.
+        in_use.iter_mut().for_each(|user| user.running = true);
         let platforms = self.store.platforms(image);
-        for deleted in self.store.remove_unused(id, &in_use).await.map_err(error)? {
-            self.told(deleted, image, &platforms, None);
+        for name in image.repo_tags.iter().chain(&image.repo_digests).chain([id]) {
+            if !self.find(name).is_ok_and(|found| found.id == *id) {
+                continue;
+            }
+            let removed = match self.store.remove(name, true, true, &in_use).await {
+                Err(Error::Conflict(_)) => continue,
+                removed => removed.map_err(error)?,
+            };
+            for deleted in removed {
+                self.told(deleted, image, &platforms, None);
+            }
         }
         Ok(())
     }

@@ -88,6 +88,7 @@ impl Pods {
     /// Starts a process in a container. It gets no events and no entry among Docker's execs, which probes would flood.
     pub async fn exec(&self, container: &Handle, request: ExecCreateRequest) -> Result<ExecHandle> {
         let (view, id, start) = (container.view(), ids::new(), ExecStartRequest::default());
+        execs::running(&view, container.id())?;
         let execs = &self.containers.actors.execs;
         let made = execs.make(&view, &id, &Arc::new(request), &start, false).await;
         made.map_err(|(_, error)| error)

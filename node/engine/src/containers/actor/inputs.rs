@@ -118,6 +118,12 @@ impl Actor {
     pub(super) async fn exited(&mut self, exit: Exit) {
         // The shim was killed or could not write its record, so the state is the only record of this exit.
         let unrecorded = exit.error.is_some();
+        if unrecorded {
+            // A killed shim leaves its cgroup, with any processes that outlived the first.
+            let (groups, record) = (self.services.groups.clone(), self.record.clone());
+            let clear = move || groups.clear(&record.host.resources.cgroup_parent, &record.id);
+            let _ = tokio::task::spawn_blocking(clear).await;
+        }
         let input = lifecycle::Input::Exited {
             exit_code: exit.code,
             oom_killed: exit.oom_killed,
