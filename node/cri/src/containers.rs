@@ -39,7 +39,9 @@ impl Runtime {
             .create(name.clone(), plan.request, plan.member, plan.run_as, image)
             .await;
         let handle = created.map_err(|error| match error.class {
-            Class::Conflict => Status::already_exists(error.message),
+            Class::Conflict => {
+                Status::already_exists(format!("name {name:?} is reserved for another container"))
+            }
             _ => engine("create container", &name)(error),
         })?;
         let container_id = handle.id().to_owned();

@@ -215,6 +215,7 @@ pub fn listen(run_dir: &Path, name: &str) -> rustix::io::Result<OwnedFd> {
     let bound = rustix::net::bind(&socket, &address);
     rustix::process::umask(before);
     bound?;
-    rustix::net::listen(&socket, 128)?;
+    // The daemon does not wait for room in the backlog, and each concurrent exec needs a place.
+    rustix::net::listen(&socket, 4096)?;
     Ok(socket)
 }

@@ -32,7 +32,8 @@ pub fn exec_process(
         request.user
     };
     let rights = confinement.rights(record, &source, user, request.privileged)?;
-    let configured: Vec<String> = record.config.env.iter().chain(request.env).cloned().collect();
+    let mut configured = super::environment::configured(registry, record)?;
+    configured.extend_from_slice(request.env);
     let env = env::process(
         &configured,
         // What does not run any more is told of no more.

@@ -8,6 +8,7 @@
 
 mod container;
 mod devices;
+pub(crate) mod environment;
 mod exec;
 mod files;
 mod identity;

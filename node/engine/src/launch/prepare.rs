@@ -144,7 +144,7 @@ impl Preparer {
         let rules = rules.map(|rule| device_words::parse_rule(rule));
         let linked = links::env(&self.registry, record)?;
         let env = env::process(
-            &config.env,
+            &super::environment::configured(&self.registry, record)?,
             linked,
             &config.hostname,
             config.tty,

@@ -35,7 +35,7 @@ impl Pods {
     pub async fn create(
         &self,
         name: String,
-        request: CreateRequest,
+        mut request: CreateRequest,
         mut member: Member,
         run_as: RunAs,
         image: Image,
@@ -52,6 +52,7 @@ impl Pods {
                 .map_err(rejected)
         })
         .await?;
+        let variables = std::mem::take(&mut request.config.env);
         let request = CreateContainer {
             name,
             platform: None,
@@ -61,7 +62,18 @@ impl Pods {
             read_only_non_recursive: false,
         };
         let created = self.containers.create_in(Some(Box::new(member)), request).await?;
-        self.containers.get(&created.id)
+        let container = self.containers.get(&created.id)?;
+        if let Err(error) = launch::environment::save_for_pod(&container, &variables) {
+            let _ = container
+                .ask(|reply| Input::Remove {
+                    force: true,
+                    volumes: true,
+                    reply,
+                })
+                .await;
+            return Err(error);
+        }
+        Ok(container)
     }
 
     pub async fn start(&self, container: &Handle) -> Result<()> {
