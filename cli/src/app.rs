@@ -185,6 +185,8 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         Some(version) => client.speak(version.trim_start_matches('v')),
         // `version` shows our half even where no daemon answers.
         None if matches!(path[..], ["version" | "completion" | "man" | "help"]) => {}
+        // These check the host first, and some work while the daemon is down.
+        None if matches!(path[..], ["kubernetes", _]) => {}
         None => drop(client.negotiate().await?),
     }
     (leaf.run)(&Session { client }, at).await

@@ -6,7 +6,7 @@ use std::fmt::Write;
 /// The commands of the overview, by topic.
 const TOPICS: [(&str, &str); 6] = [
     ("Common commands", "run ps logs exec build pull images service ui"),
-    ("Cluster", "swarm node secret config user whoami"),
+    ("Cluster", "swarm node secret config user whoami kubernetes"),
     (
         "Containers",
         "container create start stop restart kill rm pause unpause attach wait rename update cp diff export commit top stats port checkpoint",
@@ -52,6 +52,9 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("user add", &["user add --role admin -o ann.tar ann", "user add --role deployer --stack shop --expires 90d -o ci.tar ci"]),
     ("user ls", &["user ls --format json"]),
     ("user rm", &["user rm ci"]),
+    ("kubernetes up", &["kubernetes up --dry-run", "kubernetes up", "kubernetes up --image-repository registry.example/kubernetes"]),
+    ("kubernetes status", &["kubernetes status --format {{.State}}"]),
+    ("kubernetes down", &["kubernetes down --keep-images"]),
     ("login", &["login -u ci registry.example"]),
     ("network create", &["network create --subnet 10.8.0.0/24 backend", "network create -d overlay --attachable shared"]),
     ("network connect", &["network connect --alias db backend postgres"]),

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 BOOT_TIMEOUT = 600
+MEMORY_MIB = 1536
 LIBFAKETIME = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1"
 # Without address randomization and mitigations, emulated code is translated less often and runs faster.
 KERNEL_ARGUMENTS = (
@@ -50,6 +51,7 @@ class Machine:
         devices: Sequence[str] = (),
         links: Sequence[socket.socket] = (),
         slowdown: int = 1,
+        memory: int = MEMORY_MIB,
     ) -> None:
         self.name = name
         self.slowdown = slowdown
@@ -59,7 +61,7 @@ class Machine:
         identity = f"systemd.hostname={name} systemd.machine_id={uuid.uuid4().hex}"
         command = [
             *("qemu-system-x86_64", "-nodefaults", "-display", "none", "-accel", "tcg", "-cpu", "Westmere,+rdrand"),
-            *("-smp", "1", "-m", "1536", "-serial", f"file:{self.console}"),
+            *("-smp", "1", "-m", str(memory), "-serial", f"file:{self.console}"),
             *("-kernel", str(files.base / "vmlinuz"), "-initrd", str(files.base / "initrd")),
             *("-append", f"{KERNEL_ARGUMENTS} {identity} {kernel}"),
             *("-drive", f"file={files.disk},format=raw,if=virtio,snapshot=on"),
@@ -95,7 +97,7 @@ class Machine:
         return line.decode(errors="replace")
 
     def await_boot(self) -> None:
-        deadline = time.monotonic() + BOOT_TIMEOUT
+        deadline = time.monotonic() + BOOT_TIMEOUT * self.slowdown
         while not self.read_line(deadline).endswith("@@ready"):
             pass
 

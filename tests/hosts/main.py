@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 import cluster
-from machine import Files, Machine, MachineError
+from machine import MEMORY_MIB, Files, Machine, MachineError
 
 
 @dataclass(frozen=True)
@@ -19,11 +19,22 @@ class Case:
     kernel: str
     own_boot: bool
     timeout: int
+    memory: int
+    slowdown: int
+    only_named: bool
 
     @staticmethod
     def read(path: Path) -> "Case":
-        header = dict(re.findall(r"^# (kernel|boot|timeout): (.*)$", path.read_text(), re.MULTILINE))
-        return Case(path.stem, header.get("kernel", ""), header.get("boot") == "own", int(header.get("timeout", 600)))
+        header = dict(re.findall(r"^# (kernel|boot|timeout|memory|clock|only): (.*)$", path.read_text(), re.MULTILINE))
+        return Case(
+            name=path.stem,
+            kernel=header.get("kernel", ""),
+            own_boot=header.get("boot") == "own",
+            timeout=int(header.get("timeout", 600)),
+            memory=int(header.get("memory", MEMORY_MIB)),
+            slowdown=cluster.SLOWDOWN if header.get("clock") == "slow" else 1,
+            only_named=header.get("only") == "named",
+        )
 
 
 class Host:
@@ -43,7 +54,8 @@ class Host:
         if self.machine and not case.own_boot and case.kernel == self.kernel and self.machine.run("clean_up").passed:
             return self.machine
         self.close()
-        self.machine, self.kernel = Machine(self.files, case.name.replace("_", "-"), case.kernel), case.kernel
+        self.machine = Machine(self.files, case.name.replace("_", "-"), case.kernel, slowdown=case.slowdown, memory=case.memory)
+        self.kernel = case.kernel
         self.machine.await_boot()
         if not self.machine.run("load_images").passed:
             self.machine.save_journal(case.name)
@@ -91,7 +103,7 @@ def main() -> int:
     files = Files(*(Path(argument).resolve() for argument in sys.argv[1:4]))
     files.logs.mkdir(parents=True, exist_ok=True)
     folder = Path(os.environ["SHOAL_CASES"])
-    parts = sys.argv[4:] or [*sorted(path.stem for path in folder.glob("*.sh")), "cluster"]
+    parts = sys.argv[4:] or [*sorted(path.stem for path in folder.glob("*.sh") if not Case.read(path).only_named), "cluster"]
     cases = [Case.read(folder / f"{name}.sh") for name in parts if name != "cluster"]
     cases.sort(key=lambda case: (case.own_boot, case.kernel))
     host = Host(files)

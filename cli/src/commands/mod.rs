@@ -5,6 +5,7 @@ mod cluster_list;
 mod container;
 use container as container_shared;
 mod image;
+mod kubernetes;
 mod login;
 mod network;
 mod node;
@@ -43,6 +44,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(secret::leaves());
         all.extend(trust::leaves());
         all.extend(user::leaves());
+        all.extend(kubernetes::leaves());
         all.push(ui::leaf());
         all
     });
@@ -57,6 +59,7 @@ pub fn noun(name: &str) -> &'static str {
         "network" => "Manage networks",
         "volume" => "Manage volumes",
         "plugin" => "Manage plugins",
+        "kubernetes" => "Run a local Kubernetes cluster",
         "checkpoint" => "Manage checkpoints",
         "system" => "Manage the engine",
         "swarm" => "Manage the cluster",

@@ -25,7 +25,7 @@ fails() {
 }
 # await WHAT COMMAND...: repeats the command until it succeeds.
 await() {
-  local output deadline=$((SECONDS + 120))
+  local output deadline=$((SECONDS + ${await_seconds:-120}))
   until output=$("${@:2}" 2>&1); do
     [ $SECONDS -lt $deadline ] || { failed "$1: timed out: $output"; return; }
     sleep 1

@@ -10,6 +10,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "api-types",
             "api-buildkit",
             "node-core-build",
+            "node-core-kubernetes",
             "node-os",
         ],
     ),
@@ -298,6 +299,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-core-pod", &["node-core-host"]),
     ("api-cri", &[]),
     ("node-web", &["api-backend", "api-types"]),
+    ("node-core-kubernetes", &[]),
     ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
     ("node-audit", &["api-backend", "api-types", "node-metrics"]),
@@ -385,6 +387,11 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         "node-core-host",
         &["tokio", "rand", "openraft", "rocksdb", "nix", "rustix", "libc"],
         "it decides and never acts",
+    ),
+    (
+        "node-core-kubernetes",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
     ),
     (
         "node-core-access",

@@ -1,0 +1,37 @@
+# shellcheck shell=bash
+# The scenarios of tests/kubernetes with systemd, cgroup v2, AppArmor, swap and ufw; then the cluster survives a reboot.
+# only: named
+# boot: own
+# memory: 4096
+# clock: slow
+# timeout: 3600
+
+# shellcheck disable=SC2034
+await_seconds=300
+for file in /opt/kubernetes/tests/{lifecycle,scenarios}.sh; do
+  # shellcheck source=/dev/null
+  . "$file"
+done
+read -ra scenarios </opt/kubernetes/scenarios
+
+if [ "${boot:?}" = 1 ]; then
+  fallocate -l 64M /swap && chmod 600 /swap && mkswap -q /swap
+  succeeds "swap is on" swapon /swap
+  succeeds "ufw is on" ufw --force enable
+  set_up && cluster_up "${scenarios[@]}" || return
+  run_scenarios "${scenarios[@]}"
+  web
+  reboot_host
+fi
+
+await "a pod serves again after a reboot" prints "version 1" fetch 127.0.0.1:8080
+await "the cluster is running" shoal kubernetes status
+cluster_down
+
+# The unit of Kubernetes' package, which fails until kubeadm has run.
+printf '%s\n' '[Service]' 'ExecStart=/bin/false' 'Restart=always' 'RestartSec=10' '[Install]' 'WantedBy=multi-user.target' \
+  >/usr/lib/systemd/system/kubelet.service
+systemctl --quiet enable --now kubelet.service
+host_state >/var/tmp/host-state
+scenario_interrupted
+cluster_down
