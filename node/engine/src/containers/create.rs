@@ -40,15 +40,15 @@ pub struct Creator {
 impl Containers {
     /// Undoes its work on errors only: the caller must not drop the future.
     pub async fn create(&self, request: CreateContainer) -> Result<CreateResponse> {
-        self.create_in(None, request).await
+        self.create_in(ids::new(), None, request).await
     }
 
     pub(crate) async fn create_in(
         &self,
+        id: String,
         pod: Option<Box<Member>>,
         request: CreateContainer,
     ) -> Result<CreateResponse> {
-        let id = ids::new();
         let name = match request.name.as_str() {
             "" => self.registry.reserve_generated(&id)?,
             given => {

@@ -3,16 +3,16 @@
 
 use crate::error::{Result, io};
 use crate::files;
-use crate::state::{Handle, Record, Registry};
+use crate::state::{Record, Registry};
+use std::path::Path;
 
 const FILE: &str = "environment";
 
-pub fn save_for_pod(container: &Handle, variables: &[String]) -> Result<()> {
-    let dir = container.run_dir();
+pub fn save_for_pod(dir: &Path, variables: &[String]) -> Result<()> {
     let saved = files::make_dir(dir, 0o700).and_then(|()| {
         shoal_node_os::file::replace_unsynced(&dir.join(FILE), variables.join("\0").as_bytes(), 0o600)
     });
-    saved.map_err(io("save the environment of container", container.id()))
+    saved.map_err(io("save the environment in", dir.display()))
 }
 
 /// The last entry of a name counts.

@@ -61,19 +61,21 @@ impl Pods {
             image_id: Some(image.id),
             read_only_non_recursive: false,
         };
-        let created = self.containers.create_in(Some(Box::new(member)), request).await?;
-        let container = self.containers.get(&created.id)?;
-        if let Err(error) = launch::environment::save_for_pod(&container, &variables) {
-            let _ = container
-                .ask(|reply| Input::Remove {
-                    force: true,
-                    volumes: true,
-                    reply,
-                })
-                .await;
-            return Err(error);
+        let id = ids::new();
+        let run_dir = self.containers.actors.directories.runs.join(&id);
+        // Before the record, so that every container can start. Recovery removes a run directory without a record.
+        let created = match launch::environment::save_for_pod(&run_dir, &variables) {
+            Ok(()) => {
+                self.containers
+                    .create_in(id, Some(Box::new(member)), request)
+                    .await
+            }
+            Err(error) => Err(error),
+        };
+        if created.is_err() {
+            let _ = crate::files::remove_tree(&run_dir);
         }
-        Ok(container)
+        self.containers.get(&created?.id)
     }
 
     pub async fn start(&self, container: &Handle) -> Result<()> {
