@@ -21,6 +21,7 @@ impl Containers {
             .get(reference)?
             .ask(|reply| crate::state::Input::Update {
                 update: Box::new(update),
+                extra: Default::default(),
                 reply,
             })
             .await?;
@@ -92,6 +93,7 @@ pub fn merge(record: &mut Record, update: UpdateConfig) -> Result<()> {
     let policy = update.restart_policy;
     if !policy.name.is_empty() {
         Policy::parse(&policy.name, policy.maximum_retry_count).map_err(invalid)?;
+        record.refuse_in_pod("change the restart policy of")?;
         if record.host.auto_remove && policy.name != "no" {
             return Err(conflict(
                 "Restart policy cannot be updated because AutoRemove is enabled for the container",

@@ -144,7 +144,7 @@ impl Preparer {
         let rules = rules.map(|rule| device_words::parse_rule(rule));
         let linked = links::env(&self.registry, record)?;
         let env = env::process(
-            &config.env,
+            &super::environment::configured(&self.registry, record)?,
             linked,
             &config.hostname,
             config.tty,
@@ -190,6 +190,9 @@ impl Preparer {
     }
 
     fn shm(&self, record: &Record, namespaces: &Namespaces) -> Result<Shm> {
+        if let Some(pod) = &record.pod {
+            return Ok(Shm::Bind(pod.sandbox.shm()));
+        }
         let host = &record.host;
         Ok(match &namespaces.ipc {
             _ if host.ipc_mode == "none" => Shm::None,

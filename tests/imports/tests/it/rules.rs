@@ -10,6 +10,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "api-types",
             "api-buildkit",
             "node-core-build",
+            "node-core-kubernetes",
             "node-os",
         ],
     ),
@@ -24,6 +25,22 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-membership",
             "node-os",
             "raft-objects",
+        ],
+    ),
+    (
+        "node-cri",
+        &[
+            "api-backend",
+            "api-cri",
+            "api-streaming",
+            "api-types",
+            "node-core-cri",
+            "node-core-pod",
+            "node-drivers-cni",
+            "node-drivers-images",
+            "node-drivers-shim",
+            "node-engine",
+            "node-os",
         ],
     ),
     (
@@ -114,6 +131,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         &[
             "node-trust",
             "node-networks",
+            "node-core-pod",
             "node-os",
             "api-types",
             "api-backend",
@@ -215,6 +233,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         &["node-core-image", "api-outbound", "api-tls", "api-types"],
     ),
     ("node-drivers-signatures", &["node-core-image"]),
+    ("node-drivers-cni", &[]),
     (
         "node-drivers-store",
         &["node-os", "node-core-host", "node-core-image"],
@@ -267,7 +286,20 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-os",
         ],
     ),
+    (
+        "node-core-cri",
+        &[
+            "api-cri",
+            "api-types",
+            "node-core-host",
+            "node-core-image",
+            "node-core-pod",
+        ],
+    ),
+    ("node-core-pod", &["node-core-host"]),
+    ("api-cri", &[]),
     ("node-web", &["api-backend", "api-types"]),
+    ("node-core-kubernetes", &[]),
     ("node-core-image", &["api-types"]),
     ("node-core-host", &["raft-objects", "api-types"]),
     ("node-audit", &["api-backend", "api-types", "node-metrics"]),
@@ -305,6 +337,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     // Every crate that may do I/O may count into it, without an entry here.
     ("node-metrics", &[]),
     ("api-outbound", &["api-tls"]),
+    ("api-streaming", &[]),
     ("api-tls", &["api-types"]),
     ("raft-objects", &["api-types"]),
     ("api-types", &[]),
@@ -357,7 +390,22 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         "it decides and never acts",
     ),
     (
+        "node-core-kubernetes",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
+    ),
+    (
         "node-core-access",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
+    ),
+    (
+        "node-core-cri",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
+    ),
+    (
+        "node-core-pod",
         &["tokio", "rand", "nix", "rustix", "libc"],
         "it is pure",
     ),
