@@ -106,6 +106,9 @@ pub trait Services: Send + Sync {
         spec: ServiceSpec,
     ) -> Result<ServiceUpdateResponse>;
     async fn explain_service(&self, id: &str) -> Result<ServiceExplanation>;
+    fn moves(&self) -> Result<&dyn crate::ReplicaMoves> {
+        Err(crate::Error::not_implemented("moving a replica"))
+    }
     async fn remove_service(&self, id: &str) -> Result<()>;
 }
 

@@ -1,6 +1,7 @@
 //! Volumes.
 
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::moves::VolumeData;
 use async_trait::async_trait;
 use shoal_api_types::Filters;
 use shoal_api_types::volume::*;
@@ -14,4 +15,7 @@ pub trait Volumes: Send + Sync + 'static {
     async fn remove(&self, name: &str, force: bool) -> Result<()>;
     /// Only anonymous ones, unless the filters say `all`.
     async fn prune(&self, filters: Filters) -> Result<VolumePruneReport>;
+    fn data(&self) -> Result<&dyn VolumeData> {
+        Err(Error::not_implemented("access to a volume's contents"))
+    }
 }

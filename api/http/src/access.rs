@@ -26,6 +26,7 @@ impl Access {
         let allowed = match (self, &parts[..]) {
             (Access::Cluster, _) => is_cluster_call(method, path),
             (Access::Engine, ["containers" | "exec" | "images" | "volumes", ..]) => true,
+            (Access::Engine, ["shoal", "volumes" | "transfers", ..]) => true,
             (Access::Engine, ["events" | "version" | "networks", ..]) => method == Method::GET,
             (Access::Engine, ["shoal", "status" | "history"]) => method == Method::GET,
             (Access::Engine, ["shoal", "users", "-", "endpoint"]) => method == Method::GET,

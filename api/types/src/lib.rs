@@ -30,6 +30,7 @@ pub mod swarm;
 pub mod system;
 pub mod text;
 pub mod time;
+pub mod transfer;
 pub mod trust;
 pub mod users;
 pub mod volume;

@@ -161,4 +161,8 @@ pub struct Cluster {
     /// Needs feature level 3 on all managers.
     #[serde(skip_serializing_if = "Users::is_unused")]
     pub users: Users,
+    /// Oldest first. Not kept with their services, since a move must clean up after a removed service too. Needs feature
+    /// level 3 on all managers.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<crate::ReplicaMove>,
 }

@@ -20,6 +20,7 @@ pub mod object;
 pub mod proposal;
 #[cfg(test)]
 mod released;
+pub mod replica_move;
 pub mod secret;
 pub mod service;
 pub mod service_image;
@@ -39,6 +40,7 @@ pub use network_entry::NetworkEntry;
 pub use node::{Availability, Membership, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Role};
 pub use object::{Kind, Object};
 pub use proposal::{Event, Proposal, Refusal, Write};
+pub use replica_move::{MoveOutcome, MovePhase, MovedVolume, ReplicaMove};
 pub use secret::{Config, ConfigSpec, Secret, SecretSpec, Templating};
 pub use service::{
     ContainerSpec, Endpoint, EndpointSpec, PortConfig, RestartPolicy, Service, ServiceMode, ServiceSpec,

@@ -172,6 +172,9 @@ pub struct Task {
     /// its failure counts against the update.
     #[serde(skip_serializing_if = "is_default")]
     pub by_update: bool,
+    /// The move that created the task on its target.
+    #[serde(skip_serializing_if = "is_default")]
+    pub move_id: String,
     /// For jobs: the iteration of the service that it belongs to.
     #[serde(skip_serializing_if = "is_default")]
     pub job_iteration: Option<u64>,

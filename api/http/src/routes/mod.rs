@@ -21,6 +21,7 @@ mod swarm;
 mod system;
 mod trust;
 mod users;
+mod volume_data;
 mod volumes;
 
 use crate::backends::Backends;
@@ -48,6 +49,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(images::routes())
         .merge(networks::routes())
         .merge(volumes::routes())
+        .merge(volume_data::routes())
         .merge(swarm::routes())
         .merge(trust::routes())
         .merge(users::routes())

@@ -1,4 +1,4 @@
-//! A container's move to another node, and the data that it carries. Docker has neither.
+//! The move of a container or a replica to another node, and a container's data. Docker has none of these.
 
 use super::{Api, Routes};
 use crate::body;
@@ -8,6 +8,7 @@ use crate::reply::{self, Answer};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
+use http::HeaderMap;
 use shoal_api_backend::{Error, MoveContainer, Remote};
 
 pub(super) fn routes() -> Routes {
@@ -15,6 +16,33 @@ pub(super) fn routes() -> Routes {
         .route("/containers/{id}/move", post(move_container))
         .route("/containers/{id}/move-out", post(move_out))
         .route("/containers/{id}/data", get(export_data).put(import_data))
+        .route(
+            "/shoal/services/{id}/move",
+            post(move_replica).delete(cancel_move),
+        )
+        .route("/shoal/nodes/{id}/move-volumes", post(evacuate_node))
+}
+
+async fn move_replica(State(api): Api, Path(id): Path<String>, headers: HeaderMap, body: Body) -> Answer {
+    let request = body::json(&headers, body).await?;
+    Ok(reply::json(
+        &api.swarm.control()?.moves()?.move_replica(&id, request).await?,
+    ))
+}
+
+async fn cancel_move(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
+    let slot = params.get("slot").parse();
+    let slot = slot.map_err(|_| Error::invalid("missing or invalid parameter: slot"))?;
+    Ok(reply::json(
+        &api.swarm.control()?.moves()?.cancel_move(&id, slot).await?,
+    ))
+}
+
+async fn evacuate_node(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
+    let force = params.flag("force");
+    Ok(reply::json(
+        &api.swarm.control()?.moves()?.evacuate_node(&id, force).await?,
+    ))
 }
 
 async fn move_container(OtherNodes(remote): OtherNodes, Path(id): Path<String>, params: Params) -> Answer {

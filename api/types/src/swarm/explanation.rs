@@ -17,6 +17,9 @@ pub struct ServiceExplanation {
     pub waiting: Vec<WaitingReplica>,
     /// Replicas that have failed and get no further attempt.
     pub failed: Vec<WaitingReplica>,
+    /// Replicas that move with their volumes, or did within the last hour.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<super::MoveStatus>,
     /// Every node, by name.
     pub nodes: Vec<NodeVerdict>,
     /// Sentences about volumes that hold replicas, and about earlier versions of secrets and configs.

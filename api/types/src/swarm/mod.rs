@@ -7,6 +7,7 @@ mod container_spec;
 mod explanation;
 mod node;
 mod plugin_spec;
+mod replica_move;
 pub mod run_options;
 mod secret;
 mod service;
@@ -31,6 +32,7 @@ pub use node::{
     PluginDescription,
 };
 pub use plugin_spec::{GrantedPrivilege, PluginSpec};
+pub use replica_move::{MovePhase, MoveRequest, MoveStatus};
 pub use secret::{Config, ConfigSpec, Secret, SecretSpec};
 pub use service::{
     Endpoint, EndpointSpec, JobStatus, ModeKind, PortConfig, ReplicatedJob, ReplicatedMode, Service,

@@ -101,6 +101,11 @@ pub static RULES: &[Rule] = &[
     post("/volumes/create", "volume", "create", Admin),
     post("/volumes/prune", "volume", "prune", Admin),
     call("PUT", "/volumes/{name}", "volume", "update", Admin),
+    get("/shoal/volumes/{name}/backup", "volume", "backup", Admin).audited(),
+    post("/shoal/volumes/{name}/restore", "volume", "restore", Admin),
+    post("/shoal/transfers/step", "transfer", "step", Admin),
+    post("/shoal/transfers/send", "transfer", "send", Admin),
+    post("/shoal/transfers/receive", "transfer", "receive", Admin),
 
     get("/services", "service", "list", Discovery).reply(List),
     get("/services/{id}", "service", "inspect", Discovery).check(Visible).reply(Document),
@@ -109,6 +114,8 @@ pub static RULES: &[Rule] = &[
     post("/services/{id}/update", "service", "update", Operator).check(Update),
     post("/services/create", "service", "create", Deployer).check(Create),
     delete("/services/{id}", "service", "remove", Deployer).check(Owned),
+    post("/shoal/services/{id}/move", "service", "move", Deployer).check(Owned),
+    delete("/shoal/services/{id}/move", "service", "cancel-move", Deployer).check(Owned),
 
     get("/tasks", "task", "list", Discovery).reply(List),
     get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document),
@@ -129,6 +136,7 @@ pub static RULES: &[Rule] = &[
     get("/nodes", "node", "list", Discovery),
     get("/nodes/{id}", "node", "inspect", Discovery),
     post("/nodes/{id}/update", "node", "update", Admin),
+    post("/shoal/nodes/{id}/move-volumes", "node", "move-volumes", Admin),
     delete("/nodes/{id}", "node", "remove", Admin),
 
     // The response holds the join tokens.

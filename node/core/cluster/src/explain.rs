@@ -39,6 +39,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
         resolved_image: crate::images::describe(&service.spec.task_template, service.image.as_deref()),
         waiting: not_running(wanted),
         failed: not_running(ended),
+        moves: Vec::new(),
         nodes: verdicts(state, service, &bindings(state, &slots)),
         notes,
     }

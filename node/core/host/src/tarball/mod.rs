@@ -2,7 +2,7 @@
 //! layers of images.
 //!
 //! Understands ustar, GNU (long names, base-256 numbers, sparse) and PAX (path, linkpath, size, uid, gid, mtime,
-//! xattrs, sparse). The header's fields are read by the `tar` crate; its iterator is not used, as it reads
+//! atime, comment, xattrs, sparse). The header's fields are read by the `tar` crate; its iterator is not used, as it reads
 //! names of any length and unpacks by path.
 
 mod pax;
@@ -15,7 +15,8 @@ use std::io::{self, BufRead, ErrorKind, Read};
 use tar::{EntryType, Header};
 
 use pax::{narrow, number};
-use sparse::{Holes, Map, PIECES_MAX};
+pub use sparse::PIECES_MAX;
+use sparse::{Holes, Map};
 
 const BLOCK: u64 = 512;
 /// Where a header has mode, uid, gid, size, mtime, and the device's numbers.
@@ -54,6 +55,8 @@ pub struct Member {
     pub gid: u32,
     /// Seconds and nanoseconds.
     pub mtime: (i64, u32),
+    pub atime: Option<(i64, u32)>,
+    pub comment: Vec<u8>,
     /// Device number.
     pub device: (u32, u32),
     /// Bytes of the file, holes included.
@@ -148,6 +151,8 @@ impl<R: BufRead> Tar<R> {
             uid: narrow(header.uid().map_err(invalid)?)?,
             gid: narrow(header.gid().map_err(invalid)?)?,
             mtime: (header.mtime().map_err(invalid)? as i64, 0),
+            atime: None,
+            comment: Vec::new(),
             device: (0, 0),
             size,
             xattrs: Vec::new(),
@@ -171,6 +176,8 @@ impl<R: BufRead> Tar<R> {
                 b"uid" => member.uid = narrow(number(&value)?)?,
                 b"gid" => member.gid = narrow(number(&value)?)?,
                 b"mtime" => member.mtime = pax::time(&value)?,
+                b"atime" => member.atime = pax::time(&value).ok(),
+                b"comment" => member.comment = value,
                 key if holes.take(key, &value)? => {}
                 _ => {
                     if let Some(name) = key.strip_prefix(b"SCHILY.xattr.") {

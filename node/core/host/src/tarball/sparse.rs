@@ -6,7 +6,7 @@ use super::damaged;
 use super::pax::number;
 
 /// Pieces of one sparse file.
-pub(super) const PIECES_MAX: usize = 1 << 16;
+pub const PIECES_MAX: usize = 1 << 16;
 
 /// What a PAX header says about a sparse file, in GNU's formats 0.0, 0.1 and 1.0.
 #[derive(Debug, Default)]

@@ -1,0 +1,31 @@
+//! Replicas that move with their volumes, and volumes as streams.
+
+use crate::error::Result;
+use crate::stream::BoxStream;
+use async_trait::async_trait;
+use bytes::Bytes;
+use shoal_api_types::swarm::{MoveRequest, MoveStatus};
+use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
+
+/// A move is stored when a call returns, and continues without its client.
+#[async_trait]
+pub trait ReplicaMoves: Send + Sync {
+    /// Returns the move in progress if it has the same target.
+    async fn move_replica(&self, service: &str, request: MoveRequest) -> Result<MoveStatus>;
+    async fn cancel_move(&self, service: &str, slot: u64) -> Result<MoveStatus>;
+    /// Moves every replica that has local volumes on the node, or none.
+    async fn evacuate_node(&self, node: &str, force: bool) -> Result<Vec<MoveStatus>>;
+}
+
+/// The contents of this node's local volumes.
+#[async_trait]
+pub trait VolumeData: Send + Sync {
+    /// `live` allows a volume that a running container can write to.
+    async fn backup(&self, name: &str, live: bool) -> Result<BoxStream<Result<Bytes>>>;
+    /// Creates or fills the volume, completely or not at all. `replace` allows one that has files.
+    async fn restore(&self, name: &str, replace: bool, tar: BoxStream<Result<Bytes>>) -> Result<()>;
+    async fn step(&self, transfer: Transfer, action: TransferAction) -> Result<TransferReport>;
+    async fn send(&self, transfer: Transfer, pass: Pass) -> Result<BoxStream<Result<Bytes>>>;
+    /// The data is durable when this returns.
+    async fn receive(&self, transfer: Transfer, pass: Pass, tar: BoxStream<Result<Bytes>>) -> Result<()>;
+}
