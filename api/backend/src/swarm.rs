@@ -64,7 +64,16 @@ pub trait Swarm: Send + Sync + 'static {
 
 /// What a manager answers, one trait per resource. `id` is an id, an unambiguous prefix of one, or a name.
 pub trait ControlPlane:
-    ClusterSettings + Nodes + Services + Tasks + TaskLogs + ClusterNetworks + NetworkDoctor + Secrets + Configs
+    ClusterSettings
+    + Nodes
+    + Services
+    + ServiceActions
+    + Tasks
+    + TaskLogs
+    + ClusterNetworks
+    + NetworkDoctor
+    + Secrets
+    + Configs
 {
 }
 
@@ -110,6 +119,14 @@ pub trait Services: Send + Sync {
         Err(crate::Error::not_implemented("moving a replica"))
     }
     async fn remove_service(&self, id: &str) -> Result<()>;
+}
+
+/// Requests that leave a service's spec unchanged.
+#[async_trait]
+pub trait ServiceActions: Send + Sync {
+    /// Starts a run of a job. `replace` stops a run that has not ended.
+    async fn run_job(&self, id: &str, replace: bool) -> Result<JobRun>;
+    async fn rebalance_service(&self, id: &str, request: RebalanceRequest) -> Result<RebalancePlan>;
 }
 
 #[async_trait]

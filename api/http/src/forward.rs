@@ -29,6 +29,7 @@ pub(crate) fn is_cluster_call(method: &Method, path: &str) -> bool {
         ("swarm", None) => method == Method::GET,
         ("swarm", Some("update" | "join-token" | "unlockkey" | "networks" | "doctor")) => true,
         ("shoal", Some("trust")) => parts.next() == Some("policy") && method != Method::GET,
+        ("shoal", Some("services")) => true,
         ("shoal", Some("users")) => matches!(*method, Method::POST | Method::DELETE),
         ("nodes" | "services" | "tasks" | "secrets" | "configs", _) => true,
         _ => false,

@@ -17,6 +17,7 @@ pub mod network;
 pub mod network_entry;
 pub mod node;
 pub mod object;
+pub mod orchestration;
 pub mod proposal;
 #[cfg(test)]
 mod released;

@@ -4,6 +4,7 @@
 
 use crate::id::{NetworkId, ServiceId};
 use crate::meta::{Meta, Time};
+use crate::orchestration::{Rebalance, Run, ScheduleCursor};
 use crate::service_image::ServiceImage;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
@@ -81,6 +82,13 @@ pub struct Service {
     pub previous_image: Option<Arc<ServiceImage>>,
     pub endpoint: Endpoint,
     pub update_status: Option<UpdateStatus>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rebalance: Option<Box<Rebalance>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub schedule: Option<Box<ScheduleCursor>>,
+    /// Oldest first. Kept for jobs that have a schedule or were run on request.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub runs: Vec<Run>,
     /// For jobs: bumped whenever the job is to run again.
     pub job_iteration: u64,
     pub last_execution: Option<Time>,

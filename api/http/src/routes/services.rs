@@ -23,6 +23,8 @@ pub(super) fn routes() -> Routes {
         .route("/services/{id}/explain", get(explain))
         .route("/services/{id}/update", post(update))
         .route("/services/{id}/logs", get(logs))
+        .route("/shoal/services/{id}/run", post(run))
+        .route("/shoal/services/{id}/rebalance", post(rebalance))
         .route("/tasks", get(tasks))
         .route("/tasks/{id}", get(task))
         .route("/tasks/{id}/logs", get(task_logs))
@@ -76,6 +78,17 @@ async fn update(
     Ok(reply::json(
         &api.swarm.control()?.update_service(&id, options, spec).await?,
     ))
+}
+
+async fn run(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
+    let run = api.swarm.control()?.run_job(&id, params.flag("replace")).await?;
+    Ok(reply::json(&run))
+}
+
+async fn rebalance(State(api): Api, Path(id): Path<String>, headers: HeaderMap, body: Body) -> Answer {
+    let request = body::json(&headers, body).await?;
+    let plan = api.swarm.control()?.rebalance_service(&id, request).await?;
+    Ok(reply::json(&plan))
 }
 
 async fn remove(State(api): Api, Path(id): Path<String>) -> Answer {

@@ -1,6 +1,7 @@
 //! `GET /services/{id}/explain`, which Docker does not have.
 
 use super::ResolvedImage;
+use super::orchestration::{DependencyStatus, JobRun, RebalanceStatus, ScheduleStatus};
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -11,6 +12,14 @@ pub struct ServiceExplanation {
     pub running: u64,
     /// The message of the last update; empty if there was none.
     pub update: String,
+    /// Why `shoal.depends-on` holds the service back; empty if it does not.
+    pub held: String,
+    pub dependencies: Vec<DependencyStatus>,
+    pub schedule: Option<ScheduleStatus>,
+    /// A job's recent runs, oldest first.
+    pub runs: Vec<JobRun>,
+    /// The current or last rebalance.
+    pub rebalance: Option<RebalanceStatus>,
     /// The image as the spec names it, and what that was resolved to.
     pub image: String,
     pub resolved_image: Vec<ResolvedImage>,

@@ -6,6 +6,7 @@ mod common;
 mod container_spec;
 mod explanation;
 mod node;
+mod orchestration;
 mod plugin_spec;
 mod replica_move;
 pub mod run_options;
@@ -30,6 +31,10 @@ pub use explanation::{NodeVerdict, ServiceExplanation, WaitingReplica};
 pub use node::{
     EngineDescription, ManagerStatus, Node, NodeDescription, NodeResources, NodeSpec, NodeStatus, Platform,
     PluginDescription,
+};
+pub use orchestration::{
+    DependencyState, DependencyStatus, JobRun, RebalanceMove, RebalancePlan, RebalanceRequest,
+    RebalanceState, RebalanceStatus, RunState, ScheduleStatus,
 };
 pub use plugin_spec::{GrantedPrivilege, PluginSpec};
 pub use replica_move::{MovePhase, MoveRequest, MoveStatus};

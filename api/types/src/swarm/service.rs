@@ -74,6 +74,10 @@ pub enum ModeKind {
 }
 
 impl ServiceMode {
+    pub fn is_job(&self) -> bool {
+        matches!(self.kind(), ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob)
+    }
+
     /// The mode with Docker's defaults filled in; a spec without a mode is replicated once.
     pub fn kind(&self) -> ModeKind {
         if self.global.is_some() {

@@ -67,7 +67,12 @@ pub async fn show(s: &Session, m: &ArgMatches, path: &str, tty: bool) -> Result<
             ("until", &until),
         ],
     );
-    let (_, stream) = s.client.download(&path).await?;
+    print(s, &path, tty).await
+}
+
+/// Prints the log at `path`, which includes the query.
+pub async fn print(s: &Session, path: &str, tty: bool) -> Result<u8> {
+    let (_, stream) = s.client.download(path).await?;
     let mut reader = StreamReader::new(stream.map_err(std::io::Error::other));
     if tty {
         tokio::io::copy(&mut reader, &mut tokio::io::stdout()).await?;

@@ -1,11 +1,13 @@
 //! Waiting until a service is as its spec says: every task made from the present spec, running, and watched for as long as an
 //! update watches it. A job is done when all of its tasks are complete.
 
+use super::explain;
 use crate::app::Session;
 use crate::json::JsonExt;
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value as Json, json};
 use shoal_api_client::query;
+use shoal_node_core_schedule::{cron, depends};
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
@@ -27,10 +29,34 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
     let filters = json!({"service": [id], "_up-to-date": ["true"]}).to_string();
     let tasks = query("/tasks", &[("filters", &filters)]);
     let mut failed_before = false;
+    let mut held = String::new();
     loop {
         let found: Vec<Json> = s.client.get(&services).await?;
         let service = found.first().ok_or_else(|| anyhow!("service {id} was removed"))?;
+        let has_label = |key: &str| !service["Spec"]["Labels"][key].is_null();
+        if has_label(cron::LABEL) && !service["JobStatus"].is_null() {
+            if !quiet {
+                println!(
+                    "Job scheduled. To run it now: shoal service run {}",
+                    service["Spec"]["Name"].text()
+                );
+            }
+            return Ok(());
+        }
         let tasks: Vec<Json> = s.client.get(&tasks).await?;
+        if has_label(depends::LABEL) {
+            let found = explain::fetch(s, id).await?;
+            let clear = if terminal { "\r\x1b[2K" } else { "" };
+            if let Some(why) = explain::dependency_failure(&found) {
+                print!("{clear}");
+                std::io::stdout().flush()?;
+                bail!("{why}");
+            }
+            if !quiet && !found.held.is_empty() && found.held != held {
+                println!("{clear}{}", found.held);
+            }
+            held = found.held;
+        }
         let (done, wanted) = count(service, &tasks);
         if terminal {
             let share = (done.min(wanted) * 50).checked_div(wanted).unwrap_or(50);

@@ -1,18 +1,26 @@
 //! `service explain`: what a service's replicas wait for, and which nodes could take one.
 
-use crate::app::Leaf;
+use crate::app::{Leaf, Session};
 use crate::commands::parse::{name, required, switch};
-use crate::format::{align_to, binary_size, render};
+use crate::format::{ago, align_to, binary_size, created_at, render};
+use anyhow::Result;
 use clap::Arg;
-use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
+use shoal_api_types::swarm::{
+    DependencyState, DependencyStatus, NodeVerdict, ScheduleStatus, ServiceExplanation, WaitingReplica,
+};
+use std::time::Duration;
+
+/// For commands that follow a run or a rebalance.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Of each section, unless `--no-trunc` is given.
 const ROWS_MAX: usize = 20;
 
 const HELP: &str = "\
-The first table lists the replicas that are not running, and what each is waiting for.
-The second shows whether one more task would fit on each node and, if not, why.
+One table lists the replicas that are not running, and what each is waiting for.
+Another shows whether one more task would fit on each node and, if not, why.
 FREE means not reserved by any task (--reserve-cpu, --reserve-memory); it does not mean idle.
+Dependencies, the next scheduled run and a rebalance are shown if the service has them.
 
 Examples:
   shoal service explain web
@@ -35,8 +43,7 @@ pub fn leaf() -> Leaf {
         },
         run: |s, m| {
             Box::pin(async move {
-                let path = format!("/services/{}/explain", required(m, "name")?);
-                let found: ServiceExplanation = s.client.get(&path).await?;
+                let found = fetch(s, required(m, "name")?).await?;
                 match m.get_one::<String>("format") {
                     Some(format) => println!("{}", render(format, &serde_json::to_value(found)?)?),
                     None if m.get_flag("no-trunc") => print!("{}", text(&found, usize::MAX)),
@@ -46,6 +53,37 @@ pub fn leaf() -> Leaf {
             })
         },
     }
+}
+
+pub(super) async fn fetch(s: &Session, service: &str) -> Result<ServiceExplanation> {
+    Ok(s.client.get(&format!("/services/{service}/explain")).await?)
+}
+
+/// The reason, if a failed dependency holds the service back.
+pub(super) fn dependency_failure(found: &ServiceExplanation) -> Option<&str> {
+    let has_failed = found
+        .dependencies
+        .iter()
+        .any(|one| one.state == DependencyState::Failed);
+    (has_failed && !found.held.is_empty()).then_some(&found.held)
+}
+
+pub(super) fn schedule_lines(schedule: &ScheduleStatus) -> String {
+    let next = schedule
+        .next_run
+        .map_or("never".into(), |next| created_at(next.seconds));
+    let mut out = format!(
+        "schedule {} ({}), next run: {next}\n",
+        schedule.expression, schedule.timezone
+    );
+    if let Some(skipped) = schedule.last_skipped {
+        out += &format!(
+            "last skipped: {}, because {}\n",
+            created_at(skipped.seconds),
+            schedule.skip_reason
+        );
+    }
+    out
 }
 
 fn text(found: &ServiceExplanation, rows_max: usize) -> String {
@@ -66,10 +104,28 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
             super::image_origin::describe(image, true)
         );
     }
-    if !found.update.is_empty() {
+    out.extend(found.schedule.as_ref().map(schedule_lines));
+    if let Some(run) = found.runs.last().filter(|_| found.held.is_empty()) {
+        out += &format!(
+            "run {}, started {}: {}\n",
+            run.iteration,
+            ago(run.started_at.seconds).to_lowercase(),
+            run.state.name()
+        );
+    }
+    if let Some(rebalance) = &found.rebalance {
+        out += &format!("rebalance: {} ({} moved)\n", rebalance.message, rebalance.moved);
+    }
+    if !found.held.is_empty() {
+        out += &format!("{}\n", found.held);
+    } else if !found.update.is_empty() {
         out += &format!("{}\n", found.update);
     }
-    let sections: [(&str, Vec<String>); 3] = [
+    let sections: [(&str, Vec<String>); _] = [
+        (
+            "DEPENDS ON\tCONDITION\tSTATE",
+            found.dependencies.iter().map(dependency_row).collect(),
+        ),
         (
             "REPLICA\tSTATE\tREASON",
             found
@@ -95,6 +151,15 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
         }
     }
     out
+}
+
+fn dependency_row(dependency: &DependencyStatus) -> String {
+    let state = match dependency.state {
+        DependencyState::Met => "met".to_owned(),
+        DependencyState::Waiting => format!("waiting: {}", dependency.reason),
+        DependencyState::Failed => format!("failed: {}", dependency.reason),
+    };
+    format!("{}\t{}\t{state}", dependency.service, dependency.condition)
 }
 
 fn replica_row(replica: &WaitingReplica) -> String {

@@ -6,8 +6,10 @@ mod explain;
 mod image_origin;
 mod ls;
 mod options;
+mod rebalance;
 mod references;
 mod run_options;
+mod runs;
 mod summary;
 pub mod tasks;
 mod write;
@@ -22,7 +24,9 @@ use serde_json::Value as Json;
 
 pub fn leaves() -> Vec<Leaf> {
     let mut all = write::leaves();
+    all.extend(runs::leaves());
     all.extend([
+        rebalance::leaf(),
         ls::leaf(),
         explain::leaf(),
         Leaf {

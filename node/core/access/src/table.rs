@@ -112,6 +112,8 @@ pub static RULES: &[Rule] = &[
     get("/services/{id}/explain", "service", "explain", Viewer).check(Owned).reply(Document),
     get("/services/{id}/logs", "service", "logs", Viewer).check(Owned),
     post("/services/{id}/update", "service", "update", Operator).check(Update),
+    post("/shoal/services/{id}/run", "service", "run", Operator).check(Owned),
+    post("/shoal/services/{id}/rebalance", "service", "rebalance", Operator).check(Owned),
     post("/services/create", "service", "create", Deployer).check(Create),
     delete("/services/{id}", "service", "remove", Deployer).check(Owned),
     post("/shoal/services/{id}/move", "service", "move", Deployer).check(Owned),

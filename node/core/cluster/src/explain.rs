@@ -2,24 +2,28 @@
 //!
 //! The answer comes from the scheduler's own filters, asked over the present state. Nothing of it is stored.
 
-use crate::orchestrator::{self, Slot, growth};
+use crate::orchestrator::{self, Slot, cron, depends, growth, rebalance, runs};
 use crate::scheduler::filter::Pipeline;
 use crate::scheduler::load_of;
 use crate::scheduler::volumes::{self, Affinity, Binding};
 use crate::secret_versions::{Versioned, successor};
-use crate::{allocator, task};
+use crate::task;
 use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{Config, Secret, Service, Task, TaskState, image_of};
 use shoal_raft_store::State;
 
 pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
-    let slots = orchestrator::slots(state.tasks_of_service(&service.id).cloned().collect());
+    let tasks = state.tasks_of_service(&service.id);
+    let tasks = tasks.filter(|task| task.job_iteration.is_none_or(|run| run == service.job_iteration));
+    let slots = orchestrator::slots(tasks.cloned().collect());
     let slots: Vec<Slot> = slots.into_iter().filter(|slot| slot.counts(service)).collect();
     let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
     notes.extend(version_notes::<Secret>(state, service));
     notes.extend(version_notes::<Config>(state, service));
     notes.extend(growth_note(state, service, slots.len() as u64));
+    notes.extend(rebalance::note(service));
+    let dependencies = depends::statuses(state, service);
     let (wanted, ended): (Vec<_>, Vec<_>) = slots.iter().partition(|slot| slot.wanted().next().is_some());
     let not_running = |slots: Vec<&Slot>| {
         slots
@@ -35,6 +39,17 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
             .as_ref()
             .map(|status| status.message.clone())
             .unwrap_or_default(),
+        held: match depends::is_held(state, service) {
+            true => depends::summary(&dependencies),
+            false => String::new(),
+        },
+        dependencies,
+        schedule: cron::status(service),
+        runs: runs::list(state, service),
+        rebalance: service
+            .rebalance
+            .as_ref()
+            .map(|rebalance| rebalance.status.clone()),
         image: image_of(&service.spec.task_template).to_owned(),
         resolved_image: crate::images::describe(&service.spec.task_template, service.image.as_deref()),
         waiting: not_running(wanted),
@@ -74,13 +89,7 @@ fn bindings(state: &State, slots: &[Slot]) -> Vec<Binding> {
 }
 
 fn verdicts(state: &State, service: &Service, bindings: &[Binding]) -> Vec<NodeVerdict> {
-    let next = Task {
-        service_id: service.id.clone(),
-        spec: service.spec.task_template.clone().into(),
-        ports: allocator::ports_of(service),
-        node_networks: allocator::node_networks(state, service),
-        ..Task::default()
-    };
+    let next = task::prototype(state, service);
     let pipeline = Pipeline::new(&next);
     let verdicts = state.nodes().iter().map(|node| {
         let (has, load) = (&node.description, load_of(state, &node.id));

@@ -3,6 +3,7 @@
 //! Nothing here is needed for correctness: a new leader starts with [`Memory::new`] and comes to the same decisions.
 
 use crate::allocator::{Acknowledgements, Quarantine, is_draining};
+use crate::orchestrator::{depends, rebalance};
 use crate::scheduler::{Failures, Fleet};
 use crate::task::{is_assigned, is_over};
 use crate::{liveness, secret_versions};
@@ -49,6 +50,8 @@ pub struct Memory {
     /// The last service of a step that left others waiting.
     pub(crate) resume_after: Option<ServiceId>,
     pub(crate) acknowledgements: Acknowledgements,
+    pub(crate) depends: depends::Memory,
+    pub(crate) balanced: rebalance::Memory,
     writes_max: usize,
 }
 
@@ -76,6 +79,8 @@ impl Memory {
             unallocated: BTreeSet::new(),
             resume_after: None,
             acknowledgements: Acknowledgements::default(),
+            depends: depends::Memory::default(),
+            balanced: rebalance::Memory::new(),
             writes_max: crate::PROPOSAL_WRITES_MAX,
         }
     }
@@ -83,11 +88,13 @@ impl Memory {
     /// Takes note of a change. Every event up to the view of the next step must be told, in order; if some were
     /// missed, [`Memory::rescan`].
     pub fn observe(&mut self, event: &Event, now: Time) {
+        self.depends.wake(event, &mut self.services);
         match event.object() {
             Object::Task(task) => self.observe_task(task, event, now),
             Object::Service(service) => {
                 self.services.insert(service.id.clone());
                 self.unallocated.remove(&service.id);
+                self.balanced.remove(&service.id);
             }
             Object::Node(node) => {
                 self.nodes.insert(node.id.clone());
@@ -136,6 +143,8 @@ impl Memory {
     /// Marks everything in `view` as changed, and every node that may have left it unnoticed.
     pub(crate) fn scan(&mut self, view: &State) {
         self.timers.clear();
+        self.depends.scan(view);
+        self.balanced.retain(|id, _| view.service(id).is_some());
         self.services.extend(view.services().iter().map(|s| s.id.clone()));
         self.services.extend(view.services_with_tasks().cloned());
         self.nodes.extend(view.nodes().iter().map(|n| n.id.clone()));

@@ -44,7 +44,7 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
         if !allocator::allocate(&mut draft, &mut pools, &id) {
             memory.unallocated.insert(id.clone());
         }
-        match orchestrator::reconcile(&mut draft, &id, &mut memory.running, ids) {
+        match orchestrator::reconcile(&mut draft, &id, memory, ids) {
             Some(at) => memory.timers.insert(id.clone(), at),
             None => memory.timers.remove(&id),
         };
@@ -110,6 +110,7 @@ fn mark_services(draft: &Draft<'_>, memory: &mut Memory, nodes: &BTreeSet<NodeId
             .iter()
             .filter(|s| matches!(s.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob));
         services.extend(per_node.map(|s| s.id.clone()));
+        services.extend(memory.balanced.keys().cloned());
     }
 }
 

@@ -101,6 +101,17 @@ pub(crate) fn with_spec(
     task
 }
 
+/// The service's next task, as far as the scheduler's filters look at it.
+pub(crate) fn prototype(state: &State, service: &Service) -> Task {
+    Task {
+        service_id: service.id.clone(),
+        spec: service.spec.task_template.clone().into(),
+        ports: allocator::ports_of(service),
+        node_networks: allocator::node_networks(state, service),
+        ..Task::default()
+    }
+}
+
 /// The size of a stored spec. Each task of the service takes about as much.
 pub(crate) fn spec_bytes(spec: &ServiceSpec) -> u64 {
     codec::encode(spec).map_or(1, |bytes| bytes.len() as u64)

@@ -10,6 +10,7 @@ mod networks;
 mod node;
 mod secrets_and_configs;
 mod service;
+mod service_actions;
 mod task;
 mod users;
 mod volume_options;

@@ -1,6 +1,6 @@
 //! `/services`.
 
-use super::{Control, label, labels, only};
+use super::{Control, label, labels, only, service_actions};
 use crate::convert::service::{self as convert, invalid_argument};
 use crate::error;
 use crate::feature_level::{self, Scope};
@@ -13,7 +13,7 @@ use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_core_cluster::{allocator, defaults, explain, secret_versions, validate};
 use shoal_raft_consensus::State;
-use shoal_raft_objects::service::{ModeKind, UpdateState};
+use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
     Endpoint, FeatureLevel, Kind, Service, ServiceId, ServiceSpec, UpdateStatus, Write,
 };
@@ -164,10 +164,11 @@ impl Control {
                 validate::references(&state, &changed.spec.task_template)
                     .map_err(|e| invalid_argument(&e.to_string()))?;
                 require_ingress(&state, &changed.spec, Some(&service.spec))?;
+                service_actions::prepare_rollback(&state, &service, &mut changed.spec)?;
                 changed.image =
                     deploy::carried_over(&service.image_after(&changed.spec, service.previous_image.clone()));
                 // A job has no rolling update that would ever complete the rollback.
-                changed.update_status = (!is_job(&changed.spec)).then(|| UpdateStatus {
+                changed.update_status = (!changed.spec.mode.is_job()).then(|| UpdateStatus {
                     state: UpdateState::RollbackStarted,
                     started_at: Some(crate::ids::now()),
                     message: "manually requested rollback".into(),
@@ -206,16 +207,10 @@ fn with_warning(mut warnings: Slice<String>, warning: Option<String>) -> Slice<S
     warnings
 }
 
-fn is_job(spec: &ServiceSpec) -> bool {
-    matches!(
-        spec.mode.kind(),
-        ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob
-    )
-}
-
 /// A job that is to do something else, or another number of times, does it: a run of a job is told by `force_update`.
 fn runs_anew(old: &ServiceSpec, new: &mut ServiceSpec) {
-    if !is_job(new) {
+    // A scheduled job waits for its time.
+    if !new.mode.is_job() || shoal_node_core_schedule::cron::is_scheduled(new) {
         return;
     }
     let mut old = old.clone();
@@ -232,6 +227,7 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
     let new_labels = labels::check_service(spec, old)?;
     validate::service(&new_labels).map_err(|e| invalid_argument(&e.to_string()))?;
     require_ingress(state, spec, old)?;
+    service_actions::check_labels(ledger, state, spec, old).await?;
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
         old.task_template == spec.task_template && old.endpoint_spec == spec.endpoint_spec

@@ -3,6 +3,7 @@
 use super::{as_stored, meta, timestamp};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
+use shoal_node_core_cluster::orchestrator::depends;
 use shoal_node_core_cluster::{defaults, validate};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
@@ -168,8 +169,10 @@ pub fn counts(state: &State, service: &Service) -> api::ServiceStatus {
         ModeKind::Replicated { replicas } => replicas,
         ModeKind::ReplicatedJob { max_concurrent, .. } => max_concurrent,
         // One for each node that may run it: exactly those that the orchestrator wants.
-        // While its image is pending it has no tasks yet, and clients must not take it for converged.
-        ModeKind::Global => wanted.max(service.is_image_pending().into()),
+        // While its image or a dependency is pending it has no tasks yet, and clients must not take it for converged.
+        ModeKind::Global => {
+            wanted.max((service.is_image_pending() || depends::is_held(state, service)).into())
+        }
         // What is done is not wanted any more: clients add the two up.
         ModeKind::GlobalJob => wanted.saturating_sub(counts.completed_tasks),
     };

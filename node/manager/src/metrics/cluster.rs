@@ -170,6 +170,11 @@ fn add_services(out: &mut Scrape, state: &State, tally: &Tally) {
         "State of a service's last update",
         updates,
     );
+    let services = state.services().iter().zip(&all);
+    let services: Vec<_> = services
+        .map(|(service, figures)| (&**service, &figures.labels))
+        .collect();
+    super::orchestration::add(out, state, &services);
 }
 
 fn add_networks(out: &mut Scrape, state: &State) {

@@ -1,6 +1,7 @@
 //! A manager's metrics: its own place in Raft, and on the leader the cluster's figures.
 
 mod cluster;
+mod orchestration;
 
 use crate::manager::Manager;
 use shoal_api_types::monitor::RaftStatus;

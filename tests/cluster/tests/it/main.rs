@@ -38,6 +38,7 @@ mod network_doctor;
 mod network_names;
 mod network_scope;
 mod networks;
+mod orchestration;
 mod own_tasks;
 mod plugins;
 mod port_options;

@@ -13,13 +13,13 @@ const CONNECTIONS: &str = "4";
 const PACE: &str = "function delay() return 25 end\n";
 
 /// `wrk` on the client's host, against one port of one node.
-struct Load {
+pub struct Load {
     url: String,
     wrk: Child,
 }
 
 impl Load {
-    fn start(client: &Host, address: &str, port: u16) -> Load {
+    pub fn start(client: &Host, address: &str, port: u16) -> Load {
         let script = client.dir().join("pace.lua");
         std::fs::write(&script, PACE).expect("a script");
         let url = format!("http://{address}:{port}/");
@@ -46,7 +46,7 @@ impl Load {
     }
 
     /// How many requests were answered; every failure is in the text.
-    fn stop(self) -> (u64, Vec<String>) {
+    pub fn stop(self) -> (u64, Vec<String>) {
         let pid = Pid::from_raw(i32::try_from(self.wrk.id()).expect("a pid"));
         kill(pid, Signal::SIGINT).expect("wrk runs");
         let out = self.wrk.wait_with_output().expect("wrk");

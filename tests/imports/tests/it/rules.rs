@@ -10,6 +10,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "api-types",
             "api-buildkit",
             "node-core-build",
+            "node-core-schedule",
             "node-os",
         ],
     ),
@@ -94,6 +95,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "raft-consensus",
             "node-core-cluster",
             "node-core-host",
+            "node-core-schedule",
             "node-drivers-plugins",
             "node-drivers-certs",
         ],
@@ -250,6 +252,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-core-build",
         &["node-core-host", "node-core-image", "api-types"],
     ),
+    ("node-core-schedule", &["api-types"]),
     ("node-core-plugin", &["api-types", "node-core-host"]),
     (
         "node-plugins",
@@ -277,7 +280,13 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     (
         "node-core-cluster",
-        &["api-types", "node-core-host", "raft-objects", "raft-store"],
+        &[
+            "api-types",
+            "node-core-host",
+            "node-core-schedule",
+            "raft-objects",
+            "raft-store",
+        ],
     ),
     (
         "api-http",

@@ -3,6 +3,7 @@
 //! Everything that can change the order of things is drawn from the seed: how long tasks take, whether a report is
 //! applied between a decision and its proposals (which then may be stale), when the leader changes.
 
+mod actions;
 mod changes;
 mod secrets;
 
@@ -34,6 +35,8 @@ pub struct World {
     leader_wakes: Option<Time>,
     /// Percent of decisions between which and their proposals something else is applied.
     pub jumble: usize,
+    /// Percent of proposals before which the leader dies, so that the rest of its decision is lost.
+    pub leader_deaths: usize,
     /// At every so many log entries, what was updated by pieces is compared with what is computed anew.
     pub audit_every: u64,
     /// Log entries, writes and refusals so far.
@@ -74,6 +77,7 @@ impl World {
             reports: Batch::default(),
             leader_wakes: Some(now),
             jumble: 0,
+            leader_deaths: 0,
             audit_every: 1,
             entries: 0,
             writes: 0,
@@ -112,7 +116,7 @@ impl World {
     }
 
     /// Runs until `done` or for at most `max`; how long it took.
-    pub fn run_until(&mut self, max: Duration, done: impl Fn(&World) -> bool) -> Option<Duration> {
+    pub fn run_until(&mut self, max: Duration, mut done: impl FnMut(&World) -> bool) -> Option<Duration> {
         let (start, end) = (self.now, self.now.after(max));
         loop {
             self.settle();
@@ -239,6 +243,10 @@ impl World {
         }
         let any = !decision.proposals.is_empty();
         for proposal in &decision.proposals {
+            if self.leader_deaths > 0 && self.dice.chance(self.leader_deaths) {
+                self.change_leader();
+                break;
+            }
             if self.apply(proposal) {
                 self.memory.applied();
             } else {

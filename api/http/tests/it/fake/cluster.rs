@@ -131,6 +131,16 @@ impl Services for Fake {
 }
 
 #[async_trait]
+impl ServiceActions for Fake {
+    async fn run_job(&self, _: &str, _: bool) -> Result<swarm::JobRun> {
+        Ok(Default::default())
+    }
+    async fn rebalance_service(&self, _: &str, _: swarm::RebalanceRequest) -> Result<swarm::RebalancePlan> {
+        Ok(Default::default())
+    }
+}
+
+#[async_trait]
 impl Tasks for Fake {
     async fn tasks(&self, _: Filters) -> Result<Vec<swarm::Task>> {
         Ok(Vec::new())

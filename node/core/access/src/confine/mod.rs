@@ -11,7 +11,17 @@ pub(crate) use service::host_access;
 use crate::stacks::STACK_LABEL;
 
 /// The labels of Shoal that affect only the service that has them.
-const HARMLESS_LABELS: [&str; 5] = [
+const HARMLESS_LABELS: &[&str] = &[
+    "shoal.depends-on",
+    "shoal.depends-on.settle",
+    "shoal.cron",
+    "shoal.cron.timezone",
+    "shoal.cron.overlap",
+    "shoal.cron.catch-up",
+    "shoal.cron.timeout",
+    "shoal.rebalance",
+    "shoal.rebalance.delay",
+    "shoal.stack.revision",
     "shoal.update.progress-deadline",
     "shoal.volumes.affinity",
     "shoal.publish.local-first",

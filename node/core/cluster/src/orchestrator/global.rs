@@ -1,7 +1,7 @@
 //! A global service: one task on every node that qualifies.
 
 use super::slot::{self, Slot};
-use super::{Scene, current, restart, update};
+use super::{Scene, restart, update};
 use crate::constraint;
 use crate::scheduler::filter::platform;
 use crate::step::earliest;
@@ -10,10 +10,6 @@ use shoal_raft_objects::{Availability, Membership, Node, Service, TaskState, Tim
 use std::collections::BTreeSet;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
-    if update::stops_on_failures(scene, service) {
-        return None;
-    }
-    let service = &*current(scene, service);
     let nodes = scene.draft.state().nodes().clone();
     let slots = slot::group(scene.tasks(&service.id));
     let mut occupied = BTreeSet::new();

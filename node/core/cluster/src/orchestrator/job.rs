@@ -1,21 +1,31 @@
 //! Jobs: tasks that run to their end and are not started again once they succeeded.
 
 use super::slot;
-use super::{Scene, growth, restart};
+use super::{Scene, growth, restart, runs};
 use crate::orchestrator::global::qualifies;
 use crate::task::{self, is_over, is_wanted, shut_down};
+use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{Availability, NodeId, Service, Task, TaskState, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
+    let is_idle = service.schedule.is_some() && !runs::is_running(service);
+    let is_stopping = retire(scene, service, is_idle);
+    if is_idle || scene.held || (is_stopping && present(scene, service).is_empty()) {
+        return None;
+    }
+    match service.spec.mode.kind() {
+        ModeKind::ReplicatedJob {
+            max_concurrent,
+            total,
+        } => replicated(scene, service, max_concurrent, total),
+        _ => global(scene, service),
+    }
+}
+
 /// `total` completions, at most `max_concurrent` at a time; every completion has a slot of its own.
-pub(crate) fn replicated(
-    scene: &mut Scene<'_, '_>,
-    service: &Service,
-    max_concurrent: u64,
-    total: u64,
-) -> Option<Time> {
-    retire_older(scene, service);
+fn replicated(scene: &mut Scene<'_, '_>, service: &Service, max_concurrent: u64, total: u64) -> Option<Time> {
     let slots = slot::group(present(scene, service));
     for slot in &slots {
         restart::replace_ended(scene, service, slot);
@@ -49,8 +59,7 @@ pub(crate) fn replicated(
 }
 
 /// Once on every node that qualifies.
-pub(crate) fn global(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
-    retire_older(scene, service);
+fn global(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
     let nodes = scene.draft.state().nodes().clone();
     let slots = slot::group(present(scene, service));
     for slot in &slots {
@@ -83,17 +92,30 @@ fn present(scene: &Scene<'_, '_>, service: &Service) -> Vec<Arc<Task>> {
     tasks
 }
 
-/// Tasks of an earlier run of the job give way to the new one.
-fn retire_older(scene: &mut Scene<'_, '_>, service: &Service) {
+/// Stops the tasks of runs that are over. Those of recorded runs stay as history, for their logs. Returns whether one of
+/// these may still be running.
+fn retire(scene: &mut Scene<'_, '_>, service: &Service, is_idle: bool) -> bool {
+    let mut is_stopping = false;
     for task in scene.tasks(&service.id) {
-        if scene.draft.is_full() {
-            break;
+        let is_present = task.job_iteration == Some(service.job_iteration);
+        if is_present && (!is_idle || task.status.state == TaskState::Complete) {
+            continue;
         }
-        let older = task.job_iteration != Some(service.job_iteration);
-        if older && task.desired < TaskState::Remove && (is_wanted(&task) || is_over(&task)) {
-            shut_down(scene.draft, &task, TaskState::Remove);
+        let is_recorded = service
+            .runs
+            .iter()
+            .any(|run| task.job_iteration == Some(run.iteration));
+        let node = scene.draft.state().node(&task.node_id).map(|node| &**node);
+        is_stopping |= is_recorded && task::occupies(&task) && !task::is_lost(node);
+        let desired = match is_recorded {
+            true => TaskState::Shutdown,
+            false => TaskState::Remove,
+        };
+        if task.desired < desired && (is_wanted(&task) || is_over(&task)) && !scene.draft.is_full() {
+            shut_down(scene.draft, &task, desired);
         }
     }
+    is_stopping
 }
 
 fn has_completed(tasks: &[Arc<Task>]) -> bool {

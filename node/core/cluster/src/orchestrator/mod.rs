@@ -1,15 +1,20 @@
 //! One service after the other: which tasks it has and which it should have.
 //!
-//! For one service, in this order: what cannot stay where it is (enforcer), what must be counted against a rolling
+//! For one service, in this order: what cannot stay where it is (enforcer), its schedule or rebalance, its
+//! dependencies, what must be counted against a rolling
 //! update before anything replaces it, scale down, restart what ended, scale up, the rolling update's next slots,
 //! promotion of tasks that waited for their turn, and the reaper.
 
+pub(crate) mod cron;
+pub mod depends;
 mod dirty;
 mod global;
 pub(crate) mod growth;
 mod job;
+pub mod rebalance;
 mod replicated;
 mod restart;
+pub mod runs;
 mod slot;
 pub(crate) mod update;
 
@@ -18,12 +23,14 @@ pub use slot::Slot;
 pub(crate) use slot::{group as slots, replica_tasks};
 
 use crate::draft::Draft;
+use crate::memory::Memory;
 use crate::step::earliest;
 use crate::task::{is_over, shut_down};
 use crate::{enforcer, reaper};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{IdSource, Service, ServiceId, Task, TaskId, TaskState, Time};
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,6 +40,8 @@ pub(crate) struct Scene<'d, 's> {
     /// When tasks of rolling updates were first seen running.
     pub running: &'d mut BTreeMap<TaskId, Time>,
     pub ids: &'d mut dyn IdSource,
+    /// The service waits for its dependencies.
+    pub held: bool,
 }
 
 impl Scene<'_, '_> {
@@ -63,7 +72,7 @@ impl Scene<'_, '_> {
 pub(crate) fn reconcile(
     draft: &mut Draft<'_>,
     id: &ServiceId,
-    running: &mut BTreeMap<TaskId, Time>,
+    memory: &mut Memory,
     ids: &mut dyn IdSource,
 ) -> Option<Time> {
     if id.is_empty() {
@@ -81,20 +90,47 @@ pub(crate) fn reconcile(
     if service.is_image_pending() {
         return wake_at;
     }
-    let mut scene = Scene { draft, running, ids };
-    let at = match service.spec.mode.kind() {
-        ModeKind::Replicated { replicas } => replicated::reconcile(&mut scene, &service, replicas),
-        ModeKind::Global => global::reconcile(&mut scene, &service),
-        ModeKind::ReplicatedJob {
-            max_concurrent,
-            total,
-        } => job::replicated(&mut scene, &service, max_concurrent, total),
-        ModeKind::GlobalJob => job::global(&mut scene, &service),
-    };
+    let at = orchestrate(draft, &service, memory, ids)
+        .continue_value()
+        .flatten();
     wake_at = earliest(wake_at, at);
     let limit = draft.state().cluster().map_or(5, |c| c.spec.task_history_limit);
     reaper::reap(draft, id, limit);
     wake_at
+}
+
+/// Breaks after a change of the service that must be stored before tasks follow from it.
+fn orchestrate(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    memory: &mut Memory,
+    ids: &mut dyn IdSource,
+) -> ControlFlow<(), Option<Time>> {
+    let scene = &mut Scene {
+        draft,
+        running: &mut memory.running,
+        ids,
+        held: false,
+    };
+    let is_job = service.spec.mode.is_job();
+    let wake_at = match is_job {
+        true => cron::advance(scene, service)?,
+        false => rebalance::advance(scene, service, &mut memory.balanced)?,
+    };
+    let wake_at = earliest(wake_at, depends::gate(scene, service, &mut memory.depends));
+    let target = if is_job {
+        return ControlFlow::Continue(earliest(wake_at, job::reconcile(scene, service)));
+    } else if scene.held {
+        depends::running_version(scene.draft.state(), service).map(Arc::new)
+    } else {
+        let released = current(scene, service);
+        (!update::stops_on_failures(scene, &released)).then(|| current(scene, service))
+    };
+    let at = target.and_then(|target| match target.spec.mode.kind() {
+        ModeKind::Replicated { replicas } => replicated::reconcile(scene, &target, replicas),
+        _ => global::reconcile(scene, &target),
+    });
+    ControlFlow::Continue(earliest(wake_at, at))
 }
 
 /// Places of users' own containers belong to no service. Their nodes give them up, or are gone themselves.

@@ -1,7 +1,7 @@
 //! A replicated service: so many slots, wherever they fit.
 
 use super::slot::{self, Slot};
-use super::{Scene, current, growth, restart, update};
+use super::{Scene, growth, restart, update};
 use crate::step::earliest;
 use crate::task::{self, shut_down};
 use shoal_raft_objects::{NodeId, Service, TaskState, Time};
@@ -9,10 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: u64) -> Option<Time> {
-    if update::stops_on_failures(scene, service) {
-        return None;
-    }
-    let service = &*current(scene, service);
     let (tasks, revision) = (scene.tasks(&service.id), scene.draft.revision());
     let slots = slot::group(tasks.clone());
     let (kept, surplus) = keep(slots, service, replicas);

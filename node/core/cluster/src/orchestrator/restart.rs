@@ -5,6 +5,7 @@ use super::{Scene, nanos, update};
 use crate::enforcer::{self, Reason};
 use crate::step::earliest;
 use crate::task::{self, is_lost, is_over, is_wanted, shut_down};
+use shoal_node_core_schedule::cron;
 use shoal_raft_objects::service::RestartCondition;
 use shoal_raft_objects::{Service, Task, TaskState, Time};
 use shoal_raft_store::State;
@@ -19,6 +20,13 @@ const STOP_MAX: Duration = Duration::from_secs(60);
 /// Whether the policy lets this task be followed by another. Depends on the task alone, so the answer for a task that
 /// has ended never changes.
 pub(crate) fn allowed(task: &Task) -> bool {
+    // Docker's default would retry a scheduled run for ever, and so skip all later ones.
+    if task.job_iteration.is_some()
+        && task.spec.restart_policy.is_none()
+        && task.service.labels.contains_key(cron::LABEL)
+    {
+        return false;
+    }
     let policy = task.spec.restart_policy.clone().unwrap_or_default();
     match policy.condition() {
         RestartCondition::None => return false,

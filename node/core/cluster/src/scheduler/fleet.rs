@@ -28,7 +28,7 @@ impl Load {
         self.tasks
     }
 
-    fn add(&mut self, task: &Task) {
+    pub fn add(&mut self, task: &Task) {
         if is_wanted(task) && !is_over(task) {
             self.tasks += 1;
             *self.services.entry(task.service_id.clone()).or_default() += 1;

@@ -10,6 +10,7 @@
 mod failures;
 pub mod filter;
 mod fleet;
+pub(crate) mod rebalance;
 mod spread;
 mod volume_names;
 pub(crate) mod volumes;

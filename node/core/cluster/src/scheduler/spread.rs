@@ -74,6 +74,11 @@ impl Tree {
         self.labels.is_empty()
     }
 
+    /// The node's branch at each level.
+    pub fn path(&self, node: &Node) -> impl Iterator<Item = String> {
+        self.labels.iter().map(|label| label.value(node))
+    }
+
     /// A node that can take a task.
     pub fn add(&mut self, node: &Arc<Node>, candidate: Candidate) {
         let index = self.nodes.len();

@@ -16,7 +16,7 @@ pub use rollout::adopt_new_versions;
 use shoal_raft_objects::{Annotations, Write};
 use shoal_raft_store::State;
 
-const STACK_LABEL: &str = "com.docker.stack.namespace";
+pub(crate) const STACK_LABEL: &str = "com.docker.stack.namespace";
 const SEPARATOR: char = '@';
 
 /// Whether this is the stored name of a version that was replaced.

@@ -196,7 +196,8 @@ fn nearest(key: &str) -> Option<String> {
             true => 0,
             false => strsim::osa_distance(&given, &name),
         };
-        (edits <= TYPO_EDITS).then_some((edits, known))
+        // Three edits would turn almost any short word into `cron`.
+        (edits <= TYPO_EDITS.min(name.len() / 2)).then_some((edits, known))
     });
     scored.min().map(|(_, known)| known)
 }

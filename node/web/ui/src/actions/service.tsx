@@ -1,6 +1,6 @@
 // What a user can do to a service. Each action changes one field of the current spec.
 import { useState } from "preact/hooks";
-import { updateSpec } from "../api/http";
+import { request, updateSpec } from "../api/http";
 import type { ServiceSpec } from "../api/types";
 import { Text } from "../components/basics";
 import { type Action, Confirm } from "../components/Dialog";
@@ -76,6 +76,20 @@ function Restart({ view }: Props) {
         {pace(view)}{" "}
         {!imageOf(view).includes("sha256:") && "The image's tag is resolved again, so a newer image may be used."}
       </p>
+    </Confirm>
+  );
+}
+
+function Run({ view }: Props) {
+  return (
+    <Confirm
+      verb="Run"
+      what={`run ${view.name}`}
+      done={`Running ${view.name}.`}
+      command={shoal("service", "run", view.name)}
+      run={() => request("POST", `/shoal/services/${view.id}/run`).then(() => services.refresh(view.id))}
+    >
+      <p>The job runs once, with its current spec.</p>
     </Confirm>
   );
 }
@@ -165,6 +179,7 @@ export function serviceActions(view: ServiceView): Action[] {
   const image = imageOf(view);
   const offers = [
     ["Resume", "play", Resume, isPaused(view)],
+    ["Run now", "play", Run, view.mode === "job"],
     ["Scale", "scale", Scale, view.mode === "replicated"],
     ["Restart", "restart", Restart, true],
     ["Pull again", "download", PullAgain, image !== "" && !image.startsWith("sha256:")],

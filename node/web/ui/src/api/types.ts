@@ -111,6 +111,46 @@ export interface Explanation {
   ResolvedImage?: Maybe<ResolvedImage[]>;
   Nodes?: Maybe<NodeVerdict[]>;
   Notes?: Maybe<string[]>;
+  Held?: string;
+  Dependencies?: Dependency[];
+  Schedule?: Maybe<{
+    Expression: string;
+    Timezone: string;
+    NextRun: Maybe<string>;
+    LastSkipped: Maybe<string>;
+    SkipReason: string;
+  }>;
+  Runs?: JobRun[];
+  Rebalance?: Maybe<{ State: string; Moved: number; Message: string }>;
+  Moves?: ReplicaMove[];
+}
+
+export interface Dependency {
+  Service: string;
+  Condition: string;
+  State: string;
+  Reason: string;
+}
+
+export interface JobRun {
+  Iteration: number;
+  State: string;
+  StartedAt: string;
+  EndedAt: Maybe<string>;
+  ExitCode: Maybe<number>;
+  Error: string;
+  TaskIDs: string[];
+}
+
+export interface ReplicaMove {
+  Replica: string;
+  Source: string;
+  Target: string;
+  Phase: string;
+  Message: string;
+  CopiedBytes: number;
+  TotalBytes: number;
+  Error: string;
 }
 
 export interface NodeVerdict {

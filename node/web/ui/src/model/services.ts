@@ -139,6 +139,13 @@ function serviceHealth(view: Omit<ServiceView, "health">, now: number): Health {
     const tone = view.running === 0 && worst.label !== "Restarting" ? "bad" : worst.tone;
     return { ...worst, tone, reason: share + (worst.reason ?? worst.label.toLowerCase()) };
   }
+  const labels = view.service.Spec.Labels;
+  if (labels?.["shoal.cron"] && view.mode === "job" && view.slots.every(({ task }) => hasEnded(task))) {
+    return { tone: "idle", label: "Scheduled", reason: labels["shoal.cron"] };
+  }
+  if (labels?.["shoal.depends-on"] && (view.mode === "job" ? !view.slots.length : message?.startsWith("waiting"))) {
+    return { tone: "busy", label: "Waiting", reason: message, since };
+  }
   if (update === "updating") return { tone: "busy", label: "Updating", since };
   if (update === "rollback_started") return { tone: "busy", label: "Rolling back", reason: message, since };
   if (view.desired === 0) return { tone: "idle", label: view.mode === "global" ? "No node fits" : "Scaled to 0" };

@@ -1,4 +1,5 @@
 // One service: its update, replicas, placement, usage and last change.
+import { useEffect, useState } from "preact/hooks";
 import { serviceActions } from "../actions/service";
 import type { Explanation, NodeVerdict, ResolvedImage } from "../api/types";
 import { Ago, Callout, Facts, LinkButton, Status, Text, usePaged } from "../components/basics";
@@ -14,6 +15,7 @@ import { deployTimes, isRollingOut, type ServiceView } from "../model/services";
 import { cluster } from "../state/cluster";
 import { type Query, useHistory, useQuery } from "../state/query";
 import { stackCrumbs } from "./Stacks";
+import { Orchestration } from "./service/Orchestration";
 import { Rollout } from "./service/Rollout";
 import { Slots } from "./service/Slots";
 import { SpecDiff } from "./service/SpecDiff";
@@ -69,7 +71,7 @@ function describeOrigin({ Image = "", Origin, Node, Detail }: ResolvedImage): st
   return [shortId(Image), origins[Origin] ?? Origin, Detail && `(${Detail})`].filter(Boolean).join(" ");
 }
 
-function Details({ view: { service }, images }: { view: ServiceView; images?: ResolvedImage[] | null }) {
+function Details({ view: { service }, found }: { view: ServiceView; found?: Explanation }) {
   const { Resources, Placement, ContainerSpec } = service.Spec.TaskTemplate;
   const amounts = ({ NanoCPUs = 0, MemoryBytes = 0 } = {}) =>
     [NanoCPUs && cpus(NanoCPUs / 1e9), MemoryBytes && bytes(MemoryBytes)].filter(Boolean).join(", ");
@@ -79,7 +81,7 @@ function Details({ view: { service }, images }: { view: ServiceView; images?: Re
       <Facts
         facts={[
           ["Image", mono(ContainerSpec && [ContainerSpec.Image])],
-          ["Resolved to", images?.map(describeOrigin).join(", ")],
+          ["Resolved to", found?.ResolvedImage?.map(describeOrigin).join(", ")],
           ["Limits", amounts(Resources?.Limits) || "none"],
           ["Reservations", amounts(Resources?.Reservations)],
           ["Constraints", mono(Placement?.Constraints)],
@@ -87,6 +89,10 @@ function Details({ view: { service }, images }: { view: ServiceView; images?: Re
           ["Secrets", mono(ContainerSpec?.Secrets?.map(({ SecretName }) => SecretName))],
           ["Configs", mono(ContainerSpec?.Configs?.map(({ ConfigName }) => ConfigName))],
           ["Last update", service.UpdateStatus?.Message],
+          [
+            "Rebalance",
+            found?.Rebalance && <Text key="">{`${found.Rebalance.Message} (${found.Rebalance.Moved} moved)`}</Text>,
+          ],
           ["Created", <Ago key="" time={Date.parse(service.CreatedAt)} />],
           ["ID", mono([service.ID])],
         ]}
@@ -97,9 +103,17 @@ function Details({ view: { service }, images }: { view: ServiceView; images?: Re
 
 function ServicePage({ view }: { view: ServiceView }) {
   const { id, name, health, service } = view;
+  const [everyMs, setEveryMs] = useState<number>();
   const explanation = useQuery<Explanation>(`/services/${id}/explain`, {
     on: ({ Type, Actor }) => Type === "node" || Actor.ID === id || Actor.Attributes?.["service.id"] === id,
+    everyMs,
   });
+  // No event of this service reports copied bytes, a skipped run or the state of a dependency.
+  const { Held, Moves, Rebalance, Schedule } = explanation.data ?? {};
+  const isChanging =
+    Held || Rebalance?.State === "running" || Moves?.some(({ Phase }) => Phase !== "done" && Phase !== "failed");
+  const interval = isChanging ? 1000 : Schedule ? 10_000 : undefined;
+  useEffect(() => setEveryMs(interval), [interval]);
   const history = useHistory(
     { service: id, points: view.desired > 100 ? 60 : 360 },
     view.desired > 100 ? 30_000 : 10_000,
@@ -133,7 +147,8 @@ function ServicePage({ view }: { view: ServiceView }) {
           <Text>{capitalize(health.reason ?? "")}</Text>
         </Callout>
       )}
-      {isRollingOut(view) && <Rollout view={view} />}
+      {explanation.data && <Orchestration view={view} found={explanation.data} />}
+      {isRollingOut(view) && !explanation.data?.Held && <Rollout view={view} />}
       {isWaiting && <Placement query={explanation} />}
       <Slots view={view} />
       <Charts
@@ -144,7 +159,7 @@ function ServicePage({ view }: { view: ServiceView }) {
         marks={deployTimes(view)}
       />
       <div class="columns even">
-        <Details view={view} images={explanation.data?.ResolvedImage} />
+        <Details view={view} found={explanation.data} />
         <Card title="Last change" actions={<a href={to.activity(name)}>Activity</a>}>
           {service.PreviousSpec ? (
             <SpecDiff before={service.PreviousSpec} after={service.Spec} titles={["Before", "Now"]} />

@@ -1,4 +1,4 @@
-//! At most one task of a slot is wanted running, and two only while a start-first update replaces it.
+//! At most one task of a slot is wanted running, and two only while a start-first update or a rebalance replaces it.
 
 use super::{Verdict, changed};
 use shoal_raft_objects::{Service, Task, TaskState};
@@ -16,7 +16,18 @@ pub fn check(before: &State, after: &State) -> Verdict {
             .filter(|other| other.desired <= TaskState::Complete)
             .count()
             > 1;
-        if others > if was_pair || may_overlap(service) { 2 } else { 1 } {
+        let handover = service
+            .rebalance
+            .as_ref()
+            .and_then(|rebalance| rebalance.handover.as_ref());
+        let is_rebalanced = handover.is_some_and(|handover| handover.slot == task.slot);
+        if others
+            > if was_pair || is_rebalanced || may_overlap(service) {
+                2
+            } else {
+                1
+            }
+        {
             return Err(format!(
                 "{others} tasks are wanted running in slot {} of {} (node {})",
                 task.slot, task.service_id, task.node_id

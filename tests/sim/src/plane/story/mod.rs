@@ -65,6 +65,14 @@ pub fn command(world: &mut World, line: &str, out: &mut String) {
             world.settle();
         }
         "rollback" => world.roll_back(name),
+        "start" => {
+            let _ = writeln!(out, "{:?}", world.run_job(name));
+        }
+        "rebalance" => {
+            let _ = writeln!(out, "{:?}", world.rebalance(name));
+        }
+        "clock-ahead" => world.wall_error = duration(name).as_nanos() as i64,
+        "runs" => views::runs(world, name, out),
         "crash" => world.crash(name),
         "secret" => world.deploy_secret(name, rest[1]),
         "rm" => world.remove(name),

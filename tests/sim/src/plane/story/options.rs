@@ -4,7 +4,7 @@ use super::{duration, number};
 use serde_json::{Value, json};
 use shoal_raft_store::State;
 
-/// `key=value` options as members of the spec's JSON.
+/// `key=value` options as members of the spec's JSON. In a label, `~` stands for a space.
 pub(super) fn options(state: &State, spec: &mut Value, options: &[&str]) {
     for option in options {
         let (key, value) = option.split_once('=').expect("key=value");
@@ -12,7 +12,7 @@ pub(super) fn options(state: &State, spec: &mut Value, options: &[&str]) {
         let list = || json!(value.split(',').collect::<Vec<_>>());
         let label = |key: &str| {
             let mut labels = spec["Labels"].clone();
-            labels[key] = json!(value);
+            labels[key] = json!(value.replace('~', " "));
             ("Labels", labels)
         };
         let (path, value) = match key {
@@ -88,6 +88,7 @@ pub(super) fn options(state: &State, spec: &mut Value, options: &[&str]) {
                     json!([{"SecretID": current.id, "SecretName": value}]),
                 )
             }
+            _ if key.starts_with("shoal.") => label(key),
             "stack" => label("com.docker.stack.namespace"),
             "deadline" => label("shoal.update.progress-deadline"),
             "affinity" => label("shoal.volumes.affinity"),

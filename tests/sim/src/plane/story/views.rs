@@ -131,6 +131,12 @@ pub(super) fn why(world: &World, name: &str, out: &mut String) {
 pub(super) fn explain(world: &World, name: &str, out: &mut String) {
     let found = shoal_node_core_cluster::explain(&world.state, &world.service(name).expect("a service"));
     let _ = writeln!(out, "{} running", found.running);
+    for one in found.dependencies.iter().filter(|_| !found.held.is_empty()) {
+        let _ = writeln!(out, "needs {}: {:?} [{}]", one.service, one.state, one.reason);
+    }
+    if let Some(rebalance) = found.rebalance {
+        let _ = writeln!(out, "{} moved, {}", rebalance.moved, rebalance.message);
+    }
     for replica in found.waiting {
         let _ = writeln!(
             out,
@@ -150,6 +156,30 @@ pub(super) fn explain(world: &World, name: &str, out: &mut String) {
     }
     for note in found.notes {
         let _ = writeln!(out, "{note}");
+    }
+}
+
+pub(super) fn runs(world: &World, name: &str, out: &mut String) {
+    let found = shoal_node_core_cluster::explain(&world.state, &world.service(name).expect("a service"));
+    for run in found.runs {
+        let time = run
+            .scheduled_for
+            .map_or("on request".into(), |time| time.to_string());
+        let _ = writeln!(
+            out,
+            "{} {time}: {}, {} logs",
+            run.iteration,
+            run.state.name(),
+            run.task_ids.len()
+        );
+    }
+    if let Some(schedule) = found.schedule {
+        let _ = writeln!(
+            out,
+            "next {} [{}]",
+            schedule.next_run.unwrap_or_default(),
+            schedule.skip_reason
+        );
     }
 }
 

@@ -1,6 +1,32 @@
 mod clocks;
 mod huge;
 mod random;
+mod rebalance;
 mod restarts;
+mod schedules;
 mod start_first;
+mod start_order;
 mod stories;
+
+use shoal_tests_sim::plane::story::command;
+use shoal_tests_sim::plane::world::World;
+
+/// A cluster whose leaders decide over stale views and die in the middle of their decisions.
+fn unreliable(seed: u64, nodes: usize) -> World {
+    let mut world = World::new(seed, nodes);
+    (world.jumble, world.leader_deaths, world.audit_every) = (20, 10, 16);
+    world
+}
+
+/// Carries out one line of a story.
+fn perform(world: &mut World, line: &str) {
+    command(world, line, &mut String::new());
+}
+
+/// Runs for `seconds`, and calls `observe` at every instant at which something happens.
+fn watch(world: &mut World, seconds: usize, mut observe: impl FnMut(&World)) {
+    world.run_until(std::time::Duration::from_secs(seconds as u64), |world| {
+        observe(world);
+        false
+    });
+}

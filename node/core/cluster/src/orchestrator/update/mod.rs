@@ -15,7 +15,7 @@ pub(crate) use failures::stops_on_failures;
 pub(crate) use status::{is_paused, is_under_way};
 
 use super::slot::Slot;
-use super::{Scene, current, restart};
+use super::{Scene, current, rebalance, restart};
 use crate::step::earliest;
 use crate::task::{self, is_over, shut_down};
 use policy::UpdatePolicy;
@@ -38,6 +38,10 @@ struct Progress {
 
 /// Takes the next slots in hand, finishes those that have come up, and says when to look again.
 pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slot]) -> Option<Time> {
+    // A rebalance has two tasks in one slot on purpose. It stops as soon as the spec changes.
+    if scene.held || rebalance::handover(service).is_some() {
+        return None;
+    }
     let service = &*current(scene, service);
     let policy = UpdatePolicy::of(service);
     let mut progress = Progress::default();
@@ -92,6 +96,11 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         replace(scene, service, slot, policy.start_first);
     }
     progress.wake_at
+}
+
+/// How long a new task of the service is watched for failure.
+pub(crate) fn monitor(service: &Service) -> std::time::Duration {
+    UpdatePolicy::of(service).monitor
 }
 
 impl Progress {

@@ -1,0 +1,107 @@
+//! `service rebalance`. The leader moves the replicas; this shows the plan and follows the progress.
+
+use super::explain::{POLL_INTERVAL, fetch};
+use crate::app::{Leaf, Session};
+use crate::commands::parse::{list, names, on, switch};
+use crate::format::align_to;
+use anyhow::{Context, Result, bail};
+use clap::ArgMatches;
+use shoal_api_types::swarm::{RebalancePlan, RebalanceRequest, RebalanceState, Service};
+
+const HELP: &str = "\
+Without a name, every replicated service is rebalanced. One replica moves at a time, and its new task must be
+healthy before the old one stops. Replicas with a local volume or a writable mount never move.
+Ctrl-C leaves the current service's rebalance running. The label shoal.rebalance=auto rebalances when a node returns.
+
+Examples:
+  shoal service rebalance --dry-run
+  shoal service rebalance web worker";
+
+pub fn leaf() -> Leaf {
+    Leaf {
+        path: &["service", "rebalance"],
+        also: &[],
+        about: "Spread the replicas of services evenly over the nodes",
+        args: |command| {
+            names(command, "SERVICE")
+                .mut_arg("names", |names| names.required(false))
+                .arg(switch("dry-run", "Show the moves and change nothing"))
+                .arg(switch("detach", "Do not wait for the moves").short('d'))
+                .after_help(HELP)
+        },
+        run: |s, m| Box::pin(rebalance(s, m)),
+    }
+}
+
+async fn rebalance(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let mut services = list(m, "names");
+    let are_named = !services.is_empty();
+    if !are_named {
+        let mut all: Vec<Service> = s.client.get("/services").await?;
+        all.retain(|service| service.spec.mode.replicated.is_some());
+        services.extend(all.into_iter().map(|service| service.spec.name));
+        services.sort();
+    }
+    let mut request = RebalanceRequest {
+        dry_run: on(m, "dry-run"),
+        after: Vec::new(),
+    };
+    let mut code = 0;
+    for name in &services {
+        let plan: RebalancePlan = s
+            .client
+            .submit(&format!("/shoal/services/{name}/rebalance"), &request)
+            .await?;
+        if !plan.obstacle.is_empty() {
+            eprintln!("{name}: cannot be rebalanced: {}", plan.obstacle);
+            code = u8::from(are_named && !request.dry_run);
+        } else if request.dry_run || on(m, "detach") {
+            print_plan(name, &plan);
+            request.after.extend(plan.moves);
+        } else {
+            print_plan(name, &plan);
+            if !plan.moves.is_empty() {
+                follow(s, name).await?;
+            }
+        }
+    }
+    Ok(code)
+}
+
+fn print_plan(name: &str, plan: &RebalancePlan) {
+    if plan.moves.is_empty() {
+        println!("{name}: already balanced");
+        return;
+    }
+    let mut rows = vec!["  REPLICA\tFROM\tTO".to_owned()];
+    rows.extend(
+        plan.moves
+            .iter()
+            .map(|one| format!("  {name}.{}\t{}\t{}", one.slot, one.from, one.to)),
+    );
+    let more = if plan.truncated { "more than " } else { "" };
+    print!(
+        "{name}: {more}{} to move\n{}",
+        plan.moves.len(),
+        align_to(0, &rows)
+    );
+}
+
+async fn follow(s: &Session, name: &str) -> Result<()> {
+    let mut shown = String::new();
+    loop {
+        let status = fetch(s, name).await?.rebalance;
+        let status = status.with_context(|| format!("service {name} was replaced during its rebalance"))?;
+        match status.state {
+            RebalanceState::Stopped => bail!("the rebalance of {name} {}", status.message),
+            RebalanceState::Completed => {
+                println!("{name}: balanced, {} moved", status.moved);
+                return Ok(());
+            }
+            RebalanceState::Running if status.message == shown => {}
+            RebalanceState::Running => println!("{name}: {}", status.message),
+        }
+        shown = status.message;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,228 @@
+//! Start order: `shoal.depends-on` holds back the first task of a spec, or of a job's run, until the dependencies are met.
+//!
+//! Nothing is stored: a spec is released once it has a task. Until then the service is reconciled as the version that it
+//! runs, so lost tasks are replaced at once and never by the new version.
+
+mod condition;
+mod graph;
+
+pub use graph::check_cycles;
+
+use super::{Scene, is_dirty, runs, update};
+use crate::task::{by_age, is_wanted};
+use graph::{edges, stack};
+use shoal_api_types::swarm::{DependencyState, DependencyStatus, ModeKind, RunState};
+use shoal_node_core_schedule::depends::{self, LABEL};
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{Event, Object, Service, ServiceId, Task, TaskSpec, TaskState, Time, UpdateStatus};
+use shoal_raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Memory {
+    /// Held services, by a service that they wait for. The empty id stands for any new service.
+    waiters: BTreeMap<ServiceId, BTreeSet<ServiceId>>,
+    /// By stack: the version of its last written spec, and a time at or after that write.
+    written: BTreeMap<String, (u64, Time)>,
+}
+
+impl Memory {
+    /// Adds the held services that `event` concerns to `due`.
+    pub fn wake(&mut self, event: &Event, due: &mut BTreeSet<ServiceId>) {
+        if self.waiters.is_empty() {
+            return;
+        }
+        let changed = match (event, event.object()) {
+            (Event::Created(_), Object::Service(_)) => &ServiceId::default(),
+            (_, Object::Service(service)) => &service.id,
+            (_, Object::Task(task)) => &task.service_id,
+            _ => return,
+        };
+        due.extend(self.waiters.remove(changed).into_iter().flatten());
+    }
+
+    /// Prepares for a step that looks at every service.
+    pub fn scan(&mut self, view: &State) {
+        self.waiters.clear();
+        if !self.written.is_empty() {
+            let stacks: BTreeSet<_> = view.services().iter().filter_map(|s| stack(&s.spec)).collect();
+            self.written.retain(|name, _| stacks.contains(name));
+        }
+    }
+
+    /// When the deploy that wrote `service` counts as fully written. `docker stack deploy` writes services in random order,
+    /// so a migration that has completed may be about to change, unless it was written later than `service`.
+    fn settled_at(&mut self, state: &State, service: &Service) -> Option<Time> {
+        let own = stack(&service.spec)?;
+        let quiet = depends::settle(&service.spec)
+            .ok()
+            .filter(|quiet| !quiet.is_zero())?;
+        let is_later = |other: &Service| other.meta.version > service.meta.version;
+        if edges(state, &service.spec)
+            .iter()
+            .all(|edge| edge.service.is_some_and(is_later))
+        {
+            return None;
+        }
+        let members = state
+            .services()
+            .iter()
+            .filter(|other| stack(&other.spec) == Some(own));
+        let last = members.map(|other| other.meta).max_by_key(|meta| meta.version)?;
+        // The leader's own writes move `changed` too, and must not prolong the wait.
+        let written = self.written.entry(own.clone()).or_default();
+        if written.0 < last.version {
+            *written = (last.version, last.changed);
+        }
+        Some(written.1.after(quiet))
+    }
+}
+
+/// Whether the service has dependencies, and its spec or run has not been released yet.
+pub fn is_held(state: &State, service: &Service) -> bool {
+    if !service.spec.labels.contains_key(LABEL) {
+        return false;
+    }
+    let tasks = || state.tasks_of_service(&service.id);
+    if service.spec.mode.is_job() {
+        return tasks().all(|task| task.job_iteration != Some(service.job_iteration))
+            && runs::current(state, service).is_some_and(|run| run.state == RunState::Running);
+    }
+    let has_begun =
+        (update::is_under_way(service) || update::is_paused(service)) && !has_hold_status(service);
+    if has_begun || service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 }) {
+        return false;
+    }
+    let is_current = |task: &Task| task.desired < TaskState::Remove && is_current(state, service, task);
+    match tasks().any(|task| is_wanted(task)) {
+        true => !tasks().any(|task| is_wanted(task) && is_current(task)),
+        false => !tasks()
+            .max_by(|a, b| by_age(a, b))
+            .is_some_and(|task| is_current(task)),
+    }
+}
+
+/// Whether a rollback, which is never held, would start a spec that was itself never released.
+pub fn is_previous_held(state: &State, service: &Service) -> bool {
+    let (Some(spec), Some(spec_version)) = (service.previous_spec.clone(), service.previous_spec_version)
+    else {
+        return false;
+    };
+    let previous = Service {
+        spec,
+        spec_version,
+        image: service.previous_image.clone(),
+        ..service.clone()
+    };
+    !service.spec.mode.is_job() && is_held(state, service) && is_held(state, &previous)
+}
+
+pub fn statuses(state: &State, service: &Service) -> Vec<DependencyStatus> {
+    condition::statuses(state, service, &mut BTreeSet::new())
+}
+
+/// Describes why a service with these dependencies is held.
+pub(crate) fn summary(statuses: &[DependencyStatus]) -> String {
+    match failure(statuses) {
+        Some(failed) => format!("dependency failed: {}: {}", failed.service, failed.reason),
+        None => awaited(statuses),
+    }
+}
+
+fn failure(statuses: &[DependencyStatus]) -> Option<&DependencyStatus> {
+    statuses
+        .iter()
+        .find(|status| status.state == DependencyState::Failed)
+}
+
+fn awaited(statuses: &[DependencyStatus]) -> String {
+    let unmet = statuses
+        .iter()
+        .filter(|status| status.state != DependencyState::Met);
+    let unmet: Vec<_> = unmet
+        .map(|status| format!("{} to be {}", status.service, status.condition))
+        .collect();
+    match unmet.is_empty() {
+        true => "waiting for the rest of the stack to be deployed".into(),
+        false => format!("waiting for {}", unmet.join(", ")),
+    }
+}
+
+/// Sets `scene.held`, and shows the hold in the update status. Returns when to look again.
+pub(super) fn gate(scene: &mut Scene<'_, '_>, service: &Service, memory: &mut Memory) -> Option<Time> {
+    let state = scene.draft.state();
+    if !is_held(state, service) {
+        clear_status(scene, service);
+        return None;
+    }
+    let mut consulted = BTreeSet::from([ServiceId::default()]);
+    let statuses = condition::statuses(state, service, &mut consulted);
+    let settles_at = memory.settled_at(state, service).filter(|at| *at > scene.now());
+    if settles_at.is_none() && statuses.iter().all(|status| status.state == DependencyState::Met) {
+        clear_status(scene, service);
+        return None;
+    }
+    scene.held = true;
+    for id in consulted {
+        memory.waiters.entry(id).or_default().insert(service.id.clone());
+    }
+    // The deploy may still correct a dependency that has failed.
+    let (state, message) = match settles_at.is_none() && failure(&statuses).is_some() {
+        true => (UpdateState::Paused, summary(&statuses)),
+        false => (UpdateState::Updating, awaited(&statuses)),
+    };
+    let shown = service
+        .update_status
+        .as_ref()
+        .filter(|_| has_hold_status(service));
+    if !service.spec.mode.is_job() && shown.is_none_or(|shown| shown.message != message) {
+        let started_at = shown.map_or(Some(scene.wall()), |shown| shown.started_at);
+        let update_status = Some(UpdateStatus {
+            state,
+            message,
+            started_at,
+            ..Default::default()
+        });
+        scene.draft.update_service(Service {
+            update_status,
+            ..service.clone()
+        });
+    }
+    settles_at
+}
+
+/// A held service as the version that it runs; `None` if it has never run. The result must not be stored.
+pub(super) fn running_version(state: &State, service: &Service) -> Option<Service> {
+    let rank = |task: &Task| (is_wanted(task), task.status.state == TaskState::Running);
+    let tasks = state
+        .tasks_of_service(&service.id)
+        .filter(|task| task.desired < TaskState::Remove);
+    let model = tasks.max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))?;
+    let mut old = service.clone();
+    old.spec.task_template = TaskSpec::clone(&model.spec);
+    old.spec.labels.clone_from(&model.service.labels);
+    old.spec_version = model.spec_version;
+    old.image.clone_from(&model.image);
+    old.endpoint.ports.clone_from(&model.ports);
+    old.update_status = None;
+    Some(old)
+}
+
+fn is_current(state: &State, service: &Service, task: &Task) -> bool {
+    !is_dirty(service, task, state.node(&task.node_id).map(|node| &**node))
+}
+
+/// An update that has begun has counted its slots.
+fn has_hold_status(service: &Service) -> bool {
+    let status = service.update_status.as_ref();
+    status.is_some_and(|s| s.slots == 0 && matches!(s.state, UpdateState::Updating | UpdateState::Paused))
+}
+
+fn clear_status(scene: &mut Scene<'_, '_>, service: &Service) {
+    if has_hold_status(service) {
+        scene.draft.update_service(Service {
+            update_status: None,
+            ..service.clone()
+        });
+    }
+}

@@ -1,0 +1,310 @@
+//! Carries out a rebalance: one replica in the whole cluster at a time, and its new task healthy before the old one stops.
+//!
+//! Each move is planned from the present state, and stored before its task is created.
+
+use super::{Scene, is_dirty, update};
+use crate::scheduler::rebalance::{Planner, obstacle};
+use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies, shut_down};
+use shoal_api_types::swarm::{ModeKind, RebalanceMove, RebalancePlan, RebalanceState};
+use shoal_node_core_schedule::rebalance::{LABEL, automatic_after};
+use shoal_raft_objects::orchestration::{Handover, Rebalance};
+use shoal_raft_objects::{FeatureLevel, Node, Service, ServiceId, Task, TaskId, TaskState, Time};
+use shoal_raft_store::State;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::time::Duration;
+
+const LISTED_MAX: usize = 200;
+/// Between two looks while another service moves a replica, or this one is not steady.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// The services with `shoal.rebalance=auto`, and the situation in which each was last found balanced.
+pub(crate) type Memory = BTreeMap<ServiceId, Option<Situation>>;
+/// The spec's version and, of the nodes that may get replicas, their number, the latest return and the latest edit.
+type Situation = (u64, usize, Time, u64);
+
+/// Breaks if the service was changed; otherwise continues with the time at which to look again.
+type Flow = ControlFlow<(), Option<Time>>;
+
+/// The moves that a rebalance would make now, once the moves `after` of other services are done.
+pub fn plan(state: &State, service: &Service, after: &[RebalanceMove]) -> RebalancePlan {
+    let unsteady = || {
+        unsteady(state, service)
+            .filter(|_| !is_running(service))
+            .map(String::from)
+    };
+    if let Some(obstacle) = obstacle(service).or_else(unsteady) {
+        return RebalancePlan {
+            obstacle,
+            ..Default::default()
+        };
+    }
+    let mut moves = Planner::new(state, service, after, |_| true).map(|(task, from, to)| RebalanceMove {
+        slot: task.slot,
+        from: from.display_name().into(),
+        to: to.display_name().into(),
+        from_id: from.id.to_string(),
+        to_id: to.id.to_string(),
+    });
+    RebalancePlan {
+        moves: moves.by_ref().take(LISTED_MAX).collect(),
+        truncated: moves.next().is_some(),
+        obstacle: String::new(),
+    }
+}
+
+/// The service with a rebalance under way. One that has begun continues.
+pub fn begin(service: &Service, automatic: bool, now: Time) -> Service {
+    let mut rebalance = service
+        .rebalance
+        .clone()
+        .filter(|_| is_running(service))
+        .unwrap_or_else(|| {
+            let mut new = Rebalance {
+                spec_version: service.spec_version,
+                changed: now,
+                ..Default::default()
+            };
+            new.status.message = "waiting for its turn".into();
+            Box::new(new)
+        });
+    rebalance.automatic = automatic;
+    Service {
+        rebalance: Some(rebalance),
+        ..service.clone()
+    }
+}
+
+pub fn is_running(service: &Service) -> bool {
+    service
+        .rebalance
+        .as_ref()
+        .is_some_and(|rebalance| rebalance.status.state == RebalanceState::Running)
+}
+
+/// Says why the service's label has no effect, if so.
+pub(crate) fn note(service: &Service) -> Option<String> {
+    automatic_after(&service.spec).ok()??;
+    Some(format!("{LABEL}=auto has no effect: {}.", obstacle(service)?))
+}
+
+pub(super) fn handover(service: &Service) -> Option<&Handover> {
+    service.rebalance.as_ref()?.handover.as_ref()
+}
+
+pub(super) fn advance(scene: &mut Scene<'_, '_>, service: &Service, memory: &mut Memory) -> Flow {
+    let delay = automatic_after(&service.spec).ok().flatten();
+    let Some(rebalance) = service.rebalance.as_deref().filter(|_| is_running(service)) else {
+        return match delay {
+            Some(delay) => consider(
+                scene,
+                service,
+                delay,
+                memory.entry(service.id.clone()).or_default(),
+            ),
+            None => Continue(None),
+        };
+    };
+    if rebalance.spec_version != service.spec_version {
+        return stop(scene, service, "the service was updated");
+    }
+    match &rebalance.handover {
+        Some(handover) => follow(scene, service, handover),
+        None => next_move(
+            scene,
+            service,
+            delay.filter(|_| rebalance.automatic).unwrap_or_default(),
+        ),
+    }
+}
+
+/// Begins an automatic rebalance if the nodes have changed and a move would help.
+fn consider(
+    scene: &mut Scene<'_, '_>,
+    service: &Service,
+    delay: Duration,
+    balanced: &mut Option<Situation>,
+) -> Flow {
+    let (state, now) = (scene.draft.state(), scene.now());
+    let is_target = |node: &Node| node.status.since.after(delay) <= now;
+    let nodes = state.nodes().iter().filter(|node| node.is_schedulable());
+    let (targets, recent): (Vec<_>, Vec<_>) = nodes.partition(|node| is_target(node));
+    let wake_at = recent.iter().map(|node| node.status.since.after(delay)).min();
+    let returned = targets
+        .iter()
+        .map(|node| node.status.since)
+        .max()
+        .unwrap_or_default();
+    let edited = targets
+        .iter()
+        .map(|node| node.meta.version)
+        .max()
+        .unwrap_or_default();
+    let situation = Some((service.spec_version, targets.len(), returned, edited));
+    let would_fail_again = service.rebalance.as_ref().is_some_and(|last| {
+        last.status.state == RebalanceState::Stopped
+            && last.spec_version == service.spec_version
+            && returned <= last.changed
+            && edited <= service.meta.touched
+    });
+    if *balanced == situation
+        || would_fail_again
+        || obstacle(service).is_some()
+        || !state.managers_support(FeatureLevel::V3)
+    {
+        return Continue(wake_at);
+    }
+    if unsteady(state, service).is_some() {
+        return Continue(Some(now.after(RETRY)));
+    }
+    if Planner::new(state, service, &[], is_target).next().is_none() {
+        *balanced = situation;
+        return Continue(wake_at);
+    }
+    scene.draft.update_service(begin(service, true, now));
+    Break(())
+}
+
+fn next_move(scene: &mut Scene<'_, '_>, service: &Service, delay: Duration) -> Flow {
+    let (state, now) = (scene.draft.state(), scene.now());
+    if state.services().iter().any(|other| handover(other).is_some()) {
+        return Continue(Some(now.after(RETRY)));
+    }
+    if let Some(why) = unsteady(state, service) {
+        return stop(scene, service, why);
+    }
+    let next = Planner::new(state, service, &[], |node| node.status.since.after(delay) <= now).next();
+    let Some((old, from, to)) = next else {
+        return store(scene, service, |rebalance| {
+            rebalance.status.state = RebalanceState::Completed;
+            rebalance.status.message = "balanced".into();
+        });
+    };
+    let message = format!(
+        "moving {}.{} from {} to {}",
+        service.spec.name,
+        old.slot,
+        from.display_name(),
+        to.display_name()
+    );
+    let handover = Handover {
+        slot: old.slot,
+        old: old.id.clone(),
+        new: TaskId::draw(scene.ids),
+        node: to.id.clone(),
+    };
+    store(scene, service, |rebalance| {
+        rebalance.status.message = message;
+        rebalance.handover = Some(handover);
+    })
+}
+
+/// Creates the new task, watches it as an update would, and then stops the old one.
+fn follow(scene: &mut Scene<'_, '_>, service: &Service, handover: &Handover) -> Flow {
+    let (state, now) = (scene.draft.state(), scene.now());
+    let old = state
+        .task(&handover.old)
+        .filter(|old| is_alive(state, old))
+        .cloned();
+    let Some(node) = state.node(&handover.node).filter(|node| node.is_schedulable()) else {
+        return stop(scene, service, "the target node became unavailable");
+    };
+    let Some(new) = state.task(&handover.new) else {
+        if !old.is_some_and(|old| {
+            is_wanted(&old) && state.node(&old.node_id).is_some_and(|node| node.is_schedulable())
+        }) {
+            return store(scene, service, |rebalance| rebalance.handover = None);
+        }
+        let mut new = task::new(
+            service,
+            handover.slot,
+            handover.node.clone(),
+            scene.wall(),
+            scene.ids,
+        );
+        new.id = handover.new.clone();
+        scene.draft.create_task(new);
+        return Continue(None);
+    };
+    let runs = new.status.state == TaskState::Running;
+    let limit = update::progress_deadline(&service.spec)
+        .ok()
+        .filter(|limit| !limit.is_zero() && !runs);
+    let deadline = limit.map(|limit| new.meta.entered.after(limit));
+    let has_ended = is_over(new) || !is_wanted(new);
+    let is_refused = !is_assigned(new) && !new.status.err.is_empty();
+    if has_ended || is_refused || deadline.is_some_and(|at| at <= now) {
+        let why = match has_ended && new.status.err.is_empty() {
+            true => "the task ended".into(),
+            false => task::waits_for(state, new),
+        };
+        let why = format!(
+            "{}.{} did not start on {}: {why}",
+            service.spec.name,
+            new.slot,
+            node.display_name()
+        );
+        return stop(scene, service, &why);
+    }
+    let proven_at = new.meta.entered.after(update::monitor(service));
+    match old {
+        _ if !runs => Continue(deadline),
+        _ if proven_at > now => Continue(Some(proven_at)),
+        Some(old) => {
+            shut_down(scene.draft, &old, TaskState::Shutdown);
+            Continue(None)
+        }
+        None => store(scene, service, |rebalance| {
+            rebalance.status.moved += 1;
+            rebalance.handover = None;
+        }),
+    }
+}
+
+/// Ends the rebalance. Its new task stays only if it has taken the old one's place.
+fn stop(scene: &mut Scene<'_, '_>, service: &Service, why: &str) -> Flow {
+    let state = scene.draft.state();
+    if let Some(handover) = handover(service)
+        && let Some(new) = state.task(&handover.new).filter(|new| !is_over(new)).cloned()
+    {
+        if !is_assigned(&new) {
+            shut_down(scene.draft, &new, TaskState::Remove);
+        } else if state
+            .task(&handover.old)
+            .is_some_and(|old| is_wanted(old) && is_alive(state, old))
+        {
+            shut_down(scene.draft, &new, TaskState::Shutdown);
+        }
+    }
+    store(scene, service, |rebalance| {
+        rebalance.status.state = RebalanceState::Stopped;
+        rebalance.status.message = format!("stopped: {why}");
+        rebalance.handover = None;
+    })
+}
+
+fn store(scene: &mut Scene<'_, '_>, service: &Service, change: impl FnOnce(&mut Rebalance)) -> Flow {
+    let mut service = service.clone();
+    let rebalance = service.rebalance.get_or_insert_default();
+    rebalance.changed = scene.now();
+    change(rebalance);
+    scene.draft.update_service(service);
+    Break(())
+}
+
+fn is_alive(state: &State, task: &Task) -> bool {
+    occupies(task) && !is_lost(state.node(&task.node_id).map(|node| &**node))
+}
+
+/// Why no replica may move at the moment.
+fn unsteady(state: &State, service: &Service) -> Option<&'static str> {
+    let wanted = || state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
+    let is_outdated = |task: &Task| is_dirty(service, task, state.node(&task.node_id).map(|node| &**node));
+    if update::is_under_way(service) || update::is_paused(service) || wanted().any(|task| is_outdated(task)) {
+        return Some("its update has not completed");
+    }
+    let replicas = wanted().count() as u64;
+    let all_run = wanted().all(|task| task.status.state == TaskState::Running && is_alive(state, task));
+    (!all_run || service.spec.mode.kind() != ModeKind::Replicated { replicas })
+        .then_some("not all of its replicas are running")
+}

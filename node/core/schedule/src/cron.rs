@@ -1,0 +1,128 @@
+//! `shoal.cron` and its options. Times are seconds since 1970.
+
+use crate::{duration, invalid};
+use croner::Cron;
+use croner::parser::{CronParser, FixedTimeRule};
+use jiff::Timestamp;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use shoal_api_types::swarm::ServiceSpec;
+use std::time::Duration;
+
+pub const LABEL: &str = "shoal.cron";
+pub const TIMEZONE: &str = "shoal.cron.timezone";
+pub const OVERLAP: &str = "shoal.cron.overlap";
+pub const CATCH_UP: &str = "shoal.cron.catch-up";
+pub const TIMEOUT: &str = "shoal.cron.timeout";
+
+const EXPRESSION_MAX: usize = 512;
+/// Covers an election or a restart of the only manager.
+const CATCH_UP_DEFAULT: Duration = Duration::from_secs(60);
+/// Even a punctual run is decided a moment after its time.
+const CATCH_UP_MIN: Duration = Duration::from_secs(2);
+
+/// The rule for a scheduled time at which the previous run has not ended.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Overlap {
+    Skip,
+    Replace,
+}
+
+#[derive(Clone, Debug)]
+pub struct Schedule<'a> {
+    pub expression: &'a str,
+    pub timezone: &'a str,
+    pub overlap: Overlap,
+    /// How late a run may start.
+    pub catch_up: Duration,
+    pub timeout: Option<Duration>,
+    cron: Cron,
+    zone: TimeZone,
+}
+
+pub fn is_scheduled(spec: &ServiceSpec) -> bool {
+    spec.mode.is_job() && spec.labels.contains_key(LABEL)
+}
+
+impl<'a> Schedule<'a> {
+    pub fn of(spec: &'a ServiceSpec) -> Result<Option<Self>, String> {
+        let label = |key: &str| spec.labels.get(key).map(String::as_str);
+        let Some(expression) = label(LABEL) else {
+            return Ok(None);
+        };
+        let refuse = |why: &str| invalid(LABEL, expression, why);
+        if !spec.mode.is_job() {
+            return Err(refuse(
+                "only a job can have a schedule: use the mode replicated-job or global-job",
+            ));
+        }
+        let timezone = label(TIMEZONE).unwrap_or("UTC");
+        let zone = TimeZoneDatabase::bundled().get(timezone);
+        let schedule = Self {
+            expression,
+            timezone,
+            overlap: match label(OVERLAP) {
+                None | Some("skip") => Overlap::Skip,
+                Some("replace") => Overlap::Replace,
+                Some(other) => return Err(invalid(OVERLAP, other, "it should be skip or replace")),
+            },
+            catch_up: duration(spec, CATCH_UP, CATCH_UP_DEFAULT)?.max(CATCH_UP_MIN),
+            timeout: Some(duration(spec, TIMEOUT, Duration::ZERO)?).filter(|timeout| !timeout.is_zero()),
+            cron: parse(expression).map_err(|why| refuse(&why))?,
+            zone: zone.map_err(|_| {
+                invalid(
+                    TIMEZONE,
+                    timezone,
+                    "it should be a time zone such as Europe/Berlin",
+                )
+            })?,
+        };
+        schedule
+            .next_after(0)
+            .ok_or_else(|| refuse("no date matches it"))?;
+        Ok(Some(schedule))
+    }
+
+    /// The first scheduled time that is later than `time`.
+    pub fn next_after(&self, time: i64) -> Option<i64> {
+        let start = Timestamp::from_second(time)
+            .ok()?
+            .to_zoned_datetime(self.zone.clone());
+        let next = self.cron.find_next_occurrence(&start, false).ok()?;
+        Some(next.timestamp().as_second())
+    }
+
+    /// The last scheduled time from `first`, which is one, up to `until`. Bisects, since a clock may jump by years.
+    pub fn latest(&self, first: i64, mut until: i64) -> i64 {
+        let mut latest = first;
+        while latest < until {
+            let middle = latest + (until - latest) / 2;
+            match self
+                .next_after(middle)
+                .filter(|next| (middle + 1..=until).contains(next))
+            {
+                Some(next) => latest = next,
+                None => until = middle,
+            }
+        }
+        latest
+    }
+}
+
+fn parse(expression: &str) -> Result<Cron, String> {
+    const FORM: &str =
+        r#"it should be "MINUTE HOUR DAY MONTH WEEKDAY", such as "0 3 * * *", or a name such as @daily"#;
+    if expression.len() > EXPRESSION_MAX {
+        return Err(format!("it is longer than {EXPRESSION_MAX} bytes"));
+    }
+    if !expression.is_ascii() || !matches!(expression.split_whitespace().count(), 1 | 5 | 6) {
+        return Err(FORM.into());
+    }
+    // With this rule `30 2,14 * * *` runs twice on every day, also when daylight saving begins or ends.
+    let parser = CronParser::builder()
+        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .sloppy_ranges(true);
+    parser
+        .build()
+        .parse(expression)
+        .map_err(|error| format!("{FORM} ({error})"))
+}

@@ -1,0 +1,61 @@
+//! The service labels that say when tasks start or move: [`depends`], [`cron`] and [`rebalance`].
+//!
+//! This crate parses them and computes scheduled times. It reads no clock and no file: the time zones are compiled in, so
+//! that all managers agree. `node/core/cluster` acts on the labels, and the CLI checks them before a deploy.
+
+pub mod cron;
+pub mod depends;
+pub mod rebalance;
+#[cfg(test)]
+mod tests;
+
+use shoal_api_types::durations;
+use shoal_api_types::swarm::ServiceSpec;
+use std::fmt::Display;
+use std::time::Duration;
+
+/// Characters of a wrong value that an error repeats.
+const SHOWN_MAX: usize = 100;
+
+/// The labels of `spec` that this crate defines.
+pub fn labels(spec: &ServiceSpec) -> impl Iterator<Item = (&String, &String)> {
+    spec.labels.iter().filter(|(key, _)| main_label(key).is_some())
+}
+
+/// Validates all of those labels. The error names the wrong one.
+pub fn check(spec: &ServiceSpec) -> Result<(), String> {
+    for (key, value) in labels(spec) {
+        if let Some(main) = main_label(key).filter(|main| !spec.labels.contains_key(*main)) {
+            return Err(invalid(
+                key,
+                value,
+                format!("it has no effect without the label {main}"),
+            ));
+        }
+    }
+    depends::of(spec)?;
+    depends::settle(spec)?;
+    cron::Schedule::of(spec)?;
+    rebalance::automatic_after(spec).map(drop)
+}
+
+/// `shoal.cron` for itself and for `shoal.cron.timeout`.
+fn main_label(key: &str) -> Option<&'static str> {
+    [depends::LABEL, cron::LABEL, rebalance::LABEL]
+        .into_iter()
+        .find(|main| {
+            key.strip_prefix(main)
+                .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+        })
+}
+
+fn invalid(key: &str, value: &str, why: impl Display) -> String {
+    format!("invalid label {key}={value:.SHOWN_MAX$}: {why}")
+}
+
+fn duration(spec: &ServiceSpec, key: &str, default: Duration) -> Result<Duration, String> {
+    spec.labels.get(key).map_or(Ok(default), |value| {
+        durations::parse(value)
+            .ok_or_else(|| invalid(key, value, "it should be a duration such as 90s, 15m or 24h"))
+    })
+}

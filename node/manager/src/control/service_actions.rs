@@ -1,0 +1,106 @@
+//! `/shoal/services/{id}/run` and `rebalance`, and the checks of the labels that order, schedule and rebalance services.
+
+use super::Control;
+use super::service::find_service;
+use crate::convert::service::invalid_argument;
+use crate::error;
+use crate::feature_level::{self, Scope};
+use crate::ledger::{Ledger, WriteError};
+use async_trait::async_trait;
+use shoal_api_backend::{Error, Result, ServiceActions};
+use shoal_api_types::swarm::{JobRun, RebalancePlan, RebalanceRequest};
+use shoal_node_core_cluster::orchestrator::{depends, rebalance, runs};
+use shoal_node_core_schedule as schedule;
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{FeatureLevel, Refusal, Service, ServiceSpec, Write};
+
+#[async_trait]
+impl ServiceActions for Control {
+    async fn run_job(&self, id: &str, replace: bool) -> Result<JobRun> {
+        let ledger = &self.manager.ledger;
+        loop {
+            let state = ledger.current().await?;
+            let job = find_service(&state, id)?;
+            let started = runs::request(&state, &job, replace, ledger.now()).map_err(|refusal| {
+                let message = format!("could not run service {}: {refusal}", job.spec.name);
+                match refusal {
+                    runs::Refusal::NotAJob => Error::invalid(message),
+                    runs::Refusal::Running(_) => Error::conflict(message),
+                }
+            })?;
+            let run = runs::list(&state, &started).pop().unwrap_or_default();
+            if try_store(ledger, started, "running a job on request").await? {
+                return Ok(run);
+            }
+        }
+    }
+
+    async fn rebalance_service(&self, id: &str, request: RebalanceRequest) -> Result<RebalancePlan> {
+        let ledger = &self.manager.ledger;
+        loop {
+            let state = ledger.current().await?;
+            let service = find_service(&state, id)?;
+            let plan = rebalance::plan(&state, &service, &request.after);
+            if request.dry_run || plan.moves.is_empty() {
+                return Ok(plan);
+            }
+            if try_store(
+                ledger,
+                rebalance::begin(&service, false, ledger.now().clock),
+                "rebalancing",
+            )
+            .await?
+            {
+                return Ok(plan);
+            }
+        }
+    }
+}
+
+/// False if the service has changed since it was read.
+async fn try_store(ledger: &Ledger, service: Service, feature: &str) -> Result<bool> {
+    feature_level::require(ledger, Scope::Managers, FeatureLevel::V3, feature).await?;
+    let write = Write::Update {
+        touched: service.meta.touched,
+        object: service.into(),
+    };
+    match ledger.write(vec![write]).await {
+        Ok(_) => Ok(true),
+        Err(WriteError::Refused(Refusal::Stale { .. })) => Ok(false),
+        Err(other) => Err(other.into()),
+    }
+}
+
+/// Labels that are stored already never block an update.
+pub(super) async fn check_labels(
+    ledger: &Ledger,
+    state: &State,
+    spec: &ServiceSpec,
+    old: Option<&ServiceSpec>,
+) -> Result<()> {
+    let is_new =
+        |(key, value): &(&String, &String)| old.is_none_or(|old| old.labels.get(*key) != Some(*value));
+    let Some(feature) = schedule::labels(spec)
+        .find(is_new)
+        .map(|(key, _)| format!("the label {key}"))
+    else {
+        return Ok(());
+    };
+    schedule::check(spec).map_err(|why| invalid_argument(&why))?;
+    depends::check_cycles(state, spec).map_err(|why| invalid_argument(&why.0))?;
+    feature_level::require(ledger, Scope::Managers, FeatureLevel::V3, &feature).await
+}
+
+/// Keeps a rollback of `service` to `previous` from bypassing its start order or its schedule.
+pub(super) fn prepare_rollback(state: &State, service: &Service, previous: &mut ServiceSpec) -> Result<()> {
+    if depends::is_previous_held(state, service) {
+        return Err(error::precondition(format!(
+            "could not roll back service {}: its previous spec also waited for dependencies and never started; deploy the version that you want",
+            service.spec.name
+        )));
+    }
+    if schedule::cron::is_scheduled(previous) {
+        previous.task_template.force_update = service.spec.task_template.force_update;
+    }
+    Ok(())
+}
