@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_api_backend::{
-    BoxStream, Builds, Duplex, Events, LogStream, Logs, MeasureUsage, Ping, Result, System,
+    BoxStream, Builds, Bytes, Duplex, Events, LogStream, Logs, MeasureUsage, Ping, Result, System,
 };
 use shoal_api_http::{Access, Peer, Router, serve_duplex};
 use shoal_api_types::auth::{AuthConfig, AuthResponse};
@@ -43,6 +43,16 @@ impl host::Http for TunnelledApi {
             closed: connection.closed(),
         };
         tokio::spawn(serve_duplex(Box::new(connection), self.api.clone(), peer));
+    }
+
+    async fn post(
+        &self,
+        connection: Box<dyn Duplex>,
+        path: &str,
+        query: &[(&str, &str)],
+        body: BoxStream<Result<Bytes>>,
+    ) -> Result<BoxStream<Result<Bytes>>> {
+        shoal_node_remote::post(connection, path, query, body).await
     }
 
     async fn read_log(

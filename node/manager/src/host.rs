@@ -1,7 +1,7 @@
 //! What the control plane needs of the daemon around it.
 
 use async_trait::async_trait;
-use shoal_api_backend::{Duplex, Error, LogStream, Logs};
+use shoal_api_backend::{BoxStream, Bytes, Duplex, Error, LogStream, Logs};
 use shoal_api_wire::pipe::Pipe;
 use std::collections::BTreeMap;
 
@@ -21,6 +21,14 @@ pub trait Http: Send + Sync + 'static {
     fn serve(&self, connection: Box<dyn Duplex>, node_id: String);
     /// Serves calls to this node's engine.
     fn serve_engine(&self, connection: Pipe, caller: Caller);
+    /// Sends a request to the engine at the other end. A broken connection is `Unavailable`.
+    async fn post(
+        &self,
+        connection: Box<dyn Duplex>,
+        path: &str,
+        query: &[(&str, &str)],
+        body: BoxStream<Result<Bytes, Error>>,
+    ) -> Result<BoxStream<Result<Bytes, Error>>, Error>;
     /// Asks the engine at the other end for a container's log.
     async fn read_log(
         &self,

@@ -30,6 +30,7 @@ mod ledger;
 mod logbroker;
 mod manager;
 mod metrics;
+mod moves;
 mod peers;
 mod secret_provider;
 pub mod serve;

@@ -26,6 +26,7 @@ impl Manager {
             broker: Broker::new(ledger.clone()),
             examiner: Default::default(),
             images: Arc::new(Resolver::new(ledger.clone(), sessions.clone())),
+            moves: Default::default(),
             tickets: Default::default(),
             tally: Default::default(),
             plugins,

@@ -4,7 +4,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use http::{Method, Request, header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use shoal_api_backend::{BoxStream, Class, ClusterNode, Engines, Error, Result};
+use shoal_api_backend::{BoxStream, Bytes, Class, ClusterNode, Duplex, Engines, Error, Result};
 use shoal_api_http::{Body, escaped, whole};
 use shoal_api_types::{Filters, Timestamp};
 use std::sync::Arc;
@@ -66,7 +66,6 @@ impl Client {
 
     async fn send(&self, request: Request<Body>) -> Result<Body> {
         let connection = self.engines.connect(&self.node).await?;
-        let broken = |why| Error::from_source(Class::Unavailable, why).context("the connection was lost");
         match shoal_api_http::call(connection, request, broken).await {
             Ok(response) => {
                 // The body may become an upload to another node, which is not to blame.
@@ -80,6 +79,32 @@ impl Client {
             Err(e) => Err(Error::new(e.class, format!("{e} (on node {})", self.node.name)).with_source(e)),
         }
     }
+}
+
+/// Sends a stream to the engine at the other end of `connection`, and returns the response as a stream.
+pub async fn post(
+    connection: Box<dyn Duplex>,
+    path: &str,
+    query: &[(&str, &str)],
+    body: BoxStream<Result<Bytes>>,
+) -> Result<BoxStream<Result<Bytes>>> {
+    let pairs: Vec<_> = query
+        .iter()
+        .map(|(key, value)| format!("{key}={}", escaped(value)))
+        .collect();
+    let request = request(
+        Method::POST,
+        &format!("{path}?{}", pairs.join("&")),
+        Body::from_stream(body),
+    )?;
+    let response = shoal_api_http::call(connection, request, broken).await?;
+    Ok(Box::pin(
+        response.into_body().into_data_stream().map_err(unreadable),
+    ))
+}
+
+fn broken(why: std::io::Error) -> Error {
+    Error::from_source(Class::Unavailable, why).context("the connection was lost")
 }
 
 pub(crate) fn request(method: Method, path: &str, body: Body) -> Result<Request<Body>> {

@@ -18,5 +18,6 @@ mod moving;
 mod qualified;
 mod selection;
 
+pub use client::post;
 pub use containers::RemoteContainers;
 pub use logs::read_log;

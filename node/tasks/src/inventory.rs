@@ -35,6 +35,22 @@ impl Inventory {
         }
     }
 
+    /// Changes with the plugins, and when a volume arrives or leaves.
+    pub(crate) fn changes(&self) -> watch::Receiver<()> {
+        let (mut plugins, mut volumes) = (self.plugins.changes(), self.volumes.changes());
+        let (either, changes) = watch::channel(());
+        tokio::spawn(async move {
+            loop {
+                tokio::select! {
+                    Ok(()) = plugins.changed() => either.send_replace(()),
+                    Ok(()) = volumes.changed() => either.send_replace(()),
+                    () = either.closed() => return,
+                }
+            }
+        });
+        changes
+    }
+
     /// The named volumes. Of too many, the external ones come first: one that is left out would hold its replica here.
     pub(crate) fn held_volumes(&self) -> Vec<u64> {
         let named = self.volumes.named().into_iter();

@@ -138,7 +138,7 @@ impl Executor for TaskRunner {
     }
 
     fn description_changes(&self) -> watch::Receiver<()> {
-        self.inventory.plugins.changes()
+        self.inventory.changes()
     }
 
     async fn remove_plugins(&self, keep: &ServiceFilter<'_>) -> Result<(), TaskError> {

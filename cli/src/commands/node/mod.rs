@@ -1,5 +1,7 @@
 //! `shoal node …`.
 
+mod drain;
+
 use crate::app::{Leaf, Session};
 use crate::commands::container_shared::inspect;
 use crate::commands::parse::*;
@@ -85,6 +87,7 @@ pub fn leaves() -> Vec<Leaf> {
                 })
             },
         },
+        drain::leaf(),
         role(&["node", "promote"], "Turn workers into managers", |s, m| {
             Box::pin(set_role(s, m, "manager", "promoted to a manager"))
         }),
@@ -131,6 +134,16 @@ async fn set_role(s: &Session, m: &ArgMatches, role: &str, done: &str) -> Result
         println!("Node {id} {done}.");
     }
     Ok(0)
+}
+
+/// Replaces `self` with the daemon's node ID, since the leader would take it for itself.
+pub async fn resolve_self(s: &Session, node: &str) -> Result<String> {
+    Ok(match node {
+        "self" => s.client.get::<Json>("/info").await?["Swarm"]["NodeID"]
+            .text()
+            .to_owned(),
+        _ => node.to_owned(),
+    })
 }
 
 async fn change(s: &Session, id: &str, edit: impl Fn(&mut Json)) -> Result<()> {

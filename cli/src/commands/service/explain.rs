@@ -104,6 +104,14 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
             super::image_origin::describe(image, true)
         );
     }
+    for status in &found.moves {
+        out += &format!(
+            "move of {} to {}: {}\n",
+            status.replica,
+            status.target,
+            super::moving::describe(status)
+        );
+    }
     out.extend(found.schedule.as_ref().map(schedule_lines));
     if let Some(run) = found.runs.last().filter(|_| found.held.is_empty()) {
         out += &format!(

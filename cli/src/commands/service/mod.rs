@@ -5,6 +5,7 @@ mod exhausted;
 mod explain;
 mod image_origin;
 mod ls;
+pub mod moving;
 mod options;
 mod rebalance;
 mod references;
@@ -27,6 +28,7 @@ pub fn leaves() -> Vec<Leaf> {
     all.extend(runs::leaves());
     all.extend([
         rebalance::leaf(),
+        moving::leaf(),
         ls::leaf(),
         explain::leaf(),
         Leaf {

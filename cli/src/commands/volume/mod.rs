@@ -1,5 +1,7 @@
 //! `shoal volume …`.
 
+mod backup;
+
 use crate::app::Leaf;
 use crate::commands::cluster_list;
 use crate::commands::container_shared::{inspect, ls, prune};
@@ -13,6 +15,8 @@ use shoal_api_client::query;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
+        backup::backup(),
+        backup::restore(),
         Leaf {
             path: &["volume", "create"],
             also: &[],

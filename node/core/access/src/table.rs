@@ -116,8 +116,9 @@ pub static RULES: &[Rule] = &[
     post("/shoal/services/{id}/rebalance", "service", "rebalance", Operator).check(Owned),
     post("/services/create", "service", "create", Deployer).check(Create),
     delete("/services/{id}", "service", "remove", Deployer).check(Owned),
-    post("/shoal/services/{id}/move", "service", "move", Deployer).check(Owned),
-    delete("/shoal/services/{id}/move", "service", "cancel-move", Deployer).check(Owned),
+    // A move chooses the host of a service that may have access to it, and deletes volumes.
+    post("/shoal/services/{id}/move", "service", "move", Admin),
+    delete("/shoal/services/{id}/move", "service", "cancel-move", Admin),
 
     get("/tasks", "task", "list", Discovery).reply(List),
     get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document),

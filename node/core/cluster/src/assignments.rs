@@ -101,7 +101,8 @@ fn tasks_of_node(view: &State, node: &NodeId) -> Set {
             }
         }
         let sent = crate::images::for_agent(view, with_log_driver(view, held_back(task)));
-        set.tasks.insert(task.id.clone(), sent);
+        set.tasks
+            .insert(task.id.clone(), crate::moves::with_early_probes(sent));
     }
     set
 }

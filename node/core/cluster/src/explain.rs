@@ -16,7 +16,8 @@ use shoal_raft_store::State;
 pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     let tasks = state.tasks_of_service(&service.id);
     let tasks = tasks.filter(|task| task.job_iteration.is_none_or(|run| run == service.job_iteration));
-    let slots = orchestrator::slots(tasks.cloned().collect());
+    let moving = crate::moves::Reserved::of(state, &service.id);
+    let slots = orchestrator::slots(moving.others(tasks.cloned().collect()));
     let slots: Vec<Slot> = slots.into_iter().filter(|slot| slot.counts(service)).collect();
     let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
     notes.extend(version_notes::<Secret>(state, service));
@@ -54,7 +55,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
         resolved_image: crate::images::describe(&service.spec.task_template, service.image.as_deref()),
         waiting: not_running(wanted),
         failed: not_running(ended),
-        moves: Vec::new(),
+        moves: crate::moves::statuses(state, &service.id, state.clock()),
         nodes: verdicts(state, service, &bindings(state, &slots)),
         notes,
     }

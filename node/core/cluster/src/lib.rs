@@ -25,6 +25,7 @@ pub mod liveness;
 pub mod manager_count;
 mod memory;
 pub mod mesh;
+pub mod moves;
 mod network_entries;
 pub mod orchestrator;
 pub mod port_options;

@@ -102,6 +102,8 @@ impl Memory {
             // The history limit, the grace: settings of the cluster concern everything.
             Object::Cluster(new) => {
                 self.all |= !matches!(event.old(), Some(Object::Cluster(old)) if old.spec == new.spec);
+                self.services
+                    .extend(new.moves.iter().map(|moving| moving.service.clone()));
             }
             // Services may have waited for it, or lose what they had on it.
             Object::Network(_) => self.rescan(),

@@ -3,7 +3,7 @@
 use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::{allocator, liveness, orchestrator, scheduler, secret_versions};
+use crate::{allocator, liveness, moves, orchestrator, scheduler, secret_versions};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{IdSource, NodeId, NodeState, Now, Task, Time};
 use shoal_raft_store::State;
@@ -34,6 +34,7 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
     allocator::nodes(&mut draft, &mut pools, &mut memory.unattached);
     nodes.extend(draft.changed_nodes());
 
+    wake_at = earliest(wake_at, moves::advance(view, &mut draft, ids));
     if !full {
         mark_services(&draft, memory, &nodes);
     }

@@ -11,6 +11,8 @@ use shoal_node_os::listing::Listing;
 use shoal_node_os::{descriptor, overlay, root, tree};
 
 use crate::error::{Error, Result};
+use crate::exact::Exact;
+use crate::exact::attributes::Scope;
 use crate::pack::Packer;
 use crate::shift::{Shift, Shifted};
 use crate::write::{Entry, Type};
@@ -29,7 +31,19 @@ pub struct Whole<'a> {
 /// Writes what the container's own directory holds. Says whether that was anything at all. With `whole`, files that lack
 /// their data and directories that lack their contents are written as they are there.
 pub fn layer<W: Write>(upper: BorrowedFd<'_>, whole: Option<Whole<'_>>, out: W) -> Result<(W, bool)> {
-    let mut packer = Packer::new(out);
+    write_layer(Packer::new(out), upper, whole)
+}
+
+/// The same with ACLs, holes and exact times, which an image's layer lacks.
+pub fn exact_layer<W: Write>(upper: BorrowedFd<'_>, whole: Whole<'_>, out: W) -> Result<W> {
+    Ok(write_layer(Packer::exact(out, Exact::new(Scope::Layer)), upper, Some(whole))?.0)
+}
+
+fn write_layer<W: Write>(
+    mut packer: Packer<W>,
+    upper: BorrowedFd<'_>,
+    whole: Option<Whole<'_>>,
+) -> Result<(W, bool)> {
     packer.strict = true;
     if let Some(whole) = whole {
         packer.shift = Shifted::new(whole.shift, whole.root);

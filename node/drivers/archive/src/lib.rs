@@ -10,6 +10,7 @@
 
 mod changes;
 mod error;
+mod exact;
 mod layer;
 mod lower;
 mod make_directory;
@@ -24,12 +25,13 @@ mod write;
 
 pub use changes::{Change, Kind, changes};
 pub use error::{Error, Result};
-pub use layer::{Whole, layer};
+pub use exact::{Mirror, backup, data_bytes};
+pub use layer::{Whole, exact_layer, layer};
 pub use lower::lower;
 pub use make_directory::make_directory;
 pub use pack::{export, pack, volume};
 pub use path::{ClientPath, within};
 pub use shift::Shift;
 pub use stat::{Stat, stat};
-pub use unpack::{Content, Options, directory, unpack};
+pub use unpack::{Content, Options, directory, restore, unpack, update};
 pub use view::{Base, Mounted, Tree, View, mounted};

@@ -12,6 +12,8 @@ use shoal_node_os::listing::Listing;
 use shoal_node_os::{descriptor, root, xattrs};
 
 use crate::error::{Error, Result};
+use crate::exact::attributes::Scope;
+use crate::exact::{Exact, keep_atime};
 use crate::path::ClientPath;
 use crate::shift::{Shift, Shifted};
 use crate::write::{Entry, Type, Writer};
@@ -43,12 +45,10 @@ pub fn export<W: Write>(root: BorrowedFd<'_>, shift: &Shift, out: W) -> Result<W
     packer.finish()
 }
 
-/// Writes a directory itself, as `.`, and everything in it, or fails.
+/// Writes a directory itself, as `.`, and everything in it exactly, or fails.
 pub fn volume<W: Write>(top: BorrowedFd<'_>, out: W) -> Result<W> {
-    let mut packer = Packer::new(out);
-    packer.strict = true;
-    let top = descriptor::directory(top).map_err(Error::on("open", b"."))?;
-    packer.tree(top, b".".to_vec(), true)?;
+    let mut packer = Packer::exact(out, Exact::new(Scope::Volume));
+    packer.volume(top)?;
     packer.finish()
 }
 
@@ -60,6 +60,7 @@ pub(crate) struct Packer<W: Write> {
     pub shift: Shifted,
     /// A file that cannot be looked at is an error. Otherwise it is left out, as by `docker cp`.
     pub strict: bool,
+    pub exact: Option<Exact>,
 }
 
 impl<W: Write> Packer<W> {
@@ -70,7 +71,29 @@ impl<W: Write> Packer<W> {
             bytes: 0,
             shift: Shifted::default(),
             strict: false,
+            exact: None,
         }
+    }
+
+    pub fn exact(out: W, exact: Exact) -> Packer<W> {
+        Packer {
+            strict: true,
+            exact: Some(exact),
+            ..Packer::new(out)
+        }
+    }
+
+    /// A directory itself, as `.`, and everything in it.
+    pub fn volume(&mut self, top: BorrowedFd<'_>) -> Result<()> {
+        let top = descriptor::directory(top).map_err(Error::on("open", b"."))?;
+        self.tree(top, b".".to_vec(), true)
+    }
+
+    fn list(&self, directory: OwnedFd) -> Result<Listing, Errno> {
+        if self.exact.is_some() {
+            keep_atime(&directory);
+        }
+        Listing::open(directory)
     }
 
     /// None for a file that is left out. One that is gone by now always is.
@@ -102,10 +125,15 @@ impl<W: Write> Packer<W> {
         if slashed {
             name.push(b'/');
         }
-        let mut levels = vec![(Listing::open(top).map_err(Error::on("read", &name))?, name.len())];
+        let mut levels = vec![(self.list(top).map_err(Error::on("read", &name))?, name.len())];
         while let Some((listing, length)) = levels.last_mut() {
             name.truncate(*length);
-            let Some(next) = listing.next().map_err(Error::on("read", &name))? else {
+            let next = match listing.next() {
+                // The directory was removed meanwhile.
+                Err(Errno::NOENT) => None,
+                next => next.map_err(Error::on("read", &name))?,
+            };
+            let Some(next) = next else {
                 levels.pop();
                 continue;
             };
@@ -122,8 +150,10 @@ impl<W: Write> Packer<W> {
                 if levels.len() >= DEPTH_MAX {
                     return Err(Error::os("read a tree that is too deep", Errno::NAMETOOLONG));
                 }
-                let Some(below) =
-                    self.present(descriptor::directory(fd.as_fd()).and_then(Listing::open), &name)?
+                let Some(below) = self.present(
+                    descriptor::directory(fd.as_fd()).and_then(|fd| self.list(fd)),
+                    &name,
+                )?
                 else {
                     continue;
                 };
@@ -136,6 +166,11 @@ impl<W: Write> Packer<W> {
 
     /// An entry for one thing, with its data.
     pub fn one(&mut self, fd: BorrowedFd<'_>, stat: &Stat, name: &[u8]) -> Result<()> {
+        if let Some(exact) = &mut self.exact {
+            let mut stat = *stat;
+            (stat.st_uid, stat.st_gid) = self.shift.inside(stat.st_dev, stat.st_uid, stat.st_gid);
+            return exact.write(&mut self.out, fd, stat, name);
+        }
         let kind = match descriptor::kind(stat) {
             FileType::RegularFile => Type::File,
             FileType::Directory => Type::Directory,

@@ -1,14 +1,18 @@
 //! A tar stream into a directory of a view, with what `docker cp` expects of existing files.
 
-use std::collections::VecDeque;
+mod exact;
+mod times;
+
+pub use exact::{restore, update};
+
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufRead, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{
-    AtFlags, FileType, Gid, Mode, OFlags, StatxAttributes, StatxFlags, Timestamps, Uid, chmod, chownat,
-    fchmod, fchown, fstat, futimens, linkat, makedev, mkdirat, mknodat, openat, statat, statx, symlinkat,
-    utimensat,
+    AtFlags, FileType, Gid, Mode, OFlags, StatxAttributes, StatxFlags, Uid, chmod, chownat, fchmod, fchown,
+    fstat, futimens, linkat, makedev, mkdirat, mknodat, openat, statat, statx, symlinkat, utimensat,
 };
 use rustix::io::Errno;
 
@@ -18,15 +22,14 @@ use shoal_node_os::decompress::decompress;
 use shoal_node_os::{descriptor, root, tree, userns, xattrs};
 
 use crate::error::{Error, Result};
+use crate::exact::Note;
 use crate::layer::{clear, whiteout};
 use crate::path::ClientPath;
 use crate::shift::{Shift, Shifted};
 use crate::stat::followed;
-use crate::times::both;
+use times::Later;
 
 const COPY_BUFFER: usize = 256 * 1024;
-/// Bytes of names kept to set directories' times at the end.
-const LATER_MAX: usize = 16 << 20;
 
 #[derive(Debug, Clone, Default)]
 pub struct Options {
@@ -37,6 +40,8 @@ pub struct Options {
     /// What the archive's owners are to us.
     pub shift: Shift,
     pub content: Content,
+    /// Also restores access times and all attributes, or fails. Only for the archives of an administrator or another node.
+    pub exact: bool,
 }
 
 /// What an archive stands for.
@@ -58,19 +63,8 @@ pub fn unpack(
     source: impl Read + Send,
     options: Options,
 ) -> Result<()> {
-    let failed = Error::on("lstat", path.as_str().as_bytes());
-    let fd = opened(root, path)?;
-    let top = descriptor::directory(fd.as_fd()).map_err(&failed)?;
+    let mut unpacker = Unpacker::new(root, path, options)?;
     let mut tar = Tar::new(decompress(source).map_err(read_error)?);
-    let mut unpacker = Unpacker {
-        top,
-        destination: followed(root, path.clean().as_bytes())?,
-        shift: Shifted::new(&options.shift, root),
-        options,
-        parent: None,
-        later: Later::default(),
-        buffer: vec![0; COPY_BUFFER],
-    };
     while let Some(member) = tar.next_member().map_err(read_error)? {
         unpacker.member(&mut tar, &member)?;
     }
@@ -113,28 +107,44 @@ struct Unpacker {
     parent: Option<(Vec<u8>, OwnedFd)>,
     later: Later,
     buffer: Vec<u8>,
-}
-
-/// Times of directories, which change again while they are filled.
-#[derive(Default)]
-struct Later {
-    directories: VecDeque<(Vec<u8>, Timestamps)>,
-    bytes: usize,
+    /// The first files and directories of an exact archive, by inode, to be synced.
+    written: BTreeMap<u64, OwnedFd>,
 }
 
 impl Unpacker {
+    fn new(root: BorrowedFd<'_>, path: &ClientPath, options: Options) -> Result<Self> {
+        let failed = Error::on("lstat", path.as_str().as_bytes());
+        Ok(Unpacker {
+            top: descriptor::directory(opened(root, path)?).map_err(failed)?,
+            destination: followed(root, path.clean().as_bytes())?,
+            shift: Shifted::new(&options.shift, root),
+            options,
+            parent: None,
+            later: Later::default(),
+            buffer: vec![0; COPY_BUFFER],
+            written: BTreeMap::new(),
+        })
+    }
+
     fn member<R: BufRead>(&mut self, tar: &mut Tar<R>, member: &Member) -> Result<()> {
         let refused = || Error::Refused(format!("invalid entry name {}", quoted(&member.path)));
         let parts = clean(&member.path).ok_or_else(refused)?;
         if parts.len() > DEPTH_MAX {
             return Err(Error::on("openat", &member.path)(Errno::NAMETOOLONG));
         }
+        let extract = if self.options.exact {
+            Self::extract_exactly
+        } else {
+            Self::extract
+        };
         let Some((&name, above)) = parts.split_last() else {
             return match member.kind {
-                Kind::Directory if self.options.content == Content::Volume => {
+                Kind::Directory if self.options.content == Content::Volume || self.options.exact => {
                     let top = self.enter(&[], &member.path)?;
-                    clear(top.as_fd()).map_err(Error::on("unlinkat", &member.path))?;
-                    self.extract(tar, member, &[b"."], top.as_fd(), b".")
+                    if self.options.content == Content::Volume {
+                        clear(top.as_fd()).map_err(Error::on("unlinkat", &member.path))?;
+                    }
+                    extract(self, tar, member, &[b"."], top.as_fd(), b".")
                 }
                 // The directory that we unpack into stays what it is.
                 Kind::Directory => Ok(()),
@@ -147,7 +157,7 @@ impl Unpacker {
         {
             return deleted.map_err(Error::on("unlinkat", &member.path));
         }
-        let extracted = self.extract(tar, member, &parts, parent.as_fd(), name);
+        let extracted = extract(self, tar, member, &parts, parent.as_fd(), name);
         self.parent.get_or_insert((above.join(&b'/'), parent));
         extracted
     }
@@ -184,7 +194,7 @@ impl Unpacker {
         let (uid, gid) = self.shift.outside(device, uid, gid);
         let (uid, gid) = (Some(Uid::from_raw(uid)), Some(Gid::from_raw(gid)));
         let mode = Mode::from_raw_mode(member.mode);
-        let times = both(member.mtime);
+        let times = self.times(member);
         match member.kind {
             Kind::Directory => {
                 if !merge {
@@ -224,6 +234,7 @@ impl Unpacker {
             }
             Kind::Fifo | Kind::CharDevice | Kind::BlockDevice => {
                 let kind = match member.kind {
+                    Kind::Fifo if self.note(member) == Some(Note::Socket) => FileType::Socket,
                     Kind::Fifo => FileType::Fifo,
                     Kind::CharDevice => FileType::CharacterDevice,
                     _ => FileType::BlockDevice,
@@ -331,32 +342,6 @@ impl Unpacker {
             }
         }
         Ok(())
-    }
-
-    fn remember(&mut self, parts: &[&[u8]], times: Timestamps) {
-        let path = parts.join(&b'/');
-        self.later.bytes += path.len() + size_of::<(Vec<u8>, Timestamps)>();
-        self.later.directories.push_back((path, times));
-        if self.later.bytes > LATER_MAX {
-            // So many directories that remembering them all is an attack: some keep the time of their filling.
-            self.set_directory_times();
-        }
-    }
-
-    fn set_directory_times(&mut self) {
-        self.later.bytes = 0;
-        while let Some((path, times)) = self.later.directories.pop_front() {
-            let parts: Vec<&[u8]> = path.split(|&b| b == b'/').collect();
-            let Some((&name, above)) = parts.split_last() else {
-                continue;
-            };
-            // It may have been replaced since by something else, which has its own time.
-            let directory = beneath::open(self.top.as_fd(), above)
-                .and_then(|parent| Ok(descriptor::subdirectory(parent.as_fd(), name)?));
-            if let Ok(directory) = directory {
-                let _ = futimens(&directory, &times);
-            }
-        }
     }
 }
 

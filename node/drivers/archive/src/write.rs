@@ -49,7 +49,15 @@ impl<W: Write> Writer<W> {
 
     /// Writes an entry's header. A file's data must follow.
     pub fn header(&mut self, entry: &Entry<'_>) -> io::Result<()> {
-        let mut records: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
+        self.header_with(entry, BTreeMap::new())
+    }
+
+    /// The same with further PAX records.
+    pub fn header_with(
+        &mut self,
+        entry: &Entry<'_>,
+        mut records: BTreeMap<Vec<u8>, Vec<u8>>,
+    ) -> io::Result<()> {
         let mut block = [0u8; BLOCK];
         match short_name(entry.name) {
             Some((prefix, name)) => {
@@ -81,7 +89,9 @@ impl<W: Write> Writer<W> {
             true => {}
             false => {
                 octal(&mut block[136..148], 0);
-                records.insert(b"mtime".to_vec(), entry.mtime.to_string().into_bytes());
+                records
+                    .entry(b"mtime".to_vec())
+                    .or_insert_with(|| entry.mtime.to_string().into_bytes());
             }
         }
         for (name, value) in entry.xattrs {

@@ -1,7 +1,7 @@
 //! Named volumes of the `local` driver: a directory each, with its labels and options beside it.
 //!
 //! ```text
-//! <data root>/volumes/<name>/volume.json   labels, options, when it was made
+//! <data root>/volumes/<name>/volume.json   labels, options, when it was made, its part in a move
 //!                            _data/        what containers see
 //! ```
 //!
@@ -20,4 +20,4 @@ mod volumes;
 
 pub use error::{Error, Result};
 pub use options::size;
-pub use volumes::{Quota, Sent, Volume, Volumes};
+pub use volumes::{Mark, Quota, Sent, Staged, Volume, Volumes};

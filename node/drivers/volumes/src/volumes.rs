@@ -1,5 +1,9 @@
 //! The volumes of one data root.
 
+mod staging;
+
+pub use staging::{Mark, Staged};
+
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::ErrorKind;
@@ -36,6 +40,7 @@ pub struct Volume {
     /// False for a volume of an earlier build, which services may be using with other options than it has.
     pub checks_options: bool,
     pub sent: Sent,
+    pub mark: Option<Mark>,
 }
 
 /// The maps that the client sent when it created the volume. Docker shows such a map as `{}` if it is empty, others as `null`.
@@ -56,6 +61,26 @@ struct Record {
     options: BTreeMap<String, String>,
     checks_options: bool,
     sent: Sent,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    mark: Option<Mark>,
+}
+
+impl Record {
+    fn new(labels: BTreeMap<String, String>, options: BTreeMap<String, String>, sent: Sent) -> Self {
+        let now = OffsetDateTime::now_utc()
+            .replace_nanosecond(0)
+            .unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        let created_at = now.format(&Rfc3339).unwrap_or_default();
+        Record {
+            format: FORMAT,
+            created_at,
+            labels,
+            options,
+            checks_options: true,
+            sent,
+            mark: None,
+        }
+    }
 }
 
 /// A cheap handle.
@@ -126,25 +151,9 @@ impl Volumes {
             return Ok(volume.clone());
         }
         options::check(name, &options, self.quota.is_some())?;
-        let size = options.get("size").and_then(|text| options::size(text));
-        let created_at = OffsetDateTime::now_utc()
-            .replace_nanosecond(0)
-            .unwrap_or(OffsetDateTime::UNIX_EPOCH);
-        let created_at = created_at.format(&Rfc3339).unwrap_or_default();
-        let record = Record {
-            format: FORMAT,
-            created_at,
-            labels,
-            options,
-            checks_options: true,
-            sent,
-        };
+        let record = Record::new(labels, options, sent);
         let draft = self.root.join(format!("{UNFINISHED}new-{name}"));
         let made = self.make(&draft, &record).and_then(|()| {
-            if let (Some(size), Some(quota)) = (size, &self.quota) {
-                let data = draft.join("_data");
-                (quota.0)(&data, size).map_err(|e| Error::storage("limit the size of", &data, e))?;
-            }
             let path = self.root.join(name);
             file::rename(&draft, &path).map_err(|e| Error::storage("create volume", &path, e))
         });
@@ -260,6 +269,10 @@ impl Volumes {
         DirBuilder::new().mode(0o755).create(&data).map_err(failed)?;
         // Whatever the umask.
         fs::set_permissions(&data, Permissions::from_mode(0o755)).map_err(failed)?;
+        let size = record.options.get("size").and_then(|text| options::size(text));
+        if let (Some(size), Some(quota)) = (size, &self.quota) {
+            (quota.0)(&data, size).map_err(|e| Error::storage("limit the size of", &data, e))?;
+        }
         let text = serde_json::to_vec_pretty(record)
             .map_err(std::io::Error::other)
             .map_err(failed)?;
@@ -297,6 +310,7 @@ impl Volumes {
             options: record.options,
             checks_options: record.checks_options,
             sent: record.sent,
+            mark: record.mark,
             mountpoint: self.root.join(name).join("_data"),
         }
     }

@@ -37,7 +37,7 @@ impl Containers {
                 root: root.root(),
                 shift: root.shift(),
             };
-            driver::layer(upper.as_fd(), Some(whole), writer)
+            driver::exact_layer(upper.as_fd(), whole, writer)
                 .map(drop)
                 .map_err(internal)
         })?;
@@ -68,6 +68,7 @@ impl Containers {
             let top = ClientPath::new("/");
             let options = |content| Options {
                 content,
+                exact: true,
                 ..Options::default()
             };
             let written = match volume {

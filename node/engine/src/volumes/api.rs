@@ -3,7 +3,7 @@
 use super::plugin::Seen;
 use super::table::{self, ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
 use crate::blocking::blocking;
-use crate::error::{Result, invalid};
+use crate::error::{Result, conflict, invalid};
 use crate::filters::Patterns;
 use crate::ids;
 use crate::state::Registry;
@@ -13,6 +13,7 @@ use shoal_api_types::mount::MountType;
 use shoal_api_types::volume::*;
 use shoal_api_types::{Dict, Filters, Slice};
 use shoal_node_core_host::labels::{self, Place};
+use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeMap;
 
 #[derive(Clone)]
@@ -26,11 +27,18 @@ impl Volumes {
         Volumes { table, registry }
     }
 
-    /// The volumes that are not anonymous, as far as they are known without asking a plugin.
+    /// The volumes that are neither anonymous nor locked by a move, as far as they are known without asking a plugin.
     pub fn named(&self) -> Vec<Volume> {
         let all = self.table.list();
-        let named = all.iter().filter(|volume| !volume.labels.contains_key(ANONYMOUS));
+        let named = all
+            .iter()
+            .filter(|volume| !volume.labels.contains_key(ANONYMOUS) && !self.table.is_locked(&volume.name));
         named.map(|volume| self.show(volume)).collect()
+    }
+
+    /// Changes when a move or a restore changes [`Self::named`].
+    pub fn changes(&self) -> tokio::sync::watch::Receiver<()> {
+        self.table.locks.changed.subscribe()
     }
 
     fn show(&self, volume: &table::Volume) -> Volume {
@@ -38,6 +46,7 @@ impl Volumes {
             true => Dict::nil(),
             false => map.clone().into(),
         };
+        let locked = |why: &str| BTreeMap::from([("Locked".to_owned(), serde_json::Value::from(why))]).into();
         Volume {
             created_at: volume.created_at.parse().unwrap_or_default(),
             driver: volume.driver.clone(),
@@ -45,6 +54,11 @@ impl Volumes {
             mountpoint: volume.mountpoint.clone(),
             name: volume.name.clone(),
             options: dict(&volume.options, volume.sent.options),
+            status: match self.table.mark(&volume.name) {
+                Some(Mark::Incoming(_)) => locked("incoming"),
+                Some(Mark::Outgoing(_)) => locked("outgoing"),
+                _ => Dict::nil(),
+            },
             scope: LOCAL.into(),
             ..Volume::default()
         }
@@ -144,6 +158,10 @@ fn complete(shown: &mut Volume, seen: Seen) {
 
 #[async_trait]
 impl api::Volumes for Volumes {
+    fn data(&self) -> Result<&dyn api::VolumeData> {
+        Ok(&self.table)
+    }
+
     async fn list(&self, filters: Filters) -> Result<VolumeListResponse> {
         let dangling = filters
             .get_bool("dangling")
@@ -196,6 +214,20 @@ impl api::Volumes for Volumes {
     }
 
     async fn remove(&self, name: &str, force: bool) -> Result<()> {
+        if self.table.is_locked(name) {
+            if !force || self.table.sessions.is_active(name) {
+                return Err(conflict(format!(
+                    "remove {name}: volume is locked by a move; --force removes it from a minute after the move's last step"
+                )));
+            }
+            let turn = self.table.changing.clone().lock_owned().await;
+            let (table, name) = (self.table.clone(), name.to_owned());
+            return blocking(move || {
+                let _turn = turn;
+                table.remove_locked(&name)
+            })
+            .await;
+        }
         match self.table.remove_unused(name, "").await {
             Err(e) if force && e.class != api::Class::Conflict => {
                 // As in Docker, force is the way to get rid of a volume whose plugin is gone or broken.
@@ -231,6 +263,7 @@ impl api::Volumes for Volumes {
             let wanted = plain && (all || volume.labels.contains_key(ANONYMOUS));
             if !wanted
                 || excluded
+                || self.table.is_locked(&volume.name)
                 || !filters.matches_labels("label", label)
                 || !self.table.users_of(&volume.name, "").is_empty()
             {

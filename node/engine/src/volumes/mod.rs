@@ -1,11 +1,14 @@
 //! Volumes of this node.
 
 mod api;
+mod data;
+mod locks;
 mod mounted;
 mod plugin;
 mod subpath;
 mod table;
 mod task_options;
+mod transfer;
 mod view;
 
 pub use api::Volumes;

@@ -53,6 +53,7 @@ impl Drop for Lease {
 impl VolumeTable {
     /// Mounts the volumes of a stopped container. `None` if all are plain directories.
     pub(crate) async fn lease(&self, record: &Record) -> Result<Option<Lease>> {
+        self.check_unlocked(record)?;
         let mut names = volumes(record);
         names.retain(|name| self.needs_mount(name));
         if names.is_empty() {
@@ -77,6 +78,8 @@ impl VolumeTable {
     /// Makes the volumes of a container that starts usable. Where each is that is not where the record says. What was
     /// mounted before a failure is released by whoever releases the container.
     pub(crate) async fn mount_all(&self, record: &Record) -> Result<BTreeMap<String, PathBuf>> {
+        self.locks.launched.lock().insert(record.id.clone());
+        self.check_unlocked(record)?;
         let mut places = BTreeMap::new();
         for name in volumes(record) {
             if let Some(place) = self.mount(&name, &record.id).await? {
@@ -159,6 +162,7 @@ impl VolumeTable {
 
     /// A container's process has ended: its volumes are released in the background.
     pub(crate) fn release(&self, record: &Arc<Record>) {
+        self.locks.launched.lock().remove(&record.id);
         let wanted = volumes(record);
         if !wanted.iter().any(|name| self.needs_mount(name)) {
             return;
@@ -222,7 +226,7 @@ impl VolumeTable {
 }
 
 /// Each once.
-fn volumes(record: &Record) -> BTreeSet<String> {
+pub(super) fn volumes(record: &Record) -> BTreeSet<String> {
     let mounts = record.mounts.iter().filter(|m| m.point.kind == MountType::Volume);
     mounts.map(|m| m.point.name.clone()).collect()
 }

@@ -1,7 +1,9 @@
 //! The volumes that there are, and who uses them. Only this makes and removes volumes, one change at a time.
 
+use super::locks::Locks;
 use super::mounted::Users;
 use super::plugin::{Foreign, Known};
+use super::transfer::Sessions;
 use super::view::View;
 use crate::blocking::blocking;
 use crate::error::{Result, conflict, failed, internal, invalid, not_found, rejected};
@@ -29,11 +31,13 @@ pub struct VolumeTable {
     driver: Driver,
     foreign: Foreign,
     users: Users,
-    registry: Registry,
+    pub(super) registry: Registry,
     events: Events,
     /// Volumes that a container being made is about to use: (volume, container).
-    pending: Arc<parking_lot::Mutex<Vec<(String, String)>>>,
-    changing: Arc<Mutex<()>>,
+    pub(super) pending: Arc<parking_lot::Mutex<Vec<(String, String)>>>,
+    pub(super) changing: Arc<Mutex<()>>,
+    pub(super) locks: Arc<Locks>,
+    pub(super) sessions: Arc<Sessions>,
 }
 
 /// The driver of volumes that are directories of ours.
@@ -114,6 +118,8 @@ impl VolumeTable {
             events,
             pending: Arc::default(),
             changing: Arc::default(),
+            locks: Arc::default(),
+            sessions: Arc::default(),
         }
     }
 
@@ -289,7 +295,8 @@ impl VolumeTable {
     /// Gives empty volumes what the image has at their place.
     pub(crate) async fn fill(&self, rootfs: &Rootfs, wanted: &[Fill], tmp: PathBuf) -> Result<()> {
         let (driver, rootfs) = (self.driver.clone(), rootfs.clone());
-        let wanted = self.only_filled(&rootfs, wanted).await?;
+        let mut wanted = self.only_filled(&rootfs, wanted).await?;
+        wanted.retain(|fill| !self.is_locked(&fill.volume));
         if wanted.is_empty() {
             return Ok(());
         }

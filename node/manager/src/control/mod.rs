@@ -6,6 +6,7 @@ mod cluster;
 mod examine;
 mod labels;
 mod logs;
+mod moves;
 mod networks;
 mod node;
 mod secrets_and_configs;

@@ -8,7 +8,7 @@ use crate::ids::Ids;
 use crate::images::deploy;
 use crate::ledger::Ledger;
 use async_trait::async_trait;
-use shoal_api_backend::{Error, Result, Services, UpdateService};
+use shoal_api_backend::{Error, ReplicaMoves, Result, Services, UpdateService};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_core_cluster::{allocator, defaults, explain, secret_versions, validate};
@@ -88,7 +88,15 @@ impl Services for Control {
 
     async fn explain_service(&self, id: &str) -> Result<api::ServiceExplanation> {
         let state = self.manager.ledger.current().await?;
-        Ok(explain(&state, find_service(&state, id)?.as_ref()))
+        let (service, now) = (find_service(&state, id)?, self.manager.ledger.now());
+        Ok(api::ServiceExplanation {
+            moves: self.manager.moves.of_service(&state, &service.id, now.clock),
+            ..explain(&state, &service)
+        })
+    }
+
+    fn moves(&self) -> Result<&dyn ReplicaMoves> {
+        Ok(self)
     }
 
     async fn remove_service(&self, id: &str) -> Result<()> {

@@ -6,6 +6,7 @@ use crate::convert::event::describe;
 use crate::host::Events;
 use shoal_node_core_cluster::concern::{self, Concern};
 use shoal_node_core_cluster::mesh;
+use shoal_node_core_cluster::moves;
 use shoal_raft_consensus::{Change, Watcher};
 use shoal_raft_objects::Object;
 use std::sync::Arc;
@@ -41,7 +42,7 @@ pub(crate) async fn run(
                 news.concerns.push(concern::of(&view, event));
                 news.awaited |= concern::is_awaited(event);
                 news.overview |= matches!(event.object(), Object::Node(_));
-                everything |= matches!(event.object(), Object::Cluster(_));
+                everything |= matches!(event.object(), Object::Cluster(_)) && !moves::is_progress(event);
                 if let Some((kind, action, attributes)) = describe(event) {
                     events.emit(kind, action, event.object().id(), attributes);
                 }

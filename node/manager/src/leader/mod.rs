@@ -27,6 +27,7 @@ pub(crate) async fn run(manager: Arc<Manager>) {
                 decide::run(&manager, over.clone()),
                 addresses::run(&manager, over.clone()),
                 crate::images::background::run(&manager.images, over.clone()),
+                crate::moves::run(&manager),
                 roles::run(&manager, over.clone()),
                 peer_health::run(&manager, over.clone())
             );

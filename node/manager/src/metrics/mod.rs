@@ -77,6 +77,7 @@ impl Manager {
             "Whether a manager responds to the leader",
             reachable,
         );
+        self.moves.add_metrics(out, &state, self.ledger.now().clock);
         cluster::add(out, &state, &self.tally);
     }
 }

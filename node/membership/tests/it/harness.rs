@@ -3,7 +3,7 @@
 use crate::fake::FakeHost;
 use async_trait::async_trait;
 use futures_util::TryStreamExt;
-use shoal_api_backend::{ControlPlane, Duplex, Error, LogStream, Logs, Swarm as _};
+use shoal_api_backend::{BoxStream, Bytes, ControlPlane, Duplex, Error, LogStream, Logs, Swarm as _};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm::{InitRequest, JoinRequest, Service, ServiceSpec, Task};
 use shoal_api_wire::pipe::Pipe;
@@ -29,6 +29,16 @@ struct Echo(String, Arc<FakeHost>);
 impl Http for Echo {
     fn serve_engine(&self, connection: Pipe, caller: Caller) {
         tokio::spawn(self.1.clone().serve(connection, caller));
+    }
+
+    async fn post(
+        &self,
+        _: Box<dyn Duplex>,
+        _: &str,
+        _: &[(&str, &str)],
+        _: BoxStream<Result<Bytes, Error>>,
+    ) -> Result<BoxStream<Result<Bytes, Error>>, Error> {
+        Err(Error::not_implemented("a transfer"))
     }
 
     async fn read_log(

@@ -46,6 +46,7 @@ mod recovery;
 mod released;
 mod remote;
 mod removed;
+mod replica_move;
 mod resume;
 mod roles;
 mod run_options;

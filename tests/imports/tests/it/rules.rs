@@ -438,6 +438,18 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "a large archive that a user may look for: FILE.part until it is whole",
             ),
             (
+                "node/drivers/archive/src/exact/mirror.rs",
+                "a sync that write-protects mapped pages",
+            ),
+            (
+                "node/drivers/archive/src/unpack/exact.rs",
+                "a volume's files, which are synced together at the end of the archive",
+            ),
+            (
+                "node/drivers/volumes/src/volumes/staging.rs",
+                "two directories are exchanged",
+            ),
+            (
                 "node/buildkit/src/files/tree.rs",
                 "a client's file is moved to its name once it has come whole",
             ),

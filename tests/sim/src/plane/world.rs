@@ -286,7 +286,8 @@ impl World {
         }
     }
 
-    fn must(&mut self, writes: Vec<Write>) {
+    /// Applies a user's or a manager's writes, which must not be refused.
+    pub fn must(&mut self, writes: Vec<Write>) {
         let Now { clock, wall } = self.clocks();
         let proposal = Proposal {
             at: wall,

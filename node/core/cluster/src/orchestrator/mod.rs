@@ -13,7 +13,7 @@ pub(crate) mod growth;
 mod job;
 pub mod rebalance;
 mod replicated;
-mod restart;
+pub(crate) mod restart;
 pub mod runs;
 mod slot;
 pub(crate) mod update;

@@ -2,6 +2,7 @@
 
 use super::slot::{self, Slot};
 use super::{Scene, growth, restart, update};
+use crate::moves::Reserved;
 use crate::step::earliest;
 use crate::task::{self, shut_down};
 use shoal_raft_objects::{NodeId, Service, TaskState, Time};
@@ -9,9 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: u64) -> Option<Time> {
-    let (tasks, revision) = (scene.tasks(&service.id), scene.draft.revision());
+    let moving = Reserved::of(scene.draft.state(), &service.id);
+    let (tasks, revision) = (moving.others(scene.tasks(&service.id)), scene.draft.revision());
     let slots = slot::group(tasks.clone());
-    let (kept, surplus) = keep(slots, service, replicas);
+    // A replica that is stopped for a move counts, but displaces none with a lower number.
+    let stopped = moving.slots.range(..=replicas).count() as u64;
+    let (kept, surplus) = keep(slots, service, replicas - stopped);
     for slot in &surplus {
         if scene.draft.is_full() {
             break;
@@ -23,19 +27,23 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
     for slot in &kept {
         restart::replace_ended(scene, service, slot);
     }
-    scale_up(scene, service, &kept, replicas);
+    let taken = kept
+        .iter()
+        .map(|slot| slot.number)
+        .chain(moving.slots.iter().copied());
+    scale_up(scene, service, &taken.collect(), replicas);
     // Most steps change nothing, and then the tasks need not be read and grouped again.
     let slots = match scene.draft.revision() == revision && surplus.is_empty() {
         true => kept,
         false => {
-            let slots = slot::group(scene.tasks(&service.id)).into_iter();
+            let slots = slot::group(moving.others(scene.tasks(&service.id))).into_iter();
             slots.filter(|slot| slot.counts(service)).collect()
         }
     };
     let update_at = update::advance(scene, service, &slots);
     let tasks = match scene.draft.revision() == revision {
         true => tasks,
-        false => scene.tasks(&service.id),
+        false => moving.others(scene.tasks(&service.id)),
     };
     let restart_at = restart::promote(scene, &tasks);
     earliest(update_at, restart_at)
@@ -71,8 +79,7 @@ fn keep(slots: Vec<Slot>, service: &Service, replicas: u64) -> (Vec<Slot>, Vec<S
 }
 
 /// New tasks in free slots: first in those with a history, which may have volumes somewhere, then in the lowest.
-fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, kept: &[Slot], replicas: u64) {
-    let taken: BTreeSet<u64> = kept.iter().map(|slot| slot.number).collect();
+fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, taken: &BTreeSet<u64>, replicas: u64) {
     let missing = growth::allowed(scene.draft.state(), service, taken.len() as u64, replicas);
     if missing == 0 {
         return;

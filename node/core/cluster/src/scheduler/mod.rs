@@ -12,7 +12,7 @@ pub mod filter;
 mod fleet;
 pub(crate) mod rebalance;
 mod spread;
-mod volume_names;
+pub(crate) mod volume_names;
 pub(crate) mod volumes;
 
 pub use failures::Failures;

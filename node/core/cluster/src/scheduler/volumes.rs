@@ -6,9 +6,9 @@
 
 use super::filter::platform;
 use super::volume_names::{VolumeName, sources};
-use crate::constraint;
-use crate::task::{by_age, is_wanted, occupies};
+use crate::task::{by_age, is_assigned, is_wanted, occupies};
 use crate::validate::{Invalid, invalid};
+use crate::{constraint, moves};
 use shoal_raft_objects::{Availability, Node, ServiceSpec, Task, TaskSpec, TaskState, VolumeStorage};
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -84,6 +84,17 @@ impl std::fmt::Display for Binding {
 
 pub(crate) fn binding(state: &State, task: &Task) -> Option<Binding> {
     sources(&task.spec).next()?;
+    // A move's task has its node from the beginning.
+    if !task.move_id.is_empty() && !is_assigned(task) {
+        return None;
+    }
+    if let Some(node) = moves::pinned_node(state, task) {
+        let names = VolumeName::all(task, &task.spec);
+        return Some(Binding::new(
+            names.first()?,
+            state.node(node).into_iter().cloned().collect(),
+        ));
+    }
     let affinity = Affinity::of(state, task);
     if task.slot == 0 || affinity == Affinity::None {
         return None;

@@ -1,6 +1,7 @@
 //! The driver against hostile archives, links that change under it, and the kernel's mounts. Needs root.
 
 mod changes;
+mod exact;
 mod hostile;
 mod mutated;
 mod partial;

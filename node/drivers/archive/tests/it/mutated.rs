@@ -7,7 +7,7 @@ use std::fs;
 use std::os::fd::AsFd;
 
 /// As far as the sum of each header tells, nothing is wrong.
-fn summed(bytes: &mut [u8]) {
+pub fn summed(bytes: &mut [u8]) {
     for block in bytes.chunks_exact_mut(512).filter(|b| &b[257..262] == b"ustar") {
         block[148..156].fill(b' ');
         let sum: u32 = block.iter().map(|b| u32::from(*b)).sum();

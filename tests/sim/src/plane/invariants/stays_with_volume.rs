@@ -1,7 +1,7 @@
 //! A replica with a volume is assigned to the node where it last ran, unless an operator has released it.
 
 use super::{Verdict, changed};
-use shoal_node_core_cluster::constraint;
+use shoal_node_core_cluster::{constraint, moves};
 use shoal_raft_objects::{Availability, Node, Task, TaskState, VolumeStorage};
 use shoal_raft_store::State;
 
@@ -11,6 +11,13 @@ pub fn check(before: &State, after: &State) -> Verdict {
         let Some(volume) = new.spec.mounts().next().filter(|_| given) else {
             continue;
         };
+        // The test of moves checks these against a model of the disks.
+        if moves::all(before)
+            .iter()
+            .any(|m| (&m.service, m.slot) == (&new.service_id, new.slot) && !m.phase.is_over())
+        {
+            continue;
+        }
         let name = volume.source.replace("{{.Task.Slot}}", &new.slot.to_string());
         let ran = before.tasks_of_slot(&new.service_id, new.slot).filter(|task| {
             task.status.container.is_some()

@@ -1,5 +1,6 @@
 mod clocks;
 mod huge;
+mod moves;
 mod random;
 mod rebalance;
 mod restarts;

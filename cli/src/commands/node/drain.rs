@@ -1,0 +1,82 @@
+//! `node drain`.
+
+use crate::app::{Leaf, Session};
+use crate::commands::parse::*;
+use crate::commands::service::moving;
+use anyhow::{Result, bail};
+use clap::ArgMatches;
+use http::Method;
+use shoal_api_client::{Body, query};
+use shoal_api_types::swarm::MoveStatus;
+use shoal_api_types::volume::VolumeListResponse;
+
+const HELP: &str = "\
+Without --move-volumes, replicas start on other nodes with empty volumes, and their data stays on NODE.
+With it, each replica that has local volumes moves first, as with `shoal service move`, and the node is drained
+only if all of them have moved. After an interruption or a failure, repeat the command.
+
+Examples:
+  shoal node drain --move-volumes node2
+  shoal node update --availability active node2";
+
+pub fn leaf() -> Leaf {
+    Leaf {
+        path: &["node", "drain"],
+        also: &[],
+        about: "Move all tasks off a node, optionally with their volumes",
+        args: |c| {
+            name(c, "NODE")
+                .arg(switch(
+                    "move-volumes",
+                    "Move replicas with their local volumes first",
+                ))
+                .arg(moving::force().requires("move-volumes"))
+                .after_help(HELP)
+        },
+        run: |s, m| Box::pin(run(s, m)),
+    }
+}
+
+async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let name = required(m, "name")?;
+    let node = super::resolve_self(s, name).await?;
+    let path = query(
+        &format!("/shoal/nodes/{node}/move-volumes"),
+        &[("force", flag(m, "force"))],
+    );
+    // The node stays active, so that a replica can start there again after a failed move. It may thus get new ones meanwhile.
+    let mut may_have_data = m.get_flag("move-volumes");
+    while may_have_data {
+        let moves: Vec<MoveStatus> = s.client.json(Method::POST, &path, Body::Empty).await?;
+        let (count, mut failed) = (moves.len(), 0);
+        for status in moves {
+            if let Err(error) = moving::finish(s, status).await {
+                eprintln!("{}", crate::app::said(&error));
+                failed += 1;
+            }
+        }
+        if failed > 0 {
+            bail!("node {name} was not drained: {failed} of {count} moves failed");
+        }
+        may_have_data = count > 0;
+    }
+    super::change(s, &node, |spec| spec["Availability"] = "drain".into()).await?;
+    println!("{name}");
+    match named_volumes(s, &node).await {
+        Ok(volumes) if volumes.is_empty() => {}
+        Ok(volumes) => eprintln!("WARNING: these volumes stay on the node: {}", volumes.join(", ")),
+        Err(error) => eprintln!("WARNING: could not list the volumes that stay on the node: {error}"),
+    }
+    Ok(0)
+}
+
+async fn named_volumes(s: &Session, node: &str) -> Result<Vec<String>> {
+    let found: VolumeListResponse = s
+        .client
+        .get(&filtered("/volumes", &[format!("node={node}")])?)
+        .await?;
+    let named = found.volumes.into_iter().filter(|volume| {
+        volume.driver == "local" && !volume.labels.contains_key("com.docker.volume.anonymous")
+    });
+    Ok(named.map(|volume| volume.name).collect())
+}

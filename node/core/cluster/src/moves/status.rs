@@ -1,0 +1,84 @@
+//! A move as users see it.
+
+use super::replica::Replica;
+use crate::task::{by_age, ended_by_itself, is_assigned, is_wanted};
+use shoal_api_types::swarm::MoveStatus;
+use shoal_raft_objects::MovePhase::*;
+use shoal_raft_objects::{NodeId, ReplicaMove, ServiceId, TaskState, Time};
+use shoal_raft_store::State;
+use std::time::Duration;
+
+const SHOWN_FOR: Duration = Duration::from_secs(3600);
+
+/// The service's moves in progress, and those that have ended within the hour before `now`.
+pub fn statuses(state: &State, service: &ServiceId, now: Time) -> Vec<MoveStatus> {
+    let is_shown =
+        |m: &&ReplicaMove| m.service == *service && (!m.phase.is_over() || now.since(m.since) < SHOWN_FOR);
+    super::all(state)
+        .iter()
+        .filter(is_shown)
+        .map(|moving| status(state, moving))
+        .collect()
+}
+
+pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
+    let name = |id: &NodeId| {
+        state
+            .node(id)
+            .map_or(id.as_str(), |node| node.display_name())
+            .to_owned()
+    };
+    let (source, target) = (name(&moving.source), name(&moving.target));
+    let replica = Replica::of(state, moving);
+    let runs = replica
+        .tasks()
+        .any(|task| is_wanted(task) && task.status.state == TaskState::Running);
+    let message = match moving.phase {
+        Preparing => format!("creating the volumes on {target}"),
+        Fetching => format!("preparing the image and the container on {target}"),
+        Copying => "copying while the replica runs".into(),
+        Stopping => format!("stopping the task on {source}"),
+        Syncing => "copying the last changes".into(),
+        Activating => format!("unlocking the copy on {target}"),
+        Starting if state.node(&moving.target).is_none() => format!(
+            "the target was removed; `shoal service move --cancel` goes back to the older data on {source}"
+        ),
+        Starting if runs => format!("running on {target}; verifying that the task is stable"),
+        Starting => format!("starting the task on {target}"),
+        Cleaning => format!("deleting the original on {source}"),
+        Done if moving.id.is_empty() => format!("already on {target}"),
+        Done => format!("moved from {source} to {target}"),
+        Resuming => format!("starting the replica on {source} again"),
+        Discarding => format!("deleting the incomplete copy on {target}"),
+        Failed => format!("the move from {source} to {target} has failed"),
+    };
+    let waits = moving.phase == Fetching || (moving.phase == Starting && !runs);
+    let troubled = replica.tasks().filter(|task| {
+        let has_failed = ended_by_itself(task) && task.meta.entered >= moving.since;
+        waits && task.node_id != moving.source && (has_failed || !is_assigned(task))
+    });
+    let error = troubled
+        .max_by(|a, b| by_age(a, b))
+        .map(|task| match task.status.state {
+            TaskState::Complete => "the task has exited",
+            _ => &task.status.err,
+        });
+    MoveStatus {
+        id: moving.id.clone(),
+        service_id: moving.service.to_string(),
+        replica: format!("{}.{}", moving.service_name, moving.slot),
+        source,
+        target,
+        volumes: moving
+            .volumes
+            .iter()
+            .map(|volume| volume.source.clone())
+            .collect(),
+        phase: moving.phase,
+        message,
+        copied_bytes: moving.copied_bytes,
+        total_bytes: moving.total_bytes,
+        downtime: moving.downtime,
+        error: error.unwrap_or(&moving.error).to_owned(),
+    }
+}

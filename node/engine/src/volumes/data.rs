@@ -1,0 +1,231 @@
+//! The contents of local volumes as streams: backup and restore. A move's requests are handled in `transfer`.
+
+use super::table::{ANONYMOUS, LOCAL, Volume, VolumeTable, error};
+use crate::blocking::blocking;
+use crate::error::{Error, Result, conflict, internal, invalid, io, rejected};
+use crate::rootfs::pipe;
+use async_trait::async_trait;
+use futures_util::{StreamExt, stream};
+use shoal_api_backend::{BoxStream, Bytes, Class, VolumeData};
+use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
+use shoal_node_core_host::lifecycle::Phase;
+use shoal_node_drivers_archive as archive;
+use shoal_node_drivers_volumes::{Mark, Staged};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::AsFd;
+use std::path::Path;
+use tokio_util::sync::CancellationToken;
+
+pub(super) type Tar = BoxStream<Result<Bytes>>;
+
+#[async_trait]
+impl VolumeData for VolumeTable {
+    async fn backup(&self, name: &str, live: bool) -> Result<Tar> {
+        let mut labels = self.stored(name)?.labels;
+        labels.remove(ANONYMOUS);
+        self.check_complete(name)?;
+        let starts = (!live).then(|| self.writer_starts(name)).transpose()?;
+        let (top, table, name) = (open(&self.path(name))?, self.clone(), name.to_owned());
+        // Keeps the volume from being removed or replaced, which would look like an archive of fewer files.
+        let reading = Reading::new(self, &name);
+        produce(CancellationToken::new(), move |out| {
+            let _reading = reading;
+            let check = || match starts {
+                Some(before) if table.writer_starts(&name)? > before => Err(conflict(format!(
+                    "a container was started with volume {name} during its backup"
+                ))),
+                _ => Ok(()),
+            };
+            archive::backup(top.as_fd(), labels, Checked(out, check))
+                .map(drop)
+                .map_err(archive_error)
+        })
+    }
+
+    async fn restore(&self, name: &str, replace: bool, tar: Tar) -> Result<()> {
+        let restored = async {
+            let options = self
+                .replaceable(name, replace)?
+                .map(|old| old.options)
+                .unwrap_or_default();
+            let (table, name) = (self.clone(), name.to_owned());
+            let (reader, feed) = pipe::reader(tar, CancellationToken::new());
+            let work = pipe::thread(move || {
+                let staged = table.driver().stage(&name, options).map_err(error)?;
+                let labels =
+                    archive::restore(open(&staged.path())?.as_fd(), reader).map_err(archive_error)?;
+                let _turn = table.changing.blocking_lock();
+                *table.locks.replacing.lock() = Some(name.clone());
+                let published = table.publish_restored(&name, replace, staged, labels);
+                *table.locks.replacing.lock() = None;
+                published
+            })?;
+            tokio::join!(work, feed).0
+        };
+        restored
+            .await
+            .map_err(|e| e.context(format!("could not restore volume {name}")))
+    }
+
+    async fn step(&self, transfer: Transfer, action: TransferAction) -> Result<TransferReport> {
+        let (table, (mut session, _)) = (self.clone(), self.sessions.enter(&transfer).await?);
+        // The thread holds the session, so a request that is dropped still ends before the next begins.
+        blocking(move || table.perform(&transfer, action, &mut session)).await
+    }
+
+    async fn send(&self, transfer: Transfer, pass: Pass) -> Result<Tar> {
+        self.send_pass(transfer, pass).await
+    }
+
+    async fn receive(&self, transfer: Transfer, pass: Pass, tar: Tar) -> Result<()> {
+        self.receive_pass(transfer, pass, tar).await
+    }
+}
+
+impl VolumeTable {
+    /// Returns a volume whose data is in the data root.
+    pub(super) fn stored(&self, name: &str) -> Result<Volume> {
+        let volume = self.get(name)?;
+        match volume.driver != LOCAL || self.driver().is_mount(name) {
+            true => Err(invalid(format!(
+                "volume {name} belongs to a plugin or mounts a device: the engine does not store its data"
+            ))),
+            false => Ok(volume),
+        }
+    }
+
+    pub(super) fn has_files(&self, name: &str) -> Result<bool> {
+        let entries = std::fs::read_dir(self.path(name));
+        Ok(entries.map_err(io("list volume", name))?.next().is_some())
+    }
+
+    fn check_complete(&self, name: &str) -> Result<()> {
+        match self.mark(name) {
+            Some(Mark::Incoming(_)) => Err(conflict(format!(
+                "volume {name} is being copied from another node"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Counts the starts of the containers that can write to the volume. Refuses if one is running and not paused.
+    fn writer_starts(&self, name: &str) -> Result<u64> {
+        let mut writers = self.containers_with(name);
+        writers.retain(|view| {
+            view.record
+                .mounts
+                .iter()
+                .any(|m| m.point.name == name && m.point.rw)
+        });
+        match writers
+            .iter()
+            .find(|view| self.is_running(view) && view.phase() != Phase::Paused)
+        {
+            Some(view) => Err(conflict(format!(
+                "volume {name} is in use by the running container {}, so a backup could be inconsistent: stop or pause it, or use --live",
+                view.record.name
+            ))),
+            None => Ok(writers.iter().map(|view| view.state.starts).sum()),
+        }
+    }
+
+    /// Returns the volume that a restore would replace, or refuses.
+    fn replaceable(&self, name: &str, with_files: bool) -> Result<Option<Volume>> {
+        let volume = match self.stored(name) {
+            Err(error) if error.class == Class::NotFound => return Ok(None),
+            found => found?,
+        };
+        self.check_complete(name)?;
+        self.check_idle(name)?;
+        match !with_files && self.has_files(name)? {
+            true => Err(conflict("it is not empty: use --force to replace its contents")),
+            false => Ok(Some(volume)),
+        }
+    }
+
+    fn publish_restored(
+        &self,
+        name: &str,
+        replace: bool,
+        staged: Staged,
+        labels: BTreeMap<String, String>,
+    ) -> Result<()> {
+        let old_labels = self.replaceable(name, replace)?.map(|old| old.labels);
+        self.check_not_pending(name)?;
+        let is_new = old_labels.is_none();
+        self.driver()
+            .publish(staged, old_labels.unwrap_or(labels), None)
+            .map_err(error)?;
+        if is_new {
+            self.emit("create", name, LOCAL);
+        }
+        self.locks.changed.send_replace(());
+        Ok(())
+    }
+
+    pub(super) fn check_not_pending(&self, name: &str) -> Result<()> {
+        match self.pending.lock().iter().find(|(volume, _)| volume == name) {
+            Some((_, user)) => Err(conflict(format!("volume {name} is in use by {user}"))),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Fails a flush if the check fails. A backup flushes before its checksum, so an inconsistent one gets none.
+struct Checked<F>(pipe::PipeWriter, F);
+
+impl<F: Fn() -> Result<()>> Write for Checked<F> {
+    fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> std::io::Result<()> {
+        (self.1)().map_err(std::io::Error::other)?;
+        self.0.flush()
+    }
+}
+
+/// Counts as a user of a volume while it is read.
+pub(super) struct Reading(VolumeTable, String);
+
+impl Reading {
+    pub fn new(table: &VolumeTable, name: &str) -> Self {
+        let user = format!("copy-{}", crate::ids::short(&crate::ids::new()));
+        table.pending.lock().push((name.to_owned(), user.clone()));
+        Self(table.clone(), user)
+    }
+}
+
+impl Drop for Reading {
+    fn drop(&mut self) {
+        self.0.forget_pending(&self.1);
+    }
+}
+
+pub(super) fn open(path: &Path) -> Result<File> {
+    File::open(path).map_err(io("open", path.display()))
+}
+
+/// Streams what a thread writes, and then its error.
+pub(super) fn produce(
+    cancel: CancellationToken,
+    write: impl FnOnce(pipe::PipeWriter) -> Result<()> + Send + 'static,
+) -> Result<Tar> {
+    let (writer, tar) = pipe::writer(cancel);
+    let written = pipe::thread(move || {
+        write(writer).inspect_err(|error| tracing::warn!(%error, "could not send a volume"))
+    })?;
+    Ok(Box::pin(tar.chain(stream::once(async {
+        written.await.map(|()| Bytes::new())
+    }))))
+}
+
+pub(super) fn archive_error(error: archive::Error) -> Error {
+    match error {
+        archive::Error::Stream(_) => Error::from_source(Class::Unavailable, error),
+        archive::Error::Refused(_) => rejected(error),
+        _ => internal(error),
+    }
+}

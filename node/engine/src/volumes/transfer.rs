@@ -1,0 +1,297 @@
+//! This node's part in the move of a volume, as source or target. The leader decides; a move changes or deletes only volumes
+//! that carry its mark. The marks are on disk. The passes are in memory, so after a restart everything is copied again.
+
+use super::data::{Reading, Tar, archive_error, open, produce};
+use super::table::{ANONYMOUS, LOCAL, VolumeTable, error};
+use crate::blocking::blocking;
+use crate::error::{Error, Result, conflict, failed};
+use crate::rootfs::pipe;
+use shoal_api_backend::Class;
+use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
+use shoal_node_core_host::task::TASK_ID;
+use shoal_node_drivers_archive::{self as archive, Mirror};
+use shoal_node_drivers_volumes::Mark;
+use std::collections::BTreeMap;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tokio_util::sync::CancellationToken;
+
+/// Beyond this, the idle session that was used longest ago is forgotten.
+const SESSIONS_MAX: usize = 1024;
+const ACTIVE_FOR: Duration = Duration::from_secs(60);
+
+/// By move and volume.
+#[derive(Default)]
+pub(super) struct Sessions(parking_lot::Mutex<BTreeMap<(String, String), Entry>>);
+
+#[derive(Default)]
+struct Entry {
+    epoch: u64,
+    used: Option<Instant>,
+    /// Ends the latest request.
+    cancel: CancellationToken,
+    session: Arc<Mutex<Session>>,
+}
+
+#[derive(Default)]
+pub(super) struct Session {
+    /// The last pass, if it was complete.
+    pass: String,
+    mirror: Option<Mirror>,
+    /// Why the last pass failed here. A stream that breaks does not carry its reason.
+    failure: Option<Error>,
+}
+
+impl Sessions {
+    /// Whether a move is working on the volume, or did so recently.
+    pub fn is_active(&self, name: &str) -> bool {
+        let is_active = |entry: &Entry| {
+            Arc::strong_count(&entry.session) > 1 || entry.used.is_some_and(|at| at.elapsed() < ACTIVE_FOR)
+        };
+        self.0
+            .lock()
+            .iter()
+            .any(|((_, volume), entry)| volume == name && is_active(entry))
+    }
+
+    /// Cancels the session's previous request and waits for its end.
+    pub async fn enter(&self, transfer: &Transfer) -> Result<(OwnedMutexGuard<Session>, CancellationToken)> {
+        let superseded = || Error::unavailable("a later request has superseded this one");
+        let cancel = CancellationToken::new();
+        let session = {
+            let mut all = self.0.lock();
+            let idle = all
+                .iter()
+                .filter(|(_, entry)| Arc::strong_count(&entry.session) == 1);
+            if all.len() >= SESSIONS_MAX
+                && let Some(oldest) = idle
+                    .min_by_key(|(_, entry)| entry.used)
+                    .map(|(key, _)| key.clone())
+            {
+                all.remove(&oldest);
+            }
+            let entry = all
+                .entry((transfer.move_id.clone(), transfer.volume.clone()))
+                .or_default();
+            if transfer.epoch < entry.epoch {
+                return Err(superseded());
+            }
+            (entry.epoch, entry.used) = (transfer.epoch, Some(Instant::now()));
+            std::mem::replace(&mut entry.cancel, cancel.clone()).cancel();
+            entry.session.clone()
+        };
+        let session = session.lock_owned().await;
+        match cancel.is_cancelled() {
+            true => Err(superseded()),
+            false => Ok((session, cancel)),
+        }
+    }
+}
+
+impl Session {
+    /// Returns the copy that the pass builds on. Until the pass ends well, no other can build on it.
+    fn begin(&mut self, pass: &Pass) -> Result<Option<Mirror>> {
+        if !pass.base.is_empty() && pass.base != self.pass {
+            return Err(Error::unavailable("the previous pass was interrupted"));
+        }
+        Ok(std::mem::take(self).mirror.filter(|_| !pass.base.is_empty()))
+    }
+
+    fn end(&mut self, pass: Pass, result: Result<()>) -> Result<()> {
+        match &result {
+            Ok(()) => self.pass = pass.id,
+            Err(error) if error.class == Class::Unavailable => {}
+            Err(error) => self.failure = Some(error.clone()),
+        }
+        result
+    }
+}
+
+impl VolumeTable {
+    /// Blocks.
+    pub(super) fn perform(
+        &self,
+        transfer: &Transfer,
+        action: TransferAction,
+        session: &mut Session,
+    ) -> Result<TransferReport> {
+        let name = &transfer.volume;
+        let own = |mark: fn(String) -> Mark| Some(mark(transfer.move_id.clone()));
+        match action {
+            TransferAction::Inspect => return self.survey(transfer),
+            TransferAction::Release | TransferAction::Delete => *session = Session::default(),
+            _ => {}
+        }
+        let _turn = self.changing.blocking_lock();
+        let mark = self.mark(name);
+        match action {
+            TransferAction::Status => session.failure.take().map_or(Ok(()), Err)?,
+            TransferAction::CheckContainer(id) => self.check_anonymous_volumes(&id)?,
+            TransferAction::Reserve(original) if mark != own(Mark::Incoming) => {
+                *session = Session::default();
+                self.reserve(name, original, own(Mark::Incoming))?;
+            }
+            TransferAction::Activate if mark == own(Mark::Incoming) => {
+                self.set_mark(name, own(Mark::Arrived))?
+            }
+            TransferAction::Activate if mark != own(Mark::Arrived) => return Err(copy_is_gone(name)),
+            TransferAction::Release if mark == own(Mark::Outgoing) => self.set_mark(name, None)?,
+            TransferAction::Discard if mark == own(Mark::Incoming) => self.remove_locked(name)?,
+            TransferAction::Delete if mark == own(Mark::Outgoing) => self.remove_locked(name)?,
+            // Done already, or the volume is not this move's.
+            _ => {}
+        }
+        Ok(TransferReport {
+            pass: session.pass.clone(),
+            ..TransferReport::default()
+        })
+    }
+
+    pub(super) async fn send_pass(&self, transfer: Transfer, pass: Pass) -> Result<Tar> {
+        let (mut session, cancel) = self.sessions.enter(&transfer).await?;
+        let table = self.clone();
+        blocking(move || {
+            let name = &transfer.volume;
+            let _turn = table.changing.blocking_lock();
+            table.check_movable(&transfer)?;
+            let mirror = session.begin(&pass)?;
+            if pass.last {
+                table.set_mark(name, Some(Mark::Outgoing(transfer.move_id.clone())))?;
+                table.check_idle(name)?;
+            }
+            let (top, reading) = (open(&table.path(name))?, Reading::new(&table, name));
+            produce(cancel, move |out| {
+                let _reading = reading;
+                let mirror = mirror.unwrap_or_else(|| Mirror::new(archive::data_bytes(top.as_fd())));
+                let sent = mirror.send(top.as_fd(), (!pass.last).then(SystemTime::now), out);
+                let sent = sent.map(|mirror| session.mirror = Some(mirror));
+                session.end(pass, sent.map_err(archive_error))
+            })
+        })
+        .await
+    }
+
+    pub(super) async fn receive_pass(&self, transfer: Transfer, pass: Pass, tar: Tar) -> Result<()> {
+        let (mut session, cancel) = self.sessions.enter(&transfer).await?;
+        let top = {
+            let _turn = self.changing.lock().await;
+            if self.mark(&transfer.volume) != Some(Mark::Incoming(transfer.move_id)) {
+                return Err(copy_is_gone(&transfer.volume));
+            }
+            open(&self.path(&transfer.volume))?
+        };
+        session.begin(&pass)?;
+        let (reader, feed) = pipe::reader(tar, cancel);
+        let work = pipe::thread(move || {
+            let received = match pass.base.is_empty() {
+                true => archive::restore(top.as_fd(), reader).map(drop),
+                false => archive::update(top.as_fd(), reader),
+            };
+            let classify = |error| match error {
+                // The stream ended early.
+                archive::Error::Refused(why) => Error::unavailable(why),
+                error => archive_error(error),
+            };
+            session.end(pass, received.map_err(classify))
+        })?;
+        tokio::join!(work, feed).0
+    }
+
+    fn survey(&self, transfer: &Transfer) -> Result<TransferReport> {
+        self.check_movable(transfer)?;
+        let volume = self.get(&transfer.volume)?;
+        Ok(TransferReport {
+            bytes: archive::data_bytes(open(&self.path(&volume.name))?.as_fd()),
+            labels: volume.labels,
+            options: volume.options,
+            pass: String::new(),
+        })
+    }
+
+    fn check_movable(&self, transfer: &Transfer) -> Result<()> {
+        let name = &transfer.volume;
+        self.stored(name)?;
+        if self.is_locked(name) && self.mark(name) != Some(Mark::Outgoing(transfer.move_id.clone())) {
+            return Err(conflict(format!("volume {name} is locked by another move")));
+        }
+        // The leader checks the tasks.
+        let users = self.containers_with(name);
+        match users
+            .iter()
+            .find(|view| !view.record.config.labels.contains_key(TASK_ID))
+        {
+            Some(view) => Err(conflict(format!(
+                "volume {name} is also used by container {}",
+                view.record.name
+            ))),
+            None => Ok(()),
+        }
+    }
+
+    fn check_anonymous_volumes(&self, container: &str) -> Result<()> {
+        let Ok(handle) = self.registry.get(container) else {
+            return Ok(());
+        };
+        for point in handle.view().record.mounts.iter().map(|mount| &mount.point) {
+            let is_anonymous = self
+                .stored(&point.name)
+                .is_ok_and(|volume| volume.labels.contains_key(ANONYMOUS));
+            if is_anonymous && self.has_files(&point.name)? {
+                return Err(conflict(format!(
+                    "the files at {} are in an anonymous volume, which no new task gets: use --force to move without them",
+                    point.destination
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn reserve(&self, name: &str, original: TransferReport, mark: Option<Mark>) -> Result<()> {
+        if let Some(Mark::Outgoing(_)) = self.mark(name) {
+            return Err(conflict(format!(
+                "volume {name} is the original that an earlier move has kept: back it up, and remove it with --force"
+            )));
+        }
+        if self.get(name).is_ok() {
+            return Err(conflict(format!(
+                "volume {name} already exists, and a move never overwrites one: remove it or choose another node"
+            )));
+        }
+        let staged = self.driver().stage(name, original.options).map_err(error)?;
+        let disk = rustix::fs::statvfs(staged.path()).map_err(|e| failed("measure the free space", e))?;
+        let free = disk.f_bavail.saturating_mul(disk.f_frsize);
+        if free < original.bytes {
+            let (needed, free) = (original.bytes.div_ceil(1 << 20), free >> 20);
+            return Err(conflict(format!(
+                "no space left for volume {name}: it needs {needed} MiB, and {free} MiB are free"
+            )));
+        }
+        self.driver()
+            .publish(staged, original.labels, mark)
+            .map_err(error)?;
+        self.emit("create", name, LOCAL);
+        Ok(())
+    }
+
+    fn set_mark(&self, name: &str, mark: Option<Mark>) -> Result<()> {
+        self.driver().set_mark(name, mark).map_err(error)?;
+        self.locks.changed.send_replace(());
+        Ok(())
+    }
+
+    /// Removes a locked volume although the containers of ended tasks, which are kept for their logs, still name it. Blocks,
+    /// and needs the lock `changing`.
+    pub(super) fn remove_locked(&self, name: &str) -> Result<()> {
+        self.check_idle(name)?;
+        self.check_not_pending(name)?;
+        self.driver().remove(name).map_err(error)?;
+        self.emit("destroy", name, LOCAL);
+        Ok(())
+    }
+}
+
+fn copy_is_gone(name: &str) -> Error {
+    conflict(format!("the copy of volume {name} was removed or replaced"))
+}

@@ -1,0 +1,229 @@
+//! The work of one phase of one move.
+
+use super::node::NodeVolume;
+use super::progress::Figures;
+use crate::ids::Ids;
+use crate::manager::Manager;
+use futures_util::TryStreamExt;
+use parking_lot::Mutex;
+use shoal_api_backend::{Class, Error, Result};
+use shoal_api_types::transfer::{Pass, TransferAction as Action};
+use shoal_node_core_cluster::moves;
+use shoal_raft_objects::{IdSource, MoveOutcome, MovePhase, ReplicaMove};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+
+const RETRY_FIRST: Duration = Duration::from_millis(100);
+const RETRY_MAX: Duration = Duration::from_secs(2);
+/// Attempts before the replica is stopped: about two minutes for an unreachable node.
+const ATTEMPTS_MAX: u32 = 64;
+/// Passes are repeated while the replica runs, until one is this small or they stop shrinking.
+const SMALL_PASS_BYTES: u64 = 8 << 20;
+const PASSES_MAX: usize = 6;
+/// Of an error that is stored in Raft.
+const ERROR_CHARS_MAX: usize = 1024;
+
+pub(super) async fn run(manager: Arc<Manager>, mut moving: ReplicaMove, turns: Arc<Semaphore>) {
+    let figures = manager.moves.track(&moving);
+    let work = Work {
+        manager: &manager,
+        moving: &moving,
+        figures: &figures,
+        turns: &turns,
+    };
+    let outcome = work.until_decided().await;
+    let Figures {
+        copied_bytes,
+        total_bytes,
+        ..
+    } = figures.lock().clone();
+    (moving.copied_bytes, moving.total_bytes) = (copied_bytes, total_bytes);
+    while let Some(write) = moves::report(&manager.ledger.state(), &moving, outcome.clone())
+        && manager.ledger.write(vec![write]).await.is_err()
+    {
+        tokio::time::sleep(RETRY_FIRST).await;
+    }
+}
+
+struct Work<'a> {
+    manager: &'a Manager,
+    moving: &'a ReplicaMove,
+    figures: &'a Arc<Mutex<Figures>>,
+    turns: &'a Semaphore,
+}
+
+impl Work<'_> {
+    async fn until_decided(&self) -> MoveOutcome {
+        let (mut attempts, mut pause) = (0u32, RETRY_FIRST);
+        loop {
+            let Err(error) = self.attempt().await else {
+                return MoveOutcome::Succeeded;
+            };
+            attempts = attempts.saturating_add(1);
+            let why: String = error.message.chars().take(ERROR_CHARS_MAX).collect();
+            if std::mem::replace(&mut self.figures.lock().error, why.clone()) != why {
+                let ReplicaMove {
+                    service_name,
+                    slot,
+                    phase,
+                    ..
+                } = self.moving;
+                tracing::warn!(
+                    service = service_name,
+                    slot,
+                    phase = phase.name(),
+                    error = why,
+                    "could not move a replica's volumes"
+                );
+            }
+            match self.moving.phase {
+                // Undoing has no alternative.
+                MovePhase::Resuming | MovePhase::Discarding => {}
+                _ if error.class != Class::Unavailable => return MoveOutcome::Failed(why),
+                MovePhase::Syncing => return MoveOutcome::Interrupted(why),
+                MovePhase::Preparing | MovePhase::Copying if attempts >= ATTEMPTS_MAX => {
+                    return MoveOutcome::Failed(why);
+                }
+                _ => {}
+            }
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RETRY_MAX);
+        }
+    }
+
+    async fn attempt(&self) -> Result<()> {
+        // A deposed leader, or a new one that has not applied the whole log yet, may have seen an earlier phase.
+        let state = self.manager.ledger.current().await?;
+        let is_current =
+            |m: &ReplicaMove| (&m.id, m.epoch) == (&self.moving.id, self.moving.epoch) && m.outcome.is_none();
+        if !moves::all(&state).iter().any(is_current) {
+            return Err(Error::unavailable("the move has reached another phase"));
+        }
+        let container = moves::source_container(&state, self.moving);
+        drop(state);
+        match self.moving.phase {
+            MovePhase::Preparing => self.prepare(container).await,
+            MovePhase::Copying => self.copy().await,
+            MovePhase::Syncing => self.pass(true).await.map(drop),
+            MovePhase::Activating => self.on_target(Action::Activate).await,
+            MovePhase::Cleaning => {
+                // Fails unless the target is alive and still has the copy, rather than a new volume of that name.
+                self.on_target(Action::Activate).await?;
+                self.on_source(Action::Delete).await
+            }
+            MovePhase::Resuming => self.on_source(Action::Release).await,
+            MovePhase::Discarding => {
+                // This only frees the source's memory: its volumes are not locked.
+                let _ = self.on_source(Action::Release).await;
+                match self.on_target(Action::Discard).await {
+                    // A node that is closed to others has no copy.
+                    Err(error) if error.class == Class::Forbidden => Ok(()),
+                    discarded => discarded,
+                }
+            }
+            _ => Ok(()),
+        }
+    }
+
+    async fn prepare(&self, container: Option<String>) -> Result<()> {
+        if let Some(container) = container.filter(|_| !self.moving.force) {
+            self.source("").step(Action::CheckContainer(container)).await?;
+        }
+        let mut total = 0u64;
+        for volume in &self.moving.volumes {
+            let mut original = self.source(&volume.source).step(Action::Inspect).await?;
+            // The volumes share one disk.
+            total = total.saturating_add(original.bytes);
+            original.bytes = total;
+            self.target(&volume.target)
+                .step(Action::Reserve(original))
+                .await?;
+        }
+        self.figures.lock().total_bytes = total;
+        Ok(())
+    }
+
+    async fn copy(&self) -> Result<()> {
+        let _turn = self.turns.acquire().await;
+        self.figures.lock().copied_bytes = 0;
+        let mut previous = u64::MAX;
+        for _ in 0..PASSES_MAX {
+            let bytes = self.pass(false).await?;
+            if bytes <= SMALL_PASS_BYTES || bytes > previous / 4 * 3 {
+                break;
+            }
+            previous = bytes;
+        }
+        Ok(())
+    }
+
+    /// Copies the changes of all volumes, and returns their size.
+    async fn pass(&self, last: bool) -> Result<u64> {
+        let before = self.figures.lock().copied_bytes;
+        for volume in &self.moving.volumes {
+            let (source, target) = (self.source(&volume.source), self.target(&volume.target));
+            let pass = Pass {
+                id: Ids.next_id(),
+                base: common_pass(source, target).await?,
+                last,
+            };
+            if last && pass.base.is_empty() {
+                // Everything must be copied again, and the replica should run meanwhile.
+                return Err(Error::unavailable("the copy was interrupted"));
+            }
+            let figures = self.figures.clone();
+            figures.lock().error.clear();
+            let tar = source.send(&pass).await?;
+            let tar = tar.inspect_ok(move |piece| figures.lock().copied_bytes += piece.len() as u64);
+            if let Err(error) = target.receive(&pass, Box::pin(tar)).await {
+                // A disk error that broke the stream is the better reason.
+                let cause = common_pass(source, target).await.err();
+                return Err(cause
+                    .filter(|_| error.class == Class::Unavailable)
+                    .unwrap_or(error));
+            }
+        }
+        Ok(self.figures.lock().copied_bytes - before)
+    }
+
+    async fn on_source(&self, action: Action) -> Result<()> {
+        for volume in &self.moving.volumes {
+            self.source(&volume.source).step(action.clone()).await?;
+        }
+        Ok(())
+    }
+
+    async fn on_target(&self, action: Action) -> Result<()> {
+        for volume in &self.moving.volumes {
+            self.target(&volume.target).step(action.clone()).await?;
+        }
+        Ok(())
+    }
+
+    fn source<'a>(&'a self, volume: &'a str) -> NodeVolume<'a> {
+        NodeVolume {
+            manager: self.manager,
+            moving: self.moving,
+            node: &self.moving.source,
+            volume,
+        }
+    }
+
+    fn target<'a>(&'a self, volume: &'a str) -> NodeVolume<'a> {
+        NodeVolume {
+            node: &self.moving.target,
+            ..self.source(volume)
+        }
+    }
+}
+
+/// The last pass if both nodes have completed it, else empty.
+async fn common_pass(source: NodeVolume<'_>, target: NodeVolume<'_>) -> Result<String> {
+    let (sent, received) = tokio::try_join!(source.step(Action::Status), target.step(Action::Status))?;
+    Ok(if sent.pass == received.pass {
+        sent.pass
+    } else {
+        String::new()
+    })
+}
