@@ -35,7 +35,10 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
         let service = found.first().ok_or_else(|| anyhow!("service {id} was removed"))?;
         let has_label = |key: &str| !service["Spec"]["Labels"][key].is_null();
         if has_label(cron::LABEL) && !service["JobStatus"].is_null() {
-            if !quiet {
+            let last = explain::fetch(s, id).await?.runs.pop();
+            if let Some(run) = last.filter(|run| !quiet && run.ended_at.is_none()) {
+                println!("Job scheduled. Run {} is under way.", run.iteration);
+            } else if !quiet {
                 println!(
                     "Job scheduled. To run it now: shoal service run {}",
                     service["Spec"]["Name"].text()

@@ -2,9 +2,10 @@
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::{name, required, switch};
-use crate::format::{ago, align_to, binary_size, created_at, render};
+use crate::format::{ago, align_to, binary_size, created_at, render, unix_now};
 use anyhow::Result;
 use clap::Arg;
+use shoal_api_types::durations;
 use shoal_api_types::swarm::{
     DependencyState, DependencyStatus, NodeVerdict, ScheduleStatus, ServiceExplanation, WaitingReplica,
 };
@@ -69,9 +70,10 @@ pub(super) fn dependency_failure(found: &ServiceExplanation) -> Option<&str> {
 }
 
 pub(super) fn schedule_lines(schedule: &ScheduleStatus) -> String {
-    let next = schedule
-        .next_run
-        .map_or("never".into(), |next| created_at(next.seconds));
+    let next = schedule.next_run.map_or("never".into(), |next| {
+        let wait = durations::human(next.seconds - unix_now()).to_lowercase();
+        format!("in {wait}, at {}", created_at(next.seconds))
+    });
     let mut out = format!(
         "schedule {} ({}), next run: {next}\n",
         schedule.expression, schedule.timezone

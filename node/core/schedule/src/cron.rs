@@ -35,7 +35,8 @@ pub struct Schedule<'a> {
     /// How late a run may start.
     pub catch_up: Duration,
     pub timeout: Option<Duration>,
-    cron: Cron,
+    /// `None` if the schedule is off.
+    cron: Option<Cron>,
     zone: TimeZone,
 }
 
@@ -67,7 +68,10 @@ impl<'a> Schedule<'a> {
             },
             catch_up: duration(spec, CATCH_UP, CATCH_UP_DEFAULT)?.max(CATCH_UP_MIN),
             timeout: Some(duration(spec, TIMEOUT, Duration::ZERO)?).filter(|timeout| !timeout.is_zero()),
-            cron: parse(expression).map_err(|why| refuse(&why))?,
+            cron: (expression != "off")
+                .then(|| parse(expression))
+                .transpose()
+                .map_err(|why| refuse(&why))?,
             zone: zone.map_err(|_| {
                 invalid(
                     TIMEZONE,
@@ -76,9 +80,9 @@ impl<'a> Schedule<'a> {
                 )
             })?,
         };
-        schedule
-            .next_after(0)
-            .ok_or_else(|| refuse("no date matches it"))?;
+        if schedule.cron.is_some() && schedule.next_after(0).is_none() {
+            return Err(refuse("no date matches it"));
+        }
         Ok(Some(schedule))
     }
 
@@ -87,7 +91,7 @@ impl<'a> Schedule<'a> {
         let start = Timestamp::from_second(time)
             .ok()?
             .to_zoned_datetime(self.zone.clone());
-        let next = self.cron.find_next_occurrence(&start, false).ok()?;
+        let next = self.cron.as_ref()?.find_next_occurrence(&start, false).ok()?;
         Some(next.timestamp().as_second())
     }
 

@@ -11,6 +11,13 @@ fn is_job(service: &Service) -> bool {
     )
 }
 
+/// Whether its update waits for dependencies. Only such an update has counted no slots, so earlier releases never see one.
+fn is_held(service: &Service) -> bool {
+    let status = service.update_status.as_ref();
+    status.is_some_and(|s| s.slots == 0 && matches!(s.state, UpdateState::Updating | UpdateState::Paused))
+        && service.spec.labels.contains_key("shoal.depends-on")
+}
+
 /// A service as it is first stored.
 pub fn created(service: &Service, at: At) -> Service {
     let mut service = service.clone();
@@ -45,9 +52,17 @@ pub fn respecified(row: &mut Service, wanted: &Service, at: At) {
         _ => at.index,
     };
     let runs_again = row.spec.task_template.force_update != spec.task_template.force_update;
-    row.previous_spec_version = Some(row.spec_version);
-    row.previous_spec = Some(std::mem::replace(&mut row.spec, spec));
-    row.previous_image = std::mem::replace(&mut row.image, image);
+    if is_held(row) {
+        // A spec that never started must not become the target of a rollback.
+        if row.previous_spec_version == Some(spec_version) {
+            (row.previous_spec, row.previous_spec_version, row.previous_image) = (None, None, None);
+        }
+        (row.spec, row.image) = (spec, image);
+    } else {
+        row.previous_spec_version = Some(row.spec_version);
+        row.previous_spec = Some(std::mem::replace(&mut row.spec, spec));
+        row.previous_image = std::mem::replace(&mut row.image, image);
+    }
     row.spec_version = spec_version;
     row.update_status = wanted.update_status.clone().filter(|status| {
         status.state == UpdateState::RollbackStarted && row.update_status != wanted.update_status

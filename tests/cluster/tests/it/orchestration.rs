@@ -87,7 +87,6 @@ fn failed_migration_keeps_the_old_version(cluster: &Cluster) {
         1,
         "dependency failed: shop_migrate",
     );
-    service(host, "rollback shop_web", 1, "never started");
     service(
         host,
         "update --label-add shoal.depends-on=web shop_migrate",
@@ -96,6 +95,7 @@ fn failed_migration_keeps_the_old_version(cluster: &Cluster) {
     );
     service(host, "run shop_web", 1, "not a job");
     service(host, "run shop_migrate", 1, "Run 2 of shop_migrate failed");
+    service(host, "rollback shop_web", 0, "converged");
     assert_eq!(tasks(), old);
 
     deploy(2, "echo fixed", "100ms");
@@ -107,13 +107,7 @@ fn failed_migration_keeps_the_old_version(cluster: &Cluster) {
 
 fn runs_keep_exit_codes_and_logs(host: &Host) {
     let create = "service create -d --no-resolve-image --name report --mode replicated-job -e CODE=0 --label";
-    let rest = [
-        "shoal.cron=0 0 29 2 *",
-        IMAGE,
-        "sh",
-        "-c",
-        "echo code $CODE; exit $CODE",
-    ];
+    let rest = ["shoal.cron=off", IMAGE, "sh", "-c", "echo code $CODE; exit $CODE"];
     host.docker_ok(&create.split(' ').chain(rest).collect::<Vec<_>>());
     service(
         host,

@@ -18,6 +18,9 @@ const LISTED_MAX: usize = 200;
 /// Between two looks while another service moves a replica, or this one is not steady.
 const RETRY: Duration = Duration::from_secs(1);
 
+/// A move that takes longer no longer keeps other services waiting.
+const TURN_MAX: Duration = Duration::from_secs(10 * 60);
+
 /// The services with `shoal.rebalance=auto`, and the situation in which each was last found balanced.
 pub(crate) type Memory = BTreeMap<ServiceId, Option<Situation>>;
 /// The spec's version and, of the nodes that may get replicas, their number, the latest return and the latest edit.
@@ -167,11 +170,23 @@ fn consider(
 
 fn next_move(scene: &mut Scene<'_, '_>, service: &Service, delay: Duration) -> Flow {
     let (state, now) = (scene.draft.state(), scene.now());
-    if state.services().iter().any(|other| handover(other).is_some()) {
+    let has_turn = |other: &Rebalance| other.handover.is_some() && now.since(other.changed) < TURN_MAX;
+    if state
+        .services()
+        .iter()
+        .any(|other| other.rebalance.as_deref().is_some_and(has_turn))
+    {
         return Continue(Some(now.after(RETRY)));
     }
     if let Some(why) = unsteady(state, service) {
-        return stop(scene, service, why);
+        return match service
+            .rebalance
+            .as_ref()
+            .is_some_and(|rebalance| rebalance.automatic)
+        {
+            true => Continue(Some(now.after(RETRY))),
+            false => stop(scene, service, why),
+        };
     }
     let next = Planner::new(state, service, &[], |node| node.status.since.after(delay) <= now).next();
     let Some((old, from, to)) = next else {

@@ -8,9 +8,13 @@ use shoal_api_types::swarm::DependencyState::{self, Failed, Met, Waiting};
 use shoal_api_types::swarm::{DependencyStatus, ModeKind, RunState};
 use shoal_node_core_schedule::cron;
 use shoal_node_core_schedule::depends::Condition;
+use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{Service, ServiceId, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
+
+/// Indirect dependencies that are searched for a failure. Beyond them the service only counts as waiting.
+const INDIRECT_MAX: usize = 128;
 
 /// One status for each dependency of `service`. `consulted` gets the services that the result depends on.
 pub(super) fn statuses(
@@ -18,11 +22,12 @@ pub(super) fn statuses(
     service: &Service,
     consulted: &mut BTreeSet<ServiceId>,
 ) -> Vec<DependencyStatus> {
+    let mut budget = INDIRECT_MAX;
     let status = |edge: Edge<'_>| {
-        consulted.extend(edge.service.map(|dependency| dependency.id.clone()));
-        let mut status = judge(state, &edge);
+        consulted.insert(edge.id());
+        let mut status = judge(state, service, &edge);
         if status.state == Waiting
-            && let Some(failure) = inherited_failure(state, service, &edge, consulted)
+            && let Some(failure) = inherited_failure(state, service, &edge, consulted, &mut budget)
         {
             status = failure;
         }
@@ -41,9 +46,12 @@ fn inherited_failure<'a>(
     origin: &Service,
     edge: &Edge<'a>,
     consulted: &mut BTreeSet<ServiceId>,
+    budget: &mut usize,
 ) -> Option<DependencyStatus> {
     let (mut open, mut seen) = (vec![edge.service?], BTreeSet::new());
-    while let Some(service) = open.pop() {
+    while *budget > 0
+        && let Some(service) = open.pop()
+    {
         if !seen.insert(&service.id) || !is_held(state, service) {
             continue;
         }
@@ -52,8 +60,9 @@ fn inherited_failure<'a>(
             return Some(verdict(Failed, "the dependencies form a cycle"));
         }
         for edge in edges(state, &service.spec) {
-            consulted.extend(edge.service.map(|dependency| dependency.id.clone()));
-            let status = judge(state, &edge);
+            consulted.insert(edge.id());
+            *budget = budget.checked_sub(1)?;
+            let status = judge(state, service, &edge);
             match status.state {
                 Met => {}
                 Waiting => open.extend(edge.service),
@@ -67,12 +76,14 @@ fn inherited_failure<'a>(
     None
 }
 
-fn judge(state: &State, edge: &Edge<'_>) -> DependencyStatus {
+fn judge(state: &State, dependent: &Service, edge: &Edge<'_>) -> DependencyStatus {
     let Some(service) = edge.service else {
         return verdict(Waiting, "the service does not exist");
     };
     if cron::is_scheduled(&service.spec) && edge.condition != Condition::Completed {
         verdict(Met, "")
+    } else if has_left_release(service, dependent) && is_held(state, dependent) {
+        verdict(Failed, "it was rolled back")
     } else if service.is_image_pending() {
         verdict(Waiting, "its image is being resolved")
     } else if is_held(state, service) {
@@ -82,6 +93,25 @@ fn judge(state: &State, edge: &Edge<'_>) -> DependencyStatus {
     } else {
         judge_replicas(state, service, edge.condition)
     }
+}
+
+/// Whether `service` went back to an earlier spec while `dependent` waited for its new one. A rolled-back migration
+/// completes, but not with the schema that the dependent needs.
+fn has_left_release(service: &Service, dependent: &Service) -> bool {
+    let is_rolled_back = |service: &Service| match service.spec.mode.is_job() {
+        true => service.previous_spec_version > Some(service.spec_version),
+        false => service.update_status.as_ref().is_some_and(|status| {
+            matches!(
+                status.state,
+                UpdateState::RollbackStarted | UpdateState::RollbackCompleted
+            )
+        }),
+    };
+    // Scheduled and requested runs belong to no release.
+    service.meta.version > dependent.meta.version
+        && is_rolled_back(service)
+        && !is_rolled_back(dependent)
+        && dependent.runs.is_empty()
 }
 
 fn judge_job(state: &State, job: &Service, condition: Condition) -> DependencyStatus {

@@ -3,7 +3,7 @@
 use crate::secret_versions::STACK_LABEL;
 use crate::validate::{Invalid, invalid};
 use shoal_node_core_schedule::depends::{self, Condition, LABEL};
-use shoal_raft_objects::{Service, ServiceSpec};
+use shoal_raft_objects::{Service, ServiceId, ServiceSpec};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
 
@@ -12,6 +12,13 @@ pub(super) struct Edge<'a> {
     pub name: String,
     pub condition: Condition,
     pub service: Option<&'a Service>,
+}
+
+impl Edge<'_> {
+    /// Empty if the dependency does not exist.
+    pub fn id(&self) -> ServiceId {
+        self.service.map(|service| service.id.clone()).unwrap_or_default()
+    }
 }
 
 pub(super) fn stack(spec: &ServiceSpec) -> Option<&String> {

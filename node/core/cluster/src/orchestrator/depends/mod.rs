@@ -14,7 +14,9 @@ use graph::{edges, stack};
 use shoal_api_types::swarm::{DependencyState, DependencyStatus, ModeKind, RunState};
 use shoal_node_core_schedule::depends::{self, LABEL};
 use shoal_raft_objects::service::UpdateState;
-use shoal_raft_objects::{Event, Object, Service, ServiceId, Task, TaskSpec, TaskState, Time, UpdateStatus};
+use shoal_raft_objects::{
+    Event, FeatureLevel, Object, Service, ServiceId, Task, TaskSpec, TaskState, Time, UpdateStatus,
+};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,7 +55,8 @@ impl Memory {
     /// When the deploy that wrote `service` counts as fully written. `docker stack deploy` writes services in random order,
     /// so a migration that has completed may be about to change, unless it was written later than `service`.
     fn settled_at(&mut self, state: &State, service: &Service) -> Option<Time> {
-        let own = stack(&service.spec)?;
+        // A scheduled run is no part of a deploy.
+        let own = stack(&service.spec).filter(|_| service.schedule.is_none())?;
         let quiet = depends::settle(&service.spec)
             .ok()
             .filter(|quiet| !quiet.is_zero())?;
@@ -80,7 +83,8 @@ impl Memory {
 
 /// Whether the service has dependencies, and its spec or run has not been released yet.
 pub fn is_held(state: &State, service: &Service) -> bool {
-    if !service.spec.labels.contains_key(LABEL) {
+    // Earlier releases stored the label without knowing it.
+    if !service.spec.labels.contains_key(LABEL) || !state.managers_support(FeatureLevel::V3) {
         return false;
     }
     let tasks = || state.tasks_of_service(&service.id);
@@ -102,7 +106,8 @@ pub fn is_held(state: &State, service: &Service) -> bool {
     }
 }
 
-/// Whether a rollback, which is never held, would start a spec that was itself never released.
+/// Whether a rollback, which is never held, would start a spec that was itself never released. That takes two writes
+/// before the leader has marked the first as held.
 pub fn is_previous_held(state: &State, service: &Service) -> bool {
     let (Some(spec), Some(spec_version)) = (service.previous_spec.clone(), service.previous_spec_version)
     else {
@@ -155,7 +160,7 @@ pub(super) fn gate(scene: &mut Scene<'_, '_>, service: &Service, memory: &mut Me
         clear_status(scene, service);
         return None;
     }
-    let mut consulted = BTreeSet::from([ServiceId::default()]);
+    let mut consulted = BTreeSet::new();
     let statuses = condition::statuses(state, service, &mut consulted);
     let settles_at = memory.settled_at(state, service).filter(|at| *at > scene.now());
     if settles_at.is_none() && statuses.iter().all(|status| status.state == DependencyState::Met) {
