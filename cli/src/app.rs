@@ -68,7 +68,7 @@ pub fn is_closed_output(error: &anyhow::Error) -> bool {
 }
 
 /// What only Docker's own command line does. It talks to the same daemon.
-const DOCKER_ONLY: [&str; 6] = ["builder", "buildx", "compose", "context", "manifest", "stack"];
+const DOCKER_ONLY: [&str; 5] = ["builder", "buildx", "compose", "context", "manifest"];
 
 /// Ends the program as clap would, but does not take Docker's words for misspelled ones of ours.
 pub fn wrong_words(error: &clap::Error) -> ! {

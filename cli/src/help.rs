@@ -5,7 +5,7 @@ use std::fmt::Write;
 
 /// The commands of the overview, by topic.
 const TOPICS: [(&str, &str); 6] = [
-    ("Common commands", "run ps logs exec build pull images service ui"),
+    ("Common commands", "run ps logs exec build pull images service stack ui"),
     ("Cluster", "swarm node secret config user whoami"),
     (
         "Containers",
@@ -76,6 +76,12 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("service scale", &["service scale web=9 worker=2"]),
     ("service ps", &["service ps --filter desired-state=running web"]),
     ("service logs", &["service logs -f --tail 20 web"]),
+    ("stack deploy", &["stack deploy", "stack deploy -c compose.yaml -c production.yaml --prune shop", "stack deploy --resolve-image always"]),
+    ("stack diff", &["stack diff", "stack diff --exit-code -c compose.yaml shop"]),
+    ("stack ps", &["stack ps --filter desired-state=running shop"]),
+    ("stack logs", &["stack logs -f --tail 20 shop", "stack logs shop web worker"]),
+    ("stack rollback", &["stack rollback shop"]),
+    ("stack rm", &["stack rm shop"]),
     ("secret create", &["secret create db-password password.txt"]),
     ("config create", &["config create nginx-conf nginx.conf"]),
 ];

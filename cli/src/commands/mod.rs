@@ -15,6 +15,7 @@ mod progress;
 mod secret;
 mod service;
 mod shared_args;
+mod stack;
 mod swarm;
 mod system;
 pub mod trust;
@@ -40,7 +41,8 @@ pub fn all() -> &'static [Leaf] {
         all.extend(swarm::leaves());
         all.extend(node::leaves());
         all.extend(service::leaves());
-        all.extend(secret::leaves());
+        all.extend(stack::leaves());
+all.extend(secret::leaves());
         all.extend(trust::leaves());
         all.extend(user::leaves());
         all.push(ui::leaf());
@@ -62,7 +64,8 @@ pub fn noun(name: &str) -> &'static str {
         "swarm" => "Manage the cluster",
         "node" => "Manage cluster nodes",
         "service" => "Manage services",
-        "trust" => "Control which images may run",
+        "stack" => "Deploy Compose projects to the cluster",
+"trust" => "Control which images may run",
         "policy" => "Manage the trust policy",
         "user" => "Manage users who connect over TLS",
         "secret" => "Manage secrets",

@@ -44,7 +44,7 @@ impl Context {
             });
         }
         if source != "-" {
-            return Context::of_folder(source, file);
+            return Context::of_folder(source, file, None);
         }
         let start = read(io::stdin()).context("could not read standard input")?;
         match (is_archive(&start), file) {
@@ -59,14 +59,15 @@ impl Context {
         }
     }
 
-    fn of_folder(source: &str, file: Option<&str>) -> Result<Context> {
+    /// `inline` is the text of the Dockerfile, in place of a file.
+pub fn of_folder(source: &str, file: Option<&str>, inline: Option<&str>) -> Result<Context> {
         let path =
             fs::canonicalize(source).with_context(|| format!("could not open the context {source}"))?;
         if !path.is_dir() {
             bail!("the context {source} is not a directory: use --file to specify a Dockerfile");
         }
         let mut lists = vec![path.join(".dockerignore")];
-        let dockerfile = if file == Some("-") {
+        let dockerfile = if let Some(text) = inline { text.into() } else if file == Some("-") {
             read(io::stdin()).context("could not read standard input")?
         } else {
             let names = match file {

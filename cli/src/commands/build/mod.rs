@@ -5,9 +5,9 @@
 
 mod context;
 mod request;
-mod screen;
+pub mod screen;
 mod steps;
-mod view;
+pub mod view;
 
 use crate::app::{Exit, Leaf, Session};
 use crate::commands::image::push;
@@ -18,7 +18,7 @@ use anyhow::{Context as _, Result, bail};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use clap::ArgMatches;
-use context::Context;
+pub use context::Context;
 use futures_util::StreamExt;
 use http::Method;
 use prost::Message;
@@ -43,22 +43,11 @@ pub fn leaf() -> Leaf {
 async fn build(s: &Session, m: &ArgMatches) -> Result<u8> {
     request::check(m)?;
     let context = Context::open(required(m, "name")?, text(m, "file"))?;
-    let dockerfile = context.dockerfile_text();
-    let mut run = Run {
-        screen: Screen::new(text(m, "progress"), on(m, "quiet")),
-        steps: Steps::default(),
-        began: Instant::now(),
-        failed_lines: Vec::new(),
-    };
-    let built = run.follow(s, m, context).await;
-    run.screen.end(&run.steps, run.began.elapsed());
-    if on(m, "explain") {
-        eprint!("\n{}", view::explanation(&run.steps));
-    }
-    let id = built.inspect_err(|_| {
-        let name = text(m, "file").unwrap_or("Dockerfile");
-        eprint!("{}", view::excerpt(name, &dockerfile, &run.failed_lines));
-    })?;
+let path = request::path(m, &context, &s.client.target().to_string())?;
+let mut run = Run::new(Screen::new(text(m, "progress"), on(m, "quiet")));
+let built = run.complete(s, &path, context, text(m, "file")).await;
+if on(m, "explain") { eprint!("\n{}", view::explanation(&run.steps)); }
+let id = built?;
     if let Some(file) = text(m, "iidfile") {
         std::fs::write(file, &id).with_context(|| format!("could not write the image ID to {file}"))?;
     }
@@ -74,7 +63,7 @@ async fn build(s: &Session, m: &ArgMatches) -> Result<u8> {
 }
 
 /// One build, as far as the daemon has told of it.
-struct Run {
+pub struct Run {
     screen: Screen,
     steps: Steps,
     began: Instant,
@@ -83,14 +72,24 @@ struct Run {
 }
 
 impl Run {
-    /// Returns the image's id.
-    async fn follow(&mut self, s: &Session, m: &ArgMatches, context: Context) -> Result<String> {
-        let path = request::path(m, &context, &s.client.target().to_string())?;
+    pub fn new(screen: Screen) -> Run {
+Run { screen, steps: Steps::default(), began: Instant::now(), failed_lines: Vec::new() }
+}
+
+/// Sends the request `path` and returns the image's id. `file` names the Dockerfile in an error.
+pub async fn complete(&mut self, s: &Session, path: &str, context: Context, file: Option<&str>) -> Result<String> {
+let dockerfile = context.dockerfile_text();
+let built = self.follow(s, path, context).await;
+self.screen.end(&self.steps, self.began.elapsed());
+built.inspect_err(|_| eprint!("{}", view::excerpt(file.unwrap_or("Dockerfile"), &dockerfile, &self.failed_lines)))
+}
+
+async fn follow(&mut self, s: &Session, path: &str, context: Context) -> Result<String> {
         let (body, upload) = context.into_body();
         let mut frames = tokio::time::interval(FRAME);
         let answer = s
             .client
-            .lines::<JsonMessage>(Method::POST, &path, body, credentials::header_of_all());
+            .lines::<JsonMessage>(Method::POST, path, body, credentials::header_of_all());
         tokio::pin!(answer);
         let messages = loop {
             tokio::select! {

@@ -89,7 +89,10 @@ impl Screen {
         }
     }
 
-    fn replace(&mut self, rows: &[Row]) {
+    /// Whether `replace` can show this many rows.
+pub fn can_redraw(&self, rows: usize) -> bool { self.mode == Mode::Terminal && rows <= size().1 }
+
+pub fn replace(&mut self, rows: &[Row]) {
         if self.mode != Mode::Terminal {
             return;
         }

@@ -11,6 +11,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "api-buildkit",
             "node-core-build",
             "node-core-schedule",
+            "node-core-compose",
             "node-os",
         ],
     ),
@@ -278,6 +279,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-remote",
         &["api-backend", "api-http", "api-types", "node-os"],
     ),
+    ("node-core-compose", &["api-types", "node-core-schedule", "node-core-cluster", "node-core-host", "raft-objects"]),
     (
         "node-core-cluster",
         &[
@@ -359,6 +361,7 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         &["tokio", "rand", "openraft", "rocksdb", "nix", "rustix", "libc"],
         "it decides and never acts",
     ),
+    ("node-core-compose", &["tokio", "rand", "nix", "rustix", "libc"], "it is pure"),
     (
         "node-core-host",
         &["tokio", "rand", "openraft", "rocksdb", "nix", "rustix", "libc"],

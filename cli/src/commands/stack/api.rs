@@ -1,0 +1,83 @@
+//! The requests that the stack commands share.
+
+use crate::app::{Session, said};
+use crate::commands::parse::{filtered, print_warnings};
+use anyhow::{Result, ensure};
+use http::{HeaderMap, Method};
+use serde::de::DeserializeOwned;
+use shoal_api_client::{Body, Error};
+use shoal_api_types::swarm::{Service, ServiceSpec, Task};
+use shoal_node_core_compose::{Cluster, STACK_LABEL};
+use std::time::{Duration, Instant};
+
+/// Covers an election, and a restart of the daemon.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(30);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Repeats `attempt` while the cluster is unavailable. An attempt that writes must read first: a lost response may hide a success.
+pub async fn retry<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+    let mut deadline = None;
+    loop {
+        match attempt().await {
+            Err(error) if is_transient(&error) && deadline.is_none_or(|end| Instant::now() < end) => {
+                deadline.get_or_insert_with(|| {
+                    eprintln!("{}; trying again", said(&error));
+                    Instant::now() + RETRY_TIMEOUT
+                });
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+fn is_transient(error: &anyhow::Error) -> bool {
+    match error.downcast_ref() {
+        Some(Error::Daemon { message, .. }) if message.contains("not a swarm manager") => false,
+        Some(Error::Daemon { status, message }) => matches!(status, 409 | 500 | 502..) || message.contains("out of sequence"),
+        other => matches!(other, Some(Error::Connect { .. } | Error::Http(_) | Error::Io(_))),
+    }
+}
+
+pub async fn cluster(s: &Session) -> Result<Cluster> {
+    let client = &s.client;
+    let (nodes, services, networks, secrets, configs) =
+        tokio::try_join!(client.get("/nodes"), client.get("/services"), client.get("/networks"), client.get("/secrets"), client.get("/configs"))?;
+    Ok(Cluster { nodes, services, networks, secrets, configs })
+}
+
+pub fn filter(stack: &str) -> String {
+    format!("label={STACK_LABEL}={stack}")
+}
+
+/// The stack's objects in the list at `path`.
+pub async fn objects<T: DeserializeOwned>(s: &Session, path: &str, stack: &str) -> Result<Vec<T>> {
+    Ok(s.client.get(&filtered(path, &[filter(stack)])?).await?)
+}
+
+/// Fails if there are none.
+pub async fn services(s: &Session, stack: &str) -> Result<Vec<Service>> {
+    let services = objects(s, "/services", stack).await?;
+    ensure!(!services.is_empty(), "nothing found in stack: {stack}");
+    Ok(services)
+}
+
+pub async fn up_to_date_tasks(s: &Session, stack: &str) -> Result<Vec<Task>> {
+    Ok(s.client.get(&filtered("/tasks", &[filter(stack), "_up-to-date=true".into()])?).await?)
+}
+
+/// Creates the service, or updates `deployed`.
+pub async fn write(s: &Session, deployed: Option<&Service>, spec: &ServiceSpec, login: HeaderMap) -> Result<()> {
+    let path = deployed.map_or("/services/create".into(), update_path);
+    let response = s.client.json_with(Method::POST, &path, Body::json(spec)?, login).await?;
+    print_warnings(&response, &format!("{}: ", spec.name));
+    Ok(())
+}
+
+pub async fn roll_back(s: &Session, service: &Service) -> Result<()> {
+    Ok(s.client.post_json(&format!("{}&rollback=previous", update_path(service)), &service.spec).await?)
+}
+
+fn update_path(service: &Service) -> String {
+    format!("/services/{}/update?version={}", service.id, service.meta.version.index)
+}

@@ -1,0 +1,145 @@
+//! `stack deploy`: checks, builds, writes and waits. Each write follows from the cluster's state, so a repeated command continues.
+
+use super::project::Project;
+use super::{api, diff, images, watch};
+use crate::app::Session;
+use crate::commands::image;
+use crate::commands::parse::{filtered, on};
+use anyhow::{Context, Result, ensure};
+use clap::ArgMatches;
+use http::HeaderMap;
+use shoal_api_types::swarm::{Service, Task};
+use shoal_node_core_compose::progress::Watched;
+use shoal_node_core_compose::{Action, Cluster, Findings, Plan, Stack, Step, fit, plan, translate};
+use std::collections::BTreeSet;
+
+pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let (project, mut stack, cluster) = load(s, m).await?;
+    report(m, &check(s, m, &stack, &cluster).await?.findings)?;
+    images::resolve(s, m, &project, &mut stack, false).await?;
+    let mut written = BTreeSet::new();
+    let applied = api::retry(async || {
+        write_resources(s, m, &stack).await?;
+        write_services(s, m, &stack, &mut written).await
+    });
+    applied.await.context("the deploy is incomplete (repeat it to continue)")?;
+    if on(m, "detach") {
+        return Ok(0);
+    }
+    let names = stack.services.iter().map(|service| &service.spec.name);
+    let watched = names.map(|name| Watched::new(name, written.contains(name))).collect();
+    watch::until_ready(s, m, &stack.name, watched, on(m, "quiet")).await?;
+    match written.len() {
+        0 => say(m, format!("Stack {} is up to date", stack.name)),
+        count => say(m, format!("Stack {} is deployed: {count} of {} services changed", stack.name, stack.services.len())),
+    }
+    Ok(0)
+}
+
+pub async fn load(s: &Session, m: &ArgMatches) -> Result<(Project, Stack, Cluster)> {
+    let project = Project::load(m)?;
+    let cluster = api::retry(async || api::cluster(s).await).await?;
+    let (stack, findings) = translate(&project.document, &project.name, &cluster.nodes, &project);
+    report(m, &findings)?;
+    Ok((project, stack, cluster))
+}
+
+/// The plan, with what will not fit among its findings.
+pub async fn check<'a>(s: &Session, m: &ArgMatches, stack: &'a Stack, cluster: &'a Cluster) -> Result<Plan<'a>> {
+    let tasks = api::retry(async || api::up_to_date_tasks(s, &stack.name).await).await?;
+    let mut plan = plan(stack, cluster, &tasks, on(m, "prune"));
+    if plan.steps.iter().any(|step| step.action != Action::Keep) {
+        let path = filtered("/tasks", &["desired-state=running".into()])?;
+        let running: Vec<Task> = api::retry(async || Ok(s.client.get(&path).await?)).await?;
+        let fit = fit::check(&plan, &cluster.nodes, &running);
+        plan.findings.notes.extend(fit.notes);
+        for mut misfit in fit.refusals {
+            if on(m, "allow-pending") {
+                plan.findings.notes.insert(misfit);
+            } else {
+                misfit.message += "; --allow-pending deploys it anyway";
+                plan.findings.refusals.insert(misfit);
+            }
+        }
+    }
+    Ok(plan)
+}
+
+/// Fails with the refusals, or prints the notes.
+pub fn report(m: &ArgMatches, findings: &Findings) -> Result<()> {
+    let lines: Vec<String> = findings.refusals.iter().map(|refusal| format!("  {refusal}")).collect();
+    ensure!(lines.is_empty(), "the stack cannot be deployed, and nothing was changed:\n{}", lines.join("\n"));
+    findings.notes.iter().filter(|_| !on(m, "quiet")).for_each(|note| eprintln!("note: {note}"));
+    Ok(())
+}
+
+fn say(m: &ArgMatches, line: String) {
+    if !on(m, "quiet") {
+        println!("{line}");
+    }
+}
+
+async fn write_resources(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<()> {
+    let cluster = api::cluster(s).await?;
+    for network in stack.networks.iter().filter(|network| !network.external) {
+        let name = &network.request.name;
+        if cluster.network(name).is_none() {
+            let created = s.client.post_json("/networks/create", &network.request).await;
+            created.with_context(|| format!("{}: could not create the network {name}", network.path))?;
+            say(m, diff::created("network", name));
+        }
+    }
+    for content in stack.contents.iter().filter(|content| !content.external) {
+        let (kind, name) = (content.kind, content.name());
+        let stored = cluster.content(kind, name);
+        // A secret's data is never shown, so it is sent each time. The daemon makes a new version only if it differs.
+        let path = match stored {
+            Some(stored) if stored.spec == content.spec => continue,
+            Some(stored) => format!("/{kind}s/{}/update?version={}", stored.id, stored.meta.version.index),
+            None => format!("/{kind}s/create"),
+        };
+        let sent = s.client.post_json(&path, &content.spec).await;
+        sent.with_context(|| format!("{}: could not store the {kind} {name}", content.path))?;
+        if stored.is_none() {
+            say(m, diff::created(kind, name));
+        }
+    }
+    Ok(())
+}
+
+/// Adds the names of changed services to `written`, before the request, whose response may be lost.
+async fn write_services(s: &Session, m: &ArgMatches, stack: &Stack, written: &mut BTreeSet<String>) -> Result<()> {
+    let (cluster, tasks) = tokio::try_join!(api::cluster(s), api::up_to_date_tasks(s, &stack.name))?;
+    let plan = plan(stack, &cluster, &tasks, on(m, "prune"));
+    for service in &plan.pruned {
+        let removed = s.client.delete(&format!("/services/{}", service.id)).await;
+        removed.with_context(|| format!("could not remove the service {}", service.spec.name))?;
+        say(m, diff::removed("service", &service.spec.name));
+    }
+    for step in &plan.steps {
+        if step.action != Action::Keep && written.insert(step.spec.name.clone()) {
+            say(m, diff::headline(step));
+        }
+        let login = match on(m, "with-registry-auth") {
+            true => image::auth(step.service.image()),
+            false => HeaderMap::new(),
+        };
+        write_service(s, step, login).await.with_context(|| format!("services.{}: could not write the service", step.service.key))?;
+    }
+    Ok(())
+}
+
+/// A retry keeps the previous spec where it can, so that a rollback still leads to the version that worked.
+async fn write_service(s: &Session, step: &Step<'_>, login: HeaderMap) -> Result<()> {
+    let is_paused = |service: &Service| service.update_status.as_ref().is_some_and(|status| status.state == "paused");
+    match (step.action, step.deployed) {
+        (Action::Keep, _) if login.is_empty() => Ok(()),
+        (Action::Retry, Some(job)) if job.spec.mode.is_job() && login.is_empty() => Ok(s.client.post(&format!("/shoal/services/{}/run?replace=1", job.id)).await?),
+        (Action::Retry, Some(service)) if is_paused(service) && service.previous_spec.is_some() => {
+            api::roll_back(s, service).await?;
+            let service = s.client.get(&format!("/services/{}", service.id)).await?;
+            api::write(s, Some(&service), &step.spec, login).await
+        }
+        _ => api::write(s, step.deployed, &step.spec, login).await,
+    }
+}

@@ -1,0 +1,79 @@
+//! `stack diff`, and the lines that name a change.
+
+use super::{deploy, images, paint};
+use crate::app::Session;
+use crate::commands::build::view::Colour;
+use crate::commands::parse::on;
+use anyhow::Result;
+use clap::ArgMatches;
+use shoal_api_types::swarm::Secret;
+use shoal_node_core_compose::{Action, Content, ContentKind, Step};
+use std::fmt::Display;
+
+pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let (project, mut stack, mut cluster) = deploy::load(s, m).await?;
+    images::resolve(s, m, &project, &mut stack, true).await?;
+    let missing = stack.networks.iter().filter(|network| !network.external && cluster.network(&network.request.name).is_none());
+    let mut lines: Vec<String> = missing.map(|network| created("network", &network.request.name)).collect();
+    for content in stack.contents.iter().filter(|content| !content.external) {
+        let (kind, name) = (content.kind, content.name());
+        match cluster.content(kind, name) {
+            None => lines.push(created(kind, name)),
+            Some(stored) if has_new_data(s, content, stored).await => {
+                lines.push(paint(Colour::Yellow, &format!("~ {kind} {name}: new content")));
+                cluster.assume_new_version(&stored.id.clone());
+            }
+            Some(stored) if stored.spec.annotations != content.spec.annotations => lines.push(paint(Colour::Yellow, &format!("~ {kind} {name}: new labels"))),
+            Some(_) => {}
+        }
+    }
+    let plan = deploy::check(s, m, &stack, &cluster).await?;
+    lines.extend(plan.pruned.iter().map(|service| removed("service", &service.spec.name)));
+    for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
+        lines.push(headline(step));
+        lines.extend(step.changes.iter().map(|change| format!("    {change}")));
+    }
+    match lines.is_empty() {
+        true => println!("No changes to stack {}", stack.name),
+        false => println!("{}", lines.join("\n")),
+    }
+    deploy::report(m, &plan.findings)?;
+    Ok(if on(m, "exit-code") && !lines.is_empty() { 2 } else { 0 })
+}
+
+/// The API never shows a secret, and a digest in a label would let viewers guess it. So this sends an update that cannot
+/// succeed, for version 0 and outside of any stack. The daemon refuses other data before it refuses the version.
+async fn has_new_data(s: &Session, content: &Content, stored: &Secret) -> bool {
+    if content.kind == ContentKind::Config || content.spec.driver.is_some() {
+        return stored.spec.data != content.spec.data;
+    }
+    let mut spec = content.spec.clone();
+    spec.annotations.labels = Default::default();
+    let response = s.client.post_json(&format!("/secrets/{}/update?version=0", stored.id), &spec).await;
+    let refusal = response.err().map(|error| error.to_string()).unwrap_or_default();
+    let differs = refusal.contains("only updates to Labels");
+    if !differs && !refusal.contains("out of sequence") {
+        eprintln!("note: {}: could not compare the content, which needs the role admin; its users restart if it changed", content.path);
+    }
+    differs
+}
+
+pub fn created(kind: impl Display, name: &str) -> String {
+    paint(Colour::Green, &format!("+ {kind} {name}"))
+}
+
+pub fn removed(kind: &str, name: &str) -> String {
+    paint(Colour::Red, &format!("- {kind} {name}"))
+}
+
+pub fn headline(step: &Step<'_>) -> String {
+    let effect = match step.action {
+        Action::Create => return created("service", &step.spec.name),
+        Action::Keep | Action::Update => "no restart",
+        Action::Relocate => "restarts only tasks that must move",
+        Action::Restart => "restarts",
+        Action::RunAgain => "runs again",
+        Action::Retry => "failed before, is tried again",
+    };
+    paint(Colour::Yellow, &format!("~ service {}: {effect}", step.spec.name))
+}

@@ -1,0 +1,107 @@
+//! Builds a stack's images on the connected node. Services name them by id, so a service restarts only if its image changed.
+
+use super::project::Project;
+use crate::app::Session;
+use crate::commands::build::screen::Screen;
+use crate::commands::build::{Context, Run};
+use crate::commands::image::{auth, with_query};
+use crate::commands::parse::{on, pairs, text};
+use crate::json::JsonExt;
+use crate::settings;
+use anyhow::{Context as _, Result, ensure};
+use clap::ArgMatches;
+use http::Method;
+use serde_json::{Value as Json, json};
+use shoal_api_client::{Body, Target};
+use shoal_node_core_compose::{Build, Service, Stack};
+use std::collections::BTreeMap;
+use std::process::Stdio;
+
+/// Sets each service's exact image. A `dry_run` builds too, but names no image.
+pub async fn resolve(s: &Session, m: &ArgMatches, project: &Project, stack: &mut Stack, dry_run: bool) -> Result<()> {
+    let mut built = BTreeMap::new();
+    for service in &mut stack.services {
+        let Some(build) = &service.build else { continue };
+        let quiet = on(m, "quiet");
+        service.exact_image = if on(m, "no-build") {
+            local_id(s, service.image()).await?
+        } else if dry_run && build.needs_compose {
+            eprintln!("note: services.{}.build: not built, so changed sources are not shown", service.key);
+            None
+        } else {
+            if !quiet {
+                eprintln!("Building {}", service.key);
+            }
+            let id = match build.needs_compose {
+                true => build_by_compose(s, project, service, quiet).await,
+                false => build_directly(s, project, service, build, dry_run, quiet).await,
+            };
+            Some(id.with_context(|| format!("services.{}.build failed, and nothing was deployed", service.key))?)
+        };
+        let names = build.tags.iter().map(String::as_str).chain([service.image()]);
+        built.extend(names.map(|name| (name.trim_end_matches(":latest").to_owned(), service.exact_image.clone())));
+    }
+    for service in stack.services.iter_mut().filter(|service| service.build.is_none()) {
+        let name = service.image();
+        if let Some(id) = built.get(name.trim_end_matches(":latest")) {
+            service.exact_image.clone_from(id);
+        } else if text(m, "resolve-image").map_or(service.always_pull, |when| when == "always") && !name.contains('@') {
+            let found = newest(s, service).await;
+            service.exact_image = Some(found.with_context(|| format!("services.{}.image: could not resolve {name}", service.key))?);
+        }
+    }
+    Ok(())
+}
+
+async fn build_directly(s: &Session, project: &Project, service: &Service, build: &Build, dry_run: bool, quiet: bool) -> Result<String> {
+    let context = if build.context.contains("://") || build.context.starts_with("git@") {
+        ensure!(build.inline.is_none(), "dockerfile_inline needs a directory as its context");
+        Context::open(&build.context, build.dockerfile.as_deref())?
+    } else {
+        let directory = project.directory.join(&build.context);
+        let file = build.dockerfile.as_ref().map(|name| directory.join(name).display().to_string());
+        Context::of_folder(&directory.to_string_lossy(), file.as_deref(), build.inline.as_deref())?
+    };
+    let proxies = settings::proxies(&s.client.target().to_string(), &build.args);
+    let args = json!(pairs(&[build.args.clone(), proxies].concat())).to_string();
+    let fixed = [("version", "2"), ("dockerfile", context.dockerfile_name()), ("remote", context.url()), ("buildargs", &args)];
+    let tags = build.tags.iter().map(String::as_str).chain([service.image()]).filter(|_| !dry_run);
+    let mut query = build.query.clone();
+    query.extend(tags.map(|tag| ("t", tag)).chain(fixed).map(|(key, value)| (key.into(), value.into())));
+    Run::new(Screen::new(None, quiet || dry_run)).complete(s, &with_query("/build", &query), context, build.dockerfile.as_deref()).await
+}
+
+async fn build_by_compose(s: &Session, project: &Project, service: &Service, quiet: bool) -> Result<String> {
+    let mut connection = vec!["--host".to_owned(), s.client.target().to_string()];
+    if let Target::Tcp { tls: Some(tls), .. } = s.client.target() {
+        connection.push(if tls.verify { "--tlsverify" } else { "--tls" }.into());
+        for (flag, file) in [("--tlscacert", &tls.ca), ("--tlscert", &tls.cert), ("--tlskey", &tls.key)] {
+            connection.extend(file.iter().flat_map(|file| [flag.into(), file.display().to_string()]));
+        }
+    }
+    let args = ["build", &format!("--quiet={quiet}"), "--", &service.key];
+    let status = project.compose.run(&connection, &args, || Stdio::from(std::io::stderr()))?.status;
+    ensure!(status.success(), "`docker compose build` ended with {status}");
+    local_id(s, service.image()).await?.context("`docker compose build` left no image on the node: select the default builder")
+}
+
+async fn local(s: &Session, name: &str) -> Result<Option<Json>> {
+    match s.client.get(&format!("/images/{name}/json")).await {
+        Err(error) if matches!(error.status(), Some(403 | 404)) => Ok(None),
+        image => Ok(Some(image?)),
+    }
+}
+
+async fn local_id(s: &Session, name: &str) -> Result<Option<String>> {
+    Ok(local(s, name).await?.map(|image| image["Id"].text().into()))
+}
+
+/// The image that was built or loaded on this node, or else the registry's.
+async fn newest(s: &Session, service: &Service) -> Result<String> {
+    let name = service.spec.task_template.container_spec.as_ref().map_or("", |container| &container.image);
+    if let Some(image) = local(s, name).await?.filter(|image| image["RepoDigests"][0].is_null()) {
+        return Ok(image["Id"].text().into());
+    }
+    let found: Json = s.client.json_with(Method::GET, &format!("/distribution/{name}/json"), Body::Empty, auth(name)).await?;
+    Ok(format!("{name}@{}", found["Descriptor"]["digest"].text()))
+}

@@ -1,0 +1,124 @@
+//! `stack ls`, `ps`, `rollback` and `rm`, which find a stack by its label, whichever tool deployed it.
+
+use super::{api, diff, project, watch};
+use crate::app::{Session, said};
+use crate::commands::parse::{list, on};
+use crate::commands::service::tasks;
+use crate::format::{Column, Listing};
+use crate::json::JsonExt;
+use anyhow::{Context, Result, ensure};
+use clap::ArgMatches;
+use serde_json::{Value as Json, json};
+use shoal_api_types::swarm::{Service, Task};
+use shoal_node_core_compose::progress::Watched;
+use shoal_node_core_compose::{STACK_LABEL, revision};
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+/// How long `rm` waits for a task beyond its grace period.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let services: Vec<Service> = s.client.get("/services?status=true").await?;
+    let mut stacks: BTreeMap<&String, Vec<&Service>> = BTreeMap::new();
+    for service in &services {
+        if let Some(stack) = service.spec.labels.get(STACK_LABEL) {
+            stacks.entry(stack).or_default().push(service);
+        }
+    }
+    let row = |(name, services): (&String, Vec<&Service>)| {
+        let counts = services.iter().filter(|service| !service.spec.mode.is_job()).filter_map(|service| service.service_status.as_ref());
+        let (running, desired) = counts.fold((0, 0), |sum, status| (sum.0 + status.running_tasks, sum.1 + status.desired_tasks));
+        let updates = services.iter().filter_map(|service| {
+            let status = service.update_status.as_ref().filter(|status| status.state != "completed")?;
+            Some(format!("{}: {}", service.spec.name, status.state.replace('_', " ")))
+        });
+        json!({"Name": name, "Services": services.len().to_string(), "Replicas": format!("{running}/{desired}"), "Updates": updates.collect::<Vec<_>>().join(", ")})
+    };
+    let columns = [Column("NAME", "Name"), Column("SERVICES", "Services"), Column("REPLICAS", "Replicas"), Column("UPDATES", "Updates")];
+    Listing::show(m, &columns, "Name", stacks.into_iter().map(row).collect())
+}
+
+pub async fn ps(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let stack = project::stack_name(m)?;
+    api::services(s, &stack).await?;
+    tasks::print(s, m, &[list(m, "filter"), vec![api::filter(&stack)]].concat()).await
+}
+
+pub async fn rollback(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let stack = project::stack_name(m)?;
+    let services = api::retry(async || api::services(s, &stack).await).await?;
+    let (chosen, notes) = revision::rollback(&services.iter().collect::<Vec<_>>());
+    notes.iter().for_each(|note| eprintln!("note: {note}"));
+    ensure!(!chosen.is_empty(), "stack {stack} has nothing to roll back: only the last deploy can be undone, once");
+    for service in &chosen {
+        let sent = api::retry(async || {
+            let current: Service = s.client.get(&format!("/services/{}", service.id)).await?;
+            match current.spec == service.spec {
+                true => api::roll_back(s, &current).await,
+                false => Ok(()),
+            }
+        });
+        sent.await.with_context(|| format!("could not roll back {}", service.spec.name))?;
+        println!("Rolling back {}", service.spec.name);
+    }
+    if !on(m, "detach") {
+        let watched = chosen.iter().map(|service| Watched::new(&service.spec.name, false)).collect();
+        watch::until_ready(s, m, &stack, watched, false).await?;
+        println!("Stack {stack} is rolled back");
+    }
+    Ok(0)
+}
+
+pub async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let mut status = 0;
+    for stack in list(m, "names") {
+        let mut found = false;
+        for kind in ["service", "secret", "config", "network"] {
+            let objects: Vec<Json> = api::retry(async || api::objects(s, &format!("/{kind}s"), &stack).await).await?;
+            found |= !objects.is_empty();
+            for object in objects {
+                if let Err(error) = api::retry(async || remove(s, kind, &object).await).await {
+                    eprintln!("{}", said(&error));
+                    status = 1;
+                }
+            }
+        }
+        if !found {
+            eprintln!("nothing found in stack: {stack}");
+        }
+        if !on(m, "detach") && status == 0 {
+            await_stopped(s, &stack).await?;
+        }
+    }
+    Ok(status)
+}
+
+async fn remove(s: &Session, kind: &str, object: &Json) -> Result<()> {
+    let (id, name) = match kind {
+        "network" => (object["Id"].text(), object["Name"].text()),
+        _ => (object["ID"].text(), object["Spec"]["Name"].text()),
+    };
+    match s.client.delete(&format!("/{kind}s/{id}")).await {
+        Err(error) if error.status() == Some(404) => {}
+        result => result.with_context(|| format!("could not remove the {kind} {name}"))?,
+    }
+    println!("{}", diff::removed(kind, name));
+    Ok(())
+}
+
+/// A deploy right after `rm` must not start a second database on the same volume.
+async fn await_stopped(s: &Session, stack: &str) -> Result<()> {
+    let began = Instant::now();
+    loop {
+        let mut tasks: Vec<Task> = api::retry(async || api::objects(s, "/tasks", stack).await).await?;
+        tasks.retain(|task| matches!(task.status.state.as_str(), "starting" | "running"));
+        if tasks.is_empty() {
+            return Ok(());
+        }
+        let grace = tasks.iter().filter_map(|task| task.spec.container_spec.as_ref()?.stop_grace_period).max();
+        let timeout = STOP_TIMEOUT + Duration::from_nanos(grace.unwrap_or(0).unsigned_abs());
+        ensure!(began.elapsed() < timeout, "stack {stack} is removed, but {} tasks have not stopped: their nodes may be down", tasks.len());
+        tokio::time::sleep(api::POLL_INTERVAL).await;
+    }
+}

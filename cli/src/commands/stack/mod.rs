@@ -1,0 +1,107 @@
+//! `shoal stack …`. The decisions are in `node/core/compose`; these modules run Compose, call the API and print.
+
+mod api;
+mod deploy;
+mod diff;
+mod images;
+mod logs;
+mod manage;
+mod project;
+mod watch;
+
+use crate::app::Leaf;
+use crate::commands::build::view::Colour;
+use crate::commands::container_shared::logs as log_options;
+use crate::commands::parse::*;
+use crate::format::Listing;
+use clap::{Arg, Command};
+use std::io::IsTerminal;
+
+pub fn leaves() -> Vec<Leaf> {
+    vec![
+        Leaf {
+            path: &["stack", "deploy"],
+            also: &[&["stack", "up"]],
+            about: "Build a Compose project, deploy it to the cluster and wait for the result",
+            args: |c| wait_args(project_args(c)).arg(switch("with-registry-auth", "Store this client's registry logins with the services")),
+            run: |s, m| Box::pin(deploy::run(s, m)),
+        },
+        Leaf {
+            path: &["stack", "diff"],
+            also: &[],
+            about: "Show what a deploy would change and restart, and what would not fit",
+            args: |c| project_args(c).arg(switch("exit-code", "Exit with status 2 if there are changes")),
+            run: |s, m| Box::pin(diff::run(s, m)),
+        },
+        Leaf {
+            path: &["stack", "ls"],
+            also: &[&["stack", "list"]],
+            about: "List stacks",
+            args: |c| Listing::untruncated(Listing::unfiltered_args(c)).mut_arg("quiet", |arg| arg.help("Print names only")),
+            run: |s, m| Box::pin(manage::ls(s, m)),
+        },
+        Leaf {
+            path: &["stack", "ps"],
+            also: &[],
+            about: "Show where the tasks of a stack run, and their state",
+            args: |c| stack_arg(Listing::args(c)).arg(switch("no-resolve", "Print IDs instead of names")),
+            run: |s, m| Box::pin(manage::ps(s, m)),
+        },
+        Leaf {
+            path: &["stack", "logs"],
+            also: &[],
+            about: "Print the output of a stack's services, from all nodes",
+            args: |c| log_options::args(stack_arg(c)).arg(Arg::new("services").value_name("SERVICE").num_args(1..).help("Only these services")),
+            run: |s, m| Box::pin(logs::run(s, m)),
+        },
+        Leaf {
+            path: &["stack", "rollback"],
+            also: &[],
+            about: "Return the services that the last deploy changed to their previous version",
+            args: |c| wait_args(stack_arg(c)),
+            run: |s, m| Box::pin(manage::rollback(s, m)),
+        },
+        Leaf {
+            path: &["stack", "rm"],
+            also: &[&["stack", "remove"], &["stack", "down"]],
+            about: "Delete the services, secrets, configs and networks of stacks; volumes stay",
+            args: |c| names(c, "STACK").arg(detach()),
+            run: |s, m| Box::pin(manage::rm(s, m)),
+        },
+    ]
+}
+
+fn stack_arg(command: Command) -> Command {
+    command.arg(Arg::new("name").value_name("STACK").help("The stack (default: the name of the Compose project)"))
+}
+
+fn project_args(command: Command) -> Command {
+    stack_arg(command).args([
+        many("compose-file", "Compose file, or - for standard input (default: as for docker compose)").short('c').visible_short_alias('f').alias("file").value_delimiter(','),
+        many("env-file", "File with variables for interpolation (default: .env)"),
+        many("profile", "Also deploy the services of this profile"),
+        one("project-directory", "string", "Base of relative paths (default: the directory of the first file)"),
+        switch("prune", "Remove services of the stack that are not in the file"),
+        switch("no-build", "Use the images that were built before"),
+        one("resolve-image", "string", "'always' looks for a newer image under each name; otherwise only a changed name is resolved").value_parser(["always", "changed", "never"]),
+        switch("allow-pending", "Accept tasks that fit on no node"),
+        switch("quiet", "Do not show progress and notes").short('q'),
+    ])
+}
+
+fn wait_args(command: Command) -> Command {
+    let duration = |text: &str| shoal_api_types::durations::parse(text).ok_or("it should be a duration such as 10m");
+    command.arg(detach()).arg(one("timeout", "duration", "Fail if the services are not ready after this time, such as 10m").value_parser(duration))
+}
+
+fn detach() -> Arg {
+    switch("detach", "Return without waiting for the tasks").short('d')
+}
+
+/// For standard output.
+fn paint(colour: Colour, text: &str) -> String {
+    match std::io::stdout().is_terminal() && crate::settings::env("NO_COLOR").is_none() {
+        true => format!("\x1b[{}m{text}\x1b[0m", colour as u8),
+        false => text.into(),
+    }
+}

@@ -1,0 +1,100 @@
+//! Shows each service's progress until all are ready, and explains failures.
+
+use super::{api, logs};
+use crate::app::Session;
+use crate::commands::build::screen::Screen;
+use crate::commands::build::view::{Colour, Row};
+use anyhow::{Context, Result, bail};
+use clap::ArgMatches;
+use shoal_api_types::Timestamp;
+use shoal_api_types::swarm::{Service, Task};
+use shoal_node_core_compose::progress::{Observation, State, Watched, observe};
+use std::time::{Duration, Instant};
+
+/// The node of a failed task may not respond.
+const LOGS_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub async fn until_ready(s: &Session, m: &ArgMatches, stack: &str, mut watched: Vec<Watched>, quiet: bool) -> Result<()> {
+    let began = Instant::now();
+    let timeout = m.get_one::<Duration>("timeout").filter(|timeout| !timeout.is_zero());
+    let mut screen = Screen::new(None, quiet);
+    let mut printed = vec![String::new(); watched.len()];
+    let width = watched.iter().map(|one| one.name.len()).max().unwrap_or(0);
+    let seen = loop {
+        let seen = api::retry(async || look(s, stack, &watched, began).await).await;
+        let seen = seen.context("could not follow the rollout, which the cluster continues")?;
+        observe(&mut watched, &seen);
+        let rows: Vec<Row> = watched.iter().map(|one| row(one, width)).collect();
+        if screen.can_redraw(rows.len()) {
+            screen.replace(&rows);
+        } else if !quiet {
+            for (Row(_, line), last) in rows.into_iter().zip(&mut printed).filter(|(row, last)| row.1 != **last) {
+                eprintln!("{line}");
+                *last = line;
+            }
+        }
+        if watched.iter().all(|one| one.state.is_final()) || timeout.is_some_and(|timeout| began.elapsed() >= *timeout) {
+            break seen;
+        }
+        // Large stacks are polled less often.
+        tokio::time::sleep(api::POLL_INTERVAL + Duration::from_micros(200) * seen.tasks.len() as u32).await;
+    };
+    let mut report = String::new();
+    for one in watched.iter().filter(|one| one.state != State::Ready) {
+        let late = if one.state.is_final() { "" } else { "timed out at " };
+        report += &format!("\n  {}: {late}{}", one.name, one.text);
+        let service = seen.services.iter().find(|service| service.spec.name == one.name);
+        if let Some(service) = service.filter(|_| !matches!(one.state, State::Held | State::Waiting)) {
+            report += &evidence(s, stack, service, &one.text).await.unwrap_or_default();
+        }
+    }
+    if !report.is_empty() {
+        bail!("stack {stack} failed:{report}");
+    }
+    Ok(())
+}
+
+async fn look(s: &Session, stack: &str, watched: &[Watched], began: Instant) -> Result<Observation> {
+    // Tasks first: after a rollback the old ones are up to date again, which only the service reveals.
+    let tasks = api::up_to_date_tasks(s, stack).await?;
+    let services: Vec<Service> = api::objects(s, "/services?status=true", stack).await?;
+    let mut explanations = Vec::new();
+    for service in services.iter().filter(|service| watched.iter().any(|one| one.needs_explanation(service))) {
+        explanations.push(s.client.get(&format!("/services/{}/explain", service.id)).await?);
+    }
+    let now = Timestamp::from_unix_nanos(time::OffsetDateTime::now_utc().unix_timestamp_nanos());
+    Ok(Observation { services, tasks, explanations, elapsed: began.elapsed(), now })
+}
+
+fn row(one: &Watched, width: usize) -> Row {
+    let (colour, mark) = match one.state {
+        State::Waiting => (Colour::Faint, '·'),
+        State::Starting => (Colour::Cyan, '·'),
+        State::Crashing => (Colour::Yellow, '·'),
+        State::Ready => (Colour::Green, '✓'),
+        State::Held => (Colour::Yellow, '✗'),
+        State::Failed => (Colour::Red, '✗'),
+    };
+    Row(colour, format!("{mark} {:width$}  {}", one.name, one.text.replace(char::is_control, " ")))
+}
+
+/// The error and the last output of the newest task that started and is not well.
+async fn evidence(s: &Session, stack: &str, service: &Service, reason: &str) -> Option<String> {
+    let tasks: Vec<Task> = api::objects(s, "/tasks", stack).await.ok()?;
+    let suspects = tasks.iter().filter(|task| task.service_id == service.id);
+    let task = suspects.max_by_key(|task| {
+        let state = task.status.state.as_str();
+        (reason.contains(&task.id), matches!(state, "failed" | "rejected" | "complete"), task.meta.created_at)
+    })?;
+    let mut text = String::new();
+    if !reason.contains(&task.status.err) {
+        text = format!("\n    {}", task.status.err);
+    }
+    if task.status.state != "rejected" && !task.node_id.is_empty() {
+        match tokio::time::timeout(LOGS_TIMEOUT, logs::last_lines(s, task)).await.context("timed out").flatten() {
+            Ok(lines) => text.extend(lines.iter().map(|line| format!("\n    | {line}"))),
+            Err(why) => text += &format!("\n    could not read the log of task {}: {why}", task.id),
+        }
+    }
+    Some(text)
+}

@@ -1,0 +1,25 @@
+//! Compose projects as stacks: the decisions of `shoal stack`.
+//!
+//! [`Document`] is the output of `docker compose config`. [`translate()`] turns it into a [`Stack`], [`plan()`] compares that with
+//! a [`Cluster`], [`fit`] predicts the scheduler, [`progress`] judges the rollout and [`revision`] selects what a rollback undoes.
+//!
+//! This crate never interpolates or merges files, and reads no file, clock or socket. The CLI calls it.
+
+mod cluster;
+pub mod diff;
+mod document;
+pub mod fit;
+mod plan;
+pub mod progress;
+mod reader;
+mod replicas;
+pub mod revision;
+mod stack;
+mod translate;
+
+pub use cluster::Cluster;
+pub use document::{DOCUMENT_BYTES_MAX, Document};
+pub use plan::{Action, Plan, Step, plan};
+pub use reader::{Finding, Findings, UNKNOWN_KEY};
+pub use stack::{Build, Content, ContentKind, Network, STACK_LABEL, Service, Stack};
+pub use translate::{FILE_BYTES_MAX, File, Sources, translate};

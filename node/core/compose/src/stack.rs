@@ -1,0 +1,104 @@
+//! A translated project. Its objects refer to each other by name; [`crate::plan()`] adds the ids.
+
+use shoal_api_types::network::NetworkCreateRequest;
+use shoal_api_types::swarm::{SecretSpec, ServiceSpec};
+use shoal_node_core_schedule::depends::{self, Cycle};
+
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The image as the file names it.
+pub(crate) const IMAGE_LABEL: &str = "com.docker.stack.image";
+
+#[derive(Debug, Default, PartialEq)]
+pub struct Stack {
+    pub name: String,
+    /// Each after those that it depends on.
+    pub services: Vec<Service>,
+    pub networks: Vec<Network>,
+    pub contents: Vec<Content>,
+}
+
+#[derive(Debug, PartialEq)]
+pub struct Service {
+    /// The name in the file.
+    pub key: String,
+    pub spec: ServiceSpec,
+    pub build: Option<Build>,
+    /// The image's name is resolved again at each deploy.
+    pub always_pull: bool,
+    /// The image's id or digest, once the caller has built or resolved it.
+    pub exact_image: Option<String>,
+}
+
+impl Service {
+    pub fn image(&self) -> &str {
+        self.spec.labels.get(IMAGE_LABEL).map_or("", String::as_str)
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct Build {
+    /// A directory or a URL.
+    pub context: String,
+    /// Relative to the context.
+    pub dockerfile: Option<String>,
+    pub inline: Option<String>,
+    /// Names besides the service's image.
+    pub tags: Vec<String>,
+    /// `NAME=VALUE`.
+    pub args: Vec<String>,
+    /// Further parameters of `POST /build`.
+    pub query: Vec<(String, String)>,
+    /// It needs a BuildKit session, so Compose must run it.
+    pub needs_compose: bool,
+}
+
+#[derive(Debug, PartialEq)]
+pub struct Network {
+    /// Its place in the file.
+    pub path: String,
+    pub external: bool,
+    pub request: NetworkCreateRequest,
+}
+
+/// A secret or a config.
+#[derive(Debug, PartialEq)]
+pub struct Content {
+    pub path: String,
+    pub kind: ContentKind,
+    pub external: bool,
+    pub spec: SecretSpec,
+}
+
+impl Content {
+    pub fn name(&self) -> &str {
+        &self.spec.annotations.name
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ContentKind {
+    Secret,
+    Config,
+}
+
+impl std::fmt::Display for ContentKind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            ContentKind::Secret => "secret",
+            ContentKind::Config => "config",
+        })
+    }
+}
+
+/// The full names of the services that `spec` waits for.
+pub(crate) fn dependencies(spec: &ServiceSpec) -> Vec<String> {
+    let stack = spec.labels.get(STACK_LABEL).map_or("", String::as_str);
+    depends::of(spec).iter().flatten().map(|dependency| format!("{stack}_{}", dependency.name)).collect()
+}
+
+/// Sorts dependencies before their dependents.
+pub(crate) fn sort_by_dependencies<T>(items: &mut [T], spec: impl Fn(&T) -> &ServiceSpec) -> Result<(), Cycle> {
+    let order = depends::order(&items.iter().map(&spec).map(|spec| (spec.name.clone(), dependencies(spec))).collect())?;
+    items.sort_by_cached_key(|item| order.iter().position(|name| *name == spec(item).name));
+    Ok(())
+}

@@ -1,0 +1,110 @@
+//! Secrets and configs: those that the file declares, and files of the project that are bound read-only.
+
+use super::{FILE_BYTES_MAX, File, Project, typed, unless_empty};
+use crate::reader::Entry;
+use crate::{Content, ContentKind};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use serde_json::json;
+use shoal_api_types::swarm::{ConfigReference, ContainerSpec, SecretFile, SecretReference, SecretSpec};
+use shoal_node_core_cluster::validate;
+use shoal_node_core_host::labels::{self, Place};
+
+const SECTIONS: [(ContentKind, &str); 2] = [(ContentKind::Secret, "secrets"), (ContentKind::Config, "configs")];
+const SECRET_BYTES_MAX: usize = 500 << 10;
+
+pub(super) fn declared(project: &Project<'_>) -> Vec<Content> {
+    let mut all = Vec::new();
+    for (kind, section) in SECTIONS {
+        for (key, entry) in project.root.get(section).entries() {
+            let external = entry.get("external").is_true();
+            let spec = json!({
+                "Name": project.object_name(section, key),
+                "Labels": project.labels(&entry),
+                "Driver": unless_empty(json!({"Name": entry.get("driver").text(), "Options": entry.get("driver_opts").pairs()})),
+                "Templating": unless_empty(json!({"Name": entry.get("template_driver").one_of(&["golang"])})),
+            });
+            let mut spec: SecretSpec = typed(&entry, spec);
+            if external || spec.driver.is_some() {
+                entry.skip_keys("file environment content", "the content is stored elsewhere");
+            } else if let Err(why) = read(project, &entry).and_then(|data| fill(&entry, kind, &mut spec, &data)) {
+                entry.refuse(why);
+            }
+            all.push(Content { path: entry.path, kind, external, spec });
+        }
+    }
+    all
+}
+
+fn read(project: &Project<'_>, entry: &Entry<'_>) -> Result<Vec<u8>, String> {
+    match ["file", "content", "environment"].map(|key| entry.get(key).text()) {
+        [Some(path), ..] => project.sources.file(path).map(|file| file.data),
+        [_, Some(content), _] => Ok(content.into()),
+        [.., Some(name)] => project.sources.variable(name).map(String::into_bytes),
+        _ => Err("has no content: set file, environment or external".into()),
+    }
+}
+
+fn fill(entry: &Entry<'_>, kind: ContentKind, spec: &mut SecretSpec, data: &[u8]) -> Result<(), String> {
+    let (place, max) = match kind {
+        ContentKind::Secret => (Place::Secret, SECRET_BYTES_MAX),
+        ContentKind::Config => (Place::Config, FILE_BYTES_MAX),
+    };
+    if data.len() > max {
+        return Err(format!("a {kind} has at most {} KiB: put the file into the image or a volume", max >> 10));
+    }
+    spec.data = BASE64_STANDARD.encode(data);
+    if data.is_empty() {
+        // The API refuses empty content, but not a template that expands to it.
+        spec.data = BASE64_STANDARD.encode(r#"{{""}}"#);
+        spec.templating = typed(entry, json!({"Name": "golang"}));
+    }
+    validate::object_name(&spec.annotations.name).map_err(|why| why.0)?;
+    labels::check(place, &spec.annotations.labels, &Default::default())
+}
+
+pub(super) fn attach_declared(project: &Project<'_>, service: &Entry<'_>, container: &mut ContainerSpec) {
+    for (kind, section) in SECTIONS {
+        for entry in service.get(section).items() {
+            let source = entry.get("source").text().unwrap_or_default();
+            // Compose spells out a secret's default target, and `docker stack` does not.
+            let is_default = |target: &str| kind == ContentKind::Secret && target.strip_prefix("/run/secrets/") == Some(source);
+            let [uid, gid] = ["uid", "gid"].map(|key| entry.get(key).count().unwrap_or(0).to_string());
+            let file = SecretFile {
+                name: entry.get("target").text().filter(|target| !is_default(target)).unwrap_or(source).into(),
+                uid,
+                gid,
+                mode: entry.get("mode").mode().unwrap_or(0o444),
+            };
+            attach(container, kind, project.reference(section, source, &entry), file);
+        }
+    }
+    container.secrets.sort_by(|a, b| a.secret_name.cmp(&b.secret_name));
+    container.configs.sort_by(|a, b| a.config_name.cmp(&b.config_name));
+}
+
+/// Replaces the bind mount of a file. One that not everyone may read becomes a secret, because the API shows configs.
+pub(super) fn attach_file(project: &Project<'_>, service: &str, mount: &Entry<'_>, file: &File, container: &mut ContainerSpec) -> Content {
+    let target = mount.get("target").text().unwrap_or_default();
+    let kind = if file.mode & 0o004 == 0 { ContentKind::Secret } else { ContentKind::Config };
+    // FNV-1a. The name must not depend on where the project is checked out.
+    let hash = service.bytes().chain(target.bytes()).fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    let base = target.rsplit('/').next().unwrap_or_default().replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
+    let readable = format!("{service}_{base}");
+    let name = format!("{readable:.55}-{hash:08x}");
+    let mut spec = typed(mount, json!({"Name": name, "Labels": {crate::STACK_LABEL: project.name}}));
+    if let Err(why) = fill(mount, kind, &mut spec, &file.data) {
+        mount.refuse(why);
+    }
+    let mode = if file.mode & 0o100 == 0 { 0o444 } else { 0o555 };
+    attach(container, kind, name, SecretFile { name: target.into(), uid: "0".into(), gid: "0".into(), mode });
+    Content { path: mount.path.clone(), kind, external: false, spec }
+}
+
+/// The name stands in for the id until the object exists.
+fn attach(container: &mut ContainerSpec, kind: ContentKind, name: String, file: SecretFile) {
+    let file = Some(file);
+    match kind {
+        ContentKind::Secret => container.secrets.push(SecretReference { file, secret_id: name.clone(), secret_name: name }),
+        ContentKind::Config => container.configs.push(ConfigReference { file, runtime: None, config_id: name.clone(), config_name: name }),
+    }
+}

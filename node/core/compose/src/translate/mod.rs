@@ -1,0 +1,151 @@
+//! A resolved Compose file as specs.
+//!
+//! A key that `docker stack deploy` supports gives the same spec here, down to empty objects and the order of lists. Otherwise a
+//! change of tools would restart the tasks.
+
+mod build;
+mod container;
+mod contents;
+mod deploy;
+mod mounts;
+mod networks;
+mod run_options;
+mod service;
+
+use crate::cluster::scheduler_node;
+use crate::reader::{Entry, Reader};
+use crate::stack::sort_by_dependencies;
+use crate::{Document, Findings, STACK_LABEL, Stack};
+use serde::de::DeserializeOwned;
+use serde_json::{Value as Json, json};
+use shoal_api_types::swarm::Node;
+use shoal_node_core_cluster::validate;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The size of the largest config.
+pub const FILE_BYTES_MAX: usize = 1000 << 10;
+const SERVICES_MAX: usize = 1000;
+
+/// The client's files and environment.
+pub trait Sources {
+    /// Reads a regular file. It may stop once it has more than [`FILE_BYTES_MAX`].
+    fn file(&self, path: &str) -> Result<File, String>;
+    fn variable(&self, name: &str) -> Result<String, String>;
+    /// Whether the source of a bind mount belongs to the project, and not to the node.
+    fn is_in_project(&self, path: &str) -> bool;
+}
+
+pub struct File {
+    pub data: Vec<u8>,
+    pub mode: u32,
+}
+
+/// The parts of the project that each service's translation reads.
+struct Project<'a> {
+    name: &'a str,
+    root: Entry<'a>,
+    sources: &'a dyn Sources,
+    nodes: Vec<shoal_raft_objects::Node>,
+    /// Services whose completion another one waits for.
+    awaited: BTreeSet<&'a str>,
+    /// The names that `links` give to each service.
+    links: BTreeMap<&'a str, BTreeSet<&'a str>>,
+}
+
+/// The stack is complete only if there is no refusal.
+pub fn translate(document: &Document, name: &str, nodes: &[Node], sources: &dyn Sources) -> (Stack, Findings) {
+    let reader = Reader::default();
+    let root = reader.root(&document.root);
+    root.set_keys("name version").for_each(|entry| entry.accept());
+    root.refuse_keys("models", service::NO_MODELS);
+    root.refuse_keys("include", service::UNRESOLVED);
+    if let Err(why) = validate::service_name(name) {
+        root.get("name").refuse(format!("invalid stack name {name:?}: {why}"));
+    }
+    let mut services = root.get("services").entries();
+    if !(1..=SERVICES_MAX).contains(&services.len()) {
+        root.get("services").refuse(format!("a stack has 1 to {SERVICES_MAX} services, and the selected profiles have {}", services.len()));
+        services.clear();
+    }
+    let project = Project {
+        name,
+        root,
+        sources,
+        nodes: nodes.iter().map(scheduler_node).collect(),
+        awaited: service::awaited(&services),
+        links: networks::links(&services),
+    };
+    let mut stack = Stack {
+        name: name.into(),
+        services: Vec::new(),
+        networks: networks::declared(&project),
+        contents: contents::declared(&project),
+    };
+    for (key, entry) in &services {
+        stack.services.push(service::translate(&project, key, entry, &mut stack.contents));
+    }
+    mounts::check_volumes(&project, &stack.services);
+if let Err(cycle) = sort_by_dependencies(&mut stack.services, |service| &service.spec)
+&& let Some(first) = stack.services.iter().find(|service| cycle.0.contains(&service.spec.name)) {
+project.service(&first.key).get("depends_on").refuse(format!("dependency cycle {cycle}: remove one dependency"));
+}
+    (stack, reader.finish(&document.root))
+}
+
+impl<'a> Project<'a> {
+    fn service(&self, key: &str) -> Entry<'a> {
+        self.root.get("services").get(key)
+    }
+
+    /// The name of a network, volume, secret or config. A name that Compose derived from another project name follows the stack's.
+    fn object_name(&self, section: &str, key: &str) -> String {
+        let object = self.root.get(section).get(key);
+        let derived = format!("{}_{key}", self.root.get("name").text().unwrap_or_default());
+        match (object.get("name").text(), object.get("external").is_true()) {
+            (name, true) => name.unwrap_or(key).into(),
+            (Some(name), false) if name != derived => name.into(),
+            _ => format!("{}_{key}", self.name),
+        }
+    }
+
+    /// Like `object_name`, for an object that `user` refers to.
+    fn reference(&self, section: &str, key: &str, user: &Entry<'_>) -> String {
+        if self.root.value[section].get(key).is_none() {
+            user.refuse(format!("{key:?} is not defined: add it to the top-level {section}"));
+        }
+        self.object_name(section, key)
+    }
+
+    /// The `labels` of `owner`, and the stack's.
+    fn labels(&self, owner: &Entry<'_>) -> Json {
+        let mut labels = json!(owner.get("labels").pairs());
+        labels[STACK_LABEL] = self.name.into();
+        labels
+    }
+}
+
+/// Converts to one of the API's types. A null field is an absent one.
+fn typed<T: DeserializeOwned + Default>(source: &Entry<'_>, mut value: Json) -> T {
+    remove_nulls(&mut value);
+    serde_json::from_value(value).inspect_err(|why| source.refuse(why)).unwrap_or_default()
+}
+
+fn remove_nulls(value: &mut Json) {
+    match value {
+        Json::Object(map) => {
+            map.retain(|_, field| !field.is_null());
+            map.values_mut().for_each(remove_nulls);
+        }
+        Json::Array(list) => list.iter_mut().for_each(remove_nulls),
+        _ => {}
+    }
+}
+
+/// Null if no field of the object has a value.
+fn unless_empty(object: Json) -> Json {
+    let is_empty = |field: &Json| field.is_null() || *field == json!([]) || *field == json!({});
+    match object.as_object().is_some_and(|map| map.values().all(is_empty)) {
+        true => Json::Null,
+        false => object,
+    }
+}

@@ -1,0 +1,155 @@
+//! Networks, a service's names on them, and its published ports.
+
+use super::run_options::Options;
+use super::{Project, typed, unless_empty};
+use crate::Network;
+use crate::reader::Entry;
+use serde_json::{Value as Json, json};
+use shoal_api_types::network::NetworkCreateRequest;
+use shoal_api_types::swarm::{EndpointSpec, NetworkAttachmentConfig, PortConfig};
+use shoal_node_core_cluster::validate;
+use shoal_node_core_host::labels::{self, Place};
+use shoal_raft_objects::NetworkSpec;
+use shoal_raft_objects::network::{OVERLAY, PREDEFINED};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+
+pub(super) const NO_FIXED_ADDRESS: &str = "each task gets its own address: remove this, and connect by the service's name";
+
+pub(super) fn declared(project: &Project<'_>) -> Vec<Network> {
+    let all = project.root.get("networks").entries().into_iter();
+    all.map(|(key, entry)| Network { request: request(project, key, &entry), external: entry.get("external").is_true(), path: entry.path })
+        .filter(|network| !PREDEFINED.contains(&network.request.name.as_str()))
+        .collect()
+}
+
+fn request(project: &Project<'_>, key: &str, network: &Entry<'_>) -> NetworkCreateRequest {
+    let mut driver = network.get("driver").text().unwrap_or(OVERLAY);
+    if driver == "bridge" {
+        network.get("driver").note("becomes overlay, so that the network spans the nodes");
+        driver = OVERLAY;
+    }
+    for (name, option) in network.get("driver_opts").entries() {
+        if driver == OVERLAY && name.starts_with("com.docker.network.bridge.") {
+            option.refuse("the network is an overlay, which has no such option: remove it");
+        }
+    }
+    if network.get("enable_ipv4").flag() == Some(false) {
+        network.get("enable_ipv4").refuse("a cluster's network always has IPv4: remove this");
+    }
+    let pool = |pool: &Entry<'_>| {
+        json!({
+            "Subnet": pool.get("subnet").text(), "IPRange": pool.get("ip_range").text(),
+            "Gateway": pool.get("gateway").text(), "AuxiliaryAddresses": pool.get("aux_addresses").pairs(),
+        })
+    };
+    let request = json!({
+        "Name": project.object_name("networks", key),
+        "Driver": driver,
+        "Scope": "swarm",
+        "Options": network.get("driver_opts").pairs(),
+        "Labels": project.labels(network),
+        "Internal": network.get("internal").flag(),
+        "Attachable": network.get("attachable").flag(),
+        "EnableIPv6": network.get("enable_ipv6").flag(),
+        "IPAM": unless_empty(json!({
+            "Driver": network.at("ipam.driver").text(),
+            "Options": network.at("ipam.options").pairs(),
+            "Config": network.at("ipam.config").items().iter().map(pool).collect::<Json>(),
+        })),
+    });
+    let request = typed(network, request);
+    if let Err(why) = check(&request) {
+        network.refuse(why);
+    }
+    request
+}
+
+fn check(request: &NetworkCreateRequest) -> Result<(), String> {
+    let mut spec = NetworkSpec { driver: request.driver.clone(), driver_options: request.options.clone().into_map(), ..NetworkSpec::default() };
+    spec.annotations.name.clone_from(&request.name);
+    validate::network(&spec).map_err(|why| why.0)?;
+    labels::check(Place::Network, &request.labels, &BTreeMap::new())
+}
+
+pub(super) fn links<'a>(services: &[(&'a str, Entry<'a>)]) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
+    let mut aliases: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    let links = services.iter().flat_map(|(_, service)| service.get("links").texts());
+    for (service, alias) in links.filter_map(|link| link.split_once(':')) {
+        aliases.entry(service).or_default().insert(alias);
+    }
+    aliases
+}
+
+pub(super) fn attachments(project: &Project<'_>, key: &str, service: &Entry<'_>) -> Vec<NetworkAttachmentConfig> {
+    let mut names = project.links.get(key).cloned().unwrap_or_default();
+    names.extend(service.get("container_name").text());
+    names.remove(key);
+    let attach = |target: String, own: Vec<&str>| NetworkAttachmentConfig {
+        aliases: match PREDEFINED.contains(&target.as_str()) {
+            true => Vec::new(),
+            false => own.into_iter().chain([key]).chain(names.iter().copied()).map(str::to_owned).collect(),
+        },
+        target,
+        ..Default::default()
+    };
+    let mut all = Vec::new();
+    let mode = service.get("network_mode");
+    match mode.text() {
+        // A task without networks is on its node's bridge.
+        None | Some("bridge" | "default") => {}
+        Some(name @ ("host" | "none")) => all.push(attach(name.into(), Vec::new())),
+        Some(_) => mode.refuse("a task can share only the host's network: use networks, and connect by the service's name"),
+    }
+    for (network, entry) in service.get("networks").entries() {
+        entry.refuse_keys("ipv4_address ipv6_address link_local_ips mac_address", NO_FIXED_ADDRESS);
+        entry.refuse_keys("interface_name", "a task's interfaces are numbered: find the interface by its subnet");
+        entry.refuse_keys("driver_opts", "a task's interfaces have no options: use sysctls, or the network's driver_opts");
+        entry.skip_keys("priority gw_priority", "a task's default route is through its node");
+        all.push(attach(project.reference("networks", network, &entry), entry.get("aliases").texts()));
+    }
+    all.sort_by(|a, b| a.target.cmp(&b.target));
+    all
+}
+
+pub(super) fn endpoint(service: &Entry<'_>, options: &mut Options) -> EndpointSpec {
+    let mut ports = Vec::new();
+    match service.get("network_mode").text() {
+        Some("host" | "none") => service.skip_keys("ports", "nothing is forwarded in this network_mode"),
+        _ => ports.extend(service.get("ports").items().iter().map(|entry| port(entry, options))),
+    }
+    ports.sort_by_key(|port| port.published_port);
+    // A port is listed once for each of its addresses.
+    let mut seen = BTreeSet::new();
+    ports.retain(|port| seen.insert(port.clone()));
+    EndpointSpec { mode: service.at("deploy.endpoint_mode").one_of(&["vip", "dnsrr"]).unwrap_or_default().into(), ports }
+}
+
+fn port(entry: &Entry<'_>, options: &mut Options) -> PortConfig {
+    entry.skip_keys("app_protocol", "ports are forwarded whatever they carry");
+    let published = entry.get("published");
+    let first = published.parse("a port number", |text| match text.split_once('-') {
+        Some((first, _)) => {
+            published.note(format!("all replicas share one port, {first}"));
+            first.parse().ok()
+        }
+        None => text.parse().ok(),
+    });
+    let mut port = PortConfig {
+        name: entry.get("name").text().unwrap_or_default().into(),
+        protocol: entry.get("protocol").text().unwrap_or_default().to_lowercase(),
+        target_port: entry.get("target").parse("a port number", |text| text.parse().ok()).unwrap_or(0),
+        published_port: first.unwrap_or(0),
+        publish_mode: entry.get("mode").one_of(&["ingress", "host"]).unwrap_or_default().into(),
+    };
+    let address = entry.get("host_ip").parse("an IP address", |text| text.parse::<IpAddr>().ok());
+    // The routing mesh listens on all addresses, so it would expose a port that is meant for one.
+    if let Some(address) = address.filter(|address| !address.is_unspecified()) {
+        if port.publish_mode != "host" {
+            entry.get("host_ip").note(format!("the port is published on {address} only of nodes that run a task"));
+        }
+        port.publish_mode = "host".into();
+        options.add("publish-address", SocketAddr::new(address, port.published_port));
+    }
+    port
+}
