@@ -9,6 +9,7 @@ mod build_cache;
 mod chaos;
 mod churn;
 mod clocks;
+mod compose;
 mod container_move;
 mod encrypted;
 mod failed_join;

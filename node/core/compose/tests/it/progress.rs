@@ -1,0 +1,48 @@
+use crate::{cluster, deploy};
+use serde_json::{from_value, json};
+use shoal_node_core_compose::progress::{Observation, State, Watched, observe};
+use std::time::Duration;
+
+/// The state of a service that was just written, after one observation each second. Each has its tasks' states, oldest first.
+fn after(keys: &str, update: &str, seconds: &[&str]) -> State {
+    let mut cluster = cluster();
+    deploy(&mut cluster, &format!("a: {{image: i, {keys}}}"), 1);
+    cluster.services[0].update_status = from_value(json!({"State": update})).unwrap();
+    let mut seen = Observation { services: cluster.services, ..Observation::default() };
+    let mut watched = [Watched::new("p_a", true)];
+    for states in seconds {
+        let task = |(id, state): (usize, &str)| {
+            let desired = if matches!(state, "failed" | "complete") { "shutdown" } else { "running" };
+            json!({"ID": id.to_string(), "ServiceID": "p_a", "Slot": 1, "DesiredState": desired, "Status": {"State": state, "Err": "why"}})
+        };
+        seen.tasks = from_value(states.split(' ').enumerate().map(task).collect()).unwrap();
+        observe(&mut watched, &seen);
+        seen.elapsed += Duration::from_secs(1);
+    }
+    watched[0].state
+}
+
+#[test]
+fn a_task_must_outlive_the_monitor_time() {
+    assert_eq!(after("", "", &["running"; 5]), State::Starting);
+    assert_eq!(after("", "", &["running"; 6]), State::Ready);
+    assert_eq!(after("", "updating", &["running"; 6]), State::Starting);
+    assert_eq!(after("", "", &[["running"; 3], ["failed running"; 3]].concat()), State::Starting);
+}
+
+#[test]
+fn running_tasks_do_not_hide_a_failed_update() {
+    assert_eq!(after("", "rollback_completed", &["running"; 6]), State::Failed);
+    assert_eq!(after("", "paused", &["running"; 6]), State::Failed);
+}
+
+#[test]
+fn no_failure_is_waited_for_without_end() {
+    let crashes: Vec<String> = (0..6).map(|count| "failed ".repeat(count) + "ready").collect();
+    let crashes: Vec<&str> = crashes.iter().map(String::as_str).collect();
+    assert_eq!(after("", "", &crashes[..3]), State::Crashing);
+    assert_eq!(after("", "", &crashes), State::Failed);
+    assert_eq!(after("", "", &["pending"; 62]), State::Failed);
+    assert_eq!(after("restart: 'no'", "", &["failed"; 2]), State::Failed);
+    assert_eq!(after("restart: 'no'", "", &["complete"]), State::Ready);
+}
