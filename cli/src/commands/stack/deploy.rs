@@ -4,7 +4,7 @@ use super::project::Project;
 use super::{api, diff, images, watch};
 use crate::app::Session;
 use crate::commands::image;
-use crate::commands::parse::{filtered, on};
+use crate::commands::parse::{filtered, on, text};
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
@@ -39,7 +39,8 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
 pub async fn load(s: &Session, m: &ArgMatches) -> Result<(Project, Stack, Cluster)> {
     let project = Project::load(m)?;
     let cluster = api::retry(async || api::cluster(s).await).await?;
-    let (stack, findings) = translate(&project.document, &project.name, &cluster.nodes, &project);
+    if let Some(name) = text(m, "data-node") { ensure!(cluster.nodes.iter().any(|node| node.description.hostname == name), "invalid --data-node: no node has the host name {name}"); }
+let (stack, findings) = translate(&project.document, &project.name, &cluster.nodes, &project);
     report(m, &findings)?;
     Ok((project, stack, cluster))
 }

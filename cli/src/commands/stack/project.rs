@@ -21,7 +21,8 @@ pub struct Project {
     pub document: Document,
     pub directory: PathBuf,
     pub compose: Compose,
-    env_files: Vec<String>,
+    data_node: Option<String>,
+env_files: Vec<String>,
     /// The document with its paths as they were written.
     relative: OnceCell<Option<Document>>,
 }
@@ -55,7 +56,7 @@ impl Project {
         Ok(Project {
             name: text(m, "name").or(document.text("name")).unwrap_or_default().into(),
             directory: directory(m, &files).context("could not find the project's directory")?,
-            env_files: options("env-file", "env-file").collect(),
+            data_node: text(m, "data-node").map(str::to_owned), env_files: options("env-file", "env-file").collect(),
             document,
             compose,
             relative,
@@ -108,7 +109,9 @@ impl Sources for Project {
         std::env::var(name).ok().or_else(from_env_file).ok_or_else(|| format!("the variable {name} is not set: export it, or add it to .env"))
     }
 
-    fn is_in_project(&self, path: &str) -> bool {
+    fn data_node(&self) -> Option<&str> { self.data_node.as_deref() }
+
+fn is_in_project(&self, path: &str) -> bool {
         let real = Path::new(path).ancestors().find_map(|above| above.canonicalize().ok()).unwrap_or_default();
         if !path.starts_with('/') || (self.directory.parent().is_some() && real.starts_with(&self.directory)) {
             return true;

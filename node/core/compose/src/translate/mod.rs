@@ -20,6 +20,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 use shoal_api_types::swarm::Node;
 use shoal_node_core_cluster::validate;
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The size of the largest config.
@@ -33,6 +34,8 @@ pub trait Sources {
     fn variable(&self, name: &str) -> Result<String, String>;
     /// Whether the source of a bind mount belongs to the project, and not to the node.
     fn is_in_project(&self, path: &str) -> bool;
+/// The host name of the node that has the project's directory and its shared volumes, if the user named one.
+fn data_node(&self) -> Option<&str> { None }
 }
 
 pub struct File {
@@ -48,13 +51,25 @@ struct Project<'a> {
     nodes: Vec<shoal_raft_objects::Node>,
     /// Services whose completion another one waits for.
     awaited: BTreeSet<&'a str>,
-    /// The names that `links` give to each service.
+    /// Constraints to add, by service.
+ties: BTreeMap<String, String>,
+/// Collects the services that were refused for not being tied to a node.
+untied: RefCell<BTreeSet<String>>,
+/// The names that `links` give to each service.
     links: BTreeMap<&'a str, BTreeSet<&'a str>>,
 }
 
 /// The stack is complete only if there is no refusal.
 pub fn translate(document: &Document, name: &str, nodes: &[Node], sources: &dyn Sources) -> (Stack, Findings) {
-    let reader = Reader::default();
+    let (stack, findings, untied) = translate_with(document, name, nodes, sources, BTreeMap::new());
+let Some(node) = sources.data_node() else { return (stack, findings) };
+let ties = untied.into_iter().map(|service| (service, format!("node.hostname=={node}"))).collect();
+let (stack, findings, _) = translate_with(document, name, nodes, sources, ties);
+(stack, findings)
+}
+
+fn translate_with(document: &Document, name: &str, nodes: &[Node], sources: &dyn Sources, ties: BTreeMap<String, String>) -> (Stack, Findings, BTreeSet<String>) {
+let reader = Reader::default();
     let root = reader.root(&document.root);
     root.set_keys("name version").for_each(|entry| entry.accept());
     root.refuse_keys("models", service::NO_MODELS);
@@ -72,7 +87,7 @@ pub fn translate(document: &Document, name: &str, nodes: &[Node], sources: &dyn 
         root,
         sources,
         nodes: nodes.iter().map(scheduler_node).collect(),
-        awaited: service::awaited(&services),
+        ties, untied: RefCell::default(), awaited: service::awaited(&services),
         links: networks::links(&services),
     };
     let mut stack = Stack {
@@ -89,7 +104,7 @@ if let Err(cycle) = sort_by_dependencies(&mut stack.services, |service| &service
 && let Some(first) = stack.services.iter().find(|service| cycle.0.contains(&service.spec.name)) {
 project.service(&first.key).get("depends_on").refuse(format!("dependency cycle {cycle}: remove one dependency"));
 }
-    (stack, reader.finish(&document.root))
+    (stack, reader.finish(&document.root), project.untied.take())
 }
 
 impl<'a> Project<'a> {

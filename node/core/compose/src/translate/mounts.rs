@@ -10,13 +10,14 @@ use shoal_api_types::swarm::{ContainerSpec, ModeKind, ServiceSpec};
 use shoal_node_core_cluster::constraint;
 use std::collections::BTreeSet;
 
-const TIE: &str = "deploy.placement.constraints: [node.hostname==NAME]";
+const TIE: &str = "--data-node NAME, or deploy.placement.constraints";
 const AFFINITY: &str = "shoal.volumes.affinity";
 /// Top-level directories whose content is expected to be each node's own.
 const SYSTEM: [&str; 8] = ["", "dev", "etc", "lib", "proc", "run", "sys", "usr"];
 
 pub(super) fn translate(project: &Project<'_>, service: &Entry<'_>, spec: &ServiceSpec, container: &mut ContainerSpec, shipped: &mut Vec<Content>) {
     let tied = only_node(project, spec).is_some();
+let refuse_untied = |entry: &Entry<'_>, message: String| { project.untied.borrow_mut().insert(spec.name.clone()); entry.refuse(message); };
     for entry in service.get("volumes").items() {
         entry.skip_keys("consistency", "it is for Docker Desktop");
         entry.skip_keys("bind.selinux", "containers get no SELinux labels");
@@ -32,12 +33,12 @@ pub(super) fn translate(project: &Project<'_>, service: &Entry<'_>, spec: &Servi
                     shipped.push(contents::attach_file(project, &spec.name, &entry, &file, container));
                     continue;
                 }
-                _ if tied => {
+                file if tied => {
                     entry.note(format!("{source} is not copied: the task sees that path of its node"));
-                    mount["BindOptions"] = bind_options(&entry, true);
+                    mount["BindOptions"] = bind_options(&entry, file.is_err() && !read_only);
                 }
-                Ok(_) => entry.refuse(format!("the project's file {source} is not on the nodes: add :ro to send it with the stack")),
-                Err(_) => entry.refuse(format!(
+                Ok(_) => refuse_untied(&entry, format!("the project's file {source} is not on the nodes: add :ro to send it with the stack")),
+                Err(_) => refuse_untied(&entry, format!(
                     "a bind of the project's folder ({source}) is not on the nodes: COPY it into the image, use a named volume, \
                      bind single files with :ro, or tie the service to a node that has it ({TIE})"
                 )),
@@ -150,7 +151,7 @@ pub(super) fn check_volumes(project: &Project<'_>, services: &[Service]) {
         let nodes: BTreeSet<_> = users.iter().map(|user| only_node(project, &user.spec)).collect();
         let Some(first) = users.first().filter(|_| nodes.len() > 1 || nodes.contains(&None)) else { continue };
         let entry = project.service(&first.key).get("volumes");
-        if users.len() > 1 {
+        if users.len() > 1 { project.untied.borrow_mut().extend(users.iter().map(|user| user.spec.name.clone()));
             let keys: Vec<&str> = users.iter().map(|user| user.key.as_str()).collect();
             entry.refuse(format!(
                 "{} share the volume {key}, of which each node has its own: tie them to one node ({TIE}), use network storage, \

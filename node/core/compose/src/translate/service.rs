@@ -52,7 +52,8 @@ pub(super) fn translate(project: &Project<'_>, key: &str, entry: &Entry<'_>, shi
         format!("{}-{key}", project.name).to_lowercase()
     });
     let mut spec = deploy::translate(project, key, entry);
-    let mut container = container::translate(project, entry, &image);
+    spec.task_template.placement.get_or_insert_default().constraints.extend(project.ties.get(&spec.name).cloned());
+let mut container = container::translate(project, entry, &image);
     let mut options = run_options::translate(project, entry, &mut container);
     spec.endpoint_spec = Some(networks::endpoint(entry, &mut options));
     options.add_to(&mut container.labels);

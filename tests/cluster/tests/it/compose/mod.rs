@@ -138,7 +138,8 @@ fn a_project_is_built_deployed_changed_and_removed() {
         let app = Project::new(&c.hosts[1], "app", APP);
         app.edit("compose.yaml", "./conf:", ".:");
         app.expect(DEPLOY, 1, &["services.web.volumes[0]", "project's folder"]);
-        assert_eq!(app.docker("network ls -q --filter name=app_"), "");
+        app.expect("diff --no-build --data-node host1", 0, &["is not copied", "+ service app_web"]);
+assert_eq!(app.docker("network ls -q --filter name=app_"), "");
         app.edit("compose.yaml", ".:", "./conf:");
         app.expect(DEPLOY, 0, &["3 of 3 services changed"]);
         app.await_log("| page1 token1-conf1 {{level}}");
