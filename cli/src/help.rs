@@ -5,7 +5,10 @@ use std::fmt::Write;
 
 /// The commands of the overview, by topic.
 const TOPICS: [(&str, &str); 6] = [
-    ("Common commands", "run ps logs exec build pull images service stack ui"),
+    (
+        "Common commands",
+        "run ps logs exec build pull images service stack ui",
+    ),
     ("Cluster", "swarm node secret config user whoami"),
     (
         "Containers",

@@ -42,7 +42,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(node::leaves());
         all.extend(service::leaves());
         all.extend(stack::leaves());
-all.extend(secret::leaves());
+        all.extend(secret::leaves());
         all.extend(trust::leaves());
         all.extend(user::leaves());
         all.push(ui::leaf());
@@ -65,7 +65,7 @@ pub fn noun(name: &str) -> &'static str {
         "node" => "Manage cluster nodes",
         "service" => "Manage services",
         "stack" => "Deploy Compose projects to the cluster",
-"trust" => "Control which images may run",
+        "trust" => "Control which images may run",
         "policy" => "Manage the trust policy",
         "user" => "Manage users who connect over TLS",
         "secret" => "Manage secrets",

@@ -13,7 +13,10 @@ struct Client;
 
 impl Sources for Client {
     fn file(&self, path: &str) -> Result<File, String> {
-        Ok(File { data: path.into(), mode: 0o644 })
+        Ok(File {
+            data: path.into(),
+            mode: 0o644,
+        })
     }
 
     fn variable(&self, name: &str) -> Result<String, String> {
@@ -30,27 +33,48 @@ fn compose() -> String {
 }
 
 fn translated(text: &str) -> (Stack, Findings) {
-    translate(&Document::parse(text).unwrap(), "p", &[Default::default()], &Client)
+    translate(
+        &Document::parse(text).unwrap(),
+        "p",
+        &[Default::default()],
+        &Client,
+    )
 }
 
 fn schema() -> Json {
     let program = std::fs::read(compose()).expect("Compose");
     let text = String::from_utf8_lossy(&program);
-    let title = text.find(r#""title": "Compose Specification""#).expect("the schema");
+    let title = text
+        .find(r#""title": "Compose Specification""#)
+        .expect("the schema");
     let start = text[..title].rfind('{').unwrap();
-    serde_json::Deserializer::from_str(&text[start..]).into_iter().next().unwrap().unwrap()
+    serde_json::Deserializer::from_str(&text[start..])
+        .into_iter()
+        .next()
+        .unwrap()
+        .unwrap()
 }
 
 /// Collects the paths of all keys. `0` stands for an item of a list, and `other` for a name that the user chooses.
 fn collect_keys(schema: &Json, node: &Json, path: &str, keys: &mut BTreeSet<String>) {
     let referred = node["$ref"].as_str().map(|to| schema.pointer(&to[1..]).unwrap());
-    let variants = ["oneOf", "anyOf", "allOf"].into_iter().filter_map(|key| node[key].as_array()).flatten();
-    variants.chain(referred).for_each(|variant| collect_keys(schema, variant, path, keys));
+    let variants = ["oneOf", "anyOf", "allOf"]
+        .into_iter()
+        .filter_map(|key| node[key].as_array())
+        .flatten();
+    variants
+        .chain(referred)
+        .for_each(|variant| collect_keys(schema, variant, path, keys));
     if let Some(item) = node.get("items") {
         collect_keys(schema, item, &format!("{path}.0"), keys);
     }
-    let named = node["patternProperties"].as_object().into_iter().flat_map(|map| map.values());
-    named.chain(node.get("additionalProperties")).for_each(|value| collect_keys(schema, value, &format!("{path}.other"), keys));
+    let named = node["patternProperties"]
+        .as_object()
+        .into_iter()
+        .flat_map(|map| map.values());
+    named
+        .chain(node.get("additionalProperties"))
+        .for_each(|value| collect_keys(schema, value, &format!("{path}.other"), keys));
     for (key, value) in node["properties"].as_object().into_iter().flatten() {
         keys.insert(format!("{path}.{key}"));
         collect_keys(schema, value, &format!("{path}.{key}"), keys);
@@ -59,7 +83,7 @@ fn collect_keys(schema: &Json, node: &Json, path: &str, keys: &mut BTreeSet<Stri
 
 /// A project whose service has `value` at `path`, and what that key needs beside it.
 fn project(path: &str, value: &Json) -> String {
-    let mut service = json!({"image": "i", "mem_limit": "8m", "deploy": {"placement": {"constraints": ["node.role==worker"]}}});
+    let mut service = json!({"image": "i", "mem_limit": "8m", "networks": {"other": null}, "deploy": {"placement": {"constraints": ["node.role==worker"]}}});
     let keys: Vec<&str> = path.split('.').collect();
     service[keys[0]] = match keys[..] {
         ["ports", ..] => json!([{"target": 80}]),
@@ -68,9 +92,13 @@ fn project(path: &str, value: &Json) -> String {
         ["volumes", ..] => json!([{"type": "volume", "source": "a", "target": "/a"}]),
         ["devices", ..] => json!([{"source": "/a"}]),
         ["blkio_config", list, _, _] => json!({list: [{"path": "/a", "rate": 1}]}),
-        [.., "discrete_resource_spec", _] => json!({"resources": {"reservations": {"generic_resources": [{"discrete_resource_spec": {"kind": "a", "value": 1}}]}}}),
+        [.., "discrete_resource_spec", _] => {
+            json!({"resources": {"reservations": {"generic_resources": [{"discrete_resource_spec": {"kind": "a", "value": 1}}]}}})
+        }
         ["gpus", _, "driver"] => json!([{"device_ids": ["a/b=c"]}]),
-        [.., "devices", _, "driver"] => json!({"resources": {"reservations": {"devices": [{"device_ids": ["a/b=c"]}]}}}),
+        [.., "devices", _, "driver"] => {
+            json!({"resources": {"reservations": {"devices": [{"device_ids": ["a/b=c"]}]}}})
+        }
         _ => service[keys[0]].take(),
     };
     let place = keys.iter().fold(&mut service, |place, key| match *key {
@@ -83,7 +111,7 @@ fn project(path: &str, value: &Json) -> String {
     *place = value.clone();
     let files = json!({"a": {"file": "a"}, "other": {"file": "other"}});
     let project = json!({
-        "services": {"s": service, "other": {"image": "i"}},
+        "services": {"s": service, "other": {"image": "i", "networks": {"other": null}}},
         "networks": {"other": {}}, "volumes": {"a": {}, "other": {}}, "secrets": files, "configs": files,
     });
     project.to_string()
@@ -95,23 +123,41 @@ fn every_service_key_is_translated_or_refused() {
     let (schema, mut keys) = (schema(), BTreeSet::new());
     collect_keys(&schema, &schema["properties"]["services"], "", &mut keys);
     let samples = json!([
-        "other", 20, true, false, ["other"], {"other": "1"}, "20s", "20m", "/other", 0.5, "host", "always", "global", "dnsrr", "udp",
+        "other", 200, true, false, ["other"], {"other": "1"}, "20s", 20, "20m", "/other", 0.5, "host", "always", "global", "dnsrr", "udp",
         "rollback", "start-first", "none", "service_healthy", "127.0.0.1", "tmpfs", "shared", "disabled", "cdi",
         ["other:1.1.1.1"], ["c 1:1 r"], ["node.id==a"], ["seccomp:unconfined"],
     ]);
-    let leaves = keys.iter().filter(|key| !keys.iter().any(|other| other.starts_with(&format!("{key}."))));
+    let leaves = keys
+        .iter()
+        .filter(|key| !keys.iter().any(|other| other.starts_with(&format!("{key}."))));
     let (mut effective, mut named, mut dropped) = (0, Vec::new(), Vec::new());
-    for path in leaves.map(|key| &key[".other.".len()..]).filter(|path| !APPLIED.contains(path)) {
-        let (without, _) = translated(&project(path, &Json::Null));
-        let mut results = samples.as_array().unwrap().iter().map(|value| translated(&project(path, value)));
+    for path in leaves
+        .map(|key| &key[".other.".len()..])
+        .filter(|path| !APPLIED.contains(path))
+    {
+        let (without, before) = translated(&project(path, &Json::Null));
+        let mut results = samples
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|value| translated(&project(path, value)));
         let shown = format!("services.s.{}", path.replace(".0", "[0]"));
         let explains = |findings: &Findings| {
             findings.refusals.iter().chain(&findings.notes).any(|finding| {
                 let is_about_type = finding.message.starts_with("should be") && !path.ends_with("isolation");
-                finding.key != "services.s" && shown.starts_with(&finding.key) && finding.message != UNKNOWN_KEY && !is_about_type
+                finding.key != "services.s"
+                    && shown.starts_with(&finding.key)
+                    && finding.message != UNKNOWN_KEY
+                    && !is_about_type
             })
         };
-        if results.clone().any(|(stack, findings)| findings.refusals.is_empty() && stack != without) {
+        if explains(&before) && !path.starts_with("volumes.") {
+            // A finding covers the parent.
+            named.push(path);
+        } else if results
+            .clone()
+            .any(|(stack, findings)| findings.refusals.is_empty() && stack != without)
+        {
             effective += 1;
         } else if results.any(|(_, findings)| explains(&findings)) {
             named.push(path);
@@ -119,7 +165,11 @@ fn every_service_key_is_translated_or_refused() {
             dropped.push(path);
         }
     }
-    println!("{effective} keys are translated; {} are refused or noted: {}", named.len(), named.join(" "));
+    println!(
+        "{effective} keys are translated; {} are refused or noted: {}",
+        named.len(),
+        named.join(" ")
+    );
     assert!(dropped.is_empty(), "neither translated nor refused: {dropped:?}");
     assert!(effective > 140, "the schema was read");
 }
@@ -146,7 +196,12 @@ secrets: {key: {environment: KEY}}
 "#;
     for format in ["yaml", "json"] {
         let args = ["-p", "other", "-f", "-", "config", "--format", format];
-        let mut child = Command::new(compose()).args(args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let mut child = Command::new(compose())
+            .args(args)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .unwrap();
         child.stdin.take().unwrap().write_all(file.as_bytes()).unwrap();
         let output = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
         assert!(Document::parse(&output).unwrap().is_resolved(), "{output}");
@@ -155,7 +210,10 @@ secrets: {key: {environment: KEY}}
         let spec = json!(stack.services[0].spec);
         let container = &spec["TaskTemplate"]["ContainerSpec"];
         assert_eq!(container["Args"], json!(["echo", "$HOME"]));
-        assert_eq!(container["Env"], json!(["ANSWER=no", "CODE=010", "COMMIT=12e4567", "MIXED=tRue"]));
+        assert_eq!(
+            container["Env"],
+            json!(["ANSWER=no", "CODE=010", "COMMIT=12e4567", "MIXED=tRue"])
+        );
         assert_eq!(container["Hosts"], json!(["::1 db"]));
         assert_eq!(container["Labels"]["shoal.run.device"], "/dev/fuse");
         assert_eq!(container["Labels"]["shoal.run.device-read-bps"], "/dev/sda:1024");
@@ -163,7 +221,10 @@ secrets: {key: {environment: KEY}}
         assert_eq!(container["Ulimits"][0]["Hard"], 100);
         assert_eq!(container["Mounts"][0]["Source"], "p_data");
         assert_eq!(container["Secrets"][0]["File"]["Mode"], 0o440);
-        assert_eq!(spec["TaskTemplate"]["Resources"]["Limits"]["NanoCPUs"], 100_000_000);
+        assert_eq!(
+            spec["TaskTemplate"]["Resources"]["Limits"]["NanoCPUs"],
+            100_000_000
+        );
         assert_eq!(spec["EndpointSpec"]["Ports"][1]["PublishedPort"], 8081);
     }
 }

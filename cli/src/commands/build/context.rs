@@ -60,14 +60,16 @@ impl Context {
     }
 
     /// `inline` is the text of the Dockerfile, in place of a file.
-pub fn of_folder(source: &str, file: Option<&str>, inline: Option<&str>) -> Result<Context> {
+    pub fn of_folder(source: &str, file: Option<&str>, inline: Option<&str>) -> Result<Context> {
         let path =
             fs::canonicalize(source).with_context(|| format!("could not open the context {source}"))?;
         if !path.is_dir() {
             bail!("the context {source} is not a directory: use --file to specify a Dockerfile");
         }
         let mut lists = vec![path.join(".dockerignore")];
-        let dockerfile = if let Some(text) = inline { text.into() } else if file == Some("-") {
+        let dockerfile = if let Some(text) = inline {
+            text.into()
+        } else if file == Some("-") {
             read(io::stdin()).context("could not read standard input")?
         } else {
             let names = match file {

@@ -43,11 +43,13 @@ pub fn leaf() -> Leaf {
 async fn build(s: &Session, m: &ArgMatches) -> Result<u8> {
     request::check(m)?;
     let context = Context::open(required(m, "name")?, text(m, "file"))?;
-let path = request::path(m, &context, &s.client.target().to_string())?;
-let mut run = Run::new(Screen::new(text(m, "progress"), on(m, "quiet")));
-let built = run.complete(s, &path, context, text(m, "file")).await;
-if on(m, "explain") { eprint!("\n{}", view::explanation(&run.steps)); }
-let id = built?;
+    let path = request::path(m, &context, &s.client.target().to_string())?;
+    let mut run = Run::new(Screen::new(text(m, "progress"), on(m, "quiet")));
+    let built = run.complete(s, &path, context, text(m, "file")).await;
+    if on(m, "explain") {
+        eprint!("\n{}", view::explanation(&run.steps));
+    }
+    let id = built?;
     if let Some(file) = text(m, "iidfile") {
         std::fs::write(file, &id).with_context(|| format!("could not write the image ID to {file}"))?;
     }
@@ -73,18 +75,34 @@ pub struct Run {
 
 impl Run {
     pub fn new(screen: Screen) -> Run {
-Run { screen, steps: Steps::default(), began: Instant::now(), failed_lines: Vec::new() }
-}
+        Run {
+            screen,
+            steps: Steps::default(),
+            began: Instant::now(),
+            failed_lines: Vec::new(),
+        }
+    }
 
-/// Sends the request `path` and returns the image's id. `file` names the Dockerfile in an error.
-pub async fn complete(&mut self, s: &Session, path: &str, context: Context, file: Option<&str>) -> Result<String> {
-let dockerfile = context.dockerfile_text();
-let built = self.follow(s, path, context).await;
-self.screen.end(&self.steps, self.began.elapsed());
-built.inspect_err(|_| eprint!("{}", view::excerpt(file.unwrap_or("Dockerfile"), &dockerfile, &self.failed_lines)))
-}
+    /// Sends the request `path` and returns the image's id. `file` names the Dockerfile in an error.
+    pub async fn complete(
+        &mut self,
+        s: &Session,
+        path: &str,
+        context: Context,
+        file: Option<&str>,
+    ) -> Result<String> {
+        let dockerfile = context.dockerfile_text();
+        let built = self.follow(s, path, context).await;
+        self.screen.end(&self.steps, self.began.elapsed());
+        built.inspect_err(|_| {
+            eprint!(
+                "{}",
+                view::excerpt(file.unwrap_or("Dockerfile"), &dockerfile, &self.failed_lines)
+            )
+        })
+    }
 
-async fn follow(&mut self, s: &Session, path: &str, context: Context) -> Result<String> {
+    async fn follow(&mut self, s: &Session, path: &str, context: Context) -> Result<String> {
         let (body, upload) = context.into_body();
         let mut frames = tokio::time::interval(FRAME);
         let answer = s

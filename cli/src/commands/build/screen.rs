@@ -90,9 +90,11 @@ impl Screen {
     }
 
     /// Whether `replace` can show this many rows.
-pub fn can_redraw(&self, rows: usize) -> bool { self.mode == Mode::Terminal && rows <= size().1 }
+    pub fn can_redraw(&self, rows: usize) -> bool {
+        self.mode == Mode::Terminal && rows <= size().1
+    }
 
-pub fn replace(&mut self, rows: &[Row]) {
+    pub fn replace(&mut self, rows: &[Row]) {
         if self.mode != Mode::Terminal {
             return;
         }

@@ -15,7 +15,7 @@ pub fn leaf() -> Leaf {
         also: &[&["service", "list"]],
         about: "List services",
         args: Listing::args,
-        run: |s, m| Box::pin(ls(s, m)),
+        run: |s, m| Box::pin(print(s, m, &[])),
     }
 }
 
@@ -30,12 +30,16 @@ pub fn mode_name(mode: &Json) -> &'static str {
     .map_or("replicated", |(_, name)| name)
 }
 
-async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
+/// `scope` has filters besides the user's.
+pub async fn print(s: &Session, m: &ArgMatches, scope: &[String]) -> Result<u8> {
     let services: Vec<Json> = s
         .client
         .get(&query(
             "/services",
-            &[("status", "true"), ("filters", &filters(m)?)],
+            &[
+                ("status", "true"),
+                ("filters", &filters_of(&[&list(m, "filter"), scope].concat())?),
+            ],
         ))
         .await?;
     let mut rows: Vec<Json> = services

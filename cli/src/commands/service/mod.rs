@@ -4,7 +4,7 @@ mod converge;
 mod exhausted;
 mod explain;
 mod image_origin;
-mod ls;
+pub mod ls;
 pub mod moving;
 mod options;
 mod rebalance;

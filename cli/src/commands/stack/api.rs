@@ -34,16 +34,29 @@ pub async fn retry<T>(mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> 
 fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
         Some(Error::Daemon { message, .. }) if message.contains("not a swarm manager") => false,
-        Some(Error::Daemon { status, message }) => matches!(status, 409 | 500 | 502..) || message.contains("out of sequence"),
+        Some(Error::Daemon { status, message }) => {
+            matches!(status, 409 | 500 | 502..) || message.contains("out of sequence")
+        }
         other => matches!(other, Some(Error::Connect { .. } | Error::Http(_) | Error::Io(_))),
     }
 }
 
 pub async fn cluster(s: &Session) -> Result<Cluster> {
     let client = &s.client;
-    let (nodes, services, networks, secrets, configs) =
-        tokio::try_join!(client.get("/nodes"), client.get("/services"), client.get("/networks"), client.get("/secrets"), client.get("/configs"))?;
-    Ok(Cluster { nodes, services, networks, secrets, configs })
+    let (nodes, services, networks, secrets, configs) = tokio::try_join!(
+        client.get("/nodes"),
+        client.get("/services"),
+        client.get("/networks"),
+        client.get("/secrets"),
+        client.get("/configs")
+    )?;
+    Ok(Cluster {
+        nodes,
+        services,
+        networks,
+        secrets,
+        configs,
+    })
 }
 
 pub fn filter(stack: &str) -> String {
@@ -63,21 +76,39 @@ pub async fn services(s: &Session, stack: &str) -> Result<Vec<Service>> {
 }
 
 pub async fn up_to_date_tasks(s: &Session, stack: &str) -> Result<Vec<Task>> {
-    Ok(s.client.get(&filtered("/tasks", &[filter(stack), "_up-to-date=true".into()])?).await?)
+    Ok(s.client
+        .get(&filtered("/tasks", &[filter(stack), "_up-to-date=true".into()])?)
+        .await?)
 }
 
 /// Creates the service, or updates `deployed`.
-pub async fn write(s: &Session, deployed: Option<&Service>, spec: &ServiceSpec, login: HeaderMap) -> Result<()> {
+pub async fn write(
+    s: &Session,
+    deployed: Option<&Service>,
+    spec: &ServiceSpec,
+    login: HeaderMap,
+) -> Result<()> {
     let path = deployed.map_or("/services/create".into(), update_path);
-    let response = s.client.json_with(Method::POST, &path, Body::json(spec)?, login).await?;
+    let response = s
+        .client
+        .json_with(Method::POST, &path, Body::json(spec)?, login)
+        .await?;
     print_warnings(&response, &format!("{}: ", spec.name));
     Ok(())
 }
 
 pub async fn roll_back(s: &Session, service: &Service) -> Result<()> {
-    Ok(s.client.post_json(&format!("{}&rollback=previous", update_path(service)), &service.spec).await?)
+    Ok(s.client
+        .post_json(
+            &format!("{}&rollback=previous", update_path(service)),
+            &service.spec,
+        )
+        .await?)
 }
 
 fn update_path(service: &Service) -> String {
-    format!("/services/{}/update?version={}", service.id, service.meta.version.index)
+    format!(
+        "/services/{}/update?version={}",
+        service.id, service.meta.version.index
+    )
 }

@@ -1,7 +1,7 @@
 //! `stack deploy`: checks, builds, writes and waits. Each write follows from the cluster's state, so a repeated command continues.
 
 use super::project::Project;
-use super::{api, diff, images, watch};
+use super::{api, diff, images, manage, watch};
 use crate::app::Session;
 use crate::commands::image;
 use crate::commands::parse::{filtered, on, text};
@@ -22,16 +22,27 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         write_resources(s, m, &stack).await?;
         write_services(s, m, &stack, &mut written).await
     });
-    applied.await.context("the deploy is incomplete (repeat it to continue)")?;
+    applied
+        .await
+        .context("the deploy is incomplete (repeat it to continue)")?;
     if on(m, "detach") {
         return Ok(0);
     }
     let names = stack.services.iter().map(|service| &service.spec.name);
-    let watched = names.map(|name| Watched::new(name, written.contains(name))).collect();
+    let watched = names
+        .map(|name| Watched::new(name, written.contains(name)))
+        .collect();
     watch::until_ready(s, m, &stack.name, watched, on(m, "quiet")).await?;
     match written.len() {
         0 => say(m, format!("Stack {} is up to date", stack.name)),
-        count => say(m, format!("Stack {} is deployed: {count} of {} services changed", stack.name, stack.services.len())),
+        count => say(
+            m,
+            format!(
+                "Stack {} is deployed: {count} of {} services changed",
+                stack.name,
+                stack.services.len()
+            ),
+        ),
     }
     Ok(0)
 }
@@ -39,14 +50,24 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
 pub async fn load(s: &Session, m: &ArgMatches) -> Result<(Project, Stack, Cluster)> {
     let project = Project::load(m)?;
     let cluster = api::retry(async || api::cluster(s).await).await?;
-    if let Some(name) = text(m, "data-node") { ensure!(cluster.nodes.iter().any(|node| node.description.hostname == name), "invalid --data-node: no node has the host name {name}"); }
-let (stack, findings) = translate(&project.document, &project.name, &cluster.nodes, &project);
+    if let Some(name) = text(m, "data-node") {
+        ensure!(
+            cluster.nodes.iter().any(|node| node.description.hostname == name),
+            "invalid --data-node: no node has the host name {name}"
+        );
+    }
+    let (stack, findings) = translate(&project.document, &project.name, &cluster.nodes, &project);
     report(m, &findings)?;
     Ok((project, stack, cluster))
 }
 
 /// The plan, with what will not fit among its findings.
-pub async fn check<'a>(s: &Session, m: &ArgMatches, stack: &'a Stack, cluster: &'a Cluster) -> Result<Plan<'a>> {
+pub async fn check<'a>(
+    s: &Session,
+    m: &ArgMatches,
+    stack: &'a Stack,
+    cluster: &'a Cluster,
+) -> Result<Plan<'a>> {
     let tasks = api::retry(async || api::up_to_date_tasks(s, &stack.name).await).await?;
     let mut plan = plan(stack, cluster, &tasks, on(m, "prune"));
     if plan.steps.iter().any(|step| step.action != Action::Keep) {
@@ -68,9 +89,21 @@ pub async fn check<'a>(s: &Session, m: &ArgMatches, stack: &'a Stack, cluster: &
 
 /// Fails with the refusals, or prints the notes.
 pub fn report(m: &ArgMatches, findings: &Findings) -> Result<()> {
-    let lines: Vec<String> = findings.refusals.iter().map(|refusal| format!("  {refusal}")).collect();
-    ensure!(lines.is_empty(), "the stack cannot be deployed, and nothing was changed:\n{}", lines.join("\n"));
-    findings.notes.iter().filter(|_| !on(m, "quiet")).for_each(|note| eprintln!("note: {note}"));
+    let lines: Vec<String> = findings
+        .refusals
+        .iter()
+        .map(|refusal| format!("  {refusal}"))
+        .collect();
+    ensure!(
+        lines.is_empty(),
+        "the stack cannot be deployed, and nothing was changed:\n{}",
+        lines.join("\n")
+    );
+    findings
+        .notes
+        .iter()
+        .filter(|_| !on(m, "quiet"))
+        .for_each(|note| eprintln!("note: {note}"));
     Ok(())
 }
 
@@ -96,7 +129,10 @@ async fn write_resources(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<(
         // A secret's data is never shown, so it is sent each time. The daemon makes a new version only if it differs.
         let path = match stored {
             Some(stored) if stored.spec == content.spec => continue,
-            Some(stored) => format!("/{kind}s/{}/update?version={}", stored.id, stored.meta.version.index),
+            Some(stored) => format!(
+                "/{kind}s/{}/update?version={}",
+                stored.id, stored.meta.version.index
+            ),
             None => format!("/{kind}s/create"),
         };
         let sent = s.client.post_json(&path, &content.spec).await;
@@ -109,13 +145,25 @@ async fn write_resources(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<(
 }
 
 /// Adds the names of changed services to `written`, before the request, whose response may be lost.
-async fn write_services(s: &Session, m: &ArgMatches, stack: &Stack, written: &mut BTreeSet<String>) -> Result<()> {
+async fn write_services(
+    s: &Session,
+    m: &ArgMatches,
+    stack: &Stack,
+    written: &mut BTreeSet<String>,
+) -> Result<()> {
     let (cluster, tasks) = tokio::try_join!(api::cluster(s), api::up_to_date_tasks(s, &stack.name))?;
     let plan = plan(stack, &cluster, &tasks, on(m, "prune"));
     for service in &plan.pruned {
         let removed = s.client.delete(&format!("/services/{}", service.id)).await;
         removed.with_context(|| format!("could not remove the service {}", service.spec.name))?;
         say(m, diff::removed("service", &service.spec.name));
+    }
+    if !plan.pruned.is_empty() {
+        let blocks = |task: &Task| {
+            task.spec.mounts().next().is_some()
+                && plan.pruned.iter().any(|service| service.id == task.service_id)
+        };
+        manage::await_stopped(s, &stack.name, blocks).await?;
     }
     for step in &plan.steps {
         if step.action != Action::Keep && written.insert(step.spec.name.clone()) {
@@ -125,17 +173,27 @@ async fn write_services(s: &Session, m: &ArgMatches, stack: &Stack, written: &mu
             true => image::auth(step.service.image()),
             false => HeaderMap::new(),
         };
-        write_service(s, step, login).await.with_context(|| format!("services.{}: could not write the service", step.service.key))?;
+        write_service(s, step, login)
+            .await
+            .with_context(|| format!("services.{}: could not write the service", step.service.key))?;
     }
     Ok(())
 }
 
 /// A retry keeps the previous spec where it can, so that a rollback still leads to the version that worked.
 async fn write_service(s: &Session, step: &Step<'_>, login: HeaderMap) -> Result<()> {
-    let is_paused = |service: &Service| service.update_status.as_ref().is_some_and(|status| status.state == "paused");
+    let is_paused = |service: &Service| {
+        service
+            .update_status
+            .as_ref()
+            .is_some_and(|status| status.state == "paused")
+    };
     match (step.action, step.deployed) {
         (Action::Keep, _) if login.is_empty() => Ok(()),
-        (Action::Retry, Some(job)) if job.spec.mode.is_job() && login.is_empty() => Ok(s.client.post(&format!("/shoal/services/{}/run?replace=1", job.id)).await?),
+        (Action::Retry, Some(job)) if job.spec.mode.is_job() && login.is_empty() => Ok(s
+            .client
+            .post(&format!("/shoal/services/{}/run?replace=1", job.id))
+            .await?),
         (Action::Retry, Some(service)) if is_paused(service) && service.previous_spec.is_some() => {
             api::roll_back(s, service).await?;
             let service = s.client.get(&format!("/services/{}", service.id)).await?;

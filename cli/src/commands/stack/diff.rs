@@ -13,8 +13,13 @@ use std::fmt::Display;
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let (project, mut stack, mut cluster) = deploy::load(s, m).await?;
     images::resolve(s, m, &project, &mut stack, true).await?;
-    let missing = stack.networks.iter().filter(|network| !network.external && cluster.network(&network.request.name).is_none());
-    let mut lines: Vec<String> = missing.map(|network| created("network", &network.request.name)).collect();
+    let missing = stack
+        .networks
+        .iter()
+        .filter(|network| !network.external && cluster.network(&network.request.name).is_none());
+    let mut lines: Vec<String> = missing
+        .map(|network| created("network", &network.request.name))
+        .collect();
     for content in stack.contents.iter().filter(|content| !content.external) {
         let (kind, name) = (content.kind, content.name());
         match cluster.content(kind, name) {
@@ -23,12 +28,18 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
                 lines.push(paint(Colour::Yellow, &format!("~ {kind} {name}: new content")));
                 cluster.assume_new_version(&stored.id.clone());
             }
-            Some(stored) if stored.spec.annotations != content.spec.annotations => lines.push(paint(Colour::Yellow, &format!("~ {kind} {name}: new labels"))),
+            Some(stored) if stored.spec.annotations != content.spec.annotations => {
+                lines.push(paint(Colour::Yellow, &format!("~ {kind} {name}: new labels")))
+            }
             Some(_) => {}
         }
     }
     let plan = deploy::check(s, m, &stack, &cluster).await?;
-    lines.extend(plan.pruned.iter().map(|service| removed("service", &service.spec.name)));
+    lines.extend(
+        plan.pruned
+            .iter()
+            .map(|service| removed("service", &service.spec.name)),
+    );
     for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
         lines.push(headline(step));
         lines.extend(step.changes.iter().map(|change| format!("    {change}")));
@@ -38,7 +49,11 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         false => println!("{}", lines.join("\n")),
     }
     deploy::report(m, &plan.findings)?;
-    Ok(if on(m, "exit-code") && !lines.is_empty() { 2 } else { 0 })
+    Ok(if on(m, "exit-code") && !lines.is_empty() {
+        2
+    } else {
+        0
+    })
 }
 
 /// The API never shows a secret, and a digest in a label would let viewers guess it. So this sends an update that cannot
@@ -49,11 +64,17 @@ async fn has_new_data(s: &Session, content: &Content, stored: &Secret) -> bool {
     }
     let mut spec = content.spec.clone();
     spec.annotations.labels = Default::default();
-    let response = s.client.post_json(&format!("/secrets/{}/update?version=0", stored.id), &spec).await;
+    let response = s
+        .client
+        .post_json(&format!("/secrets/{}/update?version=0", stored.id), &spec)
+        .await;
     let refusal = response.err().map(|error| error.to_string()).unwrap_or_default();
     let differs = refusal.contains("only updates to Labels");
     if !differs && !refusal.contains("out of sequence") {
-        eprintln!("note: {}: could not compare the content, which needs the role admin; its users restart if it changed", content.path);
+        eprintln!(
+            "note: {}: could not compare the content, which needs the role admin; its users restart if it changed",
+            content.path
+        );
     }
     differs
 }

@@ -1,5 +1,6 @@
 //! Builds a stack's images on the connected node. Services name them by id, so a service restarts only if its image changed.
 
+use super::api;
 use super::project::Project;
 use crate::app::Session;
 use crate::commands::build::screen::Screen;
@@ -13,12 +14,20 @@ use clap::ArgMatches;
 use http::Method;
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, Target};
+use shoal_api_types::Timestamp;
+use shoal_api_types::swarm::ServiceExplanation;
 use shoal_node_core_compose::{Build, Service, Stack};
 use std::collections::BTreeMap;
 use std::process::Stdio;
 
 /// Sets each service's exact image. A `dry_run` builds too, but names no image.
-pub async fn resolve(s: &Session, m: &ArgMatches, project: &Project, stack: &mut Stack, dry_run: bool) -> Result<()> {
+pub async fn resolve(
+    s: &Session,
+    m: &ArgMatches,
+    project: &Project,
+    stack: &mut Stack,
+    dry_run: bool,
+) -> Result<()> {
     let mut built = BTreeMap::new();
     for service in &mut stack.services {
         let Some(build) = &service.build else { continue };
@@ -26,7 +35,10 @@ pub async fn resolve(s: &Session, m: &ArgMatches, project: &Project, stack: &mut
         service.exact_image = if on(m, "no-build") {
             local_id(s, service.image()).await?
         } else if dry_run && build.needs_compose {
-            eprintln!("note: services.{}.build: not built, so changed sources are not shown", service.key);
+            eprintln!(
+                "note: services.{}.build: not built, so changed sources are not shown",
+                service.key
+            );
             None
         } else {
             if !quiet {
@@ -36,53 +48,164 @@ pub async fn resolve(s: &Session, m: &ArgMatches, project: &Project, stack: &mut
                 true => build_by_compose(s, project, service, quiet).await,
                 false => build_directly(s, project, service, build, dry_run, quiet).await,
             };
-            Some(id.with_context(|| format!("services.{}.build failed, and nothing was deployed", service.key))?)
+            Some(id.with_context(|| {
+                format!("services.{}.build failed, and nothing was deployed", service.key)
+            })?)
         };
         let names = build.tags.iter().map(String::as_str).chain([service.image()]);
-        built.extend(names.map(|name| (name.trim_end_matches(":latest").to_owned(), service.exact_image.clone())));
+        built.extend(names.map(|name| {
+            (
+                name.trim_end_matches(":latest").to_owned(),
+                service.exact_image.clone(),
+            )
+        }));
     }
-    for service in stack.services.iter_mut().filter(|service| service.build.is_none()) {
+    for service in stack
+        .services
+        .iter_mut()
+        .filter(|service| service.build.is_none())
+    {
         let name = service.image();
         if let Some(id) = built.get(name.trim_end_matches(":latest")) {
             service.exact_image.clone_from(id);
-        } else if text(m, "resolve-image").map_or(service.always_pull, |when| when == "always") && !name.contains('@') {
+        } else if text(m, "resolve-image").map_or(service.always_pull, |when| when == "always")
+            && !name.contains('@')
+        {
             let found = newest(s, service).await;
-            service.exact_image = Some(found.with_context(|| format!("services.{}.image: could not resolve {name}", service.key))?);
+            service.exact_image = Some(
+                found.with_context(|| format!("services.{}.image: could not resolve {name}", service.key))?,
+            );
+        } else if text(m, "resolve-image").is_none() {
+            service.exact_image = api::retry(async || rebuilt(s, service).await).await?;
         }
     }
     Ok(())
 }
 
-async fn build_directly(s: &Session, project: &Project, service: &Service, build: &Build, dry_run: bool, quiet: bool) -> Result<String> {
+/// The image that a user built under the service's image name on this node, if it is newer than the deployed one.
+async fn rebuilt(s: &Session, service: &Service) -> Result<Option<String>> {
+    let Some(image) = local(s, service.image())
+        .await?
+        .filter(|image| image["RepoDigests"][0].is_null())
+    else {
+        return Ok(None);
+    };
+    let deployed: ServiceExplanation = match s
+        .client
+        .get(&format!("/services/{}/explain", service.spec.name))
+        .await
+    {
+        Err(error) if error.status() == Some(404) => return Ok(None),
+        found => found?,
+    };
+    let id = image["Id"].text();
+    let same_name = deployed.image.starts_with("sha256:") || deployed.image.starts_with(service.image());
+    let mut running = deployed
+        .resolved_image
+        .iter()
+        .map(|resolved| &resolved.image)
+        .filter(|image| !image.is_empty());
+    let Some(old) = running
+        .clone()
+        .next()
+        .filter(|_| same_name && running.all(|image| image != id))
+    else {
+        return Ok(None);
+    };
+    let created = |image: &Json| serde_json::from_value::<Timestamp>(image["Created"].clone()).ok();
+    if local(s, old)
+        .await?
+        .is_some_and(|old| created(&old) < created(&image))
+    {
+        return Ok(Some(id.into()));
+    }
+    eprintln!(
+        "note: services.{}.image: this node has another image of that name: --resolve-image always deploys it",
+        service.key
+    );
+    Ok(None)
+}
+
+async fn build_directly(
+    s: &Session,
+    project: &Project,
+    service: &Service,
+    build: &Build,
+    dry_run: bool,
+    quiet: bool,
+) -> Result<String> {
     let context = if build.context.contains("://") || build.context.starts_with("git@") {
-        ensure!(build.inline.is_none(), "dockerfile_inline needs a directory as its context");
+        ensure!(
+            build.inline.is_none(),
+            "dockerfile_inline needs a directory as its context"
+        );
         Context::open(&build.context, build.dockerfile.as_deref())?
     } else {
         let directory = project.directory.join(&build.context);
-        let file = build.dockerfile.as_ref().map(|name| directory.join(name).display().to_string());
-        Context::of_folder(&directory.to_string_lossy(), file.as_deref(), build.inline.as_deref())?
+        let file = build
+            .dockerfile
+            .as_ref()
+            .map(|name| directory.join(name).display().to_string());
+        Context::of_folder(
+            &directory.to_string_lossy(),
+            file.as_deref(),
+            build.inline.as_deref(),
+        )?
     };
     let proxies = settings::proxies(&s.client.target().to_string(), &build.args);
     let args = json!(pairs(&[build.args.clone(), proxies].concat())).to_string();
-    let fixed = [("version", "2"), ("dockerfile", context.dockerfile_name()), ("remote", context.url()), ("buildargs", &args)];
-    let tags = build.tags.iter().map(String::as_str).chain([service.image()]).filter(|_| !dry_run);
+    let fixed = [
+        ("version", "2"),
+        ("dockerfile", context.dockerfile_name()),
+        ("remote", context.url()),
+        ("buildargs", &args),
+    ];
+    let tags = build
+        .tags
+        .iter()
+        .map(String::as_str)
+        .chain([service.image()])
+        .filter(|_| !dry_run);
     let mut query = build.query.clone();
-    query.extend(tags.map(|tag| ("t", tag)).chain(fixed).map(|(key, value)| (key.into(), value.into())));
-    Run::new(Screen::new(None, quiet || dry_run)).complete(s, &with_query("/build", &query), context, build.dockerfile.as_deref()).await
+    query.extend(
+        tags.map(|tag| ("t", tag))
+            .chain(fixed)
+            .map(|(key, value)| (key.into(), value.into())),
+    );
+    Run::new(Screen::new(None, quiet || dry_run))
+        .complete(
+            s,
+            &with_query("/build", &query),
+            context,
+            build.dockerfile.as_deref(),
+        )
+        .await
 }
 
 async fn build_by_compose(s: &Session, project: &Project, service: &Service, quiet: bool) -> Result<String> {
     let mut connection = vec!["--host".to_owned(), s.client.target().to_string()];
     if let Target::Tcp { tls: Some(tls), .. } = s.client.target() {
         connection.push(if tls.verify { "--tlsverify" } else { "--tls" }.into());
-        for (flag, file) in [("--tlscacert", &tls.ca), ("--tlscert", &tls.cert), ("--tlskey", &tls.key)] {
-            connection.extend(file.iter().flat_map(|file| [flag.into(), file.display().to_string()]));
+        for (flag, file) in [
+            ("--tlscacert", &tls.ca),
+            ("--tlscert", &tls.cert),
+            ("--tlskey", &tls.key),
+        ] {
+            connection.extend(
+                file.iter()
+                    .flat_map(|file| [flag.into(), file.display().to_string()]),
+            );
         }
     }
     let args = ["build", &format!("--quiet={quiet}"), "--", &service.key];
-    let status = project.compose.run(&connection, &args, || Stdio::from(std::io::stderr()))?.status;
+    let status = project
+        .compose
+        .run(&connection, &args, || Stdio::from(std::io::stderr()))?
+        .status;
     ensure!(status.success(), "`docker compose build` ended with {status}");
-    local_id(s, service.image()).await?.context("`docker compose build` left no image on the node: select the default builder")
+    local_id(s, service.image())
+        .await?
+        .context("`docker compose build` left no image on the node: select the default builder")
 }
 
 async fn local(s: &Session, name: &str) -> Result<Option<Json>> {
@@ -98,10 +221,26 @@ async fn local_id(s: &Session, name: &str) -> Result<Option<String>> {
 
 /// The image that was built or loaded on this node, or else the registry's.
 async fn newest(s: &Session, service: &Service) -> Result<String> {
-    let name = service.spec.task_template.container_spec.as_ref().map_or("", |container| &container.image);
-    if let Some(image) = local(s, name).await?.filter(|image| image["RepoDigests"][0].is_null()) {
+    let name = service
+        .spec
+        .task_template
+        .container_spec
+        .as_ref()
+        .map_or("", |container| &container.image);
+    if let Some(image) = local(s, name)
+        .await?
+        .filter(|image| image["RepoDigests"][0].is_null())
+    {
         return Ok(image["Id"].text().into());
     }
-    let found: Json = s.client.json_with(Method::GET, &format!("/distribution/{name}/json"), Body::Empty, auth(name)).await?;
+    let found: Json = s
+        .client
+        .json_with(
+            Method::GET,
+            &format!("/distribution/{name}/json"),
+            Body::Empty,
+            auth(name),
+        )
+        .await?;
     Ok(format!("{name}@{}", found["Descriptor"]["digest"].text()))
 }

@@ -26,29 +26,49 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let stack = project::stack_name(m)?;
     let services = selected(api::services(s, &stack).await?, &stack, &list(m, "services"))?;
     let (since, until) = (moment(text(m, "since")), moment(text(m, "until")));
-    let options = [("follow", flag(m, "follow")), ("tail", text(m, "tail").unwrap_or("all")), ("since", &since), ("until", &until)];
+    let options = [
+        ("follow", flag(m, "follow")),
+        ("tail", text(m, "tail").unwrap_or("all")),
+        ("since", &since),
+        ("until", &until),
+    ];
     let mut streams = Vec::new();
     for (index, (_, service)) in services.iter().enumerate() {
-        let path = query(&format!("/services/{}/logs?timestamps=1&details=1", service.id), &options);
-        streams.push(lines(s, &path, &service.spec.task_template).await?.map(move |line| (index, line)).boxed_local());
+        let path = query(
+            &format!("/services/{}/logs?timestamps=1&details=1", service.id),
+            &options,
+        );
+        streams.push(
+            lines(s, &path, &service.spec.task_template)
+                .await?
+                .map(move |line| (index, line))
+                .boxed_local(),
+        );
     }
     let mut merged = match on(m, "follow") {
         true => stream::select_all(streams).boxed_local(),
         false => oldest_first(streams),
     };
     let nodes: Vec<Node> = s.client.get("/nodes").await?;
-    let longest_node = nodes.iter().map(|node| node.description.hostname.len()).max().unwrap_or(0);
+    let longest_node = nodes
+        .iter()
+        .map(|node| node.description.hostname.len())
+        .max()
+        .unwrap_or(0);
     let width = services.iter().map(|(key, _)| key.len()).max().unwrap_or(0) + ".1@".len() + longest_node;
     let (mut names, mut status) = (HashMap::new(), 0);
     while let Some((index, line)) = merged.next().await {
         let key = &services[index].0;
-        let Ok(line) = line.inspect_err(|why| eprintln!("could not read the log of {key}: {}", said(why))) else {
+        let Ok(line) = line.inspect_err(|why| eprintln!("could not read the log of {key}: {}", said(why)))
+        else {
             status = 1;
             continue;
         };
         let mut parts = line.splitn(3, ' ');
         let [time, details, message] = [(); 3].map(|()| parts.next().unwrap_or_default());
-        let id = details.split(',').find_map(|pair| pair.strip_prefix("com.docker.swarm.task.id="));
+        let id = details
+            .split(',')
+            .find_map(|pair| pair.strip_prefix("com.docker.swarm.task.id="));
         let Some(id) = id else {
             println!("{line}");
             continue;
@@ -58,10 +78,18 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
                 names.clear();
             }
             let name = task_name(s, key, id, &nodes).await;
-            names.insert(id.to_owned(), paint(COLOURS[index % COLOURS.len()], &format!("{name:width$} |")));
+            names.insert(
+                id.to_owned(),
+                paint(COLOURS[index % COLOURS.len()], &format!("{name:width$} |")),
+            );
         }
         let own_details = details.splitn(4, ',').nth(3).filter(|_| on(m, "details"));
-        let words = [Some(names[id].as_str()), on(m, "timestamps").then_some(time), own_details, Some(message)];
+        let words = [
+            Some(names[id].as_str()),
+            on(m, "timestamps").then_some(time),
+            own_details,
+            Some(message),
+        ];
         println!("{}", words.into_iter().flatten().collect::<Vec<_>>().join(" "));
     }
     Ok(status)
@@ -71,11 +99,20 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
 fn selected(services: Vec<Service>, stack: &str, wanted: &[String]) -> Result<Vec<(String, Service)>> {
     let prefix = format!("{stack}_");
     let key = |name: &str| name.strip_prefix(&prefix).unwrap_or(name).to_owned();
-    let mut all: Vec<_> = services.into_iter().map(|service| (key(&service.spec.name), service)).collect();
+    let mut all: Vec<_> = services
+        .into_iter()
+        .map(|service| (key(&service.spec.name), service))
+        .collect();
     for name in wanted {
-        ensure!(all.iter().any(|(key, service)| key == name || service.spec.name == *name), "stack {stack} has no service {name}");
+        ensure!(
+            all.iter()
+                .any(|(key, service)| key == name || service.spec.name == *name),
+            "stack {stack} has no service {name}"
+        );
     }
-    all.retain(|(key, service)| wanted.is_empty() || wanted.contains(key) || wanted.contains(&service.spec.name));
+    all.retain(|(key, service)| {
+        wanted.is_empty() || wanted.contains(key) || wanted.contains(&service.spec.name)
+    });
     all.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(all)
 }
@@ -83,7 +120,10 @@ fn selected(services: Vec<Service>, stack: &str, wanted: &[String]) -> Result<Ve
 async fn task_name(s: &Session, service: &str, id: &str, nodes: &[Node]) -> String {
     // The task may have been deleted since.
     let task: Task = s.client.get(&format!("/tasks/{id}")).await.unwrap_or_default();
-    let node = nodes.iter().find(|node| node.id == task.node_id).map_or(&task.node_id, |node| &node.description.hostname);
+    let node = nodes
+        .iter()
+        .find(|node| node.id == task.node_id)
+        .map_or(&task.node_id, |node| &node.description.hostname);
     match task.slot {
         0 => format!("{service}@{node}"),
         slot => format!("{service}.{slot}@{node}"),
@@ -94,11 +134,20 @@ type Numbered = LocalBoxStream<'static, (usize, Result<String>)>;
 
 /// Merges streams that end. Lines begin with a time of fixed width.
 fn oldest_first(streams: Vec<Numbered>) -> Numbered {
-    let streams: Vec<_> = streams.into_iter().map(|lines| Box::pin(lines.peekable())).collect();
+    let streams: Vec<_> = streams
+        .into_iter()
+        .map(|lines| Box::pin(lines.peekable()))
+        .collect();
     let next = stream::unfold(streams, |mut streams| async move {
         let mut heads = Vec::new();
         for (index, lines) in streams.iter_mut().enumerate() {
-            heads.extend(lines.as_mut().peek().await.map(|(_, line)| (line.as_ref().ok(), index)));
+            heads.extend(
+                lines
+                    .as_mut()
+                    .peek()
+                    .await
+                    .map(|(_, line)| (line.as_ref().ok(), index)),
+            );
         }
         let (_, oldest) = heads.into_iter().min()?;
         Some((streams[oldest].next().await?, streams))
@@ -107,12 +156,18 @@ fn oldest_first(streams: Vec<Numbered>) -> Numbered {
 }
 
 pub async fn last_lines(s: &Session, task: &Task) -> Result<Vec<String>> {
-    lines(s, &format!("/tasks/{}/logs?tail=20", task.id), &task.spec).await?.try_collect().await
+    lines(s, &format!("/tasks/{}/logs?tail=20", task.id), &task.spec)
+        .await?
+        .try_collect()
+        .await
 }
 
 /// Both output streams. The daemon sends one frame for each line, or plain lines for a task with a terminal.
 async fn lines(s: &Session, path: &str, spec: &TaskSpec) -> Result<LocalBoxStream<'static, Result<String>>> {
-    let tty = spec.container_spec.as_ref().is_some_and(|container| container.tty);
+    let tty = spec
+        .container_spec
+        .as_ref()
+        .is_some_and(|container| container.tty);
     let (_, bytes) = s.client.download(&format!("{path}&stdout=1&stderr=1")).await?;
     let reader = StreamReader::new(bytes.map_err(std::io::Error::other));
     let lines = stream::try_unfold(reader, move |mut reader| async move {
@@ -121,7 +176,10 @@ async fn lines(s: &Session, path: &str, spec: &TaskSpec) -> Result<LocalBoxStrea
         }
         let mut line = Vec::new();
         if tty {
-            (&mut reader).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
+            (&mut reader)
+                .take(LINE_BYTES_MAX)
+                .read_until(b'\n', &mut line)
+                .await?;
         } else {
             let [kind, ..] = reader.read_u32().await?.to_be_bytes();
             let length = u64::from(reader.read_u32().await?);
@@ -129,7 +187,12 @@ async fn lines(s: &Session, path: &str, spec: &TaskSpec) -> Result<LocalBoxStrea
             (&mut reader).take(length).read_to_end(&mut line).await?;
             ensure!(kind != ERROR_STREAM, "{}", String::from_utf8_lossy(&line).trim());
         }
-        Ok(Some((String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned(), reader)))
+        Ok(Some((
+            String::from_utf8_lossy(&line)
+                .trim_end_matches(['\r', '\n'])
+                .to_owned(),
+            reader,
+        )))
     });
     Ok(lines.boxed_local())
 }

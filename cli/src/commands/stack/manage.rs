@@ -1,9 +1,9 @@
-//! `stack ls`, `ps`, `rollback` and `rm`, which find a stack by its label, whichever tool deployed it.
+//! `stack ls`, `ps`, `services`, `rollback` and `rm`, which find a stack by its label, whichever tool deployed it.
 
 use super::{api, diff, project, watch};
 use crate::app::{Session, said};
 use crate::commands::parse::{list, on};
-use crate::commands::service::tasks;
+use crate::commands::service::{ls, tasks};
 use crate::format::{Column, Listing};
 use crate::json::JsonExt;
 use anyhow::{Context, Result, ensure};
@@ -27,15 +27,32 @@ pub async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
     }
     let row = |(name, services): (&String, Vec<&Service>)| {
-        let counts = services.iter().filter(|service| !service.spec.mode.is_job()).filter_map(|service| service.service_status.as_ref());
-        let (running, desired) = counts.fold((0, 0), |sum, status| (sum.0 + status.running_tasks, sum.1 + status.desired_tasks));
+        let counts = services
+            .iter()
+            .filter(|service| !service.spec.mode.is_job())
+            .filter_map(|service| service.service_status.as_ref());
+        let (running, desired) = counts.fold((0, 0), |sum, status| {
+            (sum.0 + status.running_tasks, sum.1 + status.desired_tasks)
+        });
         let updates = services.iter().filter_map(|service| {
-            let status = service.update_status.as_ref().filter(|status| status.state != "completed")?;
-            Some(format!("{}: {}", service.spec.name, status.state.replace('_', " ")))
+            let status = service
+                .update_status
+                .as_ref()
+                .filter(|status| status.state != "completed")?;
+            Some(format!(
+                "{}: {}",
+                service.spec.name,
+                status.state.replace('_', " ")
+            ))
         });
         json!({"Name": name, "Services": services.len().to_string(), "Replicas": format!("{running}/{desired}"), "Updates": updates.collect::<Vec<_>>().join(", ")})
     };
-    let columns = [Column("NAME", "Name"), Column("SERVICES", "Services"), Column("REPLICAS", "Replicas"), Column("UPDATES", "Updates")];
+    let columns = [
+        Column("NAME", "Name"),
+        Column("SERVICES", "Services"),
+        Column("REPLICAS", "Replicas"),
+        Column("UPDATES", "Updates"),
+    ];
     Listing::show(m, &columns, "Name", stacks.into_iter().map(row).collect())
 }
 
@@ -45,12 +62,21 @@ pub async fn ps(s: &Session, m: &ArgMatches) -> Result<u8> {
     tasks::print(s, m, &[list(m, "filter"), vec![api::filter(&stack)]].concat()).await
 }
 
+pub async fn services(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let stack = project::stack_name(m)?;
+    api::services(s, &stack).await?;
+    ls::print(s, m, &[api::filter(&stack)]).await
+}
+
 pub async fn rollback(s: &Session, m: &ArgMatches) -> Result<u8> {
     let stack = project::stack_name(m)?;
     let services = api::retry(async || api::services(s, &stack).await).await?;
     let (chosen, notes) = revision::rollback(&services.iter().collect::<Vec<_>>());
     notes.iter().for_each(|note| eprintln!("note: {note}"));
-    ensure!(!chosen.is_empty(), "stack {stack} has nothing to roll back: only the last deploy can be undone, once");
+    ensure!(
+        !chosen.is_empty(),
+        "stack {stack} has nothing to roll back: only the last deploy can be undone, once"
+    );
     for service in &chosen {
         let sent = api::retry(async || {
             let current: Service = s.client.get(&format!("/services/{}", service.id)).await?;
@@ -59,11 +85,15 @@ pub async fn rollback(s: &Session, m: &ArgMatches) -> Result<u8> {
                 false => Ok(()),
             }
         });
-        sent.await.with_context(|| format!("could not roll back {}", service.spec.name))?;
+        sent.await
+            .with_context(|| format!("could not roll back {}", service.spec.name))?;
         println!("Rolling back {}", service.spec.name);
     }
     if !on(m, "detach") {
-        let watched = chosen.iter().map(|service| Watched::new(&service.spec.name, false)).collect();
+        let watched = chosen
+            .iter()
+            .map(|service| Watched::new(&service.spec.name, false))
+            .collect();
         watch::until_ready(s, m, &stack, watched, false).await?;
         println!("Stack {stack} is rolled back");
     }
@@ -75,7 +105,8 @@ pub async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
     for stack in list(m, "names") {
         let mut found = false;
         for kind in ["service", "secret", "config", "network"] {
-            let objects: Vec<Json> = api::retry(async || api::objects(s, &format!("/{kind}s"), &stack).await).await?;
+            let objects: Vec<Json> =
+                api::retry(async || api::objects(s, &format!("/{kind}s"), &stack).await).await?;
             found |= !objects.is_empty();
             for object in objects {
                 if let Err(error) = api::retry(async || remove(s, kind, &object).await).await {
@@ -88,7 +119,7 @@ pub async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
             eprintln!("nothing found in stack: {stack}");
         }
         if !on(m, "detach") && status == 0 {
-            await_stopped(s, &stack).await?;
+            await_stopped(s, &stack, |_| true).await?;
         }
     }
     Ok(status)
@@ -107,18 +138,25 @@ async fn remove(s: &Session, kind: &str, object: &Json) -> Result<()> {
     Ok(())
 }
 
-/// A deploy right after `rm` must not start a second database on the same volume.
-async fn await_stopped(s: &Session, stack: &str) -> Result<()> {
+/// Waits for the tasks of removed services, so that no second database starts on the same volume.
+pub async fn await_stopped(s: &Session, stack: &str, is_removed: impl Fn(&Task) -> bool) -> Result<()> {
     let began = Instant::now();
     loop {
         let mut tasks: Vec<Task> = api::retry(async || api::objects(s, "/tasks", stack).await).await?;
-        tasks.retain(|task| matches!(task.status.state.as_str(), "starting" | "running"));
+        tasks.retain(|task| is_removed(task) && matches!(task.status.state.as_str(), "starting" | "running"));
         if tasks.is_empty() {
             return Ok(());
         }
-        let grace = tasks.iter().filter_map(|task| task.spec.container_spec.as_ref()?.stop_grace_period).max();
+        let grace = tasks
+            .iter()
+            .filter_map(|task| task.spec.container_spec.as_ref()?.stop_grace_period)
+            .max();
         let timeout = STOP_TIMEOUT + Duration::from_nanos(grace.unwrap_or(0).unsigned_abs());
-        ensure!(began.elapsed() < timeout, "stack {stack} is removed, but {} tasks have not stopped: their nodes may be down", tasks.len());
+        ensure!(
+            began.elapsed() < timeout,
+            "{} tasks of removed services have not stopped: their nodes may be down",
+            tasks.len()
+        );
         tokio::time::sleep(api::POLL_INTERVAL).await;
     }
 }

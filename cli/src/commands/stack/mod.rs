@@ -23,7 +23,12 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["stack", "deploy"],
             also: &[&["stack", "up"]],
             about: "Build a Compose project, deploy it to the cluster and wait for the result",
-            args: |c| wait_args(project_args(c)).arg(switch("with-registry-auth", "Store this client's registry logins with the services")),
+            args: |c| {
+                wait_args(project_args(c)).arg(switch(
+                    "with-registry-auth",
+                    "Store this client's registry logins with the services",
+                ))
+            },
             run: |s, m| Box::pin(deploy::run(s, m)),
         },
         Leaf {
@@ -37,7 +42,10 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["stack", "ls"],
             also: &[&["stack", "list"]],
             about: "List stacks",
-            args: |c| Listing::untruncated(Listing::unfiltered_args(c)).mut_arg("quiet", |arg| arg.help("Print names only")),
+            args: |c| {
+                Listing::untruncated(Listing::unfiltered_args(c))
+                    .mut_arg("quiet", |arg| arg.help("Print names only"))
+            },
             run: |s, m| Box::pin(manage::ls(s, m)),
         },
         Leaf {
@@ -48,10 +56,24 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| Box::pin(manage::ps(s, m)),
         },
         Leaf {
+            path: &["stack", "services"],
+            also: &[],
+            about: "List the services of a stack",
+            args: |c| stack_arg(Listing::args(c)),
+            run: |s, m| Box::pin(manage::services(s, m)),
+        },
+        Leaf {
             path: &["stack", "logs"],
             also: &[],
             about: "Print the output of a stack's services, from all nodes",
-            args: |c| log_options::args(stack_arg(c)).arg(Arg::new("services").value_name("SERVICE").num_args(1..).help("Only these services")),
+            args: |c| {
+                log_options::args(stack_arg(c)).arg(
+                    Arg::new("services")
+                        .value_name("SERVICE")
+                        .num_args(1..)
+                        .help("Only these services"),
+                )
+            },
             run: |s, m| Box::pin(logs::run(s, m)),
         },
         Leaf {
@@ -72,27 +94,62 @@ pub fn leaves() -> Vec<Leaf> {
 }
 
 fn stack_arg(command: Command) -> Command {
-    command.arg(Arg::new("name").value_name("STACK").help("The stack (default: the name of the Compose project)"))
+    command.arg(
+        Arg::new("name")
+            .value_name("STACK")
+            .help("The stack (default: the name of the Compose project)"),
+    )
 }
 
 fn project_args(command: Command) -> Command {
     stack_arg(command).args([
-        many("compose-file", "Compose file, or - for standard input (default: as for docker compose)").short('c').visible_short_alias('f').alias("file").value_delimiter(','),
-        many("env-file", "File with variables for interpolation (default: .env)"),
+        many(
+            "compose-file",
+            "Compose file, or - for standard input (default: as for docker compose)",
+        )
+        .short('c')
+        .visible_short_alias('f')
+        .alias("file")
+        .value_delimiter(','),
+        many(
+            "env-file",
+            "File with variables for interpolation (default: .env)",
+        ),
         many("profile", "Also deploy the services of this profile"),
-        one("project-directory", "string", "Base of relative paths (default: the directory of the first file)"),
-        one("data-node", "string", "Run the services that bind the project's directories or share a volume on this node"),
-switch("prune", "Remove services of the stack that are not in the file"),
+        one(
+            "project-directory",
+            "string",
+            "Base of relative paths (default: the directory of the first file)",
+        ),
+        one(
+            "data-node",
+            "string",
+            "Run the services that bind the project's directories or share a volume on this node",
+        ),
+        switch("prune", "Remove services of the stack that are not in the file"),
         switch("no-build", "Use the images that were built before"),
-        one("resolve-image", "string", "'always' looks for a newer image under each name; otherwise only a changed name is resolved").value_parser(["always", "changed", "never"]),
+        one(
+            "resolve-image",
+            "string",
+            "'always' looks for a newer image under each name; otherwise only a changed name is resolved",
+        )
+        .value_parser(["always", "changed", "never"]),
         switch("allow-pending", "Accept tasks that fit on no node"),
         switch("quiet", "Do not show progress and notes").short('q'),
     ])
 }
 
 fn wait_args(command: Command) -> Command {
-    let duration = |text: &str| shoal_api_types::durations::parse(text).ok_or("it should be a duration such as 10m");
-    command.arg(detach()).arg(one("timeout", "duration", "Fail if the services are not ready after this time, such as 10m").value_parser(duration))
+    let duration =
+        |text: &str| shoal_api_types::durations::parse(text).ok_or("it should be a duration such as 10m");
+    command.arg(detach()).arg(
+        one(
+            "timeout",
+            "duration",
+            "Fail if the services are not ready after this time, such as 10m",
+        )
+        .value_parser(duration),
+    )
 }
 
 fn detach() -> Arg {

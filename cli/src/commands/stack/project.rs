@@ -4,15 +4,25 @@ use crate::commands::parse::{list, text};
 use crate::settings;
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::ArgMatches;
-use shoal_node_core_compose::{DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, Sources};
+use shoal_node_core_compose::{DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, NOT_A_FILE, Sources};
 use std::cell::OnceCell;
 use std::io::{ErrorKind, Read, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-const FILE_NAMES: [&str; 4] = ["compose.yaml", "compose.yml", "docker-compose.yaml", "docker-compose.yml"];
-const PLUGIN_PARENTS: [&str; 4] = ["/usr/local/lib/docker", "/usr/local/libexec/docker", "/usr/lib/docker", "/usr/libexec/docker"];
+const FILE_NAMES: [&str; 4] = [
+    "compose.yaml",
+    "compose.yml",
+    "docker-compose.yaml",
+    "docker-compose.yml",
+];
+const PLUGIN_PARENTS: [&str; 4] = [
+    "/usr/local/lib/docker",
+    "/usr/local/libexec/docker",
+    "/usr/lib/docker",
+    "/usr/libexec/docker",
+];
 const NO_COMPOSE: &str = "could not find Docker Compose 2 or later, which reads the project: install it (the package \
     docker-compose-plugin or docker-compose), or pass the output of `docker compose config` with `-c -`";
 
@@ -22,7 +32,7 @@ pub struct Project {
     pub directory: PathBuf,
     pub compose: Compose,
     data_node: Option<String>,
-env_files: Vec<String>,
+    env_files: Vec<String>,
     /// The document with its paths as they were written.
     relative: OnceCell<Option<Document>>,
 }
@@ -37,16 +47,31 @@ pub struct Compose {
 impl Project {
     pub fn load(m: &ArgMatches) -> Result<Project> {
         let files = list(m, "compose-file");
-        let options = |id, flag| list(m, id).into_iter().map(move |value| format!("--{flag}={value}"));
+        let options = |id, flag| {
+            list(m, id)
+                .into_iter()
+                .map(move |value| format!("--{flag}={value}"))
+        };
         let mut compose = Compose::default();
         compose.options.extend(options("compose-file", "file"));
-        compose.options.extend(["env-file", "profile", "project-directory"].into_iter().flat_map(|id| options(id, id)));
+        compose.options.extend(
+            ["env-file", "profile", "project-directory"]
+                .into_iter()
+                .flat_map(|id| options(id, id)),
+        );
         // A stack's name may have capitals, and a project's may not.
-        compose.options.extend(options("name", "project-name").map(|option| option.to_lowercase()));
+        compose
+            .options
+            .extend(options("name", "project-name").map(|option| option.to_lowercase()));
         if files.iter().any(|file| file == "-") {
-            let bytes = read_bounded(std::io::stdin(), DOCUMENT_BYTES_MAX).context("could not read standard input")?;
+            let bytes = read_bounded(std::io::stdin(), DOCUMENT_BYTES_MAX)
+                .context("could not read standard input")?;
             ensure!(!bytes.is_empty(), "standard input is empty");
-            ensure!(bytes.len() <= DOCUMENT_BYTES_MAX, "standard input is larger than {} MiB", DOCUMENT_BYTES_MAX >> 20);
+            ensure!(
+                bytes.len() <= DOCUMENT_BYTES_MAX,
+                "standard input is larger than {} MiB",
+                DOCUMENT_BYTES_MAX >> 20
+            );
             compose.input = shoal_api_types::text::decode(bytes).context("could not read standard input")?;
         }
         let (document, relative) = match Document::parse(&compose.input) {
@@ -54,9 +79,13 @@ impl Project {
             _ => (compose.resolve(&[], true)?, OnceCell::new()),
         };
         Ok(Project {
-            name: text(m, "name").or(document.text("name")).unwrap_or_default().into(),
+            name: text(m, "name")
+                .or(document.text("name"))
+                .unwrap_or_default()
+                .into(),
             directory: directory(m, &files).context("could not find the project's directory")?,
-            data_node: text(m, "data-node").map(str::to_owned), env_files: options("env-file", "env-file").collect(),
+            data_node: text(m, "data-node").map(str::to_owned),
+            env_files: options("env-file", "env-file").collect(),
             document,
             compose,
             relative,
@@ -69,17 +98,26 @@ pub fn stack_name(m: &ArgMatches) -> Result<String> {
     if let Some(name) = text(m, "name") {
         return Ok(name.into());
     }
-    let document = Compose::default().resolve(&[], false).context("name a stack, or run this in its project's directory")?;
+    let document = Compose::default()
+        .resolve(&[], false)
+        .context("name a stack, or run this in its project's directory")?;
     Ok(document.text("name").unwrap_or_default().into())
 }
 
 fn directory(m: &ArgMatches, files: &[String]) -> std::io::Result<PathBuf> {
     let here = std::env::current_dir()?;
-    let first = files.first().cloned().or_else(|| Some(settings::env("COMPOSE_FILE")?.split(':').next()?.into()));
+    let first = files
+        .first()
+        .cloned()
+        .or_else(|| Some(settings::env("COMPOSE_FILE")?.split(':').next()?.into()));
     let directory = match (text(m, "project-directory"), first) {
         (Some(given), _) => here.join(given),
         (None, Some(file)) => here.join(file).with_file_name(""),
-        (None, None) => here.ancestors().find(|dir| FILE_NAMES.iter().any(|name| dir.join(name).exists())).unwrap_or(&here).into(),
+        (None, None) => here
+            .ancestors()
+            .find(|dir| FILE_NAMES.iter().any(|name| dir.join(name).exists()))
+            .unwrap_or(&here)
+            .into(),
     };
     Ok(directory.canonicalize().unwrap_or(directory))
 }
@@ -90,9 +128,12 @@ impl Sources for Project {
             let found = path.metadata()?;
             // Opening a FIFO would block.
             if !found.is_file() && path != Path::new("/dev/null") {
-                return Err(std::io::Error::other("not a regular file"));
+                return Err(std::io::Error::other(NOT_A_FILE));
             }
-            Ok(File { data: read_bounded(std::fs::File::open(path)?, FILE_BYTES_MAX)?, mode: found.permissions().mode() })
+            Ok(File {
+                data: read_bounded(std::fs::File::open(path)?, FILE_BYTES_MAX)?,
+                mode: found.permissions().mode(),
+            })
         };
         read(self.directory.join(path)).map_err(|why| format!("could not read {path}: {why}"))
     }
@@ -101,24 +142,46 @@ impl Sources for Project {
     fn variable(&self, name: &str) -> Result<String, String> {
         let from_env_file = || {
             let mut options = self.env_files.clone();
-            options.extend(["--file=-".into(), format!("--project-directory={}", self.directory.display())]);
+            options.extend([
+                "--file=-".into(),
+                format!("--project-directory={}", self.directory.display()),
+            ]);
             let input = serde_json::json!({"name": "a", "services": {"a": {"image": "a"}}, "x-value": format!("${{{name}?}}")});
-            let document = Compose { options, input: input.to_string() }.resolve(&[], false).ok()?;
+            let document = Compose {
+                options,
+                input: input.to_string(),
+            }
+            .resolve(&[], false)
+            .ok()?;
             document.text("x-value").map(str::to_owned)
         };
-        std::env::var(name).ok().or_else(from_env_file).ok_or_else(|| format!("the variable {name} is not set: export it, or add it to .env"))
+        std::env::var(name)
+            .ok()
+            .or_else(from_env_file)
+            .ok_or_else(|| format!("the variable {name} is not set: export it, or add it to .env"))
     }
 
-    fn data_node(&self) -> Option<&str> { self.data_node.as_deref() }
+    fn data_node(&self) -> Option<&str> {
+        self.data_node.as_deref()
+    }
 
-fn is_in_project(&self, path: &str) -> bool {
-        let real = Path::new(path).ancestors().find_map(|above| above.canonicalize().ok()).unwrap_or_default();
-        if !path.starts_with('/') || (self.directory.parent().is_some() && real.starts_with(&self.directory)) {
+    fn is_in_project(&self, path: &str) -> bool {
+        let real = Path::new(path)
+            .ancestors()
+            .find_map(|above| above.canonicalize().ok())
+            .unwrap_or_default();
+        if !path.starts_with('/') || (self.directory.parent().is_some() && real.starts_with(&self.directory))
+        {
             return true;
         }
         // Such as `../shared`.
-        let written = self.relative.get_or_init(|| self.compose.resolve(&["--no-path-resolution"], false).ok());
-        let mut relative = written.iter().flat_map(Document::binds).filter(|(.., source)| !source.starts_with('/'));
+        let written = self
+            .relative
+            .get_or_init(|| self.compose.resolve(&["--no-path-resolution"], false).ok());
+        let mut relative = written
+            .iter()
+            .flat_map(Document::binds)
+            .filter(|(.., source)| !source.starts_with('/'));
         relative.any(|(service, target, _)| self.document.binds().any(|bind| bind == (service, target, path)))
     }
 }
@@ -127,21 +190,36 @@ impl Compose {
     fn resolve(&self, flags: &[&str], warn: bool) -> Result<Document> {
         let output = self.run(&[], &[&["config"], flags].concat(), Stdio::piped)?;
         let errors = String::from_utf8_lossy(&output.stderr);
-        let lines = errors.lines().filter(|line| !line.contains("`version` is obsolete"));
+        let lines = errors
+            .lines()
+            .filter(|line| !line.contains("`version` is obsolete"));
         let lines: Vec<String> = lines.map(readable).collect();
         if !output.status.success() {
-            let key = if errors.contains("dependency cycle") { "depends_on: " } else { "" };
+            let key = if errors.contains("dependency cycle") {
+                "depends_on: "
+            } else {
+                ""
+            };
             bail!("could not read the project: {key}{}", lines.join("\n"));
         }
         lines.iter().filter(|_| warn).for_each(|line| eprintln!("{line}"));
-        Document::parse(&String::from_utf8_lossy(&output.stdout)).map_err(|why| anyhow!("could not read the output of Compose: {why}"))
+        Document::parse(&String::from_utf8_lossy(&output.stdout))
+            .map_err(|why| anyhow!("could not read the output of Compose: {why}"))
     }
 
     /// `connection` has options of the docker CLI, such as `--host`.
     pub fn run(&self, connection: &[String], args: &[&str], output: fn() -> Stdio) -> Result<Output> {
         let mut command = command(connection);
-        command.args(&self.options).args(args).envs(settings::env("DOCKER_CONFIG").map(|dir| ("DOCKER_CONFIG", dir)));
-        let mut child = match command.stdin(Stdio::piped()).stdout(output()).stderr(output()).spawn() {
+        command
+            .args(&self.options)
+            .args(args)
+            .envs(settings::env("DOCKER_CONFIG").map(|dir| ("DOCKER_CONFIG", dir)));
+        let mut child = match command
+            .stdin(Stdio::piped())
+            .stdout(output())
+            .stderr(output())
+            .spawn()
+        {
             Err(error) if error.kind() == ErrorKind::NotFound => bail!(NO_COMPOSE),
             child => child.context("could not start Compose")?,
         };
@@ -159,17 +237,32 @@ impl Compose {
 fn command(connection: &[String]) -> Command {
     let own = settings::env("DOCKER_CONFIG").or_else(|| Some(settings::env("HOME")? + "/.docker"));
     let config = settings::read().unwrap_or_default();
-    let extra = config["cliPluginsExtraDirs"].as_array().into_iter().flatten().filter_map(|dir| dir.as_str().map(PathBuf::from));
-    let usual = own.as_deref().into_iter().chain(PLUGIN_PARENTS).map(|parent| Path::new(parent).join("cli-plugins"));
-    let plugin = extra.chain(usual).map(|dir| dir.join("docker-compose")).find(|path| path.is_file());
+    let extra = config["cliPluginsExtraDirs"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|dir| dir.as_str().map(PathBuf::from));
+    let usual = own
+        .as_deref()
+        .into_iter()
+        .chain(PLUGIN_PARENTS)
+        .map(|parent| Path::new(parent).join("cli-plugins"));
+    let plugin = extra
+        .chain(usual)
+        .map(|dir| dir.join("docker-compose"))
+        .find(|path| path.is_file());
     let mut command = Command::new(plugin.unwrap_or_else(|| "docker-compose".into()));
-    command.args(connection).env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND");
+    command
+        .args(connection)
+        .env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND");
     command
 }
 
 /// Without a terminal, Compose prints a warning as a log record.
 fn readable(line: &str) -> String {
-    let message = line.split_once("level=warning msg=").and_then(|(_, quoted)| serde_json::from_str::<String>(quoted).ok());
+    let message = line
+        .split_once("level=warning msg=")
+        .and_then(|(_, quoted)| serde_json::from_str::<String>(quoted).ok());
     message.map_or(line.into(), |message| format!("warning: {message}"))
 }
 

@@ -14,9 +14,17 @@ use std::time::{Duration, Instant};
 /// The node of a failed task may not respond.
 const LOGS_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub async fn until_ready(s: &Session, m: &ArgMatches, stack: &str, mut watched: Vec<Watched>, quiet: bool) -> Result<()> {
+pub async fn until_ready(
+    s: &Session,
+    m: &ArgMatches,
+    stack: &str,
+    mut watched: Vec<Watched>,
+    quiet: bool,
+) -> Result<()> {
     let began = Instant::now();
-    let timeout = m.get_one::<Duration>("timeout").filter(|timeout| !timeout.is_zero());
+    let timeout = m
+        .get_one::<Duration>("timeout")
+        .filter(|timeout| !timeout.is_zero());
     let mut screen = Screen::new(None, quiet);
     let mut printed = vec![String::new(); watched.len()];
     let width = watched.iter().map(|one| one.name.len()).max().unwrap_or(0);
@@ -28,12 +36,18 @@ pub async fn until_ready(s: &Session, m: &ArgMatches, stack: &str, mut watched: 
         if screen.can_redraw(rows.len()) {
             screen.replace(&rows);
         } else if !quiet {
-            for (Row(_, line), last) in rows.into_iter().zip(&mut printed).filter(|(row, last)| row.1 != **last) {
+            for (Row(_, line), last) in rows
+                .into_iter()
+                .zip(&mut printed)
+                .filter(|(row, last)| row.1 != **last)
+            {
                 eprintln!("{line}");
                 *last = line;
             }
         }
-        if watched.iter().all(|one| one.state.is_final()) || timeout.is_some_and(|timeout| began.elapsed() >= *timeout) {
+        if watched.iter().all(|one| one.state.is_final())
+            || timeout.is_some_and(|timeout| began.elapsed() >= *timeout)
+        {
             break seen;
         }
         // Large stacks are polled less often.
@@ -59,11 +73,20 @@ async fn look(s: &Session, stack: &str, watched: &[Watched], began: Instant) -> 
     let tasks = api::up_to_date_tasks(s, stack).await?;
     let services: Vec<Service> = api::objects(s, "/services?status=true", stack).await?;
     let mut explanations = Vec::new();
-    for service in services.iter().filter(|service| watched.iter().any(|one| one.needs_explanation(service))) {
+    for service in services
+        .iter()
+        .filter(|service| watched.iter().any(|one| one.needs_explanation(service)))
+    {
         explanations.push(s.client.get(&format!("/services/{}/explain", service.id)).await?);
     }
     let now = Timestamp::from_unix_nanos(time::OffsetDateTime::now_utc().unix_timestamp_nanos());
-    Ok(Observation { services, tasks, explanations, elapsed: began.elapsed(), now })
+    Ok(Observation {
+        services,
+        tasks,
+        explanations,
+        elapsed: began.elapsed(),
+        now,
+    })
 }
 
 fn row(one: &Watched, width: usize) -> Row {
@@ -75,7 +98,14 @@ fn row(one: &Watched, width: usize) -> Row {
         State::Held => (Colour::Yellow, '✗'),
         State::Failed => (Colour::Red, '✗'),
     };
-    Row(colour, format!("{mark} {:width$}  {}", one.name, one.text.replace(char::is_control, " ")))
+    Row(
+        colour,
+        format!(
+            "{mark} {:width$}  {}",
+            one.name,
+            one.text.replace(char::is_control, " ")
+        ),
+    )
 }
 
 /// The error and the last output of the newest task that started and is not well.
@@ -84,14 +114,22 @@ async fn evidence(s: &Session, stack: &str, service: &Service, reason: &str) -> 
     let suspects = tasks.iter().filter(|task| task.service_id == service.id);
     let task = suspects.max_by_key(|task| {
         let state = task.status.state.as_str();
-        (reason.contains(&task.id), matches!(state, "failed" | "rejected" | "complete"), task.meta.created_at)
+        (
+            reason.contains(&task.id),
+            matches!(state, "failed" | "rejected" | "complete"),
+            task.meta.created_at,
+        )
     })?;
     let mut text = String::new();
     if !reason.contains(&task.status.err) {
         text = format!("\n    {}", task.status.err);
     }
     if task.status.state != "rejected" && !task.node_id.is_empty() {
-        match tokio::time::timeout(LOGS_TIMEOUT, logs::last_lines(s, task)).await.context("timed out").flatten() {
+        match tokio::time::timeout(LOGS_TIMEOUT, logs::last_lines(s, task))
+            .await
+            .context("timed out")
+            .flatten()
+        {
             Ok(lines) => text.extend(lines.iter().map(|line| format!("\n    | {line}"))),
             Err(why) => text += &format!("\n    could not read the log of task {}: {why}", task.id),
         }

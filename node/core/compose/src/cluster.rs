@@ -17,24 +17,42 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn service(&self, name: &str) -> Option<&Service> {
-        self.services.iter().find(|service| service.spec.name.eq_ignore_ascii_case(name))
+        self.services
+            .iter()
+            .find(|service| service.spec.name.eq_ignore_ascii_case(name))
     }
 
     pub fn services_of(&self, stack: &str) -> impl Iterator<Item = &Service> {
-        self.services.iter().filter(move |service| service.spec.labels.get(STACK_LABEL).is_some_and(|name| name == stack))
+        self.services.iter().filter(move |service| {
+            service
+                .spec
+                .labels
+                .get(STACK_LABEL)
+                .is_some_and(|name| name == stack)
+        })
     }
 
     /// Prefers the cluster's network to a node's of the same name.
     pub fn network(&self, name: &str) -> Option<&Network> {
-        self.networks.iter().filter(|network| network.name == name).max_by_key(|network| network.scope == "swarm")
+        self.networks
+            .iter()
+            .filter(|network| network.name == name)
+            .max_by_key(|network| network.scope == "swarm")
     }
 
     /// Lets a plan show the effect of new content for the secret or config `id`, without storing it.
-pub fn assume_new_version(&mut self, id: &str) {
-for content in self.secrets.iter_mut().chain(&mut self.configs).filter(|content| content.id == id) { content.id = "new".into(); }
-}
+    pub fn assume_new_version(&mut self, id: &str) {
+        for content in self
+            .secrets
+            .iter_mut()
+            .chain(&mut self.configs)
+            .filter(|content| content.id == id)
+        {
+            content.id = "new".into();
+        }
+    }
 
-pub fn content(&self, kind: ContentKind, name: &str) -> Option<&Secret> {
+    pub fn content(&self, kind: ContentKind, name: &str) -> Option<&Secret> {
         let all = match kind {
             ContentKind::Secret => &self.secrets,
             ContentKind::Config => &self.configs,
@@ -76,9 +94,19 @@ pub(crate) fn scheduler_node(node: &Node) -> stored::Node {
             architecture: has.platform.architecture.clone(),
             nano_cpus: has.resources.nano_cpus,
             memory_bytes: has.resources.memory_bytes,
-            generic: has.resources.generic_resources.iter().filter_map(stored::GenericResource::reserved).collect(),
+            generic: has
+                .resources
+                .generic_resources
+                .iter()
+                .filter_map(stored::GenericResource::reserved)
+                .collect(),
             engine_labels: has.engine.labels.clone().into_map(),
-            plugins: has.engine.plugins.iter().map(|plugin| (plugin.kind.clone(), plugin.name.clone())).collect(),
+            plugins: has
+                .engine
+                .plugins
+                .iter()
+                .map(|plugin| (plugin.kind.clone(), plugin.name.clone()))
+                .collect(),
             ..Default::default()
         },
         ..Default::default()

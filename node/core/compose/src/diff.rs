@@ -13,7 +13,17 @@ pub(crate) const PORTS: &str = "EndpointSpec.Ports.";
 const CONTAINER: &str = "TaskTemplate.ContainerSpec.";
 const DURATIONS: [&str; 6] = ["Delay", "Interval", "Monitor", "Period", "Timeout", "Window"];
 /// Parts of names whose values stay out of terminals and CI logs.
-const SENSITIVE: [&str; 9] = ["auth", "credential", "dsn", "key", "pass", "pwd", "salt", "secret", "token"];
+const SENSITIVE: [&str; 9] = [
+    "auth",
+    "credential",
+    "dsn",
+    "key",
+    "pass",
+    "pwd",
+    "salt",
+    "secret",
+    "token",
+];
 
 #[derive(Debug, PartialEq)]
 pub struct Change {
@@ -31,7 +41,11 @@ pub(crate) fn changes(old: &ServiceSpec, new: &ServiceSpec, cluster: &Cluster) -
         old: old.get(field).cloned().unwrap_or_default(),
         new: new.get(field).cloned().unwrap_or_default(),
     };
-    names.into_iter().map(change).filter(|change| change.old != change.new).collect()
+    names
+        .into_iter()
+        .map(change)
+        .filter(|change| change.old != change.new)
+        .collect()
 }
 
 fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
@@ -41,33 +55,59 @@ fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
     let mut add = |path: String, value: Json| flatten(path, value, &mut all);
     for port in std::mem::take(&mut spec.endpoint_spec.get_or_insert_default().ports) {
         let mode = format!("{} {}", port.publish_mode, port.name);
-        add(format!("{PORTS}{}:{}/{}", port.published_port, port.target_port, port.protocol), mode.trim().into());
+        add(
+            format!(
+                "{PORTS}{}:{}/{}",
+                port.published_port, port.target_port, port.protocol
+            ),
+            mode.trim().into(),
+        );
     }
     let task = &mut spec.task_template;
     task.runtime.clear();
     for attachment in std::mem::take(&mut task.networks) {
-        let network = cluster.networks.iter().find(|network| network.id == attachment.target);
+        let network = cluster
+            .networks
+            .iter()
+            .find(|network| network.id == attachment.target);
         let name = network.map_or(&attachment.target, |network| &network.name);
-        add(format!("{TEMPLATE}Networks.{name}"), format!("aliases [{}]", attachment.aliases.join(", ")).into());
+        add(
+            format!("{TEMPLATE}Networks.{name}"),
+            format!("aliases [{}]", attachment.aliases.join(", ")).into(),
+        );
     }
     let container = task.container_spec.get_or_insert_default();
     container.isolation.clear();
     container.hosts.sort();
-    container.privileges.take_if(|privileges| *privileges == Default::default());
+    container
+        .privileges
+        .take_if(|privileges| *privileges == Default::default());
     for variable in std::mem::take(&mut container.env) {
         let (name, value) = variable.split_once('=').unwrap_or((&variable, "(unset)"));
         add(format!("{CONTAINER}Env.{name}"), value.into());
     }
     for mut mount in std::mem::take(&mut container.mounts) {
-        add(format!("{CONTAINER}Mounts.{}", std::mem::take(&mut mount.target)), json!(mount));
+        add(
+            format!("{CONTAINER}Mounts.{}", std::mem::take(&mut mount.target)),
+            json!(mount),
+        );
     }
-    let secrets = container.secrets.drain(..).map(|s| ("Secrets", "/run/secrets/", s.file, s.secret_name, s.secret_id));
-    let configs = container.configs.drain(..).map(|c| ("Configs", "/", c.file, c.config_name, c.config_id));
+    let secrets = container
+        .secrets
+        .drain(..)
+        .map(|s| ("Secrets", "/run/secrets/", s.file, s.secret_name, s.secret_id));
+    let configs = container
+        .configs
+        .drain(..)
+        .map(|c| ("Configs", "/", c.file, c.config_name, c.config_id));
     for (list, directory, file, name, id) in secrets.chain(configs) {
         let file = file.unwrap_or_default();
         let directory = if file.name.starts_with('/') { "" } else { directory };
         let version = if id == name { "new" } else { &id };
-        let text = format!("{name} (version {version:.12}, {}:{}, {:04o})", file.uid, file.gid, file.mode);
+        let text = format!(
+            "{name} (version {version:.12}, {}:{}, {:04o})",
+            file.uid, file.gid, file.mode
+        );
         add(format!("{CONTAINER}{list}.{directory}{}", file.name), text.into());
     }
     add(String::new(), json!(spec));
@@ -78,7 +118,8 @@ fn flatten(path: String, value: Json, all: &mut BTreeMap<String, Json>) {
     match value {
         Json::Object(map) => {
             let dot = if path.is_empty() { "" } else { "." };
-            map.into_iter().for_each(|(key, value)| flatten(format!("{path}{dot}{key}"), value, all));
+            map.into_iter()
+                .for_each(|(key, value)| flatten(format!("{path}{dot}{key}"), value, all));
         }
         value => drop(all.insert(path, value)),
     }
@@ -87,15 +128,24 @@ fn flatten(path: String, value: Json, all: &mut BTreeMap<String, Json>) {
 impl Change {
     fn show(&self, value: &Json) -> String {
         let name = self.field.to_lowercase();
-        let is_free_text = [".env.", "labels.", ".options."].iter().any(|part| name.contains(part));
+        let is_free_text = [".env.", "labels.", ".options.", ".args", ".command", ".test"]
+            .iter()
+            .any(|part| name.contains(part));
         let text = value.to_string();
-        let has_login = (text.contains("://") && text.contains('@')) || text.to_lowercase().contains("password");
+        let has_login = (text.contains("://") && text.contains('@'))
+            || ["pass", "token", "secret", "webhook"]
+                .iter()
+                .any(|word| text.to_lowercase().contains(word));
         match value.as_u64() {
             _ if value.is_null() => "(none)".into(),
-            _ if is_free_text && (has_login || SENSITIVE.iter().any(|word| name.contains(word))) => "(hidden)".into(),
+            _ if is_free_text && (has_login || SENSITIVE.iter().any(|word| name.contains(word))) => {
+                "(hidden)".into()
+            }
             Some(n) if name.ends_with("bytes") => sizes::binary_size(n as f64),
             Some(n) if name.ends_with("nanocpus") => format!("{} CPUs", n as f64 / 1e9),
-            Some(n) if DURATIONS.iter().any(|word| self.field.ends_with(word)) => durations::format(Duration::from_nanos(n)),
+            Some(n) if DURATIONS.iter().any(|word| self.field.ends_with(word)) => {
+                durations::format(Duration::from_nanos(n))
+            }
             _ => match value.as_str() {
                 Some(id) if id.starts_with("sha256:") => format!("{id:.19}"),
                 Some(plain) if !plain.is_empty() && !plain.contains(char::is_control) => plain.into(),
@@ -110,7 +160,10 @@ impl fmt::Display for Change {
         let name = match self.field.strip_prefix(CONTAINER) {
             Some(label) if label.starts_with("Labels.") => &format!("Container{label}"),
             Some(name) => name,
-            None => [TEMPLATE, "EndpointSpec.", "Mode.Replicated."].iter().find_map(|prefix| self.field.strip_prefix(prefix)).unwrap_or(&self.field),
+            None => [TEMPLATE, "EndpointSpec.", "Mode.Replicated."]
+                .iter()
+                .find_map(|prefix| self.field.strip_prefix(prefix))
+                .unwrap_or(&self.field),
         };
         write!(f, "{name}: {} -> {}", self.show(&self.old), self.show(&self.new))
     }

@@ -26,7 +26,9 @@ impl Document {
         if !shape.is_object() {
             return Err("it is empty, or not a mapping".into());
         }
-        let root = serde_saphyr::with_deserializer_from_str_with_options(text, options(), |input| Verbatim(&shape).deserialize(input));
+        let root = serde_saphyr::with_deserializer_from_str_with_options(text, options(), |input| {
+            Verbatim(&shape).deserialize(input)
+        });
         Ok(Document {
             root: root.map_err(|e| e.to_string())?,
             has_variables: text.replace("$$", "").contains('$'),
@@ -35,15 +37,32 @@ impl Document {
 
     /// Whether Compose printed it. Compose names the project and each network, and attaches each service explicitly.
     pub fn is_resolved(&self) -> bool {
-        let is_attached = |service: &Json| service["networks"].is_object() || service["network_mode"].is_string();
+        let is_attached =
+            |service: &Json| service["networks"].is_object() || service["network_mode"].is_string();
         let has_short_form = |service: &Json| {
-            ["ports", "volumes", "secrets", "configs", "environment", "labels", "depends_on"].iter().any(|key| service[key][0].is_string())
-                || ["build", "command", "entrypoint"].iter().any(|key| service[key].is_string())
+            [
+                "ports",
+                "volumes",
+                "secrets",
+                "configs",
+                "environment",
+                "labels",
+                "depends_on",
+            ]
+            .iter()
+            .any(|key| service[key][0].is_string())
+                || ["build", "command", "entrypoint"]
+                    .iter()
+                    .any(|key| service[key].is_string())
         };
         !self.has_variables
             && self.root["name"].is_string()
-            && self.section("networks").all(|(_, network)| network["name"].is_string())
-            && self.section("services").all(|(_, service)| is_attached(service) && !has_short_form(service))
+            && self
+                .section("networks")
+                .all(|(_, network)| network["name"].is_string())
+            && self
+                .section("services")
+                .all(|(_, service)| is_attached(service) && !has_short_form(service))
     }
 
     /// A top-level string, such as `name`.
@@ -57,7 +76,13 @@ impl Document {
             let mounts = service["volumes"].as_array().into_iter().flatten();
             mounts
                 .filter(|mount| mount["type"] == "bind")
-                .filter_map(|mount| Some((name.as_str(), mount["target"].as_str()?, mount["source"].as_str()?)))
+                .filter_map(|mount| {
+                    Some((
+                        name.as_str(),
+                        mount["target"].as_str()?,
+                        mount["source"].as_str()?,
+                    ))
+                })
         })
     }
 
@@ -92,7 +117,10 @@ impl<'de> Visitor<'de> for Verbatim<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut input: A) -> Result<Json, A::Error> {
         let mut map = Map::new();
         while let Some(key) = input.next_key::<String>()? {
-            map.insert(key.replace("$$", "$"), input.next_value_seed(Verbatim(&self.0[&key]))?);
+            map.insert(
+                key.replace("$$", "$"),
+                input.next_value_seed(Verbatim(&self.0[&key]))?,
+            );
         }
         map.sort_keys();
         Ok(map.into())

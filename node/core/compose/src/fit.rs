@@ -18,21 +18,46 @@ type Fleet<'a> = BTreeMap<&'a str, (Node, Load)>;
 
 /// `tasks` are those that should be running in the whole cluster.
 pub fn check(plan: &Plan<'_>, nodes: &[api::Node], tasks: &[api::Task]) -> Findings {
-    let mut steps: Vec<&Step<'_>> = plan.steps.iter().filter(|step| step.action != Action::Keep).collect();
-    let replaced = steps.iter().filter_map(|step| step.deployed).chain(plan.pruned.iter().copied());
+    let mut steps: Vec<&Step<'_>> = plan
+        .steps
+        .iter()
+        .filter(|step| step.action != Action::Keep)
+        .collect();
+    let replaced = steps
+        .iter()
+        .filter_map(|step| step.deployed)
+        .chain(plan.pruned.iter().copied());
     let replaced: BTreeSet<&str> = replaced.map(|service| service.id.as_str()).collect();
-    let mut fleet: Fleet<'_> = nodes.iter().map(|node| (node.id.as_str(), (scheduler_node(node), Load::default()))).collect();
-    for task in tasks.iter().filter(|task| !replaced.contains(task.service_id.as_str())) {
+    let mut fleet: Fleet<'_> = nodes
+        .iter()
+        .map(|node| (node.id.as_str(), (scheduler_node(node), Load::default())))
+        .collect();
+    for task in tasks
+        .iter()
+        .filter(|task| !replaced.contains(task.service_id.as_str()))
+    {
         if let Some((_, load)) = fleet.get_mut(task.node_id.as_str()) {
-            load.add(&running(&task.service_id, &task.spec, &task.status.port_status.ports));
+            load.add(&running(
+                &task.service_id,
+                &task.spec,
+                &task.status.port_status.ports,
+            ));
         }
     }
     // Those with the least choice go first, so that the order of the file causes no refusal.
     steps.sort_by_cached_key(|step| {
         let template = &step.spec.task_template;
-        let choice = fleet.values().filter(|(node, _)| constraint::satisfies(node, template)).count();
+        let choice = fleet
+            .values()
+            .filter(|(node, _)| constraint::satisfies(node, template))
+            .count();
         let claim = Claim::of(template);
-        (!step.spec.mode.is_job(), step.spec.mode.global.is_none(), choice, Reverse((claim.memory_bytes, claim.nano_cpus)))
+        (
+            !step.spec.mode.is_job(),
+            step.spec.mode.global.is_none(),
+            choice,
+            Reverse((claim.memory_bytes, claim.nano_cpus)),
+        )
     });
     let mut findings = Findings::default();
     for step in steps {
@@ -43,18 +68,51 @@ pub fn check(plan: &Plan<'_>, nodes: &[api::Node], tasks: &[api::Task]) -> Findi
         let (placed, wanted) = place(step, &task, &mut pipeline, &mut fleet);
         if placed < wanted {
             let reasons = by_reason(&fleet, |node, load| pipeline.reasons(node, load).next());
-            findings.refusals.insert(Finding::new(key, format!("{} of {wanted} tasks will not fit ({reasons})", wanted - placed)));
+            // A node that is down must not block a new image.
+            let kind = if changes_needs(step) {
+                &mut findings.refusals
+            } else {
+                &mut findings.notes
+            };
+            kind.insert(Finding::new(
+                key,
+                format!("{} of {wanted} tasks will not fit ({reasons})", wanted - placed),
+            ));
         } else if let Some(filter) = allow_list::filter(&task) {
-            let reasons = by_reason(&fleet, |node, load| (!filter.admits(node, load)).then(|| filter.reason(node, load)));
-            findings.notes.extend((!reasons.is_empty()).then(|| Finding::new(key, format!("cannot run on {reasons}"))));
+            let reasons = by_reason(&fleet, |node, load| {
+                (!filter.admits(node, load)).then(|| filter.reason(node, load))
+            });
+            findings
+                .notes
+                .extend((!reasons.is_empty()).then(|| Finding::new(key, format!("cannot run on {reasons}"))));
         }
     }
     findings
 }
 
+fn changes_needs(step: &Step<'_>) -> bool {
+    let needs = [
+        "Mode.",
+        "Placement.",
+        "Reservations.",
+        "Ports.",
+        "LogDriver.",
+        "shoal.run.",
+    ];
+    step.deployed.is_none()
+        || step
+            .changes
+            .iter()
+            .any(|change| needs.iter().any(|part| change.field.contains(part)))
+}
+
 /// Spreads the service's tasks. Returns how many found a node, and how many need one.
 fn place(step: &Step<'_>, task: &Task, pipeline: &mut Pipeline, fleet: &mut Fleet<'_>) -> (u64, u64) {
-    let qualifies = |node: &Node| node.is_schedulable() && constraint::satisfies(node, &task.spec) && platform::supports(node, &task.spec);
+    let qualifies = |node: &Node| {
+        node.is_schedulable()
+            && constraint::satisfies(node, &task.spec)
+            && platform::supports(node, &task.spec)
+    };
     let mut open: Vec<_> = fleet.values_mut().filter(|(node, _)| qualifies(node)).collect();
     open.sort_by_key(|(_, load)| load.total());
     let (wanted, rounds) = match step.spec.mode.kind() {

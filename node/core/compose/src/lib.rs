@@ -6,6 +6,7 @@
 //! This crate never interpolates or merges files, and reads no file, clock or socket. The CLI calls it.
 
 mod cluster;
+mod conflicts;
 pub mod diff;
 mod document;
 pub mod fit;
@@ -22,4 +23,4 @@ pub use document::{DOCUMENT_BYTES_MAX, Document};
 pub use plan::{Action, Plan, Step, plan};
 pub use reader::{Finding, Findings, UNKNOWN_KEY};
 pub use stack::{Build, Content, ContentKind, Network, STACK_LABEL, Service, Stack};
-pub use translate::{FILE_BYTES_MAX, File, Sources, translate};
+pub use translate::{FILE_BYTES_MAX, File, NOT_A_FILE, Sources, translate};

@@ -5,6 +5,7 @@ use crate::stack::dependencies;
 use shoal_api_types::Timestamp;
 use shoal_api_types::swarm::{DependencyState, Service, ServiceExplanation, Task};
 use shoal_node_core_schedule::cron;
+use shoal_node_core_schedule::depends::{self, Condition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -12,6 +13,8 @@ use std::time::Duration;
 const MONITOR: Duration = Duration::from_secs(5);
 /// A replica that restarts without limit has failed once it has ended this often.
 const CRASHES_MAX: usize = 3;
+/// For a dependency whose health is not waited for.
+const WARM_UP: Duration = Duration::from_secs(60);
 /// For a task without a node, outside of an update, which has its own deadline.
 const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// Services and tasks are read at different moments, so a failure counts once it has lasted this long.
@@ -69,11 +72,23 @@ pub struct Watched {
 
 /// Updates the state of each service. A failure is final.
 pub fn observe(watched: &mut [Watched], seen: &Observation) {
-    let failed: Vec<String> = watched.iter().filter(|one| one.state.is_failure()).map(|one| one.name.clone()).collect();
+    let failed: Vec<String> = watched
+        .iter()
+        .filter(|one| one.state.is_failure())
+        .map(|one| one.name.clone())
+        .collect();
     // Programs often exit until their database is up.
-    let excuse = watched.iter().any(|one| one.state == State::Starting && one.excused.as_ref().is_none_or(BTreeSet::is_empty) && one.crashed.is_empty());
+    let excuse = watched.iter().any(|one| {
+        one.state == State::Starting
+            && one.excused.as_ref().is_none_or(BTreeSet::is_empty)
+            && one.crashed.is_empty()
+    });
     for one in watched.iter_mut().filter(|one| !one.state.is_failure()) {
-        let (state, text) = match seen.services.iter().find(|service| service.spec.name.eq_ignore_ascii_case(&one.name)) {
+        let (state, text) = match seen
+            .services
+            .iter()
+            .find(|service| service.spec.name.eq_ignore_ascii_case(&one.name))
+        {
             Some(service) => held(service, seen, &failed).unwrap_or_else(|| one.judge(service, seen, excuse)),
             None => (State::Failed, "was removed".into()),
         };
@@ -108,10 +123,23 @@ impl Watched {
         if let Some(schedule) = service.spec.labels.get(cron::LABEL) {
             return (State::Ready, format!("scheduled: {schedule}"));
         }
-        let message = service.update_status.as_ref().map_or("", |status| &status.message);
+        let message = service
+            .update_status
+            .as_ref()
+            .map_or("", |status| &status.message);
+        // The update of an interrupted deploy may still fail.
+        self.written |= update_state(service) == "updating";
         match update_state(service) {
             _ if is_paused(service) => return (State::Failed, message.into()),
-            "rollback_completed" if self.written => return (State::Failed, format!("the update was rolled back{}", message.trim_start_matches("rollback completed"))),
+            "rollback_completed" if self.written => {
+                return (
+                    State::Failed,
+                    format!(
+                        "the update was rolled back{}",
+                        message.trim_start_matches("rollback completed")
+                    ),
+                );
+            }
             "rollback_started" if self.written => return (State::Crashing, "rolling back".into()),
             _ => {}
         }
@@ -119,17 +147,42 @@ impl Watched {
         let replicas = Replicas::of(service, &seen.tasks);
         let crashes = self.count_crashes(&replicas, excuse);
         let stable = self.is_stable(service, &replicas, seen);
-        let unplaced = replicas.starting.iter().find(|task| task.status.state == "pending" && !task.status.err.is_empty());
-        let pending_for = lasted(&mut self.pending_since, unplaced.is_some() && !updating && replicas.starting.iter().all(|task| task.status.state == "pending"), seen.elapsed);
-        let (done, wanted) = ((replicas.running.len() + replicas.completed) as u64, wanted(service));
-        let goal = if service.spec.mode.is_job() || replicas.completed > 0 { "completed" } else { "running" };
+        let unplaced = replicas
+            .starting
+            .iter()
+            .find(|task| task.status.state == "pending" && !task.status.err.is_empty());
+        let pending_for = lasted(
+            &mut self.pending_since,
+            unplaced.is_some()
+                && !updating
+                && replicas
+                    .starting
+                    .iter()
+                    .all(|task| task.status.state == "pending"),
+            seen.elapsed,
+        );
+        let (done, wanted) = (
+            (replicas.running.len() + replicas.completed) as u64,
+            wanted(service),
+        );
+        let goal = if service.spec.mode.is_job() || replicas.completed > 0 {
+            "completed"
+        } else {
+            "running"
+        };
         let count = format!("{}/{wanted} {goal}", done.min(wanted));
-        let last_end = replicas.ended.iter().max_by_key(|task| task.status.timestamp).map(|task| why_ended(task));
+        let last_end = replicas
+            .ended
+            .iter()
+            .max_by_key(|task| task.status.timestamp)
+            .map(|task| why_ended(task));
         match (unplaced, last_end) {
             (_, Some(why)) if replicas.exhausted && !updating => (State::Failed, format!("failed: {why}")),
             _ if done >= wanted && stable && !updating => (State::Ready, count),
-            _ if done >= wanted && crashes < CRASHES_MAX => (State::Starting, format!("{count}, monitoring")),
-            (_, Some(why)) if crashes >= CRASHES_MAX && !updating && !has_attempt_limit(service) => (State::Failed, format!("keeps restarting: {why}")),
+            _ if done >= wanted => (State::Starting, format!("{count}, monitoring")),
+            (_, Some(why)) if crashes >= CRASHES_MAX && !updating && !may_recover(service, seen.elapsed) => {
+                (State::Failed, format!("keeps restarting: {why}"))
+            }
             (Some(task), _) if pending_for >= PENDING_TIMEOUT => (State::Failed, task.status.err.clone()),
             (Some(task), _) => (State::Starting, format!("{count}: {}", task.status.err)),
             (_, Some(why)) => (State::Crashing, format!("{count}: {why}")),
@@ -148,7 +201,10 @@ impl Watched {
             if excuse {
                 excused.insert(task.id.clone());
             } else if !excused.contains(&task.id) {
-                self.crashed.entry(replica_of(task)).or_default().insert(task.id.clone());
+                self.crashed
+                    .entry(replica_of(task))
+                    .or_default()
+                    .insert(task.id.clone());
             }
         }
         self.crashed.values().map(BTreeSet::len).max().unwrap_or(0)
@@ -156,7 +212,12 @@ impl Watched {
 
     /// Whether the running tasks have outlived the monitor time. The client's clock is trusted only for tasks of earlier deploys.
     fn is_stable(&mut self, service: &Service, replicas: &Replicas<'_>, seen: &Observation) -> bool {
-        let nanos = service.spec.update_config.as_ref().map(|config| config.monitor).filter(|nanos| *nanos > 0);
+        let nanos = service
+            .spec
+            .update_config
+            .as_ref()
+            .map(|config| config.monitor)
+            .filter(|nanos| *nanos > 0);
         let monitor = nanos.map_or(MONITOR, |nanos| Duration::from_nanos(nanos.unsigned_abs()));
         let ids = replicas.running.iter().map(|task| task.id.clone()).collect();
         if self.running.0 != ids {
@@ -167,24 +228,53 @@ impl Watched {
                 && seen.now.unix_nanos() - task.status.timestamp.unix_nanos() >= monitor.as_nanos() as i128
         };
         // A new global service wants no task until the leader has looked at it.
-let undecided = self.written && service.spec.mode.global.is_some() && wanted(service) == 0;
-seen.elapsed.saturating_sub(self.running.1) >= monitor || (!undecided && replicas.running.iter().all(is_old))
+        let undecided = self.written && service.spec.mode.global.is_some() && wanted(service) == 0;
+        seen.elapsed.saturating_sub(self.running.1) >= monitor
+            || (!undecided && replicas.running.iter().all(is_old))
     }
 }
 
+/// Whether to keep waiting for a service that crashes: its restart policy will end that, or a dependency may not be listening yet.
+fn may_recover(service: &Service, elapsed: Duration) -> bool {
+    let policy = service.spec.task_template.restart_policy.as_ref();
+    let will_end = has_attempt_limit(service) && policy.is_none_or(|policy| policy.window.is_none());
+    let unchecked = depends::of(&service.spec)
+        .iter()
+        .flatten()
+        .any(|dependency| dependency.condition == Condition::Started);
+    will_end || (unchecked && elapsed < WARM_UP)
+}
+
 fn held(service: &Service, seen: &Observation, failed: &[String]) -> Option<(State, String)> {
-    let explanation = seen.explanations.iter().find(|one| one.name == service.spec.name)?;
+    let explanation = seen
+        .explanations
+        .iter()
+        .find(|one| one.name == service.spec.name)?;
     if explanation.held.is_empty() || cron::is_scheduled(&service.spec) {
         return None;
     }
-    let mut unmet = explanation.dependencies.iter().filter(|dependency| dependency.state != DependencyState::Met);
-    let names: Vec<&str> = unmet.clone().map(|dependency| dependency.service.as_str()).collect();
-    let old = if explanation.running > 0 { "; the old version keeps running" } else { "" };
-    Some(match unmet.find(|dependency| dependency.state == DependencyState::Failed || failed.contains(&dependency.service)) {
-        Some(cause) => (State::Held, format!("held back by {}{old}", cause.service)),
-        None if names.is_empty() => (State::Waiting, explanation.held.clone()),
-        None => (State::Waiting, format!("waiting for {}", names.join(", "))),
-    })
+    let mut unmet = explanation
+        .dependencies
+        .iter()
+        .filter(|dependency| dependency.state != DependencyState::Met);
+    let names: Vec<&str> = unmet
+        .clone()
+        .map(|dependency| dependency.service.as_str())
+        .collect();
+    let old = if explanation.running > 0 {
+        "; the old version keeps running"
+    } else {
+        ""
+    };
+    Some(
+        match unmet.find(|dependency| {
+            dependency.state == DependencyState::Failed || failed.contains(&dependency.service)
+        }) {
+            Some(cause) => (State::Held, format!("held back by {}{old}", cause.service)),
+            None if names.is_empty() => (State::Waiting, explanation.held.clone()),
+            None => (State::Waiting, format!("waiting for {}", names.join(", "))),
+        },
+    )
 }
 
 /// For how long `condition` has been true.

@@ -17,7 +17,10 @@ pub struct Finding {
 
 impl Finding {
     pub(crate) fn new(key: impl Display, message: impl Display) -> Finding {
-        Finding { key: key.to_string(), message: message.to_string() }
+        Finding {
+            key: key.to_string(),
+            message: message.to_string(),
+        }
     }
 }
 
@@ -44,7 +47,11 @@ pub(crate) struct Reader {
 
 impl Reader {
     pub fn root<'a>(&'a self, value: &'a Json) -> Entry<'a> {
-        Entry { reader: self, path: String::new(), value }
+        Entry {
+            reader: self,
+            path: String::new(),
+            value,
+        }
     }
 
     pub fn finish(&self, root: &Json) -> Findings {
@@ -71,7 +78,11 @@ impl<'a> Entry<'a> {
         self.expect("a mapping", self.value.as_object());
         let child = self.child(key);
         if self.value.get(key).is_some() {
-            self.reader.visited.borrow_mut().entry(child.path.clone()).or_default();
+            self.reader
+                .visited
+                .borrow_mut()
+                .entry(child.path.clone())
+                .or_default();
         }
         child
     }
@@ -81,13 +92,20 @@ impl<'a> Entry<'a> {
     }
 
     pub fn entries(&self) -> Vec<(&'a str, Entry<'a>)> {
-        let map = self.expect("a mapping", self.value.as_object()).into_iter().flatten();
+        let map = self
+            .expect("a mapping", self.value.as_object())
+            .into_iter()
+            .flatten();
         map.map(|(key, _)| (key.as_str(), self.get(key))).collect()
     }
 
     pub fn items(&self) -> Vec<Entry<'a>> {
         let list = self.expect("a list", self.value.as_array()).into_iter().flatten();
-        let item = |(index, value)| Entry { reader: self.reader, path: format!("{}[{index}]", self.path), value };
+        let item = |(index, value)| Entry {
+            reader: self.reader,
+            path: format!("{}[{index}]", self.path),
+            value,
+        };
         list.enumerate().map(item).collect()
     }
 
@@ -100,7 +118,10 @@ impl<'a> Entry<'a> {
     }
 
     pub fn pairs(&self) -> BTreeMap<&'a str, &'a str> {
-        self.entries().into_iter().map(|(key, value)| (key, value.text().unwrap_or_default())).collect()
+        self.entries()
+            .into_iter()
+            .map(|(key, value)| (key, value.text().unwrap_or_default()))
+            .collect()
     }
 
     pub fn parse<T>(&self, expected: &str, parse: impl FnOnce(&'a str) -> Option<T>) -> Option<T> {
@@ -128,7 +149,9 @@ impl<'a> Entry<'a> {
     }
 
     pub fn decimal(&self) -> Option<f64> {
-        self.parse("a number", |text| text.parse().ok().filter(|n: &f64| n.is_finite()))
+        self.parse("a number", |text| {
+            text.parse().ok().filter(|n: &f64| n.is_finite())
+        })
     }
 
     pub fn bytes(&self) -> Option<i64> {
@@ -141,7 +164,9 @@ impl<'a> Entry<'a> {
 
     /// Compose prints permission bits as `288` or as `0440`, depending on its version.
     pub fn mode(&self) -> Option<u32> {
-        self.parse("a mode such as 0440", |text| u32::from_str_radix(text, if text.starts_with('0') { 8 } else { 10 }).ok())
+        self.parse("a mode such as 0440", |text| {
+            u32::from_str_radix(text, if text.starts_with('0') { 8 } else { 10 }).ok()
+        })
     }
 
     /// Counts everything below as read.
@@ -151,11 +176,19 @@ impl<'a> Entry<'a> {
 
     pub fn refuse(&self, message: impl Display) {
         self.accept();
-        self.reader.findings.borrow_mut().refusals.insert(Finding::new(&self.path, message));
+        self.reader
+            .findings
+            .borrow_mut()
+            .refusals
+            .insert(Finding::new(&self.path, message));
     }
 
     pub fn note(&self, message: impl Display) {
-        self.reader.findings.borrow_mut().notes.insert(Finding::new(&self.path, message));
+        self.reader
+            .findings
+            .borrow_mut()
+            .notes
+            .insert(Finding::new(&self.path, message));
     }
 
     /// Refuses those of the space-separated `keys` that are set.
@@ -177,7 +210,11 @@ impl<'a> Entry<'a> {
 
     fn child(&self, key: &str) -> Entry<'a> {
         let dot = if self.path.is_empty() { "" } else { "." };
-        Entry { reader: self.reader, path: format!("{}{dot}{key}", self.path), value: &self.value[key] }
+        Entry {
+            reader: self.reader,
+            path: format!("{}{dot}{key}", self.path),
+            value: &self.value[key],
+        }
     }
 
     fn expect<T>(&self, expected: &str, found: Option<T>) -> Option<T> {

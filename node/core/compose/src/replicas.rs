@@ -19,15 +19,22 @@ pub(crate) struct Replicas<'a> {
 impl<'a> Replicas<'a> {
     pub fn of(service: &Service, tasks: &'a [Task]) -> Replicas<'a> {
         let job = service.spec.mode.is_job();
-        let run = service.job_status.as_ref().map(|status| status.job_iteration.index);
+        let run = service
+            .job_status
+            .as_ref()
+            .map(|status| status.job_iteration.index);
         let mut by_replica: BTreeMap<_, Vec<&Task>> = BTreeMap::new();
-        for task in tasks.iter().filter(|task| task.service_id == service.id && task.desired_state != "remove") {
+        for task in tasks
+            .iter()
+            .filter(|task| task.service_id == service.id && task.desired_state != "remove")
+        {
             if !job || task.job_iteration.as_ref().map(|iteration| iteration.index) == run {
                 by_replica.entry(replica_of(task)).or_default().push(task);
             }
         }
         let policy = service.spec.task_template.restart_policy.as_ref();
-        let may_complete = job || policy.is_some_and(|policy| !matches!(policy.condition(), RestartCondition::Any));
+        let may_complete =
+            job || policy.is_some_and(|policy| !matches!(policy.condition(), RestartCondition::Any));
         let has_ended = |task: &Task| match task.status.state.as_str() {
             "complete" => !may_complete,
             state => matches!(state, "failed" | "rejected"),
@@ -36,7 +43,12 @@ impl<'a> Replicas<'a> {
         for tasks in by_replica.values() {
             replicas.ended.extend(tasks.iter().filter(|task| has_ended(task)));
             let is_wanted = |task: &Task| task.desired_state != "shutdown";
-            let Some(&task) = tasks.iter().max_by_key(|task| (is_wanted(task), task.meta.created_at)) else { continue };
+            let Some(&task) = tasks
+                .iter()
+                .max_by_key(|task| (is_wanted(task), task.meta.created_at))
+            else {
+                continue;
+            };
             match task.status.state.as_str() {
                 "complete" if may_complete => replicas.completed += 1,
                 "running" if is_wanted(task) && !job => replicas.running.push(task),
@@ -51,7 +63,9 @@ impl<'a> Replicas<'a> {
             }
         }
         // A replica that was scaled away is not missed. The count of a global service leaves exhausted nodes out.
-        let is_short = service.spec.mode.replicated.is_none() || ((replicas.running.len() + replicas.starting.len() + replicas.completed) as u64) < wanted(service);
+        let is_short = service.spec.mode.replicated.is_none()
+            || ((replicas.running.len() + replicas.starting.len() + replicas.completed) as u64)
+                < wanted(service);
         replicas.exhausted &= is_short && has_attempt_limit(service);
         replicas
     }
@@ -59,7 +73,14 @@ impl<'a> Replicas<'a> {
 
 /// The slot, or the node of a global service.
 pub(crate) fn replica_of(task: &Task) -> (i64, String) {
-    (task.slot, if task.slot == 0 { task.node_id.clone() } else { String::new() })
+    (
+        task.slot,
+        if task.slot == 0 {
+            task.node_id.clone()
+        } else {
+            String::new()
+        },
+    )
 }
 
 pub(crate) fn wanted(service: &Service) -> u64 {
@@ -89,5 +110,7 @@ pub(crate) fn update_state(service: &Service) -> &str {
 /// An update that a dependency has paused does not count, because it resumes by itself.
 pub(crate) fn is_paused(service: &Service) -> bool {
     let status = service.update_status.as_ref();
-    status.is_some_and(|status| status.state.ends_with("paused") && !status.message.starts_with("dependency failed"))
+    status.is_some_and(|status| {
+        status.state.ends_with("paused") && !status.message.starts_with("dependency failed")
+    })
 }

@@ -15,16 +15,26 @@ fn of(spec: &ServiceSpec) -> Option<(u64, usize)> {
 }
 
 fn latest(services: &[&Service]) -> Option<(u64, usize)> {
-    services.iter().flat_map(|service| service.previous_spec.iter().chain([&service.spec])).filter_map(of).max()
+    services
+        .iter()
+        .flat_map(|service| service.previous_spec.iter().chain([&service.spec]))
+        .filter_map(of)
+        .max()
 }
 
 /// A deploy that writes just as many services as the last one left out finishes that one, and shares its number.
 pub(crate) fn assign(steps: &mut [Step<'_>], deployed: &[&Service]) {
-    let written: Vec<_> = steps.iter_mut().filter(|step| !matches!(step.action, Action::Keep | Action::Retry)).collect();
+    let written: Vec<_> = steps
+        .iter_mut()
+        .filter(|step| !matches!(step.action, Action::Keep | Action::Retry))
+        .collect();
     let (number, count) = latest(deployed).unwrap_or_default();
     let is_done = |service: &Service| of(&service.spec) == Some((number, count));
     let done = deployed.iter().filter(|service| is_done(service)).count();
-    let label = match done > 0 && done + written.len() == count && !written.iter().any(|step| step.deployed.is_some_and(is_done)) {
+    let label = match done > 0
+        && done + written.len() == count
+        && !written.iter().any(|step| step.deployed.is_some_and(is_done))
+    {
         true => format!("{number}/{count}"),
         false => format!("{}/{}", number.saturating_add(1), written.len()),
     };
@@ -43,7 +53,11 @@ pub fn rollback<'a>(services: &[&'a Service]) -> (Vec<&'a Service>, Vec<Finding>
         changed.retain(|service| of(&service.spec) == last);
         // An automatic rollback discards the failed spec with its label. If no label is missing, it undid a later deploy.
         let written_at = changed.iter().map(|service| service.meta.version.index).max();
-        let undid_later = |service: &&Service| went_back(service) && service.previous_spec.is_none() && Some(service.meta.version.index) >= written_at;
+        let undid_later = |service: &&Service| {
+            went_back(service)
+                && service.previous_spec.is_none()
+                && Some(service.meta.version.index) >= written_at
+        };
         if changed.len() == count && services.iter().any(undid_later) {
             changed.clear();
         }
@@ -56,7 +70,9 @@ pub fn rollback<'a>(services: &[&'a Service]) -> (Vec<&'a Service>, Vec<Finding>
     changed.retain(|service| {
         let reason = match &service.previous_spec {
             None => "stays, because it has no previous version",
-            Some(previous) if last.is_some() && of(previous) == last => "stays, because it was updated or retried after the deploy: deploy the earlier file",
+            Some(previous) if last.is_some() && of(previous) == last => {
+                "stays, because it was updated or retried after the deploy: deploy the earlier file"
+            }
             Some(previous) => {
                 let unlabelled = |spec: &ServiceSpec| {
                     let mut spec = spec.clone();
@@ -70,6 +86,8 @@ pub fn rollback<'a>(services: &[&'a Service]) -> (Vec<&'a Service>, Vec<Finding>
         false
     });
     // The daemon refuses a cycle.
-let _ = sort_by_dependencies(&mut changed, |service| service.previous_spec.as_ref().unwrap_or(&service.spec));
+    let _ = sort_by_dependencies(&mut changed, |service| {
+        service.previous_spec.as_ref().unwrap_or(&service.spec)
+    });
     (changed, notes)
 }

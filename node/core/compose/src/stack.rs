@@ -5,6 +5,7 @@ use shoal_api_types::swarm::{SecretSpec, ServiceSpec};
 use shoal_node_core_schedule::depends::{self, Cycle};
 
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+pub(crate) const AFFINITY: &str = "shoal.volumes.affinity";
 /// The image as the file names it.
 pub(crate) const IMAGE_LABEL: &str = "com.docker.stack.image";
 
@@ -93,12 +94,25 @@ impl std::fmt::Display for ContentKind {
 /// The full names of the services that `spec` waits for.
 pub(crate) fn dependencies(spec: &ServiceSpec) -> Vec<String> {
     let stack = spec.labels.get(STACK_LABEL).map_or("", String::as_str);
-    depends::of(spec).iter().flatten().map(|dependency| format!("{stack}_{}", dependency.name)).collect()
+    depends::of(spec)
+        .iter()
+        .flatten()
+        .map(|dependency| format!("{stack}_{}", dependency.name))
+        .collect()
 }
 
 /// Sorts dependencies before their dependents.
-pub(crate) fn sort_by_dependencies<T>(items: &mut [T], spec: impl Fn(&T) -> &ServiceSpec) -> Result<(), Cycle> {
-    let order = depends::order(&items.iter().map(&spec).map(|spec| (spec.name.clone(), dependencies(spec))).collect())?;
+pub(crate) fn sort_by_dependencies<T>(
+    items: &mut [T],
+    spec: impl Fn(&T) -> &ServiceSpec,
+) -> Result<(), Cycle> {
+    let order = depends::order(
+        &items
+            .iter()
+            .map(&spec)
+            .map(|spec| (spec.name.clone(), dependencies(spec)))
+            .collect(),
+    )?;
     items.sort_by_cached_key(|item| order.iter().position(|name| *name == spec(item).name));
     Ok(())
 }

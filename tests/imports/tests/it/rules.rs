@@ -279,7 +279,16 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-remote",
         &["api-backend", "api-http", "api-types", "node-os"],
     ),
-    ("node-core-compose", &["api-types", "node-core-schedule", "node-core-cluster", "node-core-host", "raft-objects"]),
+    (
+        "node-core-compose",
+        &[
+            "api-types",
+            "node-core-schedule",
+            "node-core-cluster",
+            "node-core-host",
+            "raft-objects",
+        ],
+    ),
     (
         "node-core-cluster",
         &[
@@ -361,7 +370,11 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         &["tokio", "rand", "openraft", "rocksdb", "nix", "rustix", "libc"],
         "it decides and never acts",
     ),
-    ("node-core-compose", &["tokio", "rand", "nix", "rustix", "libc"], "it is pure"),
+    (
+        "node-core-compose",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
+    ),
     (
         "node-core-host",
         &["tokio", "rand", "openraft", "rocksdb", "nix", "rustix", "libc"],

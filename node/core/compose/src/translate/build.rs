@@ -26,12 +26,17 @@ pub(super) fn translate(service: &Entry<'_>) -> Option<Build> {
         ("platform", service.get("platform").text().map(str::to_owned)),
         ("nocache", switch("no_cache")),
         ("pull", switch("pull")),
-        ("shmsize", build.get("shm_size").bytes().map(|size| size.to_string())),
+        (
+            "shmsize",
+            build.get("shm_size").bytes().map(|size| size.to_string()),
+        ),
         ("labels", Some(json!(build.get("labels").pairs()).to_string())),
         ("cachefrom", Some(json!(cache_from).to_string())),
         ("ulimits", Some(container::ulimits(&build).to_string())),
     ];
-    let hosts = container::extra_hosts(&build).into_iter().map(|(name, address)| ("extrahosts", Some(format!("{name}:{address}"))));
+    let hosts = container::extra_hosts(&build)
+        .into_iter()
+        .map(|(name, address)| ("extrahosts", Some(format!("{name}:{address}"))));
     let args = build.get("args").entries().into_iter();
     Some(Build {
         context: text("context").unwrap_or_else(|| ".".into()),
@@ -39,8 +44,14 @@ pub(super) fn translate(service: &Entry<'_>) -> Option<Build> {
         dockerfile: text("dockerfile").filter(|name| name != "Dockerfile"),
         inline: text("dockerfile_inline"),
         tags: build.get("tags").texts().into_iter().map(str::to_owned).collect(),
-        args: args.filter_map(|(name, value)| Some(format!("{name}={}", value.text()?))).collect(),
-        query: query.into_iter().chain(hosts).filter_map(|(key, value)| Some((key.into(), value?))).collect(),
+        args: args
+            .filter_map(|(name, value)| Some(format!("{name}={}", value.text()?)))
+            .collect(),
+        query: query
+            .into_iter()
+            .chain(hosts)
+            .filter_map(|(key, value)| Some((key.into(), value?)))
+            .collect(),
         needs_compose,
     })
 }

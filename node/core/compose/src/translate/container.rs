@@ -14,7 +14,9 @@ pub(super) fn translate(project: &Project<'_>, service: &Entry<'_>, image: &str)
         entrypoint.push("");
     }
     get("isolation").one_of(&["default"]);
-    let hosts = extra_hosts(service).into_iter().map(|(name, address)| format!("{address} {name}"));
+    let hosts = extra_hosts(service)
+        .into_iter()
+        .map(|(name, address)| format!("{address} {name}"));
     let spec = json!({
         "Image": with_tag(image),
         "Labels": project.labels(service),
@@ -56,7 +58,11 @@ fn with_tag(image: &str) -> String {
 
 /// Nodes expand templates in the environment. One that does not mention the task is meant for the application, so it is quoted.
 fn environment(variables: &Entry<'_>) -> BTreeSet<String> {
-    let is_for_node = |value: &str| [".Service.", ".Node.", ".Task."].iter().any(|name| value.contains(name));
+    let is_for_node = |value: &str| {
+        [".Service.", ".Node.", ".Task."]
+            .iter()
+            .any(|name| value.contains(name))
+    };
     let line = |(name, value): (&str, Entry<'_>)| match value.text() {
         None => name.to_owned(),
         Some(value) if is_for_node(value) => format!("{name}={value}"),
@@ -93,7 +99,11 @@ pub(super) fn extra_hosts<'a>(owner: &Entry<'a>) -> Vec<(&'a str, &'a str)> {
     let hosts = owner.get("extra_hosts");
     match hosts.value.is_object() {
         true => hosts.pairs().into_iter().collect(),
-        false => hosts.items().iter().filter_map(|host| host.parse("NAME=ADDRESS", |text| text.split_once(['=', ':']))).collect(),
+        false => hosts
+            .items()
+            .iter()
+            .filter_map(|host| host.parse("NAME=ADDRESS", |text| text.split_once(['=', ':'])))
+            .collect(),
     }
 }
 

@@ -9,7 +9,8 @@ use shoal_api_types::swarm::{ConfigReference, ContainerSpec, SecretFile, SecretR
 use shoal_node_core_cluster::validate;
 use shoal_node_core_host::labels::{self, Place};
 
-const SECTIONS: [(ContentKind, &str); 2] = [(ContentKind::Secret, "secrets"), (ContentKind::Config, "configs")];
+const SECTIONS: [(ContentKind, &str); 2] =
+    [(ContentKind::Secret, "secrets"), (ContentKind::Config, "configs")];
 const SECRET_BYTES_MAX: usize = 500 << 10;
 
 pub(super) fn declared(project: &Project<'_>) -> Vec<Content> {
@@ -26,10 +27,17 @@ pub(super) fn declared(project: &Project<'_>) -> Vec<Content> {
             let mut spec: SecretSpec = typed(&entry, spec);
             if external || spec.driver.is_some() {
                 entry.skip_keys("file environment content", "the content is stored elsewhere");
-            } else if let Err(why) = read(project, &entry).and_then(|data| fill(&entry, kind, &mut spec, &data)) {
+            } else if let Err(why) =
+                read(project, &entry).and_then(|data| fill(&entry, kind, &mut spec, &data))
+            {
                 entry.refuse(why);
             }
-            all.push(Content { path: entry.path, kind, external, spec });
+            all.push(Content {
+                path: entry.path,
+                kind,
+                external,
+                spec,
+            });
         }
     }
     all
@@ -50,7 +58,10 @@ fn fill(entry: &Entry<'_>, kind: ContentKind, spec: &mut SecretSpec, data: &[u8]
         ContentKind::Config => (Place::Config, FILE_BYTES_MAX),
     };
     if data.len() > max {
-        return Err(format!("a {kind} has at most {} KiB: put the file into the image or a volume", max >> 10));
+        return Err(format!(
+            "a {kind} has at most {} KiB: put the file into the image or a volume",
+            max >> 10
+        ));
     }
     spec.data = BASE64_STANDARD.encode(data);
     if data.is_empty() {
@@ -59,7 +70,11 @@ fn fill(entry: &Entry<'_>, kind: ContentKind, spec: &mut SecretSpec, data: &[u8]
         spec.templating = typed(entry, json!({"Name": "golang"}));
     }
     validate::object_name(&spec.annotations.name).map_err(|why| why.0)?;
-    labels::check(place, &spec.annotations.labels, &Default::default())
+    labels::check(
+        place,
+        &spec.annotations.labels.clone().into_map(),
+        &Default::default(),
+    )
 }
 
 pub(super) fn attach_declared(project: &Project<'_>, service: &Entry<'_>, container: &mut ContainerSpec) {
@@ -67,10 +82,17 @@ pub(super) fn attach_declared(project: &Project<'_>, service: &Entry<'_>, contai
         for entry in service.get(section).items() {
             let source = entry.get("source").text().unwrap_or_default();
             // Compose spells out a secret's default target, and `docker stack` does not.
-            let is_default = |target: &str| kind == ContentKind::Secret && target.strip_prefix("/run/secrets/") == Some(source);
+            let is_default = |target: &str| {
+                kind == ContentKind::Secret && target.strip_prefix("/run/secrets/") == Some(source)
+            };
             let [uid, gid] = ["uid", "gid"].map(|key| entry.get(key).count().unwrap_or(0).to_string());
             let file = SecretFile {
-                name: entry.get("target").text().filter(|target| !is_default(target)).unwrap_or(source).into(),
+                name: entry
+                    .get("target")
+                    .text()
+                    .filter(|target| !is_default(target))
+                    .unwrap_or(source)
+                    .into(),
                 uid,
                 gid,
                 mode: entry.get("mode").mode().unwrap_or(0o444),
@@ -78,33 +100,89 @@ pub(super) fn attach_declared(project: &Project<'_>, service: &Entry<'_>, contai
             attach(container, kind, project.reference(section, source, &entry), file);
         }
     }
-    container.secrets.sort_by(|a, b| a.secret_name.cmp(&b.secret_name));
-    container.configs.sort_by(|a, b| a.config_name.cmp(&b.config_name));
+    container
+        .secrets
+        .sort_by(|a, b| a.secret_name.cmp(&b.secret_name));
+    container
+        .configs
+        .sort_by(|a, b| a.config_name.cmp(&b.config_name));
 }
 
-/// Replaces the bind mount of a file. One that not everyone may read becomes a secret, because the API shows configs.
-pub(super) fn attach_file(project: &Project<'_>, service: &str, mount: &Entry<'_>, file: &File, container: &mut ContainerSpec) -> Content {
+/// Replaces the bind mount of a file. A private one becomes a secret, because the API shows configs.
+pub(super) fn attach_file(
+    project: &Project<'_>,
+    service: &str,
+    mount: &Entry<'_>,
+    file: &File,
+    container: &mut ContainerSpec,
+) -> Content {
     let target = mount.get("target").text().unwrap_or_default();
-    let kind = if file.mode & 0o004 == 0 { ContentKind::Secret } else { ContentKind::Config };
+    let is_private =
+        file.mode & 0o004 == 0 || [".env", ".key", ".pem"].iter().any(|end| target.ends_with(end));
+    let kind = if is_private {
+        ContentKind::Secret
+    } else {
+        ContentKind::Config
+    };
     // FNV-1a. The name must not depend on where the project is checked out.
-    let hash = service.bytes().chain(target.bytes()).fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    let base = target.rsplit('/').next().unwrap_or_default().replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
+    let hash = service
+        .bytes()
+        .chain(target.bytes())
+        .fold(0x811c_9dc5_u32, |hash, byte| {
+            (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
+        });
+    let base = target
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
     let readable = format!("{service}_{base}");
     let name = format!("{readable:.55}-{hash:08x}");
-    let mut spec = typed(mount, json!({"Name": name, "Labels": {crate::STACK_LABEL: project.name}}));
+    let mut spec = typed(
+        mount,
+        json!({"Name": name, "Labels": {crate::STACK_LABEL: project.name}}),
+    );
     if let Err(why) = fill(mount, kind, &mut spec, &file.data) {
         mount.refuse(why);
     }
+    mount.note(format!(
+        "{} is sent as a {kind}",
+        mount.get("source").text().unwrap_or_default()
+    ));
     let mode = if file.mode & 0o100 == 0 { 0o444 } else { 0o555 };
-    attach(container, kind, name, SecretFile { name: target.into(), uid: "0".into(), gid: "0".into(), mode });
-    Content { path: mount.path.clone(), kind, external: false, spec }
+    attach(
+        container,
+        kind,
+        name,
+        SecretFile {
+            name: target.into(),
+            uid: "0".into(),
+            gid: "0".into(),
+            mode,
+        },
+    );
+    Content {
+        path: mount.path.clone(),
+        kind,
+        external: false,
+        spec,
+    }
 }
 
 /// The name stands in for the id until the object exists.
 fn attach(container: &mut ContainerSpec, kind: ContentKind, name: String, file: SecretFile) {
     let file = Some(file);
     match kind {
-        ContentKind::Secret => container.secrets.push(SecretReference { file, secret_id: name.clone(), secret_name: name }),
-        ContentKind::Config => container.configs.push(ConfigReference { file, runtime: None, config_id: name.clone(), config_name: name }),
+        ContentKind::Secret => container.secrets.push(SecretReference {
+            file,
+            secret_id: name.clone(),
+            secret_name: name,
+        }),
+        ContentKind::Config => container.configs.push(ConfigReference {
+            file,
+            runtime: None,
+            config_id: name.clone(),
+            config_name: name,
+        }),
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{Project, typed, unless_empty};
 use crate::reader::Entry;
-use shoal_node_core_schedule::cron;
 use serde_json::{Value as Json, json};
 use shoal_api_types::swarm::ServiceSpec;
+use shoal_node_core_schedule::cron;
 
 /// The kernel's default, in microseconds.
 const CPU_PERIOD: f64 = 100_000.0;
@@ -12,17 +12,24 @@ const CPU_PERIOD: f64 = 100_000.0;
 pub(super) fn translate(project: &Project<'_>, key: &str, service: &Entry<'_>) -> ServiceSpec {
     let deploy = service.get("deploy");
     let labels = project.labels(&deploy);
-    let given = deploy.get("mode").one_of(&["replicated", "global", "replicated-job", "global-job"]);
+    let given = deploy
+        .get("mode")
+        .one_of(&["replicated", "global", "replicated-job", "global-job"]);
     let declared_job = given.is_some_and(|mode| mode.ends_with("-job"));
     let job = declared_job || project.awaited.contains(key) || labels.get(cron::LABEL).is_some();
     let global = given.is_some_and(|mode| mode.starts_with("global"));
     let replicas = deploy.get("replicas").count().or(service.get("scale").count());
     if global {
-        service.refuse_keys("deploy.replicas scale", "a global service has one task on each node: remove this or deploy.mode");
+        service.refuse_keys(
+            "deploy.replicas scale",
+            "a global service has one task on each node: remove this or deploy.mode",
+        );
     }
     let mode = match (global, job) {
         (false, false) => json!({"Replicated": {"Replicas": replicas}}),
-        (false, true) => json!({"ReplicatedJob": {"MaxConcurrent": replicas.map(|n| n.max(1)), "TotalCompletions": replicas}}),
+        (false, true) => {
+            json!({"ReplicatedJob": {"MaxConcurrent": replicas.map(|n| n.max(1)), "TotalCompletions": replicas}})
+        }
         (true, false) => json!({"Global": {}}),
         (true, true) => json!({"GlobalJob": {}}),
     };
@@ -34,7 +41,11 @@ pub(super) fn translate(project: &Project<'_>, key: &str, service: &Entry<'_>) -
     if job {
         deploy.skip_keys("update_config rollback_config", "a job has no rolling update");
     }
-    let update = |key| Some(deploy.get(key)).filter(|config| config.is_set() && !job).map(|config| update_config(&config));
+    let update = |key| {
+        Some(deploy.get(key))
+            .filter(|config| config.is_set() && !job)
+            .map(|config| update_config(&config))
+    };
     let spec = json!({
         "Name": format!("{}_{key}", project.name),
         "Labels": labels,
@@ -47,24 +58,30 @@ pub(super) fn translate(project: &Project<'_>, key: &str, service: &Entry<'_>) -
 }
 
 fn restart_policy(service: &Entry<'_>) -> Json {
-    let short = service.get("restart").parse("no, always, unless-stopped or on-failure[:COUNT]", |text| {
-        Some(match text.split_once(':').unwrap_or((text, "0")) {
-            ("no" | "false", _) => json!({"Condition": "none"}),
-            ("always" | "unless-stopped", _) => json!({"Condition": "any"}),
-            ("on-failure", count) => json!({"Condition": "on-failure", "MaxAttempts": count.parse::<u64>().ok()?}),
-            _ => return None,
-        })
-    });
+    let short = service
+        .get("restart")
+        .parse("no, always, unless-stopped or on-failure[:COUNT]", |text| {
+            Some(match text.split_once(':').unwrap_or((text, "0")) {
+                ("no" | "false", _) => json!({"Condition": "none"}),
+                ("always" | "unless-stopped", _) => json!({"Condition": "any"}),
+                ("on-failure", count) => {
+                    json!({"Condition": "on-failure", "MaxAttempts": count.parse::<u64>().ok()?})
+                }
+                _ => return None,
+            })
+        });
     let policy = service.at("deploy.restart_policy");
     if !policy.is_set() {
         return short.unwrap_or_default();
     }
-    let condition = policy.get("condition").parse("none, on-failure or any", |word| match word {
-        "none" | "no" => Some("none"),
-        "any" | "always" | "unless-stopped" => Some("any"),
-        "on-failure" => Some(word),
-        _ => None,
-    });
+    let condition = policy
+        .get("condition")
+        .parse("none, on-failure or any", |word| match word {
+            "none" | "no" => Some("none"),
+            "any" | "always" | "unless-stopped" => Some("any"),
+            "on-failure" => Some(word),
+            _ => None,
+        });
     json!({
         "Condition": condition,
         "Delay": policy.get("delay").nanoseconds(),
@@ -128,7 +145,8 @@ fn swap(limit: &Entry<'_>, memory: Option<i64>) -> Option<i64> {
 
 fn placement(service: &Entry<'_>) -> Json {
     let placement = service.at("deploy.placement");
-    let spread = |preference: &Entry<'_>| json!({"Spread": {"SpreadDescriptor": preference.get("spread").text()}});
+    let spread =
+        |preference: &Entry<'_>| json!({"Spread": {"SpreadDescriptor": preference.get("spread").text()}});
     let platform = service.get("platform").text().map(|text| {
         let architecture = text.split('/').nth(1).or((text != "linux").then_some(text));
         json!([{"OS": text.split_once('/').map_or("linux", |(os, _)| os), "Architecture": architecture}])

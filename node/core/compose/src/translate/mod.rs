@@ -25,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The size of the largest config.
 pub const FILE_BYTES_MAX: usize = 1000 << 10;
+/// The end of the error of [`Sources::file`] for a directory.
+pub const NOT_A_FILE: &str = "not a regular file";
 const SERVICES_MAX: usize = 1000;
 
 /// The client's files and environment.
@@ -34,8 +36,10 @@ pub trait Sources {
     fn variable(&self, name: &str) -> Result<String, String>;
     /// Whether the source of a bind mount belongs to the project, and not to the node.
     fn is_in_project(&self, path: &str) -> bool;
-/// The host name of the node that has the project's directory and its shared volumes, if the user named one.
-fn data_node(&self) -> Option<&str> { None }
+    /// The host name of the node that has the project's directory and its shared volumes, if the user named one.
+    fn data_node(&self) -> Option<&str> {
+        None
+    }
 }
 
 pub struct File {
@@ -52,34 +56,54 @@ struct Project<'a> {
     /// Services whose completion another one waits for.
     awaited: BTreeSet<&'a str>,
     /// Constraints to add, by service.
-ties: BTreeMap<String, String>,
-/// Collects the services that were refused for not being tied to a node.
-untied: RefCell<BTreeSet<String>>,
-/// The names that `links` give to each service.
+    ties: BTreeMap<String, String>,
+    /// Collects the services whose data is on one node, and that are not tied to it.
+    untied: RefCell<BTreeSet<String>>,
+    /// The names that `links` give to each service.
     links: BTreeMap<&'a str, BTreeSet<&'a str>>,
 }
 
 /// The stack is complete only if there is no refusal.
-pub fn translate(document: &Document, name: &str, nodes: &[Node], sources: &dyn Sources) -> (Stack, Findings) {
+pub fn translate(
+    document: &Document,
+    name: &str,
+    nodes: &[Node],
+    sources: &dyn Sources,
+) -> (Stack, Findings) {
     let (stack, findings, untied) = translate_with(document, name, nodes, sources, BTreeMap::new());
-let Some(node) = sources.data_node() else { return (stack, findings) };
-let ties = untied.into_iter().map(|service| (service, format!("node.hostname=={node}"))).collect();
-let (stack, findings, _) = translate_with(document, name, nodes, sources, ties);
-(stack, findings)
+    let Some(node) = sources.data_node() else {
+        return (stack, findings);
+    };
+    let ties = untied
+        .into_iter()
+        .map(|service| (service, format!("node.hostname=={node}")))
+        .collect();
+    let (stack, findings, _) = translate_with(document, name, nodes, sources, ties);
+    (stack, findings)
 }
 
-fn translate_with(document: &Document, name: &str, nodes: &[Node], sources: &dyn Sources, ties: BTreeMap<String, String>) -> (Stack, Findings, BTreeSet<String>) {
-let reader = Reader::default();
+fn translate_with(
+    document: &Document,
+    name: &str,
+    nodes: &[Node],
+    sources: &dyn Sources,
+    ties: BTreeMap<String, String>,
+) -> (Stack, Findings, BTreeSet<String>) {
+    let reader = Reader::default();
     let root = reader.root(&document.root);
     root.set_keys("name version").for_each(|entry| entry.accept());
     root.refuse_keys("models", service::NO_MODELS);
     root.refuse_keys("include", service::UNRESOLVED);
     if let Err(why) = validate::service_name(name) {
-        root.get("name").refuse(format!("invalid stack name {name:?}: {why}"));
+        root.get("name")
+            .refuse(format!("invalid stack name {name:?}: {why}"));
     }
     let mut services = root.get("services").entries();
     if !(1..=SERVICES_MAX).contains(&services.len()) {
-        root.get("services").refuse(format!("a stack has 1 to {SERVICES_MAX} services, and the selected profiles have {}", services.len()));
+        root.get("services").refuse(format!(
+            "a stack has 1 to {SERVICES_MAX} services, and the selected profiles have {}",
+            services.len()
+        ));
         services.clear();
     }
     let project = Project {
@@ -87,7 +111,9 @@ let reader = Reader::default();
         root,
         sources,
         nodes: nodes.iter().map(scheduler_node).collect(),
-        ties, untied: RefCell::default(), awaited: service::awaited(&services),
+        ties,
+        untied: RefCell::default(),
+        awaited: service::awaited(&services),
         links: networks::links(&services),
     };
     let mut stack = Stack {
@@ -97,13 +123,22 @@ let reader = Reader::default();
         contents: contents::declared(&project),
     };
     for (key, entry) in &services {
-        stack.services.push(service::translate(&project, key, entry, &mut stack.contents));
+        stack
+            .services
+            .push(service::translate(&project, key, entry, &mut stack.contents));
     }
     mounts::check_volumes(&project, &stack.services);
-if let Err(cycle) = sort_by_dependencies(&mut stack.services, |service| &service.spec)
-&& let Some(first) = stack.services.iter().find(|service| cycle.0.contains(&service.spec.name)) {
-project.service(&first.key).get("depends_on").refuse(format!("dependency cycle {cycle}: remove one dependency"));
-}
+    if let Err(cycle) = sort_by_dependencies(&mut stack.services, |service| &service.spec)
+        && let Some(first) = stack
+            .services
+            .iter()
+            .find(|service| cycle.0.contains(&service.spec.name))
+    {
+        project
+            .service(&first.key)
+            .get("depends_on")
+            .refuse(format!("dependency cycle {cycle}: remove one dependency"));
+    }
     (stack, reader.finish(&document.root), project.untied.take())
 }
 
@@ -126,7 +161,9 @@ impl<'a> Project<'a> {
     /// Like `object_name`, for an object that `user` refers to.
     fn reference(&self, section: &str, key: &str, user: &Entry<'_>) -> String {
         if self.root.value[section].get(key).is_none() {
-            user.refuse(format!("{key:?} is not defined: add it to the top-level {section}"));
+            user.refuse(format!(
+                "{key:?} is not defined: add it to the top-level {section}"
+            ));
         }
         self.object_name(section, key)
     }
@@ -142,7 +179,9 @@ impl<'a> Project<'a> {
 /// Converts to one of the API's types. A null field is an absent one.
 fn typed<T: DeserializeOwned + Default>(source: &Entry<'_>, mut value: Json) -> T {
     remove_nulls(&mut value);
-    serde_json::from_value(value).inspect_err(|why| source.refuse(why)).unwrap_or_default()
+    serde_json::from_value(value)
+        .inspect_err(|why| source.refuse(why))
+        .unwrap_or_default()
 }
 
 fn remove_nulls(value: &mut Json) {

@@ -14,19 +14,26 @@ use shoal_raft_objects::network::{OVERLAY, PREDEFINED};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-pub(super) const NO_FIXED_ADDRESS: &str = "each task gets its own address: remove this, and connect by the service's name";
+pub(super) const NO_FIXED_ADDRESS: &str =
+    "each task gets its own address: remove this, and connect by the service's name";
 
 pub(super) fn declared(project: &Project<'_>) -> Vec<Network> {
     let all = project.root.get("networks").entries().into_iter();
-    all.map(|(key, entry)| Network { request: request(project, key, &entry), external: entry.get("external").is_true(), path: entry.path })
-        .filter(|network| !PREDEFINED.contains(&network.request.name.as_str()))
-        .collect()
+    all.map(|(key, entry)| Network {
+        request: request(project, key, &entry),
+        external: entry.get("external").is_true(),
+        path: entry.path,
+    })
+    .filter(|network| !PREDEFINED.contains(&network.request.name.as_str()))
+    .collect()
 }
 
 fn request(project: &Project<'_>, key: &str, network: &Entry<'_>) -> NetworkCreateRequest {
     let mut driver = network.get("driver").text().unwrap_or(OVERLAY);
     if driver == "bridge" {
-        network.get("driver").note("becomes overlay, so that the network spans the nodes");
+        network
+            .get("driver")
+            .note("becomes overlay, so that the network spans the nodes");
         driver = OVERLAY;
     }
     for (name, option) in network.get("driver_opts").entries() {
@@ -35,7 +42,9 @@ fn request(project: &Project<'_>, key: &str, network: &Entry<'_>) -> NetworkCrea
         }
     }
     if network.get("enable_ipv4").flag() == Some(false) {
-        network.get("enable_ipv4").refuse("a cluster's network always has IPv4: remove this");
+        network
+            .get("enable_ipv4")
+            .refuse("a cluster's network always has IPv4: remove this");
     }
     let pool = |pool: &Entry<'_>| {
         json!({
@@ -66,29 +75,48 @@ fn request(project: &Project<'_>, key: &str, network: &Entry<'_>) -> NetworkCrea
 }
 
 fn check(request: &NetworkCreateRequest) -> Result<(), String> {
-    let mut spec = NetworkSpec { driver: request.driver.clone(), driver_options: request.options.clone().into_map(), ..NetworkSpec::default() };
+    let mut spec = NetworkSpec {
+        driver: request.driver.clone(),
+        driver_options: request.options.clone().into_map(),
+        ..NetworkSpec::default()
+    };
     spec.annotations.name.clone_from(&request.name);
     validate::network(&spec).map_err(|why| why.0)?;
-    labels::check(Place::Network, &request.labels, &BTreeMap::new())
+    labels::check(
+        Place::Network,
+        &request.labels.clone().into_map(),
+        &BTreeMap::new(),
+    )
 }
 
 pub(super) fn links<'a>(services: &[(&'a str, Entry<'a>)]) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
     let mut aliases: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-    let links = services.iter().flat_map(|(_, service)| service.get("links").texts());
+    let links = services
+        .iter()
+        .flat_map(|(_, service)| service.get("links").texts());
     for (service, alias) in links.filter_map(|link| link.split_once(':')) {
         aliases.entry(service).or_default().insert(alias);
     }
     aliases
 }
 
-pub(super) fn attachments(project: &Project<'_>, key: &str, service: &Entry<'_>) -> Vec<NetworkAttachmentConfig> {
+pub(super) fn attachments(
+    project: &Project<'_>,
+    key: &str,
+    service: &Entry<'_>,
+) -> Vec<NetworkAttachmentConfig> {
     let mut names = project.links.get(key).cloned().unwrap_or_default();
     names.extend(service.get("container_name").text());
     names.remove(key);
     let attach = |target: String, own: Vec<&str>| NetworkAttachmentConfig {
         aliases: match PREDEFINED.contains(&target.as_str()) {
             true => Vec::new(),
-            false => own.into_iter().chain([key]).chain(names.iter().copied()).map(str::to_owned).collect(),
+            false => own
+                .into_iter()
+                .chain([key])
+                .chain(names.iter().copied())
+                .map(str::to_owned)
+                .collect(),
         },
         target,
         ..Default::default()
@@ -99,14 +127,31 @@ pub(super) fn attachments(project: &Project<'_>, key: &str, service: &Entry<'_>)
         // A task without networks is on its node's bridge.
         None | Some("bridge" | "default") => {}
         Some(name @ ("host" | "none")) => all.push(attach(name.into(), Vec::new())),
-        Some(_) => mode.refuse("a task can share only the host's network: use networks, and connect by the service's name"),
+        Some(_) => mode.refuse(
+            "a task can share only the host's network: use networks, and connect by the service's name",
+        ),
     }
     for (network, entry) in service.get("networks").entries() {
-        entry.refuse_keys("ipv4_address ipv6_address link_local_ips mac_address", NO_FIXED_ADDRESS);
-        entry.refuse_keys("interface_name", "a task's interfaces are numbered: find the interface by its subnet");
-        entry.refuse_keys("driver_opts", "a task's interfaces have no options: use sysctls, or the network's driver_opts");
-        entry.skip_keys("priority gw_priority", "a task's default route is through its node");
-        all.push(attach(project.reference("networks", network, &entry), entry.get("aliases").texts()));
+        entry.refuse_keys(
+            "ipv4_address ipv6_address link_local_ips mac_address",
+            NO_FIXED_ADDRESS,
+        );
+        entry.refuse_keys(
+            "interface_name",
+            "a task's interfaces are numbered: find the interface by its subnet",
+        );
+        entry.refuse_keys(
+            "driver_opts",
+            "a task's interfaces have no options: use sysctls, or the network's driver_opts",
+        );
+        entry.skip_keys(
+            "priority gw_priority",
+            "a task's default route is through its node",
+        );
+        all.push(attach(
+            project.reference("networks", network, &entry),
+            entry.get("aliases").texts(),
+        ));
     }
     all.sort_by(|a, b| a.target.cmp(&b.target));
     all
@@ -116,13 +161,26 @@ pub(super) fn endpoint(service: &Entry<'_>, options: &mut Options) -> EndpointSp
     let mut ports = Vec::new();
     match service.get("network_mode").text() {
         Some("host" | "none") => service.skip_keys("ports", "nothing is forwarded in this network_mode"),
-        _ => ports.extend(service.get("ports").items().iter().map(|entry| port(entry, options))),
+        _ => ports.extend(
+            service
+                .get("ports")
+                .items()
+                .iter()
+                .map(|entry| port(entry, options)),
+        ),
     }
     ports.sort_by_key(|port| port.published_port);
     // A port is listed once for each of its addresses.
     let mut seen = BTreeSet::new();
     ports.retain(|port| seen.insert(port.clone()));
-    EndpointSpec { mode: service.at("deploy.endpoint_mode").one_of(&["vip", "dnsrr"]).unwrap_or_default().into(), ports }
+    EndpointSpec {
+        mode: service
+            .at("deploy.endpoint_mode")
+            .one_of(&["vip", "dnsrr"])
+            .unwrap_or_default()
+            .into(),
+        ports,
+    }
 }
 
 fn port(entry: &Entry<'_>, options: &mut Options) -> PortConfig {
@@ -138,15 +196,26 @@ fn port(entry: &Entry<'_>, options: &mut Options) -> PortConfig {
     let mut port = PortConfig {
         name: entry.get("name").text().unwrap_or_default().into(),
         protocol: entry.get("protocol").text().unwrap_or_default().to_lowercase(),
-        target_port: entry.get("target").parse("a port number", |text| text.parse().ok()).unwrap_or(0),
+        target_port: entry
+            .get("target")
+            .parse("a port number", |text| text.parse().ok())
+            .unwrap_or(0),
         published_port: first.unwrap_or(0),
-        publish_mode: entry.get("mode").one_of(&["ingress", "host"]).unwrap_or_default().into(),
+        publish_mode: entry
+            .get("mode")
+            .one_of(&["ingress", "host"])
+            .unwrap_or_default()
+            .into(),
     };
-    let address = entry.get("host_ip").parse("an IP address", |text| text.parse::<IpAddr>().ok());
+    let address = entry
+        .get("host_ip")
+        .parse("an IP address", |text| text.parse::<IpAddr>().ok());
     // The routing mesh listens on all addresses, so it would expose a port that is meant for one.
     if let Some(address) = address.filter(|address| !address.is_unspecified()) {
         if port.publish_mode != "host" {
-            entry.get("host_ip").note(format!("the port is published on {address} only of nodes that run a task"));
+            entry.get("host_ip").note(format!(
+                "the port is published on {address} only of nodes that run a task"
+            ));
         }
         port.publish_mode = "host".into();
         options.add("publish-address", SocketAddr::new(address, port.published_port));

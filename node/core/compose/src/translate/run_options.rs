@@ -25,7 +25,12 @@ const NAMESPACES: [(&str, &str, &[&str]); 5] = [
     ("userns_mode", "userns", &["host"]),
     ("uts", "uts", &["host"]),
 ];
-const THROTTLES: [&str; 4] = ["device_read_bps", "device_read_iops", "device_write_bps", "device_write_iops"];
+const THROTTLES: [&str; 4] = [
+    "device_read_bps",
+    "device_read_iops",
+    "device_write_bps",
+    "device_write_iops",
+];
 
 #[derive(Default)]
 pub(super) struct Options(BTreeMap<String, Vec<String>>);
@@ -40,11 +45,19 @@ impl Options {
     }
 
     pub fn add_to(self, labels: &mut BTreeMap<String, String>) {
-        labels.extend(self.0.into_iter().map(|(label, values)| (label, values.join(","))));
+        labels.extend(
+            self.0
+                .into_iter()
+                .map(|(label, values)| (label, values.join(","))),
+        );
     }
 }
 
-pub(super) fn translate(project: &Project<'_>, service: &Entry<'_>, container: &mut ContainerSpec) -> Options {
+pub(super) fn translate(
+    project: &Project<'_>,
+    service: &Entry<'_>,
+    container: &mut ContainerSpec,
+) -> Options {
     let mut options = Options::default();
     for (key, option) in VERBATIM {
         if let Some(value) = service.at(key).text() {
@@ -53,7 +66,10 @@ pub(super) fn translate(project: &Project<'_>, service: &Entry<'_>, container: &
     }
     for (key, option, modes) in NAMESPACES {
         let entry = service.get(key);
-        if entry.text().is_some_and(|mode| mode.starts_with("service:") || mode.starts_with("container:")) {
+        if entry
+            .text()
+            .is_some_and(|mode| mode.starts_with("service:") || mode.starts_with("container:"))
+        {
             entry.refuse("the other container may be on another node: run both programs in one service");
         } else if let Some(mode) = entry.one_of(modes) {
             options.add(option, mode);
@@ -67,7 +83,12 @@ pub(super) fn translate(project: &Project<'_>, service: &Entry<'_>, container: &
     for key in THROTTLES {
         for limit in service.get("blkio_config").get(key).items() {
             // Compose's JSON has the capitals.
-            let [path, rate] = ["path Path", "rate Rate"].map(|keys| limit.set_keys(keys).find_map(|field| field.text()).unwrap_or_default());
+            let [path, rate] = ["path Path", "rate Rate"].map(|keys| {
+                limit
+                    .set_keys(keys)
+                    .find_map(|field| field.text())
+                    .unwrap_or_default()
+            });
             options.add(&key.replace('_', "-"), format!("{path}:{rate}"));
         }
     }
@@ -80,7 +101,10 @@ pub(super) fn translate(project: &Project<'_>, service: &Entry<'_>, container: &
     for requests in service.set_keys("gpus deploy.resources.reservations.devices") {
         match requests.value == "all" {
             true => options.add("gpus", "all"),
-            false => requests.items().iter().for_each(|request| add_gpus(request, &mut options)),
+            false => requests
+                .items()
+                .iter()
+                .for_each(|request| add_gpus(request, &mut options)),
         }
     }
     for entry in service.get("security_opt").items() {
@@ -93,17 +117,38 @@ pub(super) fn translate(project: &Project<'_>, service: &Entry<'_>, container: &
 fn device(entry: &Entry<'_>) -> String {
     let parts: Vec<&str> = match entry.value.as_str() {
         Some(text) => text.split(':').collect(),
-        None => entry.set_keys("source target permissions").filter_map(|part| part.text()).collect(),
+        None => entry
+            .set_keys("source target permissions")
+            .filter_map(|part| part.text())
+            .collect(),
     };
-    let clean = |part: &str| if part.starts_with('/') { binds::clean(part) } else { part.into() };
-    let mut parts: Vec<String> = parts.into_iter().filter(|part| *part != "rwm").map(clean).collect();
+    let clean = |part: &str| {
+        if part.starts_with('/') {
+            binds::clean(part)
+        } else {
+            part.into()
+        }
+    };
+    let mut parts: Vec<String> = parts
+        .into_iter()
+        .filter(|part| *part != "rwm")
+        .map(clean)
+        .collect();
     parts.dedup();
     parts.join(":")
 }
 
 fn add_gpus(request: &Entry<'_>, options: &mut Options) {
-    request.refuse_keys("options", "devices are configured by the node's CDI files: set the options there");
-    if request.get("capabilities").texts().iter().any(|name| *name != "gpu") {
+    request.refuse_keys(
+        "options",
+        "devices are configured by the node's CDI files: set the options there",
+    );
+    if request
+        .get("capabilities")
+        .texts()
+        .iter()
+        .any(|name| *name != "gpu")
+    {
         request.skip_keys("capabilities", "the node's CDI files define what a GPU offers");
     }
     let prefix = match request.get("driver").one_of(&["nvidia", "cdi"]) {
@@ -112,13 +157,20 @@ fn add_gpus(request: &Entry<'_>, options: &mut Options) {
     };
     let ids = request.get("device_ids").texts();
     match request.get("count").text() {
-        _ if !ids.is_empty() => ids.iter().for_each(|id| options.add("device", format!("{prefix}{id}"))),
+        _ if !ids.is_empty() => ids
+            .iter()
+            .for_each(|id| options.add("device", format!("{prefix}{id}"))),
         None | Some("-1") => options.add("gpus", "all"),
         Some(count) => options.add("gpus", count),
     }
 }
 
-fn add_security_option(project: &Project<'_>, entry: &Entry<'_>, container: &mut ContainerSpec, options: &mut Options) {
+fn add_security_option(
+    project: &Project<'_>,
+    entry: &Entry<'_>,
+    container: &mut ContainerSpec,
+    options: &mut Options,
+) {
     let Some(text) = entry.text() else { return };
     let privileges = container.privileges.get_or_insert_default();
     match text.split_once(['=', ':']).unwrap_or((text, "true")) {
@@ -126,7 +178,12 @@ fn add_security_option(project: &Project<'_>, entry: &Entry<'_>, container: &mut
         ("label", _) => entry.note("has no effect: containers get no SELinux labels"),
         ("seccomp", "builtin") => {}
         ("seccomp", path) if path != "unconfined" => match project.sources.file(path) {
-            Ok(file) => privileges.seccomp = Some(SeccompOpts { mode: "custom".into(), profile: BASE64_STANDARD.encode(file.data) }),
+            Ok(file) => {
+                privileges.seccomp = Some(SeccompOpts {
+                    mode: "custom".into(),
+                    profile: BASE64_STANDARD.encode(file.data),
+                })
+            }
             Err(why) => entry.refuse(why),
         },
         (name, value) => options.add("security-opt", format!("{name}={value}")),

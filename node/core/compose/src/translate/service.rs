@@ -1,14 +1,16 @@
 //! One service: its parts put together, its dependencies, and the checks that the daemon will repeat.
 
-use super::{Project, build, container, contents, deploy, mounts, networks, run_options, typed, unless_empty};
+use super::{
+    Project, build, container, contents, deploy, mounts, networks, run_options, typed, unless_empty,
+};
 use crate::reader::Entry;
 use crate::stack::IMAGE_LABEL;
-use shoal_node_core_schedule::depends;
 use crate::{Content, Service};
 use serde_json::json;
 use shoal_api_types::swarm::{ServiceSpec, TaskSpec};
 use shoal_node_core_cluster::{defaults, validate};
 use shoal_node_core_host::{labels, task};
+use shoal_node_core_schedule::{cron, depends};
 use std::collections::BTreeSet;
 
 pub(super) const NO_MODELS: &str = "there is no model runner: run the model's server as a service";
@@ -34,7 +36,12 @@ const REFUSED: &[(&str, &str)] = &[
     ("volumes_from", "the other container may be on another node: mount a named volume in both services"),
 ];
 
-pub(super) fn translate(project: &Project<'_>, key: &str, entry: &Entry<'_>, shipped: &mut Vec<Content>) -> Service {
+pub(super) fn translate(
+    project: &Project<'_>,
+    key: &str,
+    entry: &Entry<'_>,
+    shipped: &mut Vec<Content>,
+) -> Service {
     for (keys, message) in REFUSED {
         entry.refuse_keys(keys, message);
     }
@@ -42,7 +49,9 @@ pub(super) fn translate(project: &Project<'_>, key: &str, entry: &Entry<'_>, shi
     entry.skip_keys("attach", "it is for `docker compose up`");
     entry.skip_keys("expose", "services on one network reach all ports of each other");
     // Compose has applied these.
-    entry.set_keys("profiles label_file").for_each(|applied| applied.accept());
+    entry
+        .set_keys("profiles label_file")
+        .for_each(|applied| applied.accept());
 
     let build = build::translate(entry);
     let image = entry.get("image").text().map(str::to_owned).unwrap_or_else(|| {
@@ -52,15 +61,21 @@ pub(super) fn translate(project: &Project<'_>, key: &str, entry: &Entry<'_>, shi
         format!("{}-{key}", project.name).to_lowercase()
     });
     let mut spec = deploy::translate(project, key, entry);
-    spec.task_template.placement.get_or_insert_default().constraints.extend(project.ties.get(&spec.name).cloned());
-let mut container = container::translate(project, entry, &image);
+    spec.task_template
+        .placement
+        .get_or_insert_default()
+        .constraints
+        .extend(project.ties.get(&spec.name).cloned());
+    let mut container = container::translate(project, entry, &image);
     let mut options = run_options::translate(project, entry, &mut container);
     spec.endpoint_spec = Some(networks::endpoint(entry, &mut options));
     options.add_to(&mut container.labels);
     contents::attach_declared(project, entry, &mut container);
     mounts::translate(project, entry, &spec, &mut container, shipped);
     let logging = entry.get("logging");
-    let driver = unless_empty(json!({"Name": logging.get("driver").text(), "Options": logging.get("options").pairs()}));
+    let driver = unless_empty(
+        json!({"Name": logging.get("driver").text(), "Options": logging.get("options").pairs()}),
+    );
     spec.task_template.log_driver = typed(&logging, driver);
     spec.task_template.networks = networks::attachments(project, key, entry);
     spec.task_template.container_spec = Some(container);
@@ -68,28 +83,54 @@ let mut container = container::translate(project, entry, &image);
     add_dependencies(project, entry, &mut spec);
     defaults::complete(&mut spec);
     check(entry, &spec);
-    Service { key: key.into(), spec, build, always_pull: always_pulls(entry), exact_image: None }
+    Service {
+        key: key.into(),
+        spec,
+        build,
+        always_pull: always_pulls(entry),
+        exact_image: None,
+    }
 }
 
 pub(super) fn awaited<'a>(services: &[(&'a str, Entry<'a>)]) -> BTreeSet<&'a str> {
-    let all = services.iter().flat_map(|(_, service)| service.get("depends_on").entries());
-    all.filter(|(_, dependency)| dependency.value["condition"] == COMPLETED).map(|(name, _)| name).collect()
+    let all = services
+        .iter()
+        .flat_map(|(_, service)| service.get("depends_on").entries());
+    all.filter(|(_, dependency)| dependency.value["condition"] == COMPLETED)
+        .map(|(name, _)| name)
+        .collect()
 }
 
 fn add_dependencies(project: &Project<'_>, entry: &Entry<'_>, spec: &mut ServiceSpec) {
-    let mut all: Vec<String> = spec.labels.remove(depends::LABEL).iter().flat_map(|label| label.split(',')).map(str::to_owned).collect();
+    let mut all: Vec<String> = spec
+        .labels
+        .remove(depends::LABEL)
+        .iter()
+        .flat_map(|label| label.split(','))
+        .map(str::to_owned)
+        .collect();
     for (name, dependency) in entry.get("depends_on").entries() {
-        let condition = match dependency.get("condition").one_of(&["service_started", "service_healthy", COMPLETED]) {
-            Some("service_healthy") => "healthy",
-            Some(COMPLETED) => "completed",
-            _ => "started",
-        };
+        let condition =
+            match dependency
+                .get("condition")
+                .one_of(&["service_started", "service_healthy", COMPLETED])
+            {
+                Some("service_healthy") => "healthy",
+                Some(COMPLETED) => "completed",
+                _ => "started",
+            };
         // Compose sets it for each link.
         if dependency.get("restart").is_true() && !entry.get("links").is_set() {
             dependency.skip_keys("restart", "a service is restarted only if it changes itself");
         }
         let optional = dependency.get("required").flag() == Some(false);
         if project.service(name).is_set() {
+            if project.service(name).value["deploy"]["labels"]
+                .get(cron::LABEL)
+                .is_some()
+            {
+                dependency.note("waits for a run of the scheduled job: `shoal service run` starts one");
+            }
             if optional {
                 dependency.skip_keys("required", "a dependency that is deployed is waited for");
             }
@@ -103,8 +144,10 @@ fn add_dependencies(project: &Project<'_>, entry: &Entry<'_>, spec: &mut Service
     }
     if !all.is_empty() {
         spec.labels.insert(depends::LABEL.into(), all.join(","));
-// Dependencies are written first, so the leader need not wait for further writes.
-spec.labels.entry(depends::SETTLE.into()).or_insert_with(|| "0s".into());
+        // Dependencies are written first, so the leader need not wait for further writes.
+        spec.labels
+            .entry(depends::SETTLE.into())
+            .or_insert_with(|| "0s".into());
     }
 }
 
@@ -131,13 +174,23 @@ fn check(entry: &Entry<'_>, whole: &ServiceSpec) {
     let parts: [(&str, fn(&mut ServiceSpec, ServiceSpec)); 6] = [
         ("deploy", |part, whole| part.mode = whole.mode),
         ("deploy.labels", |part, whole| part.labels = whole.labels),
-        ("deploy.update_config", |part, whole| part.update_config = whole.update_config),
-        ("deploy.resources", |part, whole| part.task_template.resources = whole.task_template.resources),
-        ("deploy.placement", |part, whole| part.task_template.placement = whole.task_template.placement),
+        ("deploy.update_config", |part, whole| {
+            part.update_config = whole.update_config
+        }),
+        ("deploy.resources", |part, whole| {
+            part.task_template.resources = whole.task_template.resources
+        }),
+        ("deploy.placement", |part, whole| {
+            part.task_template.placement = whole.task_template.placement
+        }),
         ("ports", |part, whole| part.endpoint_spec = whole.endpoint_spec),
     ];
     let task_template: TaskSpec = typed(entry, json!({"ContainerSpec": {"Image": "image"}}));
-    let mut part = ServiceSpec { name: "name".into(), task_template, ..ServiceSpec::default() };
+    let mut part = ServiceSpec {
+        name: "name".into(),
+        task_template,
+        ..ServiceSpec::default()
+    };
     for (key, add) in parts {
         add(&mut part, whole.clone());
         if let Err(error) = validate_spec(&part) {
@@ -152,7 +205,7 @@ fn validate_spec(spec: &ServiceSpec) -> Result<(), Box<dyn std::error::Error>> {
     validate::choices(spec)?;
     labels::check_service(spec, None)?;
     validate::service(spec)?;
-shoal_node_core_schedule::check(spec)?;
+    shoal_node_core_schedule::check(spec)?;
     validate::task(&spec.task_template)?;
     Ok(task::check(spec)?)
 }

@@ -14,8 +14,14 @@ struct Client;
 impl Sources for Client {
     fn file(&self, path: &str) -> Result<File, String> {
         match path {
-            "/p/app.conf" => Ok(File { data: b"a".into(), mode: 0o644 }),
-            "/p/key.pem" => Ok(File { data: b"b".into(), mode: 0o600 }),
+            "/p/app.conf" => Ok(File {
+                data: b"a".into(),
+                mode: 0o644,
+            }),
+            "/p/key.pem" => Ok(File {
+                data: b"b".into(),
+                mode: 0o600,
+            }),
             _ => Err("not a regular file".into()),
         }
     }
@@ -30,12 +36,19 @@ impl Sources for Client {
 }
 
 fn cluster() -> Cluster {
-    let node = |name| json!({"ID": name, "Description": {"Hostname": name, "Resources": {"MemoryBytes": 1 << 30}}});
-    Cluster { nodes: from_value(json!([node("a"), node("b")])).unwrap(), ..Cluster::default() }
+    let node =
+        |name| json!({"ID": name, "Description": {"Hostname": name, "Resources": {"MemoryBytes": 1 << 30}}});
+    Cluster {
+        nodes: from_value(json!([node("a"), node("b")])).unwrap(),
+        ..Cluster::default()
+    }
 }
 
 fn translated(services: &str) -> (Stack, Findings) {
-    let document = Document::parse(&format!("{{name: p, volumes: {{v: {{}}}}, services: {{{services}}}}}")).unwrap();
+    let document = Document::parse(&format!(
+        "{{name: p, volumes: {{v: {{}}}}, services: {{{services}}}}}"
+    ))
+    .unwrap();
     shoal_node_core_compose::translate(&document, "p", &cluster().nodes, &Client)
 }
 
@@ -46,20 +59,30 @@ fn stack(services: &str) -> Stack {
 }
 
 fn text(findings: &BTreeSet<Finding>) -> String {
-    findings.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n")
+    findings
+        .iter()
+        .map(ToString::to_string)
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Carries out the first `writes` steps of a deploy.
 fn deploy(cluster: &mut Cluster, services: &str, writes: usize) {
     let stack = stack(services);
     let steps = shoal_node_core_compose::plan(&stack, cluster, &[], false).steps;
-    let written = steps.into_iter().filter(|step| step.action != Action::Keep).take(writes).map(|step| Service {
-        id: step.spec.name.clone(),
-        previous_spec: step.deployed.map(|old| old.spec.clone()),
-        spec: step.spec,
-        ..Service::default()
-    });
+    let written = steps
+        .into_iter()
+        .filter(|step| step.action != Action::Keep)
+        .take(writes)
+        .map(|step| Service {
+            id: step.spec.name.clone(),
+            previous_spec: step.deployed.map(|old| old.spec.clone()),
+            spec: step.spec,
+            ..Service::default()
+        });
     let written: Vec<Service> = written.collect();
-    cluster.services.retain(|old| written.iter().all(|new| new.id != old.id));
+    cluster
+        .services
+        .retain(|old| written.iter().all(|new| new.id != old.id));
     cluster.services.extend(written);
 }

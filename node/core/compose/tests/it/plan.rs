@@ -9,9 +9,21 @@ fn changes_are_shown_with_their_effect() {
         ("x-own: 1", Action::Keep, ""),
         ("scale: 2", Action::Update, "Replicas: 1 -> 2"),
         ("environment: {A: b}", Action::Restart, "Env.A: (none) -> b"),
-        ("environment: {URL: 'pg://a:b@c'}", Action::Restart, "Env.URL: (none) -> (hidden)"),
-        ("ports: [{target: 1, published: 2}]", Action::Restart, "Ports.2:1/tcp: (none) -> ingress"),
-        ("deploy: {placement: {constraints: [node.id==a]}}", Action::Relocate, r#"Placement.Constraints: (none) -> ["node.id==a"]"#),
+        (
+            "environment: {URL: 'pg://a:b@c'}",
+            Action::Restart,
+            "Env.URL: (none) -> (hidden)",
+        ),
+        (
+            "ports: [{target: 1, published: 2}]",
+            Action::Restart,
+            "Ports.2:1/tcp: (none) -> ingress",
+        ),
+        (
+            "deploy: {placement: {constraints: [node.id==a]}}",
+            Action::Relocate,
+            r#"Placement.Constraints: (none) -> ["node.id==a"]"#,
+        ),
     ] {
         let stack = stack(&format!("a: {{image: i, {keys}}}"));
         let step = plan(&stack, &cluster, &[], false).steps.remove(0);
@@ -25,8 +37,17 @@ fn a_pinned_digest_stays_and_another_image_does_not() {
     let mut cluster = cluster();
     deploy(&mut cluster, "a: {image: i}", 1);
     for (running, action) in [("i:latest@sha256:00", Action::Keep), ("i:2", Action::Restart)] {
-        cluster.services[0].spec.task_template.container_spec.as_mut().unwrap().image = running.into();
-        assert_eq!(plan(&stack("a: {image: i}"), &cluster, &[], false).steps[0].action, action);
+        cluster.services[0]
+            .spec
+            .task_template
+            .container_spec
+            .as_mut()
+            .unwrap()
+            .image = running.into();
+        assert_eq!(
+            plan(&stack("a: {image: i}"), &cluster, &[], false).steps[0].action,
+            action
+        );
     }
 }
 
@@ -35,18 +56,35 @@ fn conflicts_are_found_before_any_write() {
     let mut cluster = cluster();
     deploy(&mut cluster, "a: {image: i}", 1);
     let port = "ports: [{target: 1, published: 2}]";
-    let stack = stack(&format!("a: {{image: i, {port}, deploy: {{mode: global}}}}, b: {{image: i, {port}}}"));
-    let keys: Vec<String> = plan(&stack, &cluster, &[], false).findings.refusals.into_iter().map(|refusal| refusal.key).collect();
+    let stack = stack(&format!(
+        "a: {{image: i, {port}, deploy: {{mode: global}}}}, b: {{image: i, {port}}}"
+    ));
+    let keys: Vec<String> = plan(&stack, &cluster, &[], false)
+        .findings
+        .refusals
+        .into_iter()
+        .map(|refusal| refusal.key)
+        .collect();
     assert_eq!(keys, ["services.a.deploy.mode", "services.b.ports"]);
 }
 
 #[test]
 fn reservations_add_up_across_services() {
     let cluster = cluster();
-    let misfits = |services: &str| text(&fit::check(&plan(&stack(services), &cluster, &[], false), &cluster.nodes, &[]).refusals);
+    let misfits = |services: &str| {
+        text(&fit::check(&plan(&stack(services), &cluster, &[], false), &cluster.nodes, &[]).refusals)
+    };
     let tied = "z: {image: i, mem_reservation: 600m, deploy: {placement: {constraints: [node.id==a]}}}";
-    assert_eq!(misfits(&format!("x: {{image: i, mem_reservation: 600m}}, {tied}")), "");
-    assert!(misfits(&format!("x: {{image: i, mem_reservation: 600m, scale: 2}}, {tied}")).starts_with("services.x: 1 of 2 tasks"));
+    assert_eq!(
+        misfits(&format!("x: {{image: i, mem_reservation: 600m}}, {tied}")),
+        ""
+    );
+    assert!(
+        misfits(&format!(
+            "x: {{image: i, mem_reservation: 600m, scale: 2}}, {tied}"
+        ))
+        .starts_with("services.x: 1 of 2 tasks")
+    );
     assert!(misfits("x: {image: i, privileged: true}").contains("privileged"));
 }
 
@@ -61,13 +99,48 @@ fn rollback_undoes_just_the_last_deploy_however_interrupted() {
         deploy(&mut cluster, "a: {image: v1}, b: {image: v1}, c: {image: v1}", 3);
         deploy(&mut cluster, "a: {image: v2}, b: {image: v1}, c: {image: v1}", 3);
         for writes in [writes, 3] {
-            deploy(&mut cluster, "a: {image: v2}, b: {image: v3}, c: {image: v3}", writes);
+            deploy(
+                &mut cluster,
+                "a: {image: v2}, b: {image: v3}, c: {image: v3}",
+                writes,
+            );
         }
         assert_eq!(chosen(&cluster), ["p_b", "p_c"]);
         for (name, left) in [("p_b", &["p_c"][..]), ("p_c", &[])] {
-            let service = cluster.services.iter_mut().find(|service| service.id == name).unwrap();
+            let service = cluster
+                .services
+                .iter_mut()
+                .find(|service| service.id == name)
+                .unwrap();
             std::mem::swap(&mut service.spec, service.previous_spec.as_mut().unwrap());
             assert_eq!(chosen(&cluster), left);
         }
     }
+}
+
+#[test]
+fn a_database_keeps_its_node_and_a_new_one_is_migrated() {
+    let file = |node: &str| {
+        format!(
+            "db: {{image: i, volumes: [{{type: volume, source: v, target: /v}}], deploy: {{placement: {{constraints: [node.id=={node}]}}}}}}, \
+             job: {{image: i, depends_on: {{db: {{}}}}, deploy: {{mode: replicated-job}}}}"
+        )
+    };
+    let mut cluster = cluster();
+    deploy(&mut cluster, &file("a"), 2);
+    let task =
+        serde_json::from_str(r#"{"ServiceID": "p_db", "NodeID": "a", "DesiredState": "running"}"#).unwrap();
+    assert!(
+        text(
+            &plan(&stack(&file("b")), &cluster, &[task], false)
+                .findings
+                .refusals
+        )
+        .contains("excludes a, which has the data of p_v")
+    );
+    cluster.services.remove(0);
+    assert_eq!(
+        plan(&stack(&file("b")), &cluster, &[], false).steps[1].action,
+        Action::RunAgain
+    );
 }

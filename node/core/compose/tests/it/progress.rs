@@ -8,11 +8,18 @@ fn after(keys: &str, update: &str, seconds: &[&str]) -> State {
     let mut cluster = cluster();
     deploy(&mut cluster, &format!("a: {{image: i, {keys}}}"), 1);
     cluster.services[0].update_status = from_value(json!({"State": update})).unwrap();
-    let mut seen = Observation { services: cluster.services, ..Observation::default() };
+    let mut seen = Observation {
+        services: cluster.services,
+        ..Observation::default()
+    };
     let mut watched = [Watched::new("p_a", true)];
     for states in seconds {
         let task = |(id, state): (usize, &str)| {
-            let desired = if matches!(state, "failed" | "complete") { "shutdown" } else { "running" };
+            let desired = if matches!(state, "failed" | "complete") {
+                "shutdown"
+            } else {
+                "running"
+            };
             json!({"ID": id.to_string(), "ServiceID": "p_a", "Slot": 1, "DesiredState": desired, "Status": {"State": state, "Err": "why"}})
         };
         seen.tasks = from_value(states.split(' ').enumerate().map(task).collect()).unwrap();
@@ -27,7 +34,10 @@ fn a_task_must_outlive_the_monitor_time() {
     assert_eq!(after("", "", &["running"; 5]), State::Starting);
     assert_eq!(after("", "", &["running"; 6]), State::Ready);
     assert_eq!(after("", "updating", &["running"; 6]), State::Starting);
-    assert_eq!(after("", "", &[["running"; 3], ["failed running"; 3]].concat()), State::Starting);
+    assert_eq!(
+        after("", "", &[["running"; 3], ["failed running"; 3]].concat()),
+        State::Starting
+    );
 }
 
 #[test]

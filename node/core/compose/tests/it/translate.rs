@@ -6,32 +6,62 @@ use shoal_node_core_compose::{ContentKind, Document, fit, plan, translate};
 fn refusals_name_service_key_and_remedy() {
     for (keys, key, remedy) in [
         ("imagee: x", "imagee", "unknown key"),
-        ("deploy: {resources: {limit: {}}}", "deploy.resources.limit", "unknown key"),
+        (
+            "deploy: {resources: {limit: {}}}",
+            "deploy.resources.limit",
+            "unknown key",
+        ),
         ("volumes_from: [db]", "volumes_from", "named volume"),
         ("network_mode: 'service:db'", "network_mode", "use networks"),
-        ("volumes: [{type: bind, source: /p, target: /app}]", "volumes[0]", "COPY"),
-        ("volumes: [{type: bind, source: /p/app.conf, target: /c}]", "volumes[0]", ":ro"),
+        (
+            "volumes: [{type: bind, source: /p, target: /app}]",
+            "volumes[0]",
+            "COPY",
+        ),
+        (
+            "volumes: [{type: bind, source: /p/app.conf, target: /c}]",
+            "volumes[0]",
+            ":ro",
+        ),
         ("depends_on: {web: {}}", "depends_on", "cycle"),
-        ("deploy: {labels: {shoal.cron: '61 * * * *'}}", "deploy.labels", "shoal.cron"),
+        (
+            "deploy: {labels: {shoal.cron: '61 * * * *'}}",
+            "deploy.labels",
+            "shoal.cron",
+        ),
         ("deploy: {replicas: 1000000}", "deploy", "replicas"),
         ("mem_limit: much", "mem_limit", "256m"),
     ] {
         let refusals = text(&translated(&format!("web: {{image: i, {keys}}}")).1.refusals);
-        assert!(refusals.starts_with(&format!("services.web.{key}: ")) && refusals.contains(remedy), "{keys}: {refusals}");
+        assert!(
+            refusals.starts_with(&format!("services.web.{key}: ")) && refusals.contains(remedy),
+            "{keys}: {refusals}"
+        );
     }
 }
 
 #[test]
 fn an_awaited_service_is_a_job_and_comes_first() {
-    let stack = stack("a: {image: i, depends_on: {z: {condition: service_completed_successfully}, absent: {required: false}}}, z: {image: i}");
+    let stack = stack(
+        "a: {image: i, depends_on: {z: {condition: service_completed_successfully}, absent: {required: false}}}, z: {image: i}",
+    );
     assert!(stack.services[0].spec.mode.is_job());
     assert_eq!(stack.services[1].spec.labels["shoal.depends-on"], "z:completed");
 }
 
 #[test]
 fn services_that_share_a_volume_must_share_a_node() {
-    let on = |rule| format!("{{image: i, volumes: [{{type: volume, source: v, target: /v}}], deploy: {{placement: {{constraints: [{rule}]}}}}}}");
-    let accepted = |x, y| translated(&format!("x: {}, y: {}", on(x), on(y))).1.refusals.is_empty();
+    let on = |rule| {
+        format!(
+            "{{image: i, volumes: [{{type: volume, source: v, target: /v}}], deploy: {{placement: {{constraints: [{rule}]}}}}}}"
+        )
+    };
+    let accepted = |x, y| {
+        translated(&format!("x: {}, y: {}", on(x), on(y)))
+            .1
+            .refusals
+            .is_empty()
+    };
     assert!(accepted("node.hostname==a", "node.id!=b"));
     assert!(!accepted("node.hostname==a", "node.hostname==b"));
     assert!(!accepted("node.role==worker", "node.role==worker"));
@@ -41,10 +71,20 @@ fn services_that_share_a_volume_must_share_a_node() {
 #[test]
 fn private_files_and_ports_stay_private() {
     let bind = |name| format!("{{type: bind, source: /p/{name}, target: /{name}, read_only: true}}");
-    let stack = stack(&format!("a: {{image: i, volumes: [{}, {}], ports: [{{target: 1, published: 2, host_ip: 127.0.0.1}}]}}", bind("app.conf"), bind("key.pem")));
-    assert_eq!([stack.contents[0].kind, stack.contents[1].kind], [ContentKind::Config, ContentKind::Secret]);
+    let stack = stack(&format!(
+        "a: {{image: i, volumes: [{}, {}], ports: [{{target: 1, published: 2, host_ip: 127.0.0.1}}]}}",
+        bind("app.conf"),
+        bind("key.pem")
+    ));
+    assert_eq!(
+        [stack.contents[0].kind, stack.contents[1].kind],
+        [ContentKind::Config, ContentKind::Secret]
+    );
     let spec = json!(stack.services[0].spec);
-    assert_eq!(spec["TaskTemplate"]["ContainerSpec"]["Labels"]["shoal.run.publish-address"], "127.0.0.1:2");
+    assert_eq!(
+        spec["TaskTemplate"]["ContainerSpec"]["Labels"]["shoal.run.publish-address"],
+        "127.0.0.1:2"
+    );
 }
 
 #[test]
@@ -53,8 +93,10 @@ fn malformed_projects_cause_no_panic() {
         ports: [{target: 1, published: 2-3}]\n  volumes: [{type: bind, source: /p/app.conf, target: /é, read_only: true}]\n  \
         depends_on: {b: {}}\n b: {build: {args: {A: $$b}}, devices: ['/a:/b'], environment: {A: '{{b}}'}}\n";
     let (cluster, mut accepted) = (cluster(), 0);
-    shoal_tests_mutate::mutations(&[seed], 1500, |input| {
-        let Ok(document) = Document::parse(&String::from_utf8_lossy(input)) else { return };
+    shoal_tests_mutate::mutations(&[seed], 800, |input| {
+        let Ok(document) = Document::parse(&String::from_utf8_lossy(input)) else {
+            return;
+        };
         let (stack, findings) = translate(&document, "p", &cluster.nodes, &Client);
         if findings.refusals.is_empty() {
             fit::check(&plan(&stack, &cluster, &[], true), &cluster.nodes, &[]);

@@ -14,7 +14,11 @@ fn one_file_runs_under_compose_and_on_three_nodes() {
     let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/examples/shop/.");
     run_ok(Command::new("cp").args(["-r", example]).arg(&shop.dir));
     std::fs::write(shop.dir.join(".env"), "POSTGRES_IMAGE=shoal-test/postgres\n").unwrap();
-    shop.host.docker_ok(&["load", "-i", &std::env::var("SHOAL_TEST_POSTGRES").expect("SHOAL_TEST_POSTGRES")]);
+    shop.host.docker_ok(&[
+        "load",
+        "-i",
+        &std::env::var("SHOAL_TEST_POSTGRES").expect("SHOAL_TEST_POSTGRES"),
+    ]);
 
     shop.docker("compose up -d");
     order(shop.host);
@@ -30,9 +34,15 @@ fn one_file_runs_under_compose_and_on_three_nodes() {
 
     let mut times = [Duration::ZERO; 2];
     let restarted = shop.restarted_by(|| {
-        times = [median(|| shop.docker("compose config")), median(|| run_ok(&mut shop.command(DEPLOY)))];
+        times = [
+            median(|| shop.docker("compose config")),
+            median(|| run_ok(&mut shop.command(DEPLOY))),
+        ];
     });
-    println!("docker compose config: {:?}; a second deploy: {:?}", times[0], times[1]);
+    println!(
+        "docker compose config: {:?}; a second deploy: {:?}",
+        times[0], times[1]
+    );
     assert!(restarted.is_empty(), "{restarted:?}");
 
     shop.edit("web/index.cgi", "Hello", "Greetings");
@@ -63,7 +73,11 @@ fn order(host: &Host) {
 fn await_page(host: &Host, query: &str, phrase: &str) {
     let url = format!("http://{}:8080/{query}", host.address);
     eventually(phrase, Duration::from_secs(60), || {
-        let output = run(host.command("curl").args(["-s", "-m", "20", "--noproxy", "*", &url]));
-        String::from_utf8_lossy(&output.stdout).contains(phrase).then_some(())
+        let output = run(host
+            .command("curl")
+            .args(["-s", "-m", "20", "--noproxy", "*", &url]));
+        String::from_utf8_lossy(&output.stdout)
+            .contains(phrase)
+            .then_some(())
     });
 }

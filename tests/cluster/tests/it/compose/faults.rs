@@ -39,8 +39,16 @@ fn failures_are_reported_with_reason_and_log() {
     app.expect(DEPLOY, 0, &[]);
     app.edit("compose.yaml", "exit 0", "exit 7");
     app.edit("page", "1", "2");
-    for (line, status) in [(DEPLOY, 1), (DEPLOY, 1), ("rollback --timeout 3m", 0), (DEPLOY, 1)] {
-        assert_eq!(app.restarted_by(|| app.expect(line, status, &[])), ["app_migrate"]);
+    for (line, status) in [
+        (DEPLOY, 1),
+        (DEPLOY, 1),
+        ("rollback --timeout 3m", 0),
+        (DEPLOY, 1),
+    ] {
+        assert_eq!(
+            app.restarted_by(|| app.expect(line, status, &[])),
+            ["app_migrate"]
+        );
     }
     app.edit("compose.yaml", "exit 7", "true");
     app.expect(DEPLOY, 0, &[]);

@@ -75,17 +75,29 @@ impl<'a> Project<'a> {
         let plugins = dir.with_extension("docker").join("cli-plugins");
         fs::create_dir_all(&plugins).unwrap();
         fs::create_dir_all(&dir).unwrap();
-        for (variable, plugin) in [("SHOAL_TEST_COMPOSE", "docker-compose"), ("SHOAL_TEST_BUILDX", "docker-buildx")] {
-            std::os::unix::fs::symlink(std::env::var(variable).expect(variable), plugins.join(plugin)).expect(variable);
+        for (variable, plugin) in [
+            ("SHOAL_TEST_COMPOSE", "docker-compose"),
+            ("SHOAL_TEST_BUILDX", "docker-buildx"),
+        ] {
+            std::os::unix::fs::symlink(std::env::var(variable).expect(variable), plugins.join(plugin))
+                .expect(variable);
         }
-        for (name, text) in [("compose.yaml", file), ("page", "page1\n"), ("conf", "conf1\n"), (".env", "APP_TOKEN=token1-\n")] {
+        for (name, text) in [
+            ("compose.yaml", file),
+            ("page", "page1\n"),
+            ("conf", "conf1\n"),
+            (".env", "APP_TOKEN=token1-\n"),
+        ] {
             fs::write(dir.join(name), text.replace("IMAGE", IMAGE)).unwrap();
         }
         Project { host, dir }
     }
 
     fn inside(&self, mut command: Command, line: &str) -> Command {
-        command.args(line.split(' ')).current_dir(&self.dir).env("DOCKER_CONFIG", self.dir.with_extension("docker"));
+        command
+            .args(line.split(' '))
+            .current_dir(&self.dir)
+            .env("DOCKER_CONFIG", self.dir.with_extension("docker"));
         command
     }
 
@@ -110,7 +122,9 @@ impl<'a> Project<'a> {
     }
 
     fn await_log(&self, phrase: &str) {
-        shoal_tests_harness::eventually(phrase, std::time::Duration::from_secs(30), || run_ok(&mut self.command("logs")).contains(phrase).then_some(()));
+        shoal_tests_harness::eventually(phrase, std::time::Duration::from_secs(30), || {
+            run_ok(&mut self.command("logs")).contains(phrase).then_some(())
+        });
     }
 
     fn edit(&self, name: &str, old: &str, new: &str) {
@@ -125,7 +139,11 @@ impl<'a> Project<'a> {
         let tasks = || self.docker(&format!("stack ps --format {{{{.Name}}}}.{{{{.ID}}}} {stack}"));
         let before = tasks();
         work();
-        let new: BTreeSet<String> = tasks().lines().filter(|task| !before.contains(task)).map(|task| task.split('.').next().unwrap().into()).collect();
+        let new: BTreeSet<String> = tasks()
+            .lines()
+            .filter(|task| !before.contains(task))
+            .map(|task| task.split('.').next().unwrap().into())
+            .collect();
         new.into_iter().collect()
     }
 }
@@ -138,19 +156,33 @@ fn a_project_is_built_deployed_changed_and_removed() {
         let app = Project::new(&c.hosts[1], "app", APP);
         app.edit("compose.yaml", "./conf:", ".:");
         app.expect(DEPLOY, 1, &["services.web.volumes[0]", "project's folder"]);
-        app.expect("diff --no-build --data-node host1", 0, &["is not copied", "+ service app_web"]);
-assert_eq!(app.docker("network ls -q --filter name=app_"), "");
+        app.expect(
+            "diff --no-build --data-node host1",
+            0,
+            &["is not copied", "+ service app_web"],
+        );
+        assert_eq!(app.docker("network ls -q --filter name=app_"), "");
         app.edit("compose.yaml", ".:", "./conf:");
         app.expect(DEPLOY, 0, &["3 of 3 services changed"]);
         app.await_log("| page1 token1-conf1 {{level}}");
         only_changes_restart(&app);
         app.edit("compose.yaml", "exit 0", "exit 7");
-        let failure = ["non-zero exit (7)", "| migrating", "the old version keeps running"];
-        assert_eq!(app.restarted_by(|| app.expect(DEPLOY, 1, &failure)), ["app_migrate"]);
+        let failure = [
+            "non-zero exit (7)",
+            "| migrating",
+            "the old version keeps running",
+        ];
+        assert_eq!(
+            app.restarted_by(|| app.expect(DEPLOY, 1, &failure)),
+            ["app_migrate"]
+        );
         app.expect("rm app", 0, &[]);
     });
     for kind in ["service", "secret", "config", "network"] {
-        assert_eq!(c.hosts[0].docker_ok(&[kind, "ls", "-q", "--filter", "label=com.docker.stack.namespace"]), "");
+        assert_eq!(
+            c.hosts[0].docker_ok(&[kind, "ls", "-q", "--filter", "label=com.docker.stack.namespace"]),
+            ""
+        );
     }
 }
 
@@ -160,14 +192,27 @@ fn only_changes_restart(app: &Project<'_>) {
     app.expect(DEPLOY, 0, &["is up to date"]);
     app.edit("page", "1", "2");
     app.edit(".env", "1", "2");
-    app.expect("diff --exit-code", 2, &["secret app_token: new content", "app_web: restarts", "Image: sha256:"]);
+    app.expect(
+        "diff --exit-code",
+        2,
+        &[
+            "secret app_token: new content",
+            "app_web: restarts",
+            "Image: sha256:",
+        ],
+    );
     assert_eq!(app.restarted_by(|| app.expect(DEPLOY, 0, &[])), ["app_web"]);
     app.await_log("page2 token2");
-    assert_eq!(app.restarted_by(|| app.expect("rollback --timeout 3m", 0, &[])), ["app_web"]);
+    assert_eq!(
+        app.restarted_by(|| app.expect("rollback --timeout 3m", 0, &[])),
+        ["app_web"]
+    );
 }
 
 fn both_tools_manage_one_stack(classic: &Project<'_>) {
-    let template = || classic.docker("service inspect -f {{.Spec.TaskTemplate|json}}{{.Spec.EndpointSpec|json}} classic_a");
+    let template = || {
+        classic.docker("service inspect -f {{.Spec.TaskTemplate|json}}{{.Spec.EndpointSpec|json}} classic_a")
+    };
     classic.expect(DEPLOY, 0, &[]);
     let ours = template();
     classic.docker("stack deploy --resolve-image never -c compose.yaml classic");
@@ -175,7 +220,11 @@ fn both_tools_manage_one_stack(classic: &Project<'_>) {
     classic.expect("diff --exit-code", 0, &["No changes"]);
     let resolved = classic.dir.join("resolved");
     fs::write(&resolved, classic.docker("compose -p other config")).unwrap();
-    let output = run_ok(classic.command("deploy --timeout 3m -c - classic").stdin(fs::File::open(resolved).unwrap()));
+    let output = run_ok(
+        classic
+            .command("deploy --timeout 3m -c - classic")
+            .stdin(fs::File::open(resolved).unwrap()),
+    );
     assert_eq!(output, "Stack classic is up to date");
     classic.expect("ls", 0, &["classic", "1/1"]);
     classic.expect("ps", 0, &["classic_a.1"]);

@@ -1,0 +1,233 @@
+//! Conflicts with the cluster that would stop a plan halfway, or separate a service from its data.
+
+use crate::cluster::scheduler_node;
+use crate::stack::{AFFINITY, dependencies};
+use crate::{Action, Cluster, Finding, Network, Plan, STACK_LABEL, Stack, Step};
+use shoal_api_types::mount::{Mount, MountType};
+use shoal_api_types::swarm::Task;
+use shoal_node_core_cluster::{constraint, validate};
+use shoal_node_core_host::volume_options;
+use std::collections::BTreeMap;
+
+pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster, tasks: &[Task]) -> Vec<Finding> {
+    let mut refusals = port_conflicts(plan, cluster);
+    refusals.extend(plan.steps.iter().filter_map(service_conflict));
+    refusals.extend(
+        stack
+            .networks
+            .iter()
+            .filter_map(|network| Some(Finding::new(&network.path, network_conflict(network, cluster)?))),
+    );
+    for service in &stack.services {
+        let exists = |name: &String| {
+            stack.services.iter().any(|other| other.spec.name == *name)
+                || (cluster.service(name).is_some()
+                    && !plan.pruned.iter().any(|pruned| pruned.spec.name == *name))
+        };
+        for name in dependencies(&service.spec).iter().filter(|name| !exists(name)) {
+            refusals.push(Finding::new(
+                format!("services.{}.deploy.labels", service.key),
+                format!("shoal.depends-on waits for {name}, which the stack lacks"),
+            ));
+        }
+    }
+    for content in &stack.contents {
+        let (kind, name) = (content.kind, content.name());
+        let message = match cluster.content(kind, name) {
+            None if content.external => {
+                format!("the external {kind} does not exist: run `shoal {kind} create {name} FILE`")
+            }
+            Some(found)
+                if !content.external
+                    && found.spec.annotations.labels.get(STACK_LABEL) != Some(&stack.name) =>
+            {
+                format!("the {kind} {name} exists outside this stack: set external: true, or another name")
+            }
+            _ => continue,
+        };
+        refusals.push(Finding::new(&content.path, message));
+    }
+    refusals.extend(
+        plan.steps
+            .iter()
+            .filter_map(|step| data_left_behind(step, cluster, tasks)),
+    );
+    refusals
+}
+
+fn data_left_behind(step: &Step<'_>, cluster: &Cluster, tasks: &[Task]) -> Option<Finding> {
+    let (old, template) = (step.deployed?, &step.spec.task_template);
+    if step.spec.mode.replicated.is_none()
+        || step
+            .spec
+            .labels
+            .get(AFFINITY)
+            .is_some_and(|affinity| affinity == "none")
+    {
+        return None;
+    }
+    let holds_data = |mount: &&Mount| match mount.kind {
+        MountType::Volume => !mount.source.is_empty() && volume_options::declared(mount).is_none(),
+        _ => mount
+            .bind_options
+            .as_ref()
+            .is_some_and(|options| options.create_mountpoint),
+    };
+    let mount = template.mounts().filter(holds_data).find(|mount| {
+        old.spec
+            .task_template
+            .mounts()
+            .any(|had| had.source == mount.source)
+    })?;
+    let running = tasks
+        .iter()
+        .filter(|task| task.service_id == old.id && task.desired_state == "running");
+    let nodes = running.filter_map(|task| cluster.nodes.iter().find(|node| node.id == task.node_id));
+    let node = nodes
+        .map(scheduler_node)
+        .find(|node| !constraint::satisfies(node, template))?;
+    let message = format!(
+        "excludes {}, which has the data of {}: move the replica first (`shoal service move`), or start without \
+         the data by {AFFINITY}=none in deploy.labels",
+        node.display_name(),
+        mount.source
+    );
+    Some(Finding::new(
+        format!("services.{}.deploy.placement", step.service.key),
+        message,
+    ))
+}
+
+fn service_conflict(step: &Step<'_>) -> Option<Finding> {
+    let (deployed, name) = (step.deployed?, &step.spec.name);
+    let old = &deployed.spec;
+    let stored = shoal_raft_objects::Service {
+        spec: old.clone(),
+        ..Default::default()
+    };
+    let (key, message) = if old.labels.get(STACK_LABEL) != step.spec.labels.get(STACK_LABEL) {
+        (
+            "",
+            format!("the service {name} exists outside this stack: remove it, or rename this one"),
+        )
+    } else if let Err(why) = validate::change(&stored, &step.spec) {
+        (
+            ".deploy.mode",
+            format!(
+                "{why} (a service that is scheduled or awaited to complete is a job): run `shoal service rm {name}` first"
+            ),
+        )
+    } else {
+        let goes_back = |mount| {
+            deployed
+                .previous_spec
+                .as_ref()
+                .is_some_and(|previous| volume_options::uses(&previous.task_template, mount))
+        };
+        let change = volume_options::changes(old, &step.spec)
+            .find(|change| change.conflicts() && !goes_back(change.new))?;
+        (
+            ".volumes",
+            format!("{change}, but a volume keeps its options: give it a new name"),
+        )
+    };
+    Some(Finding::new(
+        format!("services.{}{key}", step.service.key),
+        message,
+    ))
+}
+
+fn network_conflict(network: &Network, cluster: &Cluster) -> Option<String> {
+    let (wanted, name) = (&network.request, &network.request.name);
+    let Some(found) = cluster.network(name) else {
+        return network.external.then(|| {
+            format!("the external network does not exist: run `shoal network create -d overlay {name}`")
+        });
+    };
+    if found.scope != "swarm" {
+        return Some(format!(
+            "{name} exists as a network of this node alone: remove it (`docker compose down`), or use another name"
+        ));
+    }
+    let mut pools = wanted.ipam.iter().flat_map(|ipam| ipam.config.iter());
+    let differences = [
+        ("driver", wanted.driver != found.driver),
+        ("internal", wanted.internal != found.internal),
+        ("attachable", wanted.attachable && !found.attachable),
+        (
+            "enable_ipv6",
+            wanted.enable_ipv6.is_some_and(|on| on != found.enable_ipv6),
+        ),
+        (
+            "driver_opts",
+            wanted
+                .options
+                .iter()
+                .any(|(key, value)| found.options.get(key) != Some(value)),
+        ),
+        (
+            "labels",
+            wanted
+                .labels
+                .iter()
+                .any(|(key, value)| key != STACK_LABEL && found.labels.get(key) != Some(value)),
+        ),
+        (
+            "ipam",
+            pools.any(|pool| !found.ipam.config.iter().any(|has| has.subnet == pool.subnet)),
+        ),
+    ];
+    let (key, _) = differences
+        .into_iter()
+        .find(|(_, differs)| *differs && !network.external)?;
+    Some(format!(
+        "{key} differs from the existing network {name}, which cannot change: give it a new name"
+    ))
+}
+
+/// Follows the order of the writes. Only ports in host mode can have several owners.
+fn port_conflicts(plan: &Plan<'_>, cluster: &Cluster) -> Vec<Finding> {
+    let mut owners: BTreeMap<(u16, &str), BTreeMap<&str, bool>> = BTreeMap::new();
+    for service in cluster
+        .services
+        .iter()
+        .filter(|service| !plan.pruned.iter().any(|pruned| pruned.id == service.id))
+    {
+        for port in &service.endpoint.ports {
+            owners
+                .entry((port.published_port, &port.protocol))
+                .or_default()
+                .insert(&service.spec.name, port.publish_mode == "host");
+        }
+    }
+    let mut conflicts = Vec::new();
+    for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
+        for names in owners.values_mut() {
+            names.remove(step.spec.name.as_str());
+        }
+        let ports = step
+            .spec
+            .endpoint_spec
+            .iter()
+            .flat_map(|endpoint| &endpoint.ports);
+        for port in ports.filter(|port| port.published_port != 0) {
+            let (number, on_host) = (port.published_port, port.publish_mode == "host");
+            let names = owners.entry((number, &port.protocol)).or_default();
+            if let Some((owner, _)) = names
+                .iter()
+                .find(|(_, also_on_host)| !(on_host && **also_on_host))
+            {
+                let message = format!(
+                    "the service {owner} publishes {number}/{}: free the port first, or choose another",
+                    port.protocol
+                );
+                conflicts.push(Finding::new(
+                    format!("services.{}.ports", step.service.key),
+                    message,
+                ));
+            }
+            names.insert(&step.spec.name, on_host);
+        }
+    }
+    conflicts
+}
