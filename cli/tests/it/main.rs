@@ -43,12 +43,9 @@ fn translated(text: &str) -> (Stack, Findings) {
 
 fn schema() -> Json {
     let program = std::fs::read(compose()).expect("Compose");
-    let text = String::from_utf8_lossy(&program);
-    let title = text
-        .find(r#""title": "Compose Specification""#)
-        .expect("the schema");
-    let start = text[..title].rfind('{').unwrap();
-    serde_json::Deserializer::from_str(&text[start..])
+    let title = memchr::memmem::find(&program, br#""title": "Compose Specification""#).expect("the schema");
+    let start = memchr::memrchr(b'{', &program[..title]).unwrap();
+    serde_json::Deserializer::from_slice(&program[start..])
         .into_iter()
         .next()
         .unwrap()
@@ -125,7 +122,7 @@ fn every_service_key_is_translated_or_refused() {
     let samples = json!([
         "other", 200, true, false, ["other"], {"other": "1"}, "20s", 20, "20m", "/other", 0.5, "host", "always", "global", "dnsrr", "udp",
         "rollback", "start-first", "none", "service_healthy", "127.0.0.1", "tmpfs", "shared", "disabled", "cdi",
-        ["other:1.1.1.1"], ["c 1:1 r"], ["node.id==a"], ["seccomp:unconfined"],
+        ["other:1.1.1.1"], ["c 1:1 r"], ["/other"], ["node.id==a"], ["seccomp:unconfined"],
     ]);
     let leaves = keys
         .iter()

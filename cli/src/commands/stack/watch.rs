@@ -124,6 +124,9 @@ async fn evidence(s: &Session, stack: &str, service: &Service, reason: &str) -> 
     if !reason.contains(&task.status.err) {
         text = format!("\n    {}", task.status.err);
     }
+    if let Ok(Some(output)) = tokio::time::timeout(LOGS_TIMEOUT, failed_probe(s, task)).await {
+        text += &format!("\n    health check: {output}");
+    }
     if task.status.state != "rejected" && !task.node_id.is_empty() {
         match tokio::time::timeout(LOGS_TIMEOUT, logs::last_lines(s, task))
             .await
@@ -135,4 +138,23 @@ async fn evidence(s: &Session, stack: &str, service: &Service, reason: &str) -> 
         }
     }
     Some(text)
+}
+
+async fn failed_probe(s: &Session, task: &Task) -> Option<String> {
+    let container = task
+        .status
+        .container_status
+        .as_ref()
+        .filter(|_| task.status.err.contains("unhealthy"))?;
+    let found: serde_json::Value = s
+        .client
+        .get(&format!("/containers/{}/json", container.container_id))
+        .await
+        .ok()?;
+    let last = found["State"]["Health"]["Log"].as_array()?.last()?;
+    Some(format!(
+        "exit status {}: {}",
+        last["ExitCode"],
+        last["Output"].as_str()?.trim()
+    ))
 }

@@ -64,7 +64,7 @@ impl Cluster {
 /// The fields of a node that the scheduler's filters read.
 pub(crate) fn scheduler_node(node: &Node) -> stored::Node {
     let has = &node.description;
-    stored::Node {
+    let mut converted = stored::Node {
         id: node.id.as_str().into(),
         role: match node.spec.role.as_str() {
             "manager" => stored::Role::Manager,
@@ -110,5 +110,10 @@ pub(crate) fn scheduler_node(node: &Node) -> stored::Node {
             ..Default::default()
         },
         ..Default::default()
-    }
+    };
+    // The API does not show it. The scheduler still keeps `shoal.run` labels from older nodes.
+    converted
+        .description
+        .set_feature_level(shoal_raft_objects::FeatureLevel::V1);
+    converted
 }

@@ -66,6 +66,7 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
     revision::assign(
         &mut plan.steps,
         &cluster.services_of(&stack.name).collect::<Vec<_>>(),
+        tasks,
     );
     let refusals = conflicts::find(stack, &plan, cluster, tasks);
     plan.findings.refusals.extend(refusals);

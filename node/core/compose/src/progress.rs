@@ -105,7 +105,7 @@ impl Watched {
         Watched {
             name: name.into(),
             state: State::Starting,
-            text: String::new(),
+            text: "starting".into(),
             written,
             running: Default::default(),
             excused: None,

@@ -2,15 +2,22 @@
 //!
 //! Each spec that a deploy writes has the label `NUMBER/COUNT`: the deploy's number, and how many services it set out to write.
 
-use crate::replicas::update_state;
+use crate::replicas::{is_exhausted, update_state};
 use crate::stack::sort_by_dependencies;
 use crate::{Action, Finding, Step};
-use shoal_api_types::swarm::{Service, ServiceSpec};
+use shoal_api_types::swarm::{Service, ServiceSpec, Task};
 
 pub(crate) const LABEL: &str = "shoal.stack.revision";
 
+/// Ends the label of a job whose previous spec failed.
+const AFTER_FAILURE: &str = ",after-failure";
+
 fn of(spec: &ServiceSpec) -> Option<(u64, usize)> {
-    let (number, count) = spec.labels.get(LABEL)?.split_once('/')?;
+    let (number, count) = spec
+        .labels
+        .get(LABEL)?
+        .trim_end_matches(AFTER_FAILURE)
+        .split_once('/')?;
     Some((number.parse().ok()?, count.parse().ok()?))
 }
 
@@ -23,7 +30,7 @@ fn latest(services: &[&Service]) -> Option<(u64, usize)> {
 }
 
 /// A deploy that writes just as many services as the last one left out finishes that one, and shares its number.
-pub(crate) fn assign(steps: &mut [Step<'_>], deployed: &[&Service]) {
+pub(crate) fn assign(steps: &mut [Step<'_>], deployed: &[&Service], tasks: &[Task]) {
     let written: Vec<_> = steps
         .iter_mut()
         .filter(|step| !matches!(step.action, Action::Keep | Action::Retry))
@@ -39,7 +46,13 @@ pub(crate) fn assign(steps: &mut [Step<'_>], deployed: &[&Service]) {
         false => format!("{}/{}", number.saturating_add(1), written.len()),
     };
     for step in written {
-        step.spec.labels.insert(LABEL.into(), label.clone());
+        let failed = step
+            .deployed
+            .is_some_and(|old| old.spec.mode.is_job() && is_exhausted(old, tasks));
+        step.spec.labels.insert(
+            LABEL.into(),
+            label.clone() + if failed { AFTER_FAILURE } else { "" },
+        );
     }
 }
 
@@ -70,6 +83,15 @@ pub fn rollback<'a>(services: &[&'a Service]) -> (Vec<&'a Service>, Vec<Finding>
     changed.retain(|service| {
         let reason = match &service.previous_spec {
             None => "stays, because it has no previous version",
+            Some(_)
+                if service
+                    .spec
+                    .labels
+                    .get(LABEL)
+                    .is_some_and(|label| label.ends_with(AFTER_FAILURE)) =>
+            {
+                "stays, because its previous version failed"
+            }
             Some(previous) if last.is_some() && of(previous) == last => {
                 "stays, because it was updated or retried after the deploy: deploy the earlier file"
             }

@@ -47,7 +47,7 @@ pub(super) fn translate(project: &Project<'_>, key: &str, service: &Entry<'_>) -
             .map(|config| update_config(&config))
     };
     let spec = json!({
-        "Name": format!("{}_{key}", project.name),
+        "Name": format!("{}_{}", project.name, super::short_name(key)),
         "Labels": labels,
         "Mode": mode,
         "UpdateConfig": update("update_config"),

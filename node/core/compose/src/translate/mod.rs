@@ -123,6 +123,16 @@ fn translate_with(
         contents: contents::declared(&project),
     };
     for (key, entry) in &services {
+        if key.contains('.')
+            && services
+                .iter()
+                .any(|(other, _)| other != key && short_name(other) == short_name(key))
+        {
+            entry.refuse(format!(
+                "another service is also deployed as {}: rename one",
+                short_name(key)
+            ));
+        }
         stack
             .services
             .push(service::translate(&project, key, entry, &mut stack.contents));
@@ -174,6 +184,11 @@ impl<'a> Project<'a> {
         labels[STACK_LABEL] = self.name.into();
         labels
     }
+}
+
+/// A service's name has no dots. Its key remains its alias.
+fn short_name(key: &str) -> String {
+    key.replace('.', "-")
 }
 
 /// Converts to one of the API's types. A null field is an absent one.

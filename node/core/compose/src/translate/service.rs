@@ -136,7 +136,7 @@ fn add_dependencies(project: &Project<'_>, entry: &Entry<'_>, spec: &mut Service
             }
             // A file that is also meant for `docker stack deploy` has the label too.
             if !all.iter().any(|item| item.trim().split(':').next() == Some(name)) {
-                all.push(format!("{name}:{condition}"));
+                all.push(format!("{}:{condition}", super::short_name(name)));
             }
         } else if !optional {
             dependency.refuse("no such service: enable its profile, or set required: false");
@@ -197,7 +197,12 @@ fn check(entry: &Entry<'_>, whole: &ServiceSpec) {
             return entry.at(key).refuse(error);
         }
     }
-    entry.refuse(error);
+    match error.to_string().contains("publish-address") {
+        true => entry
+            .get("ports")
+            .refuse("a port with an address needs a published number of its own"),
+        false => entry.refuse(error),
+    }
 }
 
 fn validate_spec(spec: &ServiceSpec) -> Result<(), Box<dyn std::error::Error>> {

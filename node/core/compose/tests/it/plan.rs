@@ -85,6 +85,7 @@ fn reservations_add_up_across_services() {
         ))
         .starts_with("services.x: 1 of 2 tasks")
     );
+    assert_eq!(misfits("x.y: {image: i, shm_size: 1g}"), "");
     assert!(misfits("x: {image: i, privileged: true}").contains("privileged"));
 }
 
