@@ -120,6 +120,8 @@ fn volume_note(state: &State, slot: &Slot) -> Option<String> {
     let note = format!("{} stays with its data: {binding}.", replica_name(state, task));
     let drain = match Affinity::of(state, task) {
         _ if task::is_assigned(task) => return Some(note),
+        // Neither a drain nor the label releases a replica that moves.
+        _ if crate::moves::pinned_node(state, task).is_some() => return Some(note),
         Affinity::Sticky => "drain the node or ",
         Affinity::Strict | Affinity::None => "",
     };

@@ -251,7 +251,8 @@ impl VolumeTable {
     fn reserve(&self, name: &str, original: TransferReport, mark: Option<Mark>) -> Result<()> {
         if let Some(Mark::Outgoing(_)) = self.mark(name) {
             return Err(conflict(format!(
-                "volume {name} is the original that an earlier move has kept: back it up, and remove it with --force"
+                "volume {name} is the original that an earlier move has kept: run `shoal volume backup -o FILE NODE/{name}` \
+                 and `shoal volume rm --force NODE/{name}`, then repeat this move"
             )));
         }
         if self.get(name).is_ok() {

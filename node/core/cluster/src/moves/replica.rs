@@ -4,6 +4,7 @@ use crate::constraint;
 use crate::orchestrator::is_dirty;
 use crate::scheduler::volume_names::VolumeName;
 use crate::task::{by_age, is_assigned, is_over, is_wanted};
+use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
     Availability, MovedVolume, Node, ReplicaMove, Task, TaskSpec, TaskState, VolumeStorage,
 };
@@ -51,6 +52,9 @@ impl Replica {
         let Some(service) = state.service(&moving.service) else {
             return Some("the service was removed".into());
         };
+        if service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 }) {
+            return Some("the service was scaled to 0".into());
+        }
         let (Some(source), Some(target)) = (state.node(&moving.source), state.node(&moving.target)) else {
             return Some("one of the two nodes was removed".into());
         };

@@ -49,7 +49,7 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
         Done if moving.id.is_empty() => format!("already on {target}"),
         Done => format!("moved from {source} to {target}"),
         Resuming => format!("starting the replica on {source} again"),
-        Discarding => format!("deleting the incomplete copy on {target}"),
+        Discarding => format!("undoing the preparations on {target}"),
         Failed => format!("the move from {source} to {target} has failed"),
     };
     let waits = moving.phase == Fetching || (moving.phase == Starting && !runs);

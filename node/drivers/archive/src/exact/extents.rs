@@ -14,6 +14,9 @@ use shoal_node_os::listing::Listing;
 
 use super::keep_atime;
 
+/// The least space that a file or directory takes.
+const ENTRY_BYTES: u64 = 4096;
+
 /// The first extent between `from` and `size`.
 pub(super) fn next(file: &File, from: u64, size: u64) -> Result<Option<(u64, u64)>, Errno> {
     let found =
@@ -96,7 +99,7 @@ impl Read for Reader<'_> {
     }
 }
 
-/// Estimates the bytes of file data below a directory, without holes. What cannot be read counts as empty.
+/// Estimates the disk space that a copy of a directory needs. What cannot be read counts as empty.
 pub fn data_bytes(top: BorrowedFd<'_>) -> u64 {
     let list = |fd: Result<_, Errno>| fd.inspect(|fd| keep_atime(fd)).and_then(Listing::open);
     let mut levels = Vec::from_iter(list(descriptor::directory(top)));
@@ -113,8 +116,11 @@ pub fn data_bytes(top: BorrowedFd<'_>) -> u64 {
             let below = list(descriptor::subdirectory(&level.fd, name.to_bytes()));
             levels.extend(below);
             levels.truncate(DEPTH_MAX);
+            sum = sum.saturating_add(ENTRY_BYTES);
         } else {
-            let stored = (i128::from(stat.st_blocks) * 512).min(stat.st_size.into());
+            let stored = (i128::from(stat.st_blocks) * 512)
+                .min(stat.st_size.into())
+                .max(ENTRY_BYTES.into());
             sum = sum.saturating_add((stored / i128::from(stat.st_nlink).max(1)) as u64);
         }
     }

@@ -15,7 +15,6 @@ use std::os::fd::BorrowedFd;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rustix::fs::{fstat, fstatfs, syncfs};
-use shoal_node_os::descriptor;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::member::Member;
@@ -86,7 +85,9 @@ impl Mirror {
         exact.pass = Some(Pass {
             by_inode: inodes.collect(),
             old,
-            quiet_before: now.and_then(|now| protect_mappings(top, now)),
+            quiet_before: now
+                .and_then(|now| Some(now.duration_since(UNIX_EPOCH + QUIET).ok()?.as_nanos() as i128)),
+            is_protected: None,
             buffer: vec![0; self.block_bytes.max(READ_BYTES) as usize],
             memory: 0,
             new: Mirror {
@@ -110,12 +111,10 @@ impl Mirror {
     }
 }
 
-/// Returns the time before which a ctime can be trusted to change with the next write.
-fn protect_mappings(top: BorrowedFd<'_>, now: SystemTime) -> Option<i128> {
-    let top = descriptor::directory(top).ok()?;
-    let kind = fstatfs(&top).ok()?.f_type as u32;
-    let before = now.duration_since(UNIX_EPOCH).ok()?.checked_sub(QUIET)?;
-    (TRACK_MAPPED_WRITES.contains(&kind) && syncfs(&top).is_ok()).then_some(before.as_nanos() as i128)
+/// Makes the next write through any mapping of the file system set a ctime. Returns whether that is possible.
+fn protect_mappings(file: &File) -> bool {
+    fstatfs(file).is_ok_and(|found| TRACK_MAPPED_WRITES.contains(&(found.f_type as u32)))
+        && syncfs(file).is_ok()
 }
 
 pub(super) struct Pass {
@@ -124,6 +123,8 @@ pub(super) struct Pass {
     by_inode: HashMap<(u64, u64), Vec<u8>>,
     new: Mirror,
     quiet_before: Option<i128>,
+    /// None until a file needs it, since the sync waits for the writes of all containers.
+    is_protected: Option<bool>,
     buffer: Vec<u8>,
     memory: usize,
 }
@@ -160,7 +161,7 @@ impl Pass {
         );
         let mut new = SentFile {
             inode: member.inode(),
-            quiet_ctime: self.quiet_before.filter(|before| ctime < *before).map(|_| ctime),
+            quiet_ctime: None,
             attributes: xxh3_128_with_seed(format!("{attributes:?}").as_bytes(), self.new.seed),
             blocks: Vec::new(),
         };
@@ -174,7 +175,12 @@ impl Pass {
             data: Vec::new(),
         };
         let old = old.unwrap_or_default();
-        new.blocks = match old.inode == new.inode && old.quiet_ctime == Some(ctime) {
+        let is_unchanged = old.inode == new.inode && old.quiet_ctime == Some(ctime);
+        let is_old = self.quiet_before.is_some_and(|before| ctime < before);
+        if is_unchanged || (is_old && *self.is_protected.get_or_insert_with(|| protect_mappings(file))) {
+            new.quiet_ctime = Some(ctime);
+        }
+        new.blocks = match is_unchanged {
             true => old.blocks,
             false => self.compare(out, file, &old.blocks, &mut patch)?,
         };

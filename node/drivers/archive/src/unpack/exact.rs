@@ -27,7 +27,12 @@ const FSYNCS_MAX: usize = 256;
 /// once everything is durable. After an error the content is undefined.
 pub fn restore(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<BTreeMap<String, String>> {
     clear(top).map_err(Error::on("clear", b"."))?;
-    receive(top, source)
+    receive(top, source).map_err(|error| match error {
+        Error::Refused(why) => Error::Refused(format!(
+            "the archive is truncated, damaged or no tar archive: {why}"
+        )),
+        other => other,
+    })
 }
 
 /// Applies a later pass of a [`crate::Mirror`], durably. The first one is restored.
@@ -55,7 +60,7 @@ fn receive(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<BTreeMap<Str
     let is_foreign = volume_labels.is_none();
     if is_empty || !(source.ends_with_checksum() || (is_foreign && source.ends_with_zeros())) {
         return Err(Error::Refused(
-            "the archive is empty, truncated or damaged".into(),
+            "its end mark or checksum is missing or wrong".into(),
         ));
     }
     unpacker.set_directory_times();

@@ -12,7 +12,7 @@ use std::time::Instant;
 /// repeats a number there.
 const COUNTER: &str = "trap 'stop=1' TERM; n=$(tail -n 1 /data/log)
 while [ -z $stop ]; do n=$((n + 1)); echo $n >> /data/log; echo $n >> /acked; sleep 0.02; done";
-const BALLAST_BYTES: usize = 8 << 20;
+const BALLAST_BYTES: usize = 2 << 20;
 
 fn start_counter(c: &Cluster) {
     let acked = c.world.dir().join("acked");

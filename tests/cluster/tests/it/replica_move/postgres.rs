@@ -86,9 +86,7 @@ fn postgres_moves_under_writes_without_losing_a_row() {
         sql("select count(*) from pgbench_accounts"),
         (scale * 100_000).to_string()
     );
-    assert_eq!(
-        sql("select sum(abalance) from pgbench_accounts"),
-        sql("select sum(delta) from pgbench_history")
-    );
+    let balanced = "select sum(abalance) = (select sum(delta) from pgbench_history) from pgbench_accounts";
+    assert_eq!(sql(balanced), "t");
     assert!(longest < DOWN_SECONDS_MAX, "down for {longest:.2}s");
 }
