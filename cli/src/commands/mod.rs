@@ -16,6 +16,7 @@ mod progress;
 mod secret;
 mod service;
 mod shared_args;
+mod stack;
 mod swarm;
 mod system;
 pub mod trust;
@@ -41,6 +42,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(swarm::leaves());
         all.extend(node::leaves());
         all.extend(service::leaves());
+        all.extend(stack::leaves());
         all.extend(secret::leaves());
         all.extend(trust::leaves());
         all.extend(user::leaves());
@@ -65,6 +67,7 @@ pub fn noun(name: &str) -> &'static str {
         "swarm" => "Manage the cluster",
         "node" => "Manage cluster nodes",
         "service" => "Manage services",
+        "stack" => "Deploy Compose projects to the cluster",
         "trust" => "Control which images may run",
         "policy" => "Manage the trust policy",
         "user" => "Manage users who connect over TLS",

@@ -6,7 +6,9 @@ mod common;
 mod container_spec;
 mod explanation;
 mod node;
+mod orchestration;
 mod plugin_spec;
+mod replica_move;
 pub mod run_options;
 mod secret;
 mod service;
@@ -30,7 +32,12 @@ pub use node::{
     EngineDescription, ManagerStatus, Node, NodeDescription, NodeResources, NodeSpec, NodeStatus, Platform,
     PluginDescription,
 };
+pub use orchestration::{
+    DependencyState, DependencyStatus, JobRun, RebalanceMove, RebalancePlan, RebalanceRequest,
+    RebalanceState, RebalanceStatus, RunState, ScheduleStatus,
+};
 pub use plugin_spec::{GrantedPrivilege, PluginSpec};
+pub use replica_move::{MovePhase, MoveRequest, MoveStatus};
 pub use secret::{Config, ConfigSpec, Secret, SecretSpec};
 pub use service::{
     Endpoint, EndpointSpec, JobStatus, ModeKind, PortConfig, ReplicatedJob, ReplicatedMode, Service,

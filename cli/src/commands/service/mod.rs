@@ -4,10 +4,13 @@ mod converge;
 mod exhausted;
 mod explain;
 mod image_origin;
-mod ls;
+pub mod ls;
+pub mod moving;
 mod options;
+mod rebalance;
 mod references;
 mod run_options;
+mod runs;
 mod summary;
 pub mod tasks;
 mod write;
@@ -22,7 +25,10 @@ use serde_json::Value as Json;
 
 pub fn leaves() -> Vec<Leaf> {
     let mut all = write::leaves();
+    all.extend(runs::leaves());
     all.extend([
+        rebalance::leaf(),
+        moving::leaf(),
         ls::leaf(),
         explain::leaf(),
         Leaf {

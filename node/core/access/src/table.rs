@@ -101,14 +101,24 @@ pub static RULES: &[Rule] = &[
     post("/volumes/create", "volume", "create", Admin),
     post("/volumes/prune", "volume", "prune", Admin),
     call("PUT", "/volumes/{name}", "volume", "update", Admin),
+    get("/shoal/volumes/{name}/backup", "volume", "backup", Admin).audited(),
+    post("/shoal/volumes/{name}/restore", "volume", "restore", Admin),
+    post("/shoal/transfers/step", "transfer", "step", Admin),
+    post("/shoal/transfers/send", "transfer", "send", Admin),
+    post("/shoal/transfers/receive", "transfer", "receive", Admin),
 
     get("/services", "service", "list", Discovery).reply(List),
     get("/services/{id}", "service", "inspect", Discovery).check(Visible).reply(Document),
     get("/services/{id}/explain", "service", "explain", Viewer).check(Owned).reply(Document),
     get("/services/{id}/logs", "service", "logs", Viewer).check(Owned),
     post("/services/{id}/update", "service", "update", Operator).check(Update),
+    post("/shoal/services/{id}/run", "service", "run", Operator).check(Owned),
+    post("/shoal/services/{id}/rebalance", "service", "rebalance", Operator).check(Owned),
     post("/services/create", "service", "create", Deployer).check(Create),
     delete("/services/{id}", "service", "remove", Deployer).check(Owned),
+    // A move chooses the host of a service that may have access to it, and deletes volumes.
+    post("/shoal/services/{id}/move", "service", "move", Admin),
+    delete("/shoal/services/{id}/move", "service", "cancel-move", Admin),
 
     get("/tasks", "task", "list", Discovery).reply(List),
     get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document),
@@ -129,6 +139,7 @@ pub static RULES: &[Rule] = &[
     get("/nodes", "node", "list", Discovery),
     get("/nodes/{id}", "node", "inspect", Discovery),
     post("/nodes/{id}/update", "node", "update", Admin),
+    post("/shoal/nodes/{id}/move-volumes", "node", "move-volumes", Admin),
     delete("/nodes/{id}", "node", "remove", Admin),
 
     // The response holds the join tokens.

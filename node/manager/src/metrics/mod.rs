@@ -1,6 +1,7 @@
 //! A manager's metrics: its own place in Raft, and on the leader the cluster's figures.
 
 mod cluster;
+mod orchestration;
 
 use crate::manager::Manager;
 use shoal_api_types::monitor::RaftStatus;
@@ -76,6 +77,7 @@ impl Manager {
             "Whether a manager responds to the leader",
             reachable,
         );
+        self.moves.add_metrics(out, &state, self.ledger.now().clock);
         cluster::add(out, &state, &self.tally);
     }
 }

@@ -11,6 +11,8 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "api-buildkit",
             "node-core-build",
             "node-core-kubernetes",
+            "node-core-schedule",
+            "node-core-compose",
             "node-os",
         ],
     ),
@@ -111,6 +113,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "raft-consensus",
             "node-core-cluster",
             "node-core-host",
+            "node-core-schedule",
             "node-drivers-plugins",
             "node-drivers-certs",
         ],
@@ -269,6 +272,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         "node-core-build",
         &["node-core-host", "node-core-image", "api-types"],
     ),
+    ("node-core-schedule", &["api-types"]),
     ("node-core-plugin", &["api-types", "node-core-host"]),
     (
         "node-plugins",
@@ -308,8 +312,24 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         &["api-backend", "api-http", "api-types", "node-os"],
     ),
     (
+        "node-core-compose",
+        &[
+            "api-types",
+            "node-core-schedule",
+            "node-core-cluster",
+            "node-core-host",
+            "raft-objects",
+        ],
+    ),
+    (
         "node-core-cluster",
-        &["api-types", "node-core-host", "raft-objects", "raft-store"],
+        &[
+            "api-types",
+            "node-core-host",
+            "node-core-schedule",
+            "raft-objects",
+            "raft-store",
+        ],
     ),
     (
         "api-http",
@@ -383,6 +403,11 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         "node-core-cluster",
         &["tokio", "rand", "openraft", "rocksdb", "nix", "rustix", "libc"],
         "it decides and never acts",
+    ),
+    (
+        "node-core-compose",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
     ),
     (
         "node-core-host",
@@ -476,6 +501,18 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
             (
                 "cli/src/commands/image/archive.rs",
                 "a large archive that a user may look for: FILE.part until it is whole",
+            ),
+            (
+                "node/drivers/archive/src/exact/mirror.rs",
+                "a sync that write-protects mapped pages",
+            ),
+            (
+                "node/drivers/archive/src/unpack/exact.rs",
+                "a volume's files, which are synced together at the end of the archive",
+            ),
+            (
+                "node/drivers/volumes/src/volumes/staging.rs",
+                "two directories are exchanged",
             ),
             (
                 "node/buildkit/src/files/tree.rs",

@@ -10,8 +10,9 @@
 mod failures;
 pub mod filter;
 mod fleet;
+pub(crate) mod rebalance;
 mod spread;
-mod volume_names;
+pub(crate) mod volume_names;
 pub(crate) mod volumes;
 
 pub use failures::Failures;
