@@ -13,6 +13,7 @@ use shoal_api_backend::{
 };
 use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
+use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::AllowList;
 use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_agent::{
@@ -125,6 +126,10 @@ fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
             true => container.config.hostname.clone(),
             false => String::new(),
         },
+        writes_volume: container
+            .mounts
+            .iter()
+            .any(|mount| mount.rw && mount.kind == MountType::Volume),
         container_id: container.id.clone(),
         pid: i32::try_from(container.state.pid).unwrap_or(0),
         exit_code: i32::try_from(container.state.exit_code).unwrap_or(-1),

@@ -94,6 +94,9 @@ pub struct ContainerStatus {
     /// Its host name, if its service gives it one: it leads to the task on its networks.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub hostname: String,
+    /// It has a writable volume, perhaps one that only its image declares. Nodes before `FeatureLevel::V3` do not report it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub writes_volume: bool,
 }
 
 /// A container of a user's own that is on a network of the cluster. It is a task without a service: its address is given

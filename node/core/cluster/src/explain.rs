@@ -23,7 +23,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     notes.extend(version_notes::<Secret>(state, service));
     notes.extend(version_notes::<Config>(state, service));
     notes.extend(growth_note(state, service, slots.len() as u64));
-    notes.extend(rebalance::note(service));
+    notes.extend(rebalance::note(state, service));
     let dependencies = depends::statuses(state, service);
     let (wanted, ended): (Vec<_>, Vec<_>) = slots.iter().partition(|slot| slot.wanted().next().is_some());
     let not_running = |slots: Vec<&Slot>| {

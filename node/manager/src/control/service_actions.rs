@@ -44,6 +44,8 @@ impl ServiceActions for Control {
             if request.dry_run || plan.moves.is_empty() {
                 return Ok(plan);
             }
+            // Earlier nodes do not report the volumes that an image declares.
+            feature_level::require(ledger, Scope::Nodes, FeatureLevel::V3, "rebalancing").await?;
             if try_store(
                 ledger,
                 rebalance::begin(&service, false, ledger.now().clock),
@@ -88,7 +90,11 @@ pub(super) async fn check_labels(
     };
     schedule::check(spec).map_err(|why| invalid_argument(&why))?;
     depends::check_cycles(state, spec).map_err(|why| invalid_argument(&why.0))?;
-    feature_level::require(ledger, Scope::Managers, FeatureLevel::V3, &feature).await
+    let scope = match schedule::rebalance::automatic_after(spec) {
+        Ok(Some(_)) => Scope::Nodes,
+        _ => Scope::Managers,
+    };
+    feature_level::require(ledger, scope, FeatureLevel::V3, &feature).await
 }
 
 /// Keeps a rollback of `service` to `previous` from bypassing its start order or its schedule.

@@ -72,7 +72,7 @@ impl FakeHost {
             container_id: "c".repeat(64),
             pid: 1,
             exit_code: code,
-            hostname: String::new(),
+            ..Default::default()
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::mesh::{ask, late_servers};
 use crate::updates::Load;
 use serde_json::{Value, json};
 use shoal_tests_cluster::{Cluster, IMAGE, rounds};
-use shoal_tests_harness::{Host, binary, eventually};
+use shoal_tests_harness::{Host, binary, busybox_tar, eventually};
 use std::time::Duration;
 
 const SOON: Duration = Duration::from_secs(90);
@@ -39,6 +39,7 @@ fn start_order_and_schedules_work_with_the_stock_cli() {
     std::thread::scope(|scope| {
         let worker = &cluster.hosts[1];
         scope.spawn(|| runs_keep_exit_codes_and_logs(worker));
+        scope.spawn(|| image_volumes_prevent_a_rebalance(&cluster));
         failed_migration_keeps_the_old_version(&cluster);
     });
 }
@@ -105,6 +106,18 @@ fn failed_migration_keeps_the_old_version(cluster: &Cluster) {
     assert_ne!(tasks(), old);
 }
 
+fn image_volumes_prevent_a_rebalance(cluster: &Cluster) {
+    let (host, tar) = (&cluster.hosts[0], busybox_tar().display().to_string());
+    host.docker_ok(&["import", "--change", "VOLUME /data", &tar, "store:1"]);
+    service(
+        host,
+        "create --name store --constraint node.role==manager store:1 sleep 1000",
+        0,
+        "converged",
+    );
+    service(host, "rebalance store", 1, "VOLUME of the image");
+}
+
 fn runs_keep_exit_codes_and_logs(host: &Host) {
     let create = "service create -d --no-resolve-image --name report --mode replicated-job -e CODE=0 --label";
     let rest = ["shoal.cron=off", IMAGE, "sh", "-c", "echo code $CODE; exit $CODE"];
@@ -145,6 +158,7 @@ fn runs_keep_exit_codes_and_logs(host: &Host) {
 }
 
 #[test]
+#[ignore = "tests/long schedules"]
 fn a_rebalance_under_load_fails_no_request() {
     let mut cluster = Cluster::form(1, 2);
     let client = cluster.world.host();

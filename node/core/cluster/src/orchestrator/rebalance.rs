@@ -36,7 +36,7 @@ pub fn plan(state: &State, service: &Service, after: &[RebalanceMove]) -> Rebala
             .filter(|_| !is_running(service))
             .map(String::from)
     };
-    if let Some(obstacle) = obstacle(service).or_else(unsteady) {
+    if let Some(obstacle) = obstacle(state, service).or_else(unsteady) {
         return RebalancePlan {
             obstacle,
             ..Default::default()
@@ -86,9 +86,12 @@ pub fn is_running(service: &Service) -> bool {
 }
 
 /// Says why the service's label has no effect, if so.
-pub(crate) fn note(service: &Service) -> Option<String> {
+pub(crate) fn note(state: &State, service: &Service) -> Option<String> {
     automatic_after(&service.spec).ok()??;
-    Some(format!("{LABEL}=auto has no effect: {}.", obstacle(service)?))
+    Some(format!(
+        "{LABEL}=auto has no effect: {}.",
+        obstacle(state, service)?
+    ))
 }
 
 pub(super) fn handover(service: &Service) -> Option<&Handover> {
@@ -152,7 +155,7 @@ fn consider(
     });
     if *balanced == situation
         || would_fail_again
-        || obstacle(service).is_some()
+        || obstacle(state, service).is_some()
         || !state.managers_support(FeatureLevel::V3)
     {
         return Continue(wake_at);

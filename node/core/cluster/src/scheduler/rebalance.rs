@@ -15,7 +15,7 @@ use shoal_raft_store::State;
 use std::collections::BTreeMap;
 
 /// Why no replica of the service may ever be moved.
-pub(crate) fn obstacle(service: &Service) -> Option<String> {
+pub(crate) fn obstacle(state: &State, service: &Service) -> Option<String> {
     if !matches!(service.spec.mode.kind(), ModeKind::Replicated { .. }) {
         return Some("it is not a replicated service".into());
     }
@@ -24,6 +24,13 @@ pub(crate) fn obstacle(service: &Service) -> Option<String> {
         return Some(format!(
             "its replicas stay with their volume {volume}; see `shoal service move`"
         ));
+    }
+    let tasks = state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
+    if tasks
+        .filter_map(|task| task.status.container.as_ref())
+        .any(|container| container.writes_volume)
+    {
+        return Some("its replicas may keep data in a volume, such as a VOLUME of the image".into());
     }
     // Also on shared storage, where the old and the new task would write the same files.
     let mut writable = spec.mounts().filter(|mount| !mount.read_only);

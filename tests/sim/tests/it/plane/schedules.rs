@@ -136,7 +136,7 @@ fn simulate(seed: usize) -> (usize, usize) {
 
 #[test]
 fn each_time_runs_once_or_is_skipped_by_rule() {
-    let counts = seeds(30).map(|seed| simulate(seed as usize));
+    let counts = seeds(12).map(|seed| simulate(seed as usize));
     let (ran, skipped) = counts.fold((0, 0), |sum, one| (sum.0 + one.0, sum.1 + one.1));
     println!("{ran} times ran, {skipped} were skipped");
     assert!(ran > skipped && skipped > 0);

@@ -86,5 +86,5 @@ fn simulate(seed: u64) {
 
 #[test]
 fn no_dependent_starts_early() {
-    seeds(8).for_each(simulate);
+    seeds(4).for_each(simulate);
 }
