@@ -121,6 +121,7 @@ fn parse(expression: &str) -> Result<Cron, String> {
     if !expression.is_ascii() || !matches!(expression.split_whitespace().count(), 1 | 5 | 6) {
         return Err(FORM.into());
     }
+    check_steps(expression)?;
     // With this rule `30 2,14 * * *` runs twice on every day, also when daylight saving begins or ends.
     let parser = CronParser::builder()
         .fixed_time_rule(FixedTimeRule::NoWildcard)
@@ -129,4 +130,20 @@ fn parse(expression: &str) -> Result<Cron, String> {
         .build()
         .parse(expression)
         .map_err(|error| format!("{FORM} ({error})"))
+}
+
+/// A step begins again with each hour, day or month: `*/90 * * * *` would run hourly.
+fn check_steps(expression: &str) -> Result<(), String> {
+    const VALUES_FROM_LAST_FIELD: [u32; 6] = [7, 12, 31, 24, 60, 60];
+    for (field, values) in expression.split_whitespace().rev().zip(VALUES_FROM_LAST_FIELD) {
+        let mut steps = field
+            .split(',')
+            .filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
+        if steps.any(|step| step > values) {
+            return Err(format!(
+                "the step in {field} exceeds the {values} values of its field"
+            ));
+        }
+    }
+    Ok(())
 }

@@ -19,6 +19,7 @@ fn wrong_labels_are_refused_with_a_reason() {
         ("cron=0 3 * *", "MINUTE HOUR"),
         ("cron=61 3 * * *", "shoal.cron=61 3"),
         ("cron=*/0 * * * *", "MINUTE HOUR"),
+        ("cron=*/90 * * * *", "exceeds the 60 values"),
         ("cron=@reboot", "MINUTE HOUR"),
         ("cron=0 0 30 2 *", "no date matches"),
         ("cron=@daily;cron.timezone=Mars/Olympus", "a time zone"),
