@@ -264,6 +264,7 @@ impl api::Volumes for Volumes {
             if !wanted
                 || excluded
                 || self.table.is_locked(&volume.name)
+                || self.table.sessions.is_active(&volume.name)
                 || !filters.matches_labels("label", label)
                 || !self.table.users_of(&volume.name, "").is_empty()
             {

@@ -7,6 +7,7 @@ use crate::blocking::blocking;
 use crate::error::{Error, Result, conflict, failed};
 use crate::rootfs::pipe;
 use shoal_api_backend::Class;
+use shoal_api_types::Timestamp;
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
 use shoal_node_core_host::task::TASK_ID;
 use shoal_node_drivers_archive::{self as archive, Mirror};
@@ -139,6 +140,10 @@ impl VolumeTable {
             TransferAction::Activate if mark != own(Mark::Arrived) => return Err(copy_is_gone(name)),
             TransferAction::Release if mark == own(Mark::Outgoing) => self.set_mark(name, None)?,
             TransferAction::Discard if mark == own(Mark::Incoming) => self.remove_locked(name)?,
+            // The move was undone while it unlocked the copy.
+            TransferAction::Discard if mark == own(Mark::Arrived) && !self.was_used(name) => {
+                self.remove_locked(name)?
+            }
             TransferAction::Delete if mark == own(Mark::Outgoing) => self.remove_locked(name)?,
             // Done already, or the volume is not this move's.
             _ => {}
@@ -197,6 +202,18 @@ impl VolumeTable {
             session.end(pass, received.map_err(classify))
         })?;
         tokio::join!(work, feed).0
+    }
+
+    /// Whether a container has started with the volume since it was created.
+    fn was_used(&self, name: &str) -> bool {
+        let created: Option<Timestamp> = self
+            .get(name)
+            .ok()
+            .and_then(|volume| volume.created_at.parse().ok());
+        let since = created.map_or(0, |at| at.seconds.saturating_mul(1_000_000_000));
+        self.containers_with(name)
+            .iter()
+            .any(|view| view.state.started_at.0 > since)
     }
 
     fn survey(&self, transfer: &Transfer) -> Result<TransferReport> {

@@ -111,7 +111,9 @@ impl Machine<'_> {
         match self.moving.phase {
             Preparing | Fetching | Copying => self.while_running(succeeded),
             Stopping | Syncing => self.while_stopped(succeeded),
-            Activating if no_target => self.give_up(Resuming, "the target was removed".into()),
+            Activating if self.is_lost(&self.moving.target) => {
+                self.give_up(Resuming, "the target is down or was removed".into())
+            }
             Activating if succeeded => Some(Starting),
             Activating => self.give_up(Resuming, self.failure()?),
             // Only the user can decide to go back to data that may be outdated.

@@ -158,6 +158,7 @@ impl Model {
                 self.volumes.insert(target?, Volume { writes, lock });
             }
             Activating => self.volumes.get_mut(&target?).unwrap().lock = None,
+            Discarding if moving.stops > 0 => drop(self.volumes.remove(&target?)),
             Resuming => self.volumes.get_mut(&source?).unwrap().lock = None,
             _ => {
                 let gone = if moving.phase == Cleaning {
@@ -346,4 +347,23 @@ fn a_volume_that_a_job_has_used_stays() {
             .unwrap_err()
             .contains("also used by service dump")
     );
+}
+
+#[test]
+fn a_target_lost_before_the_start_resumes_the_source() {
+    let mut model = Model::new(1, "replicas=1");
+    let original = model.containers();
+    model.request(1, Some("n3")).unwrap();
+    model.run_until(|phase| phase == Syncing);
+    while moves::all(&model.world.state)[0].outcome.is_none() {
+        model.tick(0);
+    }
+    model.world.kill("n3");
+    model.run_until(|phase| phase == Activating);
+    model.run_until(|phase| phase == Discarding);
+    model.command("run 2s");
+    assert_eq!(model.containers(), original);
+    model.heal();
+    model.finish();
+    assert_eq!((model.containers(), model.volumes.len()), (original, 1));
 }
