@@ -44,6 +44,7 @@ mod metrics;
 #[cfg(test)]
 mod mutated;
 mod networks;
+mod pipe;
 pub mod pods;
 mod processes;
 mod rootfs;

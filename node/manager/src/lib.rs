@@ -30,6 +30,7 @@ mod ledger;
 mod logbroker;
 mod manager;
 mod metrics;
+mod move_progress;
 mod moves;
 mod peers;
 mod secret_provider;

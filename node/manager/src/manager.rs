@@ -37,7 +37,7 @@ pub struct Manager {
     pub(crate) broker: Broker,
     pub(crate) examiner: Examiner,
     pub(crate) images: Arc<Resolver>,
-    pub(crate) moves: crate::moves::Progress,
+    pub(crate) moves: crate::move_progress::Progress,
     pub(crate) tickets: Tickets,
     pub(crate) tally: Arc<Tally>,
     pub(crate) plugins: Plugins,

@@ -4,7 +4,8 @@
 use super::Containers;
 use super::changes::{layers, open};
 use crate::error::{Result, conflict, internal, invalid, io};
-use crate::rootfs::{Files, Show, overlay, pipe};
+use crate::pipe;
+use crate::rootfs::{Files, Show, overlay};
 use crate::state::Record;
 use crate::volumes::LOCAL;
 use futures_util::{StreamExt, stream};

@@ -2,7 +2,8 @@
 
 use super::Containers;
 use crate::error::Result;
-use crate::rootfs::{Show, error, pipe};
+use crate::pipe;
+use crate::rootfs::{Show, error};
 use crate::state::attributes;
 use shoal_api_backend::{BoxStream, Bytes};
 use shoal_node_drivers_archive as driver;

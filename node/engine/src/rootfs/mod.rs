@@ -4,7 +4,6 @@
 //! not its tmpfs, /proc or /dev. Running or not makes no difference to a client.
 
 mod open;
-pub(crate) mod pipe;
 mod workdir;
 
 pub(crate) use open::{OpenRoot, Show, overlay, process};

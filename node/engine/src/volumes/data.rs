@@ -3,7 +3,7 @@
 use super::table::{ANONYMOUS, LOCAL, Volume, VolumeTable, error};
 use crate::blocking::blocking;
 use crate::error::{Error, Result, conflict, internal, invalid, io, rejected};
-use crate::rootfs::pipe;
+use crate::pipe;
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use shoal_api_backend::{BoxStream, Bytes, Class, VolumeData};

@@ -5,7 +5,7 @@ use super::data::{Reading, Tar, archive_error, open, produce};
 use super::table::{ANONYMOUS, LOCAL, VolumeTable, error};
 use crate::blocking::blocking;
 use crate::error::{Error, Result, conflict, failed};
-use crate::rootfs::pipe;
+use crate::pipe;
 use shoal_api_backend::Class;
 use shoal_api_types::Timestamp;
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};

@@ -2,10 +2,7 @@
 //! and stores the outcome. A new leader repeats the work of the current phase.
 
 mod node;
-mod progress;
 mod work;
-
-pub(crate) use progress::Progress;
 
 use crate::manager::Manager;
 use shoal_node_core_cluster::moves;

@@ -1,9 +1,9 @@
 //! The work of one phase of one move.
 
 use super::node::NodeVolume;
-use super::progress::Figures;
 use crate::ids::Ids;
 use crate::manager::Manager;
+use crate::move_progress::Figures;
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
 use shoal_api_backend::{Class, Error, Result};

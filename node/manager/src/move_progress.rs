@@ -14,7 +14,7 @@ use std::sync::{Arc, Weak};
 pub(crate) struct Progress(Mutex<BTreeMap<String, Weak<Mutex<Figures>>>>);
 
 #[derive(Clone)]
-pub(super) struct Figures {
+pub(crate) struct Figures {
     pub copied_bytes: u64,
     pub total_bytes: u64,
     pub error: String,
@@ -22,7 +22,7 @@ pub(super) struct Figures {
 
 impl Progress {
     /// The figures are shown until they are dropped.
-    pub(super) fn track(&self, moving: &ReplicaMove) -> Arc<Mutex<Figures>> {
+    pub(crate) fn track(&self, moving: &ReplicaMove) -> Arc<Mutex<Figures>> {
         let figures = Arc::new(Mutex::new(Figures {
             copied_bytes: moving.copied_bytes,
             total_bytes: moving.total_bytes,
