@@ -3,16 +3,37 @@
 use serde_json::json;
 use shoal_tests_cluster::Cluster;
 use shoal_tests_harness::{Host, eventually};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 const STATE_MIB: u64 = 80;
 
-/// A line of the daemon's `/proc/PID/status`, in MiB.
-fn memory(host: &Host, name: &str) -> u64 {
-    let pid = host.daemon_pid().expect("a daemon");
-    let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("its status");
-    let kib = status.split_whitespace().skip_while(|word| *word != name).nth(1);
-    kib.expect(name).parse::<u64>().expect("a number") >> 10
+fn anonymous_mib(status_file: &str) -> u64 {
+    let status = std::fs::read_to_string(status_file).expect("its status");
+    let kib = status
+        .split_whitespace()
+        .skip_while(|word| *word != "RssAnon:")
+        .nth(1);
+    kib.expect("RssAnon").parse::<u64>().expect("a number") >> 10
+}
+
+/// Samples the daemon's anonymous memory until the returned function is called, which gives its peak growth in MiB.
+/// The kernel's own peak includes the program's pages, which the daemon unmaps after its start and after a join.
+fn watch_growth(host: &Host) -> impl FnOnce() -> u64 {
+    let file = format!("/proc/{}/status", host.daemon_pid().expect("a daemon"));
+    let idle = anonymous_mib(&file);
+    let (stop, stopped) = mpsc::channel::<()>();
+    let sampler = std::thread::spawn(move || {
+        let mut peak = idle;
+        while stopped.recv_timeout(Duration::from_millis(5)) == Err(RecvTimeoutError::Timeout) {
+            peak = peak.max(anonymous_mib(&file));
+        }
+        peak - idle
+    });
+    move || {
+        drop(stop);
+        sampler.join().expect("the sampler")
+    }
 }
 
 /// Waits until the daemon writes nothing for a second.
@@ -38,7 +59,7 @@ fn snapshots_and_joins_keep_no_second_copy_in_memory() {
     let mut second = c.world.host();
     second.start();
     let first = &c.hosts[0];
-    let idle = memory(first, "RssAnon:");
+    let watched = [first, &second].map(|host| (host, watch_growth(host)));
     let labels = json!({"filling": "x".repeat(512 << 10)});
     for n in 0..2 * STATE_MIB {
         let config = json!({"Name": format!("c{n}"), "Data": "aGk=", "Labels": labels});
@@ -53,9 +74,8 @@ fn snapshots_and_joins_keep_no_second_copy_in_memory() {
         second.docker_ok(&["config", "inspect", "-f", "{{len .Spec.Labels.filling}}", "c0"]),
         "524288"
     );
-    for host in [first, &second] {
-        // The program's own pages do not count: the daemon unmaps them soon after its start, and reads them again.
-        let grown = memory(host, "VmHWM:") - memory(host, "RssFile:") - idle;
+    for (host, growth) in watched {
+        let grown = growth();
         eprintln!(
             "host {} grew by {grown} MiB for a state of {STATE_MIB}",
             host.number
