@@ -83,6 +83,18 @@ impl Held {
         self.gate.store(true, Ordering::Relaxed);
     }
 
+    /// Cancels the source's pull. That takes effect later, so the gate stays closed until the other node has turned to the registry.
+    async fn lose(&self, source: JoinHandle<Result<Brought>>) {
+        source.abort();
+        for _ in 0..3000 {
+            if !self.ranges().is_empty() {
+                return self.open();
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        panic!("the registry got no range request");
+    }
+
     fn check(&self, node: &Node, bytes: usize) {
         assert_eq!(node.id(&self.name), self.id);
         assert!(node.content(&self.name, "data") == noise(bytes, 5));
@@ -138,8 +150,7 @@ async fn a_blob_is_passed_on_while_it_comes_and_to_who_joins_in_the_middle() {
 async fn who_took_from_a_node_that_is_gone_goes_on_at_the_registry() {
     let held = Held::new(DATA, |_, _| {});
     let Two((source, of_source), (taker, of_taker)) = held.two().await;
-    of_source.abort();
-    held.open();
+    held.lose(of_source).await;
     assert_eq!(of_taker.await.expect("task").expect("brought"), Brought::Pulled);
     held.check(&taker, DATA);
     assert!(source.images.list().is_empty());
@@ -157,8 +168,7 @@ async fn a_wrong_beginning_from_a_node_that_is_gone_is_fetched_anew() {
         held.net.spoil(node, Bad::Lies);
     }
     let Two((_, of_source), (taker, of_taker)) = held.two().await;
-    of_source.abort();
-    held.open();
+    held.lose(of_source).await;
     assert_eq!(of_taker.await.expect("task").expect("brought"), Brought::Pulled);
     held.check(&taker, DATA);
     assert_eq!(
