@@ -1,10 +1,12 @@
 //! Fails on an import that points up or sideways, on a licence or source that we do not take, on a dependency without use
 //! and on a path that does not exist.
 
+mod allowed;
 mod licences;
 mod rules;
 
-use rules::{DOCUMENTS, MAY_IMPORT, MUST_NOT_SEE, ONLY_IN_NODE_OS};
+use allowed::MAY_IMPORT;
+use rules::{DOCUMENTS, MUST_NOT_SEE, ONLY_IN_NODE_OS};
 use shoal_tests_imports::{cycles, metadata, packages, paths, sources, unused};
 use std::path::{Path, PathBuf};
 
