@@ -2,7 +2,7 @@
 
 use super::replica::{Replica, volumes};
 use super::{current, pinned_node};
-use crate::orchestrator::update;
+use crate::orchestrator::{rebalance, update};
 use crate::scheduler::filter::Pipeline;
 use crate::scheduler::volume_names::VolumeName;
 use crate::scheduler::volumes::{Affinity, binding};
@@ -156,6 +156,9 @@ fn check_source(service: &Service, task: &Task, source: &Node, force: bool) -> R
     check_node(source).map_err(|why| format!("{}: {why}", source.display_name()))?;
     if update::is_under_way(service) {
         return Err("the service is being updated".into());
+    }
+    if rebalance::is_running(service) {
+        return Err("the service is being rebalanced".into());
     }
     match task
         .spec

@@ -321,6 +321,10 @@ fn unsteady(state: &State, service: &Service) -> Option<&'static str> {
     if update::is_under_way(service) || update::is_paused(service) || wanted().any(|task| is_outdated(task)) {
         return Some("its update has not completed");
     }
+    let mut moves = state.cluster().into_iter().flat_map(|cluster| &cluster.moves);
+    if moves.any(|moving| moving.service == service.id && !moving.phase.is_over()) {
+        return Some("one of its replicas is being moved");
+    }
     let replicas = wanted().count() as u64;
     let all_run = wanted().all(|task| task.status.state == TaskState::Running && is_alive(state, task));
     (!all_run || service.spec.mode.kind() != ModeKind::Replicated { replicas })

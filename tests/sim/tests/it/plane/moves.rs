@@ -367,3 +367,29 @@ fn a_target_lost_before_the_start_resumes_the_source() {
     model.finish();
     assert_eq!((model.containers(), model.volumes.len()), (original, 1));
 }
+
+#[test]
+fn a_move_and_a_rebalance_exclude_each_other() {
+    let uneven = || {
+        let mut model = Model::new(1, "replicas=0");
+        for line in ["rm db", "create db replicas=6", "run 2s", "join n4", "run 2s"] {
+            model.command(line);
+        }
+        let level =
+            |node: &mut shoal_raft_objects::Node| node.description.set_feature_level(FeatureLevel::CURRENT);
+        model.world.redescribe("n4", level);
+        model
+    };
+    let mut model = uneven();
+    model.request(1, Some("n4")).unwrap();
+    assert_eq!(
+        model.world.rebalance("db").unwrap_err(),
+        "one of its replicas is being moved"
+    );
+    let mut model = uneven();
+    assert_eq!(model.world.rebalance("db"), Ok(1));
+    assert_eq!(
+        model.request(1, Some("n4")).unwrap_err(),
+        "the service is being rebalanced"
+    );
+}
