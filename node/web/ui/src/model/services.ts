@@ -141,6 +141,14 @@ function serviceHealth(view: Omit<ServiceView, "health">, now: number): Health {
   }
   const labels = view.service.Spec.Labels;
   if (labels?.["shoal.cron"] && view.mode === "job" && view.slots.every(({ task }) => hasEnded(task))) {
+    // A run has no slots after a timeout, or while it waits for a dependency.
+    const run = view.service.JobStatus?.JobIteration.Index ?? 0;
+    if (run > 0 && !view.slots.length) {
+      if (view.tasks.some((task) => task.JobIteration?.Index === run)) {
+        return { tone: "warn", label: "Stopped", reason: "its last run did not complete" };
+      }
+      if (labels["shoal.depends-on"]) return { tone: "busy", label: "Waiting" };
+    }
     return { tone: "idle", label: "Scheduled", reason: labels["shoal.cron"] };
   }
   if (labels?.["shoal.depends-on"] && (view.mode === "job" ? !view.slots.length : message?.startsWith("waiting"))) {
