@@ -26,6 +26,14 @@ pub fn describe(image: &ResolvedImage, whole: bool) -> String {
     parts.join(" ")
 }
 
+/// The column IMAGE: a name without its digest, or an id, short unless `whole`.
+pub fn column(image: &str, whole: bool) -> String {
+    match image.starts_with("sha256:") && !whole {
+        true => short_id(image),
+        false => image.split('@').next().unwrap_or_default().to_owned(),
+    }
+}
+
 fn wrapped(before: &str, text: &str, after: &str) -> String {
     match text {
         "" => String::new(),

@@ -58,10 +58,12 @@ pub async fn print(s: &Session, m: &ArgMatches, scope: &[String]) -> Result<u8> 
                 .map(super::tasks::published_port)
                 .collect();
             let image = x["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].text();
+            let is_scheduled = !x["Spec"]["Labels"][shoal_node_core_schedule::cron::LABEL].is_null();
+            let remark = if is_scheduled { " (scheduled)" } else { "" };
             json!({
                 "ID": id, "Name": x["Spec"]["Name"], "Mode": kind,
-                "Replicas": format!("{}/{}", count("RunningTasks"), count("DesiredTasks")),
-                "Image": image.split('@').next().unwrap_or_default(), "Ports": ports.join(","),
+                "Replicas": format!("{}/{}{remark}", count("RunningTasks"), count("DesiredTasks")),
+                "Image": super::image_origin::column(image, m.get_flag("no-trunc") || m.contains_id("format")), "Ports": ports.join(","),
             })
         })
         .collect();

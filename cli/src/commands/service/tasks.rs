@@ -48,7 +48,7 @@ pub async fn print(s: &Session, m: &ArgMatches, wanted: &[String]) -> Result<u8>
             .collect();
         rows.push(json!({
             "ID": if whole { id.to_owned() } else { short_id(id) }, "Name": shown,
-            "Image": t["Spec"]["ContainerSpec"]["Image"].text().split('@').next().unwrap_or_default(),
+            "Image": super::image_origin::column(t["Spec"]["ContainerSpec"]["Image"].text(), whole || m.contains_id("format")),
             "ResolvedImage": super::image_origin::of_task(t, whole),
             "Node": nodes.get(node).map_or(node, String::as_str),
             "DesiredState": lower_title(t["DesiredState"].text()),
