@@ -6,12 +6,13 @@ use crate::{Action, Cluster, Finding, Network, Plan, STACK_LABEL, Stack, Step};
 use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::swarm::Task;
 use shoal_node_core_cluster::{constraint, validate};
-use shoal_node_core_host::volume_options;
+use shoal_node_core_host::{ipam, volume_options};
 use std::collections::BTreeMap;
 
 pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster, tasks: &[Task]) -> Vec<Finding> {
     let mut refusals = port_conflicts(plan, cluster);
     refusals.extend(plan.steps.iter().filter_map(service_conflict));
+    refusals.extend(subnet_conflicts(stack, cluster));
     refusals.extend(
         stack
             .networks
@@ -183,6 +184,42 @@ fn network_conflict(network: &Network, cluster: &Cluster) -> Option<String> {
     Some(format!(
         "{key} differs from the existing network {name}, which cannot change: give it a new name"
     ))
+}
+
+/// Compares the subnets of new networks with the cluster's and with each other.
+fn subnet_conflicts(stack: &Stack, cluster: &Cluster) -> Vec<Finding> {
+    let mut used = Vec::new();
+    for network in cluster
+        .networks
+        .iter()
+        .filter(|network| network.scope == "swarm" && network.driver == "overlay")
+    {
+        let pools = network.ipam.config.iter();
+        used.extend(pools.filter_map(|pool| Some((pool.subnet.parse().ok()?, &network.name))));
+    }
+    let mut conflicts = Vec::new();
+    for Network { request, path, .. } in &stack.networks {
+        if request.driver != "overlay" || cluster.network(&request.name).is_some() {
+            continue;
+        }
+        let pools = request.ipam.iter().flat_map(|ipam| ipam.config.iter());
+        for text in pools.map(|pool| &pool.subnet).filter(|text| !text.is_empty()) {
+            let mut refuse = |message| conflicts.push(Finding::new(format!("{path}.ipam"), message));
+            let Ok(subnet) = text.parse() else {
+                refuse(format!(
+                    "{text} is not a subnet in CIDR notation, such as 10.5.0.0/24"
+                ));
+                continue;
+            };
+            if let Some((other, name)) = used.iter().find(|(other, _)| ipam::overlaps(*other, subnet)) {
+                refuse(format!(
+                    "{text} overlaps {other} of the network {name}: choose another subnet"
+                ));
+            }
+            used.push((subnet, &request.name));
+        }
+    }
+    conflicts
 }
 
 /// Follows the order of the writes. Only ports in host mode can have several owners.

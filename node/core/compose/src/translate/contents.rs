@@ -8,6 +8,7 @@ use serde_json::json;
 use shoal_api_types::swarm::{ConfigReference, ContainerSpec, SecretFile, SecretReference, SecretSpec};
 use shoal_node_core_cluster::validate;
 use shoal_node_core_host::labels::{self, Place};
+use std::collections::BTreeSet;
 
 const SECTIONS: [(ContentKind, &str); 2] =
     [(ContentKind::Secret, "secrets"), (ContentKind::Config, "configs")];
@@ -16,7 +17,14 @@ const SECRET_BYTES_MAX: usize = 500 << 10;
 pub(super) fn declared(project: &Project<'_>) -> Vec<Content> {
     let mut all = Vec::new();
     for (kind, section) in SECTIONS {
+        let [mounted, built_with] =
+            ["", "/build"].map(|parent| sources(project, &format!("{parent}/{section}")));
         for (key, entry) in project.root.get(section).entries() {
+            // Compose hands a build's secret to the builder. The cluster must not keep it.
+            if built_with.contains(key) && !mounted.contains(key) {
+                entry.accept();
+                continue;
+            }
             let external = entry.get("external").is_true();
             let spec = json!({
                 "Name": project.object_name(section, key),
@@ -41,6 +49,16 @@ pub(super) fn declared(project: &Project<'_>) -> Vec<Content> {
         }
     }
     all
+}
+
+/// The sources in the list at the JSON pointer `list` of any service.
+fn sources<'a>(project: &Project<'a>, list: &str) -> BTreeSet<&'a str> {
+    let services = project.root.value["services"].as_object().into_iter().flatten();
+    let lists = services.filter_map(|(_, service)| service.pointer(list)?.as_array());
+    lists
+        .flatten()
+        .filter_map(|used| used["source"].as_str())
+        .collect()
 }
 
 fn read(project: &Project<'_>, entry: &Entry<'_>) -> Result<Vec<u8>, String> {

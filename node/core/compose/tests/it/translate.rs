@@ -105,3 +105,12 @@ fn malformed_projects_cause_no_panic() {
     });
     assert!(accepted > 0);
 }
+
+#[test]
+fn a_secret_that_only_builds_use_is_not_stored() {
+    for (mounted, stored) in [("", 0), (", secrets: [{source: t}]", 1)] {
+        let service = format!("a: {{build: {{context: ., secrets: [{{source: t}}]}}{mounted}}}");
+        let (stack, _) = translated(&format!("{service}}}, secrets: {{t: {{content: token}}"));
+        assert_eq!(stack.contents.len(), stored);
+    }
+}
