@@ -28,6 +28,8 @@ pub struct UpdateService {
     pub registry_auth_from: String,
     /// `previous` or empty.
     pub rollback: String,
+    /// If nothing but the credentials changes, the previous spec stays the target of a rollback.
+    pub keep_previous: bool,
 }
 
 pub struct RestoreSwarm {

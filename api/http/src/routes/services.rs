@@ -74,6 +74,7 @@ async fn update(
         registry_auth: body::registry_auth_raw(&headers),
         registry_auth_from: params.get("registryAuthFrom").to_owned(),
         rollback: params.get("rollback").to_owned(),
+        keep_previous: params.flag("keepPrevious"),
     };
     Ok(reply::json(
         &api.swarm.control()?.update_service(&id, options, spec).await?,

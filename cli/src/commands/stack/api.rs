@@ -97,6 +97,16 @@ pub async fn write(
     Ok(())
 }
 
+/// Stores a new login, and keeps the spec that a rollback returns to.
+pub async fn renew_login(s: &Session, service: &Service, login: HeaderMap) -> Result<()> {
+    let path = format!("{}&keepPrevious=1", update_path(service));
+    let _: serde_json::Value = s
+        .client
+        .json_with(Method::POST, &path, Body::json(&service.spec)?, login)
+        .await?;
+    Ok(())
+}
+
 pub async fn roll_back(s: &Session, service: &Service) -> Result<()> {
     Ok(s.client
         .post_json(

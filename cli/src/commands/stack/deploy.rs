@@ -24,7 +24,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     });
     applied
         .await
-        .context("the deploy is incomplete (repeat it to continue)")?;
+        .context("the deploy is incomplete (remove the cause, then repeat it)")?;
     if on(m, "detach") {
         return Ok(0);
     }
@@ -115,7 +115,20 @@ fn say(m: &ArgMatches, line: String) {
 
 async fn write_resources(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<()> {
     let cluster = api::cluster(s).await?;
-    for network in stack.networks.iter().filter(|network| !network.external) {
+    let mut networks: Vec<_> = stack
+        .networks
+        .iter()
+        .filter(|network| !network.external)
+        .collect();
+    // Chosen subnets first, or the daemon might pick one of them for another network.
+    networks.sort_by_key(|network| {
+        network
+            .request
+            .ipam
+            .as_ref()
+            .is_none_or(|ipam| ipam.config.is_empty())
+    });
+    for network in networks {
         let name = &network.request.name;
         if cluster.network(name).is_none() {
             let created = s.client.post_json("/networks/create", &network.request).await;
@@ -190,10 +203,14 @@ async fn write_service(s: &Session, step: &Step<'_>, login: HeaderMap) -> Result
     };
     match (step.action, step.deployed) {
         (Action::Keep, _) if login.is_empty() => Ok(()),
-        (Action::Retry, Some(job)) if job.spec.mode.is_job() && login.is_empty() => Ok(s
-            .client
-            .post(&format!("/shoal/services/{}/run?replace=1", job.id))
-            .await?),
+        (Action::Keep, Some(service)) => api::renew_login(s, service, login).await,
+        (Action::Retry, Some(job)) if job.spec.mode.is_job() => {
+            if !login.is_empty() {
+                api::renew_login(s, job, login).await?;
+            }
+            let path = format!("/shoal/services/{}/run?replace=1", job.id);
+            Ok(s.client.post(&path).await?)
+        }
         (Action::Retry, Some(service)) if is_paused(service) && service.previous_spec.is_some() => {
             api::roll_back(s, service).await?;
             let service = s.client.get(&format!("/services/{}", service.id)).await?;

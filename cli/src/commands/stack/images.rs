@@ -33,7 +33,10 @@ pub async fn resolve(
         let Some(build) = &service.build else { continue };
         let quiet = on(m, "quiet");
         service.exact_image = if on(m, "no-build") {
-            local_id(s, service.image()).await?
+            match refreshed(s, m, service).await? {
+                None => local_id(s, service.image()).await?,
+                image => image,
+            }
         } else if dry_run && build.needs_compose {
             eprintln!(
                 "note: services.{}.build: not built, so changed sources are not shown",
@@ -68,18 +71,24 @@ pub async fn resolve(
         let name = service.image();
         if let Some(id) = built.get(name.trim_end_matches(":latest")) {
             service.exact_image.clone_from(id);
-        } else if text(m, "resolve-image").map_or(service.always_pull, |when| when == "always")
-            && !name.contains('@')
-        {
-            let found = newest(s, service).await;
-            service.exact_image = Some(
-                found.with_context(|| format!("services.{}.image: could not resolve {name}", service.key))?,
-            );
+        } else if let Some(image) = refreshed(s, m, service).await? {
+            service.exact_image = Some(image);
         } else if text(m, "resolve-image").is_none() {
             service.exact_image = api::retry(async || rebuilt(s, service).await).await?;
         }
     }
     Ok(())
+}
+
+/// The newest image of the service's image name, if the file or the command asks for that at each deploy.
+async fn refreshed(s: &Session, m: &ArgMatches, service: &Service) -> Result<Option<String>> {
+    let name = service.image();
+    let always = text(m, "resolve-image").map_or(service.always_pull, |when| when == "always");
+    if !always || name.contains('@') {
+        return Ok(None);
+    }
+    let found = newest(s, service).await.map(Some);
+    found.with_context(|| format!("services.{}.image: could not resolve {name}", service.key))
 }
 
 /// The image that a user built under the service's image name on this node, if it is newer than the deployed one.

@@ -63,13 +63,23 @@ fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
             mode.trim().into(),
         );
     }
+    // The daemon adjusts a deployer's spec: no short alias on a shared network, and the stack's label on each volume.
+    let stack = spec.labels.get(crate::STACK_LABEL).map_or("", String::as_str);
+    let short_name = spec
+        .name
+        .strip_prefix(&format!("{stack}_"))
+        .unwrap_or_default()
+        .to_owned();
     let task = &mut spec.task_template;
     task.runtime.clear();
-    for attachment in std::mem::take(&mut task.networks) {
+    for mut attachment in std::mem::take(&mut task.networks) {
         let network = cluster
             .networks
             .iter()
             .find(|network| network.id == attachment.target);
+        if network.is_some_and(|network| network.labels.get("shoal.shared-with").is_some()) {
+            attachment.aliases.retain(|alias| *alias != short_name);
+        }
         let name = network.map_or(&attachment.target, |network| &network.name);
         add(
             format!("{TEMPLATE}Networks.{name}"),
@@ -87,6 +97,12 @@ fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
         add(format!("{CONTAINER}Env.{name}"), value.into());
     }
     for mut mount in std::mem::take(&mut container.mounts) {
+        mount
+            .volume_options
+            .get_or_insert_default()
+            .labels
+            .to_mut()
+            .remove(crate::STACK_LABEL);
         add(
             format!("{CONTAINER}Mounts.{}", std::mem::take(&mut mount.target)),
             json!(mount),

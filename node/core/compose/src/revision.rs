@@ -29,7 +29,8 @@ fn latest(services: &[&Service]) -> Option<(u64, usize)> {
         .max()
 }
 
-/// A deploy that writes just as many services as the last one left out finishes that one, and shares its number.
+/// A deploy that writes just as many services as the last one left out, or only corrects its failed jobs, finishes that one
+/// and shares its number.
 pub(crate) fn assign(steps: &mut [Step<'_>], deployed: &[&Service], tasks: &[Task]) {
     let written: Vec<_> = steps
         .iter_mut()
@@ -38,17 +39,19 @@ pub(crate) fn assign(steps: &mut [Step<'_>], deployed: &[&Service], tasks: &[Tas
     let (number, count) = latest(deployed).unwrap_or_default();
     let is_done = |service: &Service| of(&service.spec) == Some((number, count));
     let done = deployed.iter().filter(|service| is_done(service)).count();
-    let label = match done > 0
+    let has_failed = |old: &Service| old.spec.mode.is_job() && is_exhausted(old, tasks);
+    let completes = done > 0
         && done + written.len() == count
-        && !written.iter().any(|step| step.deployed.is_some_and(is_done))
-    {
+        && !written.iter().any(|step| step.deployed.is_some_and(is_done));
+    let corrects = written
+        .iter()
+        .all(|step| step.deployed.is_some_and(|old| is_done(old) && has_failed(old)));
+    let label = match completes || corrects {
         true => format!("{number}/{count}"),
         false => format!("{}/{}", number.saturating_add(1), written.len()),
     };
     for step in written {
-        let failed = step
-            .deployed
-            .is_some_and(|old| old.spec.mode.is_job() && is_exhausted(old, tasks));
+        let failed = step.deployed.is_some_and(has_failed);
         step.spec.labels.insert(
             LABEL.into(),
             label.clone() + if failed { AFTER_FAILURE } else { "" },

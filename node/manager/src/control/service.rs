@@ -159,6 +159,15 @@ impl Control {
                 // After this write the leader would take an earlier version for the user's choice.
                 secret_versions::adopt_new_versions(&state, &service, &mut spec.task_template);
                 changed.spec = spec;
+                if options.keep_previous
+                    && options.version == service.meta.version
+                    && differs_only_in_credentials(&service.spec, &changed.spec)
+                {
+                    return Ok(Write::Update {
+                        touched: service.meta.touched,
+                        object: changed.into(),
+                    });
+                }
             }
             // The specs are exchanged here, under the same version check; the client's own copy may be older.
             "previous" => {
@@ -213,6 +222,13 @@ fn with_warning(mut warnings: Slice<String>, warning: Option<String>) -> Slice<S
         warnings.0.get_or_insert_default().push(warning);
     }
     warnings
+}
+
+fn differs_only_in_credentials(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+    let mut old = old.clone();
+    old.task_template
+        .set_pull_auth(new.task_template.pull_auth().cloned());
+    old == *new
 }
 
 /// A job that is to do something else, or another number of times, does it: a run of a job is told by `force_update`.

@@ -15,7 +15,7 @@ use shoal_api_types::swarm::{Config, Secret, Service, ServiceSpec};
 use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_access::deploy::Deployer;
 use shoal_node_core_access::references::{self, Surroundings};
-use shoal_node_core_access::{Subject, Verdict, changed_fields, confine, operate};
+use shoal_node_core_access::{Denied, Subject, Verdict, changed_fields, confine, operate};
 use std::collections::BTreeSet;
 
 /// `filters={"node":["all"]}`
@@ -57,8 +57,12 @@ impl Judge<'_> {
         subject: Subject,
         stored: Value,
     ) -> Result<(), Stop> {
-        // The leader accepts only the current version, so the update replaces the spec that is judged here.
         let params = Params::of(request.uri());
+        // `shoal stack diff` would read "out of sequence" as unchanged content.
+        if matches!(subject, Subject::Secret) && params.version("object")? == 0 {
+            return Err(Denied("comparing a secret's content needs the admin role".into()).into());
+        }
+        // The leader accepts only the current version, so the update replaces the spec that is judged here.
         if stored["Version"]["Index"] != params.version("object")? {
             return Err(Error::conflict("rpc error: code = Unknown desc = update out of sequence").into());
         }

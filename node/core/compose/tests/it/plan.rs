@@ -145,3 +145,51 @@ fn a_database_keeps_its_node_and_a_new_one_is_migrated() {
         Action::RunAgain
     );
 }
+
+#[test]
+fn subnets_are_checked_before_any_write() {
+    let mut cluster = cluster();
+    let taken = serde_json::json!([{"Name": "taken", "Scope": "swarm", "Driver": "overlay", "IPAM": {"Config": [{"Subnet": "10.1.0.0/16"}]}}]);
+    cluster.networks = serde_json::from_value(taken).unwrap();
+    for (subnet, refusal) in [
+        ("10.3.0.0/24", ""),
+        (
+            "10.1.7.0/24",
+            "networks.y.ipam: 10.1.7.0/24 overlaps 10.1.0.0/16 of the network taken",
+        ),
+        ("10.2.0.0/25", "overlaps 10.2.0.0/24 of the network p_x"),
+        ("10.3.0.0", "is not a subnet"),
+    ] {
+        let [x, y] = ["10.2.0.0/24", subnet].map(|net| format!("{{ipam: {{config: [{{subnet: {net}}}]}}}}"));
+        let stack = stack(&format!(
+            "a: {{image: i, networks: {{x: {{}}, y: {{}}}}}}}}, networks: {{x: {x}, y: {y}"
+        ));
+        let found = text(&plan(&stack, &cluster, &[], false).findings.refusals);
+        assert!(
+            found.contains(refusal) && found.is_empty() == refusal.is_empty(),
+            "{subnet}: {found}"
+        );
+    }
+}
+
+#[test]
+fn a_label_that_the_daemon_adds_for_a_deployer_is_no_change() {
+    let (mut cluster, file) = (cluster(), "a: {image: i, volumes: [{type: volume, target: /v}]}");
+    deploy(&mut cluster, file, 1);
+    let container = cluster.services[0]
+        .spec
+        .task_template
+        .container_spec
+        .as_mut()
+        .unwrap();
+    let labels = container.mounts[0]
+        .volume_options
+        .get_or_insert_default()
+        .labels
+        .to_mut();
+    labels.insert(shoal_node_core_compose::STACK_LABEL.into(), "p".into());
+    assert_eq!(
+        plan(&stack(file), &cluster, &[], false).steps[0].action,
+        Action::Keep
+    );
+}

@@ -166,6 +166,10 @@ fn a_project_is_built_deployed_changed_and_removed() {
         app.expect(DEPLOY, 0, &["3 of 3 services changed"]);
         app.await_log("| page1 token1-conf1 {{level}}");
         only_changes_restart(&app);
+        for list in ["services", "ps"] {
+            assert!(!run_ok(&mut app.command(list)).contains("sha256:"), "{list}");
+        }
+        app.edit("compose.yaml", "  idle:", "  #idle:");
         app.edit("compose.yaml", "exit 0", "exit 7");
         let failure = [
             "non-zero exit (7)",
@@ -173,9 +177,13 @@ fn a_project_is_built_deployed_changed_and_removed() {
             "the old version keeps running",
         ];
         assert_eq!(
-            app.restarted_by(|| app.expect(DEPLOY, 1, &failure)),
+            app.restarted_by(|| app.expect(&format!("{DEPLOY} --prune"), 1, &failure)),
             ["app_migrate"]
         );
+        assert_eq!(app.docker("service ls -q --filter name=app_idle"), "");
+        app.edit("compose.yaml", "exit 7", "true");
+        app.expect(DEPLOY, 0, &[]);
+        app.expect("rollback --timeout 3m", 0, &["Rolling back app_web"]);
         app.expect("rm app", 0, &[]);
     });
     for kind in ["service", "secret", "config", "network"] {
@@ -203,6 +211,13 @@ fn only_changes_restart(app: &Project<'_>) {
     );
     assert_eq!(app.restarted_by(|| app.expect(DEPLOY, 0, &[])), ["app_web"]);
     app.await_log("page2 token2");
+    // Both logins are "user:…" in base64. Neither may cost the rollback below.
+    for login in ["dXNlcjph", "dXNlcjpi"] {
+        let config = format!(r#"{{"auths": {{"https://index.docker.io/v1/": {{"auth": "{login}"}}}}}}"#);
+        fs::write(app.dir.with_extension("docker").join("config.json"), config).unwrap();
+        let deploy = || app.expect(&format!("{DEPLOY} --with-registry-auth"), 0, &["is up to date"]);
+        assert!(app.restarted_by(deploy).is_empty());
+    }
     assert_eq!(
         app.restarted_by(|| app.expect("rollback --timeout 3m", 0, &[])),
         ["app_web"]
