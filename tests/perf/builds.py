@@ -128,4 +128,4 @@ def huge_context(peer: Peer, add: Add, run: Run) -> None:
 
 
 # Each with its repetitions.
-PARTS = [(ten_steps, 7), (run_step, 3), (waiting_stages, 3), (large_copy, 3), (many_files, 3), (huge_context, 5)]
+PARTS = [(ten_steps, 7), (run_step, 11), (waiting_stages, 5), (large_copy, 5), (many_files, 5), (huge_context, 5)]
