@@ -16,8 +16,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
 const PROGRAM: &str = "/pause";
-/// The user and group of Kubernetes' pause image.
-const UNPRIVILEGED: u32 = 65535;
+/// Not the 65535 of Kubernetes' pause image: systemd rejects that ID, so at shutdown it would skip the process and wait 90 s for
+/// its shim. Common images run as 65532 to 65534.
+const UNPRIVILEGED: u32 = 65531;
 /// Below that of every container: the whole pod ends with this process.
 const OOM_SCORE_ADJ: i32 = -998;
 
