@@ -18,15 +18,19 @@ if [ "${boot:?}" = 1 ]; then
   fallocate -l 64M /swap && chmod 600 /swap && mkswap -q /swap
   succeeds "swap is on" swapon /swap
   succeeds "ufw is on" ufw --force enable
+  systemctl --quiet enable ufw.service
   set_up && cluster_up "${scenarios[@]}" || return
   run_scenarios "${scenarios[@]}"
   web
   reboot_host
 fi
 
+# The control plane's stop timeout is 30 s.
+at_most "milliseconds for the shutdown" 40000 "${shutdown_ms:?}"
 await "a pod serves again after a reboot" prints "version 1" fetch 127.0.0.1:8080
 await "the cluster is running" shoal kubernetes status
 cluster_down
+lacks "ufw has no rule for the bridge" kube-shoal "$(ufw show added)"
 
 # The unit of Kubernetes' package, which fails until kubeadm has run.
 printf '%s\n' '[Service]' 'ExecStart=/bin/false' 'Restart=always' 'RestartSec=10' '[Install]' 'WantedBy=multi-user.target' \
@@ -34,4 +38,5 @@ printf '%s\n' '[Service]' 'ExecStart=/bin/false' 'Restart=always' 'RestartSec=10
 systemctl --quiet enable --now kubelet.service
 host_state >/var/tmp/host-state
 scenario_interrupted
+succeeds "ufw is stopped but still enabled" /lib/ufw/ufw-init flush-all
 cluster_down

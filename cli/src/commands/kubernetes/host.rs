@@ -238,6 +238,13 @@ impl Firewall {
             Firewall::Ufw if programs.has("ufw") => vec![format!("ufw {rule}")],
             _ => Vec::new(),
         };
-        lines.iter().try_for_each(|line| programs.run(line).map(drop))
+        match lines.iter().try_for_each(|line| programs.run(line).map(drop)) {
+            // ufw refuses all changes while it is enabled but not loaded. A rule for a deleted bridge is harmless.
+            Err(error) if !open && !Firewall::active(programs).contains(&self) => {
+                eprintln!("WARNING: the stopped firewall may keep its rule for {BRIDGE}: {error}");
+                Ok(())
+            }
+            result => result,
+        }
     }
 }
