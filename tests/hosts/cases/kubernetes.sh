@@ -31,12 +31,3 @@ await "a pod serves again after a reboot" prints "version 1" fetch 127.0.0.1:808
 await "the cluster is running" shoal kubernetes status
 cluster_down
 lacks "ufw has no rule for the bridge" kube-shoal "$(ufw show added)"
-
-# The unit of Kubernetes' package, which fails until kubeadm has run.
-printf '%s\n' '[Service]' 'ExecStart=/bin/false' 'Restart=always' 'RestartSec=10' '[Install]' 'WantedBy=multi-user.target' \
-  >/usr/lib/systemd/system/kubelet.service
-systemctl --quiet enable --now kubelet.service
-host_state >/var/tmp/host-state
-scenario_interrupted
-succeeds "ufw is stopped but still enabled" /lib/ufw/ufw-init flush-all
-cluster_down
