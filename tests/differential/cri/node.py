@@ -64,6 +64,8 @@ class Node:
         self.names = {**NAMES, str(self.folder): "folder", self.folder.name: "cgroup"}
         self.configs: dict[str, Fields] = {}
         self.counter = itertools.count()
+        # The mount namespace began as a copy of the host's, where other programs mount namespaces too.
+        self.inherited_mounts = set(self.mounts())
 
     def pull(self, repository: str) -> str:
         return str(self.call("PullImage", image={"image": f"{HOST}/{repository}"}).image_ref)
@@ -186,15 +188,19 @@ class Node:
     def addresses(self) -> list[str]:
         return sorted(path.name for path in self.folder.glob("ipam/pods/10.*"))
 
+    def mounts(self) -> list[str]:
+        return self.host("cat /proc/mounts")
+
     def leftovers(self) -> list[str]:
         """Lists all that only a pod should hold."""
         found = self.host(f"""
-            grep -E ' (/run/(engine|netns)|{self.folder}/(data|disk)/root)/.*[0-9a-f]{{12}}| nsfs ' /proc/mounts || true
             ip -o link show type veth
             iptables -t nat -S | grep CNI-DN- || true
             ps -eo comm= | grep -E 'shim|sleep|pause' || true
             find /sys/fs/cgroup/{self.folder.name} /sys/fs/cgroup/*/{self.folder.name} -mindepth 2 -type d 2>/dev/null || true
         """)
+        of_pods = re.compile(rf" (/run/(engine|netns)|{self.folder}/(data|disk)/root)/.*[0-9a-f]{{12}}| nsfs ")
+        found += [mount for mount in self.mounts() if of_pods.search(mount) and mount not in self.inherited_mounts]
         return [*self.addresses(), *(container.id for container in self.call("ListContainers").containers), *found]
 
     def clean_up(self) -> None:
