@@ -9,6 +9,7 @@ use shoal_api_cri::{self as cri, ContainerConfig, ContainerState, ContainerStatu
 use shoal_node_core_cri::image::{closest_name, full_name};
 use shoal_node_core_cri::{resources, signals, status};
 use shoal_node_engine::{Handle, ImagesService};
+use std::sync::Once;
 
 pub(crate) struct Container {
     pub handle: Handle,
@@ -17,6 +18,7 @@ pub(crate) struct Container {
     pub config: ContainerConfig,
     /// Held during a start or a removal.
     pub turn: tokio::sync::Mutex<()>,
+    pub stop_reported: Once,
     pub cpu: CpuRate,
     pub layer: DiskUsage,
     item: ListItem,
@@ -51,6 +53,7 @@ impl Container {
             sandbox_id: member.sandbox.id.clone(),
             config: stored::decode(&member.description)?,
             turn: Default::default(),
+            stop_reported: Once::new(),
             cpu: CpuRate::default(),
             layer: DiskUsage::default(),
             item: ListItem::default(),

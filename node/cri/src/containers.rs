@@ -158,6 +158,7 @@ impl Runtime {
     pub(crate) async fn remove(&self, container: &Container) -> Result<()> {
         self.stop(container, 0).await?;
         let _turn = container.turn.lock().await;
+        self.report_stop(container);
         let removed = self
             .engine
             .containers

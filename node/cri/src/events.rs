@@ -24,22 +24,31 @@ impl Runtime {
         self.containers.insert(handle.id(), container.clone());
         let (this, mut views) = (self.clone(), handle.watch());
         tokio::spawn(async move {
-            let has_run = views
+            let _ = views
                 .wait_for(|view| state(&view.state) == ContainerState::ContainerExited)
-                .await
-                .is_ok_and(|view| view.state.exits + view.state.starts > 0);
-            if has_run {
+                .await;
+            {
                 // The start of a short-lived container is reported first.
                 let _turn = container.turn.lock().await;
-                this.emit(
-                    ContainerEventType::ContainerStoppedEvent,
-                    container.id(),
-                    &container.sandbox_id,
-                );
+                this.report_stop(&container);
             }
             let _ = views.wait_for(|view| view.gone).await;
             this.forget(&container);
         });
+    }
+
+    /// Reports the exit of a container that has run, once. A removal calls it too, so that it cannot overtake the report.
+    pub(crate) fn report_stop(&self, container: &Container) {
+        let view = container.handle.view();
+        if state(&view.state) == ContainerState::ContainerExited && view.state.exits + view.state.starts > 0 {
+            container.stop_reported.call_once(|| {
+                self.emit(
+                    ContainerEventType::ContainerStoppedEvent,
+                    container.id(),
+                    &container.sandbox_id,
+                );
+            });
+        }
     }
 
     pub(crate) fn forget(&self, container: &Container) {
