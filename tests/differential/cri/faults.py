@@ -158,8 +158,8 @@ def background_child(node: Node) -> None:
 def shim_killed(node: Node) -> None:
     pod = node.pod(security={"namespace_options": {"pid": "POD"}})
     container = node.start(pod)
-    # The script sees only this node's processes.
-    node.host("kill -9 $(pidof shoal-shim)")
+    # The script sees only this node's processes. One shim may exit with another before it is signalled.
+    node.host("kill -9 $(pidof shoal-shim) || true")
     assert node.wait(container)[0] != 0
     wait_for("SANDBOX_NOTREADY", lambda: node.pod_status(pod).state == api.SANDBOX_NOTREADY)
 

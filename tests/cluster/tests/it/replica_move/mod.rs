@@ -95,6 +95,14 @@ fn data_moves_exactly_and_overwrites_nothing() {
     refused(worker, "service move db.1 nowhere", "not found");
     refused(worker, "service move --cancel db.1", "not moving");
     let pids = c.pids(home(&c));
+    ok(first, &format!("create --name other -v data:/data {IMAGE}"));
+    refused(
+        worker,
+        &format!("node drain --move-volumes {}", name(first)),
+        "also used by container",
+    );
+    ok(first, "rm other");
+    // After the drain, which goes by the node's periodic report of its volumes.
     sh(
         second,
         &format!("run --rm -v data:/data {IMAGE}"),
@@ -106,13 +114,6 @@ fn data_moves_exactly_and_overwrites_nothing() {
         b"mine\n"
     );
     ok(second, "volume rm data");
-    ok(first, &format!("create --name other -v data:/data {IMAGE}"));
-    refused(
-        worker,
-        &format!("node drain --move-volumes {}", name(first)),
-        "also used by container",
-    );
-    ok(first, "rm other");
     assert_eq!(c.pids(home(&c)), pids, "a refused move restarts nothing");
 
     run_ok(shoal(worker, &go).arg("--detach"));
