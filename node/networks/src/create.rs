@@ -58,6 +58,11 @@ fn check_request(table: &NetworkTable, request: &NetworkCreateRequest) -> Result
             "operation is not permitted on predefined {name} network"
         )));
     }
+    if table.all().iter().any(|r| r.name == name) {
+        return Err(Error::conflict(format!(
+            "network with name {name} already exists"
+        )));
+    }
     match Driver::from(request.driver.clone()) {
         _ if request.config_only => {}
         Driver::Bridge | Driver::Macvlan | Driver::Ipvlan | Driver::Plugin(_) => {}
@@ -73,11 +78,6 @@ fn check_request(table: &NetworkTable, request: &NetworkCreateRequest) -> Result
         return Err(Error::forbidden(
             "Ingress network can only be global scope network",
         ));
-    }
-    if table.all().iter().any(|r| r.name == name) {
-        return Err(Error::conflict(format!(
-            "network with name {name} already exists"
-        )));
     }
     Ok(())
 }

@@ -9,14 +9,14 @@ use shoal_node_core_host::lifecycle::Policy;
 
 impl Containers {
     pub async fn update(&self, reference: &str, mut update: UpdateConfig) -> Result<UpdateResponse> {
-        let mut warnings = Vec::new();
-        self.creator
-            .checks
-            .limits(&mut update.resources, true, &mut warnings)?;
         let policy = &update.restart_policy;
         if !policy.name.is_empty() {
             Policy::parse(&policy.name, policy.maximum_retry_count).map_err(invalid)?;
         }
+        let mut warnings = Vec::new();
+        self.creator
+            .checks
+            .limits(&mut update.resources, true, &mut warnings)?;
         self.registry
             .get(reference)?
             .ask(|reply| crate::state::Input::Update {
