@@ -1,10 +1,11 @@
 // Tables. A long one draws only the rows in view, which needs rows of one height.
 import type { ComponentChildren, RefObject } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { assignKeys } from "../model/rowKeys";
 
 /** As `.table.fixed td` in the style sheet. */
 const ROW_HEIGHT = 44;
-const OVERSCAN = 6;
+const OVERSCAN = 4;
 
 /** The rows of `list` that are in view, whichever element scrolls. */
 export function useVisibleRows(
@@ -101,6 +102,11 @@ interface LongTableProps<T> extends TableProps<T> {
 export function LongTable<T>({ label, columns, rows, keyOf, classOf }: LongTableProps<T>) {
   const table = useRef<HTMLTableElement>(null);
   const [start, end] = useVisibleRows(table, rows.length, ROW_HEIGHT);
+  const shown = rows.slice(start, end);
+  const keys = useRef(new Map<string, number>());
+  // The focus must not pass to another object along with its element.
+  const focused = document.activeElement?.closest("tr")?.dataset.id;
+  keys.current = assignKeys(keys.current, shown.map(keyOf), focused);
   const spacer = (count: number) => (
     <tbody aria-hidden="true">{count > 0 && <tr style={{ height: `${count * ROW_HEIGHT}px` }} />}</tbody>
   );
@@ -110,8 +116,13 @@ export function LongTable<T>({ label, columns, rows, keyOf, classOf }: LongTable
       <Head columns={columns} />
       {spacer(start)}
       <tbody>
-        {rows.slice(start, end).map((row, index) => (
-          <tr key={keyOf(row)} class={classOf?.(row)} aria-rowindex={start + index + 2}>
+        {shown.map((row, index) => (
+          <tr
+            key={keys.current.get(keyOf(row))}
+            data-id={keyOf(row)}
+            class={classOf?.(row)}
+            aria-rowindex={start + index + 2}
+          >
             <Cells columns={columns} row={row} />
           </tr>
         ))}
