@@ -3,7 +3,7 @@
 use crate::recovery::{ENDS_ON_REQUEST, end_without_daemon};
 use crate::security_facts::{PROBE, check};
 use shoal_tests_conformance::{Engine, IMAGE};
-use shoal_tests_harness::eventually;
+use shoal_tests_harness::{eventually, run};
 use std::path::Path;
 use std::time::Duration;
 
@@ -278,12 +278,16 @@ fn the_daemon_comes_and_goes_and_nothing_of_it_stays() {
         e.ok(&["rm", "-f", &keep, &ends]);
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
         assert!(!mounts.contains(&id), "{runtime}: a mount stays");
-        let groups = shoal_tests_harness::run_ok(std::process::Command::new("find").args([
-            "/sys/fs/cgroup",
-            "-name",
-            &id,
-        ]));
-        assert_eq!(groups, "", "{runtime}: a control group stays");
+        // find fails when another test removes a cgroup during the search.
+        let groups = eventually("find reads every cgroup", Duration::from_secs(20), || {
+            let found = run(std::process::Command::new("find").args(["/sys/fs/cgroup", "-name", &id]));
+            found.status.success().then_some(found.stdout)
+        });
+        assert_eq!(
+            String::from_utf8_lossy(&groups),
+            "",
+            "{runtime}: a control group stays"
+        );
     }
 }
 

@@ -11,11 +11,15 @@ fn log_key_file(host: &Host) -> PathBuf {
 fn is_sealed(host: &Host) -> bool {
     let mut grep = Command::new("grep");
     grep.args(["-rqE", "PRIVATE KEY|SWMKEY|SWMTKN|shoal-key"]);
-    grep.arg(host.data_root().join("swarm"))
-        .status()
-        .expect("grep")
-        .code()
-        == Some(1)
+    grep.arg(host.data_root().join("swarm"));
+    // grep fails when the daemon renames a file during the search, which answers nothing.
+    eventually("grep reads every file", LIMIT, || {
+        match grep.status().expect("grep").code() {
+            Some(0) => Some(false),
+            Some(1) => Some(true),
+            _ => None,
+        }
+    })
 }
 
 /// Kills the daemon and starts it. Returns the node's state.
