@@ -28,11 +28,11 @@ pub fn leaf() -> Leaf {
                 .arg(positional("node", "NODE"))
                 .arg(switch(
                     "keep",
-                    "Keep the stopped original, its log and its volumes",
+                    "Keep the original container (stopped), with its logs and volumes",
                 ))
                 .arg(switch(
                     "shared-mounts",
-                    "Confirm that NODE sees the same data in bind mounts and in volumes with a driver or options; these are not copied",
+                    "Treat bind mounts, and volumes with a driver or options, as storage shared with NODE; their data is not copied",
                 ))
                 .after_help(HELP)
         },

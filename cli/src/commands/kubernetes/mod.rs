@@ -35,17 +35,17 @@ pub fn leaves() -> Vec<Leaf> {
                     one(
                         "pod-network-cidr",
                         "cidr",
-                        "Addresses of pods; the first is the node's (default 10.244.0.0/24)",
+                        "IP range for pods; the node uses the first address (default 10.244.0.0/24)",
                     ),
                     one(
                         "service-cidr",
                         "cidr",
-                        "Addresses of services (default 10.96.0.0/16)",
+                        "IP range for Kubernetes services (default 10.96.0.0/16)",
                     ),
                     one(
                         "kubeadm-config",
                         "file",
-                        "Merge these kubeadm, kubelet and kube-proxy documents over the defaults",
+                        "YAML file that overrides kubeadm, kubelet and kube-proxy defaults",
                     ),
                     one(
                         "kubeconfig",
@@ -55,7 +55,7 @@ pub fn leaves() -> Vec<Leaf> {
                     one(
                         "timeout",
                         "duration",
-                        "Timeout of each wait for the cluster (default 4m)",
+                        "Timeout for each cluster readiness check (default 4m)",
                     ),
                     bare("dry-run", "Check the host and list the changes, but make none"),
                 ])

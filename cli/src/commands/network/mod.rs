@@ -197,7 +197,7 @@ pub fn leaves() -> Vec<Leaf> {
 const ENDPOINT: &[Opt] = &[
     opt("alias", List, "Aliases", "Additional DNS name of the container on the network"),
     opt("driver-opt", List, "", "Network driver option for this connection (KEY=VALUE)"),
-    opt("gw-priority", Int, "GwPriority", "Gateway priority; the container's default route uses its network with the highest value"),
+    opt("gw-priority", Int, "GwPriority", "Gateway priority; the network with the highest value provides the default route"),
     opt("ip", Text, "IPAMConfig/IPv4Address", "Static IPv4 address in the network's subnet"),
     opt("ip6", Text, "IPAMConfig/IPv6Address", "Static IPv6 address in the network's subnet"),
     opt("link", List, "Links", "Reach another container under an alias (NAME[:ALIAS])"),

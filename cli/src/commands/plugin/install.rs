@@ -36,7 +36,7 @@ pub fn leaves() -> Vec<Leaf> {
                     .arg(Arg::new("remote").value_name("REMOTE"))
                     .arg(switch(
                         "skip-remote-check",
-                        "Skip the confirmation when REMOTE is not where the plugin was installed from",
+                        "Do not ask for confirmation if REMOTE differs from the plugin's original source",
                     ))
             },
             run: |s, m| Box::pin(upgrade(s, m)),

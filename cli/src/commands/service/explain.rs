@@ -21,7 +21,7 @@ const HELP: &str = "\
 One table lists the replicas that are not running, and what each is waiting for.
 Another shows whether one more task would fit on each node and, if not, why.
 FREE means not reserved by any task (--reserve-cpu, --reserve-memory); it does not mean idle.
-Dependencies, the next scheduled run and a rebalance are shown if the service has them.
+The service's dependencies, next scheduled run and rebalance status are also shown, if any.
 
 Examples:
   shoal service explain web

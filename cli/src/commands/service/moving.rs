@@ -54,7 +54,7 @@ pub fn leaf() -> Leaf {
 pub fn force() -> Arg {
     switch(
         "force",
-        "Move although bind mounts and anonymous volumes are not copied, or an idle service shares a volume",
+        "Move even if data in bind mounts or anonymous volumes is left behind, or an idle service shares a volume",
     )
 }
 

@@ -11,7 +11,8 @@ use shoal_api_types::swarm::{RebalancePlan, RebalanceRequest, RebalanceState, Se
 const HELP: &str = "\
 Without a name, every replicated service is rebalanced. One replica moves at a time, and its new task must be
 healthy before the old one stops. Replicas with a local volume or a writable mount never move.
-Ctrl-C leaves the current service's rebalance running. The label shoal.rebalance=auto rebalances when a node returns.
+Ctrl-C does not stop the rebalance in progress. A service with the label shoal.rebalance=auto is rebalanced
+automatically when a node joins or becomes available again.
 
 Examples:
   shoal service rebalance --dry-run

@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use shoal_api_types::swarm::run_options::{ALL, Takes};
 
 const HEADING: &str =
-    "Options from docker run (most need shoald --service-allow on the node; an empty value unsets one)";
+    "Options from docker run (most need shoald --service-allow on the node; pass an empty value to unset)";
 
 pub fn args(command: Command) -> Command {
     let flags = ALL.iter().map(|option| match option.takes {

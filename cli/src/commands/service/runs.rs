@@ -42,7 +42,7 @@ pub fn leaves() -> [Leaf; 2] {
             args: |command| {
                 name(command, "SERVICE")
                     .arg(switch("detach", "Print the run's number and do not wait").short('d'))
-                    .arg(switch("replace", "Stop a run that has not ended"))
+                    .arg(switch("replace", "Stop any run in progress first"))
                     .after_help(RUN_HELP)
             },
             run: |s, m| Box::pin(run(s, m)),

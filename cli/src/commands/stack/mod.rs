@@ -34,7 +34,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["stack", "diff"],
             also: &[],
-            about: "Show what a deploy would change and restart, and what would not fit",
+            about: "Preview a deploy: its changes, its restarts and tasks that no node can run",
             args: |c| project_args(c).arg(switch("exit-code", "Exit with status 2 if there are changes")),
             run: |s, m| Box::pin(diff::run(s, m)),
         },
@@ -79,7 +79,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["stack", "rollback"],
             also: &[],
-            about: "Return the services that the last deploy changed to their previous version",
+            about: "Roll back the services changed by the last deploy",
             args: |c| wait_args(stack_arg(c)),
             run: |s, m| Box::pin(manage::rollback(s, m)),
         },
@@ -119,23 +119,23 @@ fn project_args(command: Command) -> Command {
         one(
             "project-directory",
             "string",
-            "Base of relative paths (default: the directory of the first file)",
+            "Base directory for relative paths (default: the first Compose file's directory)",
         ),
         one(
             "data-node",
             "string",
-            "Run the services that bind the project's directories or share a volume on this node",
+            "Node for services that bind-mount project directories or share a volume",
         ),
         switch("prune", "Remove services of the stack that are not in the file"),
-        switch("no-build", "Use the images that were built before"),
+        switch("no-build", "Skip the build and use existing images"),
         one(
             "resolve-image",
             "string",
-            "'always' looks for a newer image under each name; otherwise only a changed name is resolved",
+            "Look up image tags on every deploy (always), or only if the image name changed (changed, never)",
         )
         .value_parser(["always", "changed", "never"]),
-        switch("allow-pending", "Accept tasks that fit on no node"),
-        switch("quiet", "Do not show progress and notes").short('q'),
+        switch("allow-pending", "Allow tasks that no node can run yet"),
+        switch("quiet", "Hide progress and informational messages").short('q'),
     ])
 }
 

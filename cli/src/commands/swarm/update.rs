@@ -40,7 +40,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "full-mesh-nodes",
                     "int",
-                    "Cluster size up to which any node can fetch images from any other (default 256)",
+                    "Maximum cluster size for sharing images between all pairs of nodes (default 256)",
                 ))
         },
         run: |s, m| Box::pin(update(s, m)),

@@ -37,12 +37,12 @@ pub fn leaf() -> Leaf {
                     "Show only requests about this stack or Compose project",
                 ))
                 .arg(
-                    one("outcome", "string", "Show only requests that ended this way")
+                    one("outcome", "string", "Show only requests with this outcome")
                         .value_parser(Outcome::ALL.map(Outcome::as_str)),
                 )
                 .arg(many(
                     "node",
-                    "Read the log of this node, or of `self` (default all)",
+                    "Node whose audit log to read: a name, `self` or `all` (default all)",
                 ))
                 .arg(
                     one(

@@ -36,7 +36,7 @@ pub fn args(command: Command) -> Command {
         ))
         .arg(switch(
             "exec",
-            "Let an operator or deployer exec and attach, which shows a container's secrets",
+            "Allow exec and attach for an operator or deployer; this exposes container secrets",
         ))
         .arg(one(
             "expires",

@@ -17,7 +17,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["user", "add"],
             also: &[&["user", "create"]],
-            about: "Add a user, and write a context for 'docker context import NAME -' to standard output",
+            about: "Add a user and print their Docker context, to load with 'docker context import NAME -'",
             args: add::args,
             run: |s, m| Box::pin(add::run(s, m)),
         },

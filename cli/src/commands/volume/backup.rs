@@ -9,7 +9,7 @@ use http::Method;
 use shoal_api_client::query;
 
 const BACKUP_HELP: &str = "\
-The backup is a tar archive with a checksum. It keeps owners, ACLs, extended attributes, holes, hard links,
+The backup is a tar archive with a checksum. It keeps owners, ACLs, extended attributes, sparse files, hard links,
 special files, exact times and the volume's labels.
 
 Examples:
@@ -34,7 +34,7 @@ pub fn backup() -> Leaf {
                 .arg(one("output", "string", "Output file (default: standard output)").short('o'))
                 .arg(switch(
                     "live",
-                    "Allow running containers to write meanwhile; the backup may be inconsistent",
+                    "Back up even while containers write to the volume; the backup may be inconsistent",
                 ))
                 .after_help(BACKUP_HELP)
         },
