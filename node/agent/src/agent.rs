@@ -242,7 +242,7 @@ impl Agent {
         });
         futures_util::future::join_all(removals).await;
         if let Err(error) = self.shared.executor.remove_plugins(&|_| false).await {
-            tracing::warn!(%error, "could not remove a plugin of the swarm from this host");
+            tracing::warn!(%error, "could not remove a swarm-managed plugin from this host");
         }
         let nothing = NetworkUpdate::Whole(NodeId::default(), NetworkEntries::new());
         if let Err(error) = self.shared.executor.apply_networks(nothing).await {

@@ -76,7 +76,7 @@ impl Audit for AuditLog {
         match written {
             Ok(()) => match self.lost.swap(0, Ordering::Relaxed) {
                 0 => {}
-                lost => tracing::warn!(lost, "the audit log is written again, and lacks some records"),
+                lost => tracing::warn!(lost, "resumed writing to the audit log; some records were lost"),
             },
             Err(error) => {
                 LOST.inc();

@@ -47,6 +47,6 @@ impl FailedSteps {
 /// Keeps an image that has a tag or a container.
 async fn remove(images: &Images, id: &str, in_use: &[InUse]) {
     if let Err(error) = images.remove_dangling(id, in_use).await {
-        tracing::debug!(id, %error, "the files of a failed build step are already removed");
+        tracing::debug!(id, %error, "could not remove the image of a failed build step; it may already be removed");
     }
 }

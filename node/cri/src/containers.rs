@@ -31,7 +31,7 @@ impl Runtime {
             .await?;
         let name = plan.name;
         if !plan.skipped_capabilities.is_empty() {
-            tracing::warn!(name, capabilities = ?plan.skipped_capabilities, "could not add unknown capabilities");
+            tracing::warn!(name, capabilities = ?plan.skipped_capabilities, "ignoring unknown capabilities requested for a container");
         }
         let created = self
             .engine

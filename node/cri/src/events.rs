@@ -18,7 +18,7 @@ impl Runtime {
         let Some(container) = Container::new(handle.clone()).map(Arc::new) else {
             return tracing::error!(
                 id = handle.id(),
-                "could not read the description of a pod's container"
+                "could not read the CRI metadata of a pod's container"
             );
         };
         self.containers.insert(handle.id(), container.clone());

@@ -66,7 +66,9 @@ impl Runtime {
             match Sandbox::load(&dir) {
                 Ok(Some(sandbox)) => sandboxes.push(sandbox),
                 Ok(None) => file::remove_directory(&dir)?,
-                Err(error) => tracing::error!(path = %dir.display(), %error, "could not read a sandbox"),
+                Err(error) => {
+                    tracing::error!(path = %dir.display(), %error, "could not read a pod sandbox's saved state")
+                }
             }
         }
         Ok(sandboxes)

@@ -160,7 +160,7 @@ impl Runtime {
             tracing::warn!(
                 id,
                 error = error.message(),
-                "could not record the stop of a sandbox"
+                "could not save a pod sandbox's stopped state"
             )
         };
         if was_ready {

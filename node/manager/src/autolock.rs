@@ -62,7 +62,7 @@ impl Autolock {
                 match self.converge(ledger).await {
                     Ok(()) => self.cluster_changed.notified().await,
                     Err(error) => {
-                        tracing::warn!(%error, "could not apply the swarm's unlock key to this manager yet");
+                        tracing::warn!(%error, "could not apply the swarm's unlock key to this manager; retrying");
                         tokio::time::sleep(RETRY).await;
                     }
                 }

@@ -219,7 +219,7 @@ impl UserListener {
         };
         let task = tokio::spawn(serve(listener, self.router.clone(), serving));
         self.running = Some(Running { gate, stop, task });
-        tracing::info!(%address, "listening for users");
+        tracing::info!(%address, "listening for connections from API users");
         Ok(())
     }
 

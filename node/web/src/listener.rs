@@ -74,6 +74,6 @@ async fn serve_socket(socket: TcpStream, tls: Option<TlsAcceptor>, visitor: Visi
     match tokio::time::timeout(HANDSHAKE_TIMEOUT, tls.accept(socket)).await {
         Ok(Ok(socket)) => connection::serve(Box::new(socket), visitor).await,
         Ok(Err(error)) => tracing::debug!(%error, "could not complete a dashboard TLS handshake"),
-        Err(_) => tracing::debug!("could not complete a dashboard TLS handshake in time"),
+        Err(_) => tracing::debug!("could not complete a dashboard TLS handshake: timed out"),
     }
 }

@@ -63,7 +63,7 @@ impl Containers {
             for network in self.actors.networks().moved_networks(&view.endpoints) {
                 let asked = view.record.networks.get(&network).cloned();
                 if let Err(error) = reconnect(&handle, &network, asked.unwrap_or_default()).await {
-                    tracing::warn!(id = handle.id(), network, %error, "a container's address is no longer in its network; restart the container");
+                    tracing::warn!(id = handle.id(), network, %error, "could not reconnect a container after its network's subnet changed; restart the container");
                 }
             }
         }

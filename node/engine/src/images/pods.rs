@@ -58,7 +58,7 @@ impl Pulls {
             && let Err(error) =
                 file::remove(&self.dir.join(id)).and_then(|()| file::sync_directory(&self.dir))
         {
-            tracing::error!(image = id, %error, "could not protect an image from kubelet's cleanup");
+            tracing::error!(image = id, %error, "could not protect an image from kubelet's image garbage collection");
         }
     }
 }

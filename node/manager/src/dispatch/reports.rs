@@ -54,7 +54,7 @@ impl Reports {
                     Ok(_) => {}
                     // Statuses are merged or ignored, never refused; nothing to be gained by trying again.
                     Err(WriteError::Refused(refusal)) => {
-                        tracing::error!(%refusal, "could not store task statuses: refused")
+                        tracing::error!(%refusal, "could not store task statuses: the cluster store rejected the write")
                     }
                     Err(WriteError::Other(error)) => {
                         tracing::debug!(%error, "could not store task statuses; retrying");

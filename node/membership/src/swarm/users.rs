@@ -85,7 +85,7 @@ impl UserSource {
             }
         });
         if let Err(error) = file::remove(&self.file) {
-            tracing::error!(%error, path = %self.file.display(), "could not remove the users of this host");
+            tracing::error!(%error, path = %self.file.display(), "could not remove this host's API users file");
         }
     }
 
@@ -111,9 +111,9 @@ impl UserSource {
     }
 
     pub fn use_host(&self) {
-        let users = self
-            .load()
-            .inspect_err(|error| tracing::error!(%error, "could not load users; none can connect"));
+        let users = self.load().inspect_err(
+            |error| tracing::error!(%error, "could not load API users; their connections will be refused"),
+        );
         self.active
             .send_replace(ActiveUsers::new(users.unwrap_or_default(), 0, false));
     }

@@ -320,7 +320,7 @@ fn unless_refused<T>(network: &str, result: Result<T, Failure>) -> Result<Option
             outcome: Outcome::Refused,
             error,
         }) => {
-            tracing::warn!(network, %error, "an IPAM plugin refused to restore an allocation; this is harmless if it still has it");
+            tracing::warn!(network, %error, "an IPAM plugin refused to restore an allocation; this is harmless if the plugin kept its state");
             Ok(None)
         }
         result => Ok(Some(result?)),

@@ -119,7 +119,7 @@ impl Move {
         tracing::warn!(
             container,
             why,
-            "could not finish a container move; the original container is kept, stopped"
+            "could not finish a container move; the original container is kept and remains stopped"
         );
         let text = format!("{why}, so {container} is kept and stays stopped");
         match &mut self.failure {

@@ -114,7 +114,7 @@ impl Shim {
         tracing::warn!(
             pid = self.pid(),
             signal,
-            "the shim did not confirm a signal in time"
+            "timed out waiting for the shim to acknowledge a signal"
         );
         if signal == rustix::process::Signal::KILL.as_raw() {
             super::adopt::kill(&self.inner.running);

@@ -59,7 +59,7 @@ impl Actor {
             }
             Ok(Found::Exited(_) | Found::Nothing) => drop(self.step(Input::FoundNothing).await),
             Err(error) => {
-                tracing::error!(id = %self.record.id, %error, "could not determine the state of a container at recovery");
+                tracing::error!(id = %self.record.id, %error, "could not determine a container's state at daemon startup");
                 let _ = self.step(Input::FoundNothing).await;
             }
         }
