@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
-use rustix::event::epoll;
+use rustix::event::{EventfdFlags, epoll, eventfd};
 use shoal_node_core_host::dns::{Answer, MESSAGE_BYTES_MAX};
 use tokio::runtime::Handle;
 
@@ -22,6 +22,8 @@ const EVENTS: usize = 64;
 pub(super) struct Datagrams {
     /// What each lane's thread waits for.
     lanes: Vec<OwnedFd>,
+    /// Wakes the threads when this is dropped.
+    end: Arc<OwnedFd>,
     slots: RwLock<HashMap<u64, Arc<Slot>>>,
     next: AtomicU64,
     runtime: Handle,
@@ -41,11 +43,20 @@ impl Datagrams {
             .collect::<Result<Vec<_>>>()?;
         let all = Arc::new(Datagrams {
             lanes,
+            end: Arc::new(eventfd(0, EventfdFlags::CLOEXEC).map_err(fail)?),
             slots: RwLock::default(),
             next: AtomicU64::new(1),
             runtime,
         });
         for (lane, epoll) in all.lanes.iter().enumerate() {
+            epoll::add(
+                epoll,
+                &*all.end,
+                epoll::EventData::new_u64(0),
+                epoll::EventFlags::IN,
+            )
+            .map_err(fail)?;
+            let end = all.end.clone();
             let waiting = epoll
                 .try_clone()
                 .map_err(|e| Error::io("create the resolvers' epoll instance", e))?;
@@ -56,6 +67,8 @@ impl Datagrams {
                 .spawn(move || {
                     lanes::keep_to(lane, lanes);
                     wait(&weak, lane, &waiting);
+                    // Kept open until now, because closing it would discard its event.
+                    drop(end);
                 })
                 .map_err(|e| Error::io("start a thread", e))?;
         }
@@ -128,17 +141,19 @@ impl Datagrams {
     }
 }
 
-/// Until nobody is left to answer for, which is looked up now and then.
+impl Drop for Datagrams {
+    fn drop(&mut self) {
+        let _ = rustix::io::write(&*self.end, &1u64.to_ne_bytes());
+    }
+}
+
+/// Serves a lane until `all` is dropped.
 fn wait(all: &Weak<Datagrams>, lane: usize, waiting: &OwnedFd) {
     let mut buffer = vec![0; MESSAGE_BYTES_MAX];
     let mut events = Vec::with_capacity(EVENTS);
-    let limit = rustix::event::Timespec {
-        tv_sec: 5,
-        tv_nsec: 0,
-    };
     loop {
         events.clear();
-        let _ = epoll::wait(waiting, rustix::buffer::spare_capacity(&mut events), Some(&limit));
+        let _ = epoll::wait(waiting, rustix::buffer::spare_capacity(&mut events), None);
         let Some(all) = all.upgrade() else { return };
         for event in &events {
             all.serve(event.data.u64(), lane, &mut buffer);
