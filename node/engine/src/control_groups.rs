@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use shoal_node_core_host::limit_support::Support;
 use shoal_node_core_host::ocispec::resources;
 use shoal_node_drivers_cgroup::{
-    self as cgroup, Cgroup, Controller, Hierarchy, Meter, Scope, Slice, Version,
+    self as cgroup, Activity, Cgroup, Controller, Hierarchy, Meter, Scope, Slice, Version,
 };
 use std::sync::Arc;
 
@@ -129,11 +129,21 @@ impl ControlGroups {
         slice.map(|slice| slice.scope_path(&self.owner))
     }
 
-    /// Meters for the parents in which a container with this `--cgroup-parent` may be.
+    /// The parents in which a container with this `--cgroup-parent` may be.
+    fn possible_parents(&self, asked: &str) -> impl Iterator<Item = String> {
+        self.scope_path(asked).into_iter().chain([self.path(asked)])
+    }
+
     pub fn meters(&self, asked: &str) -> Vec<Meter> {
-        let parents = self.scope_path(asked).into_iter().chain([self.path(asked)]);
-        let opened = parents.map(|parent| Meter::open(&self.hierarchy, &parent));
-        opened.flatten().collect()
+        let open = |parent: String| Meter::open(&self.hierarchy, &parent).ok();
+        self.possible_parents(asked).filter_map(open).collect()
+    }
+
+    /// Returns `None` if it is unknown.
+    pub fn activity(&self, asked: &str) -> Option<Vec<Activity>> {
+        let read = |parent: String| Activity::read(&self.hierarchy, &parent);
+        let found: Vec<_> = self.possible_parents(asked).filter_map(read).collect();
+        (!found.is_empty()).then_some(found)
     }
 
     /// Opens an existing cgroup. One that was started without a scope, as by earlier versions, is at the plain path.

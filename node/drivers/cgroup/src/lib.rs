@@ -9,6 +9,7 @@
 //! Called by the shim (which makes and removes the group of its container) and by the engine (update, pause, stats).
 //! It starts no thread, knows no container, and decides no limit: an absent value is left as the kernel has it.
 
+mod activity;
 mod cgroup;
 mod cpu;
 mod cpuset;
@@ -31,6 +32,7 @@ mod scope;
 mod slice;
 mod stats;
 
+pub use activity::Activity;
 pub use cgroup::{Cgroup, Config};
 pub use error::{Error, Result};
 pub use hierarchy::{Controller, Hierarchy, Version};

@@ -52,7 +52,7 @@ pub use create::Creator;
 pub use describer::Describer;
 pub use directories::Directories;
 pub use host_shutdown::stop_without_daemon;
-pub use usage::Reading;
+pub use usage::{Reading, UsageCache};
 pub use validate::Checks;
 
 use crate::events::Events;

@@ -3,15 +3,17 @@
 use super::Containers;
 use crate::error::{Result, internal};
 use crate::state::{Handle, View};
-use shoal_node_drivers_cgroup::{Meter, Usage, Wanted};
+use shoal_node_drivers_cgroup::{Activity, Meter, Usage, Wanted};
 use shoal_node_drivers_network::{Counters, Traffic};
-use std::collections::HashMap;
-use std::sync::Arc;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 
 /// A thread is worth starting for this many containers.
 const CONTAINERS_PER_THREAD: usize = 48;
 const THREADS_MAX: usize = 4;
+/// The kernel may forward packets for a container whose processes all sleep, so its traffic is read again after this many samples.
+const TRAFFIC_SKIPS: u8 = 2;
 
 type Selection<'a> = &'a (dyn Fn(&View) -> bool + Sync);
 
@@ -23,7 +25,74 @@ pub struct Reading {
     pub interfaces: Vec<(String, Counters)>,
 }
 
+/// What [`Containers::sample_usage`] keeps between its calls.
+#[derive(Default)]
+pub struct UsageCache {
+    readings: Vec<CachedReading>,
+    /// Of the containers' parent cgroups, from before the readings.
+    activity: Option<Vec<Vec<Activity>>>,
+    traffic_skips: u8,
+}
+
+struct CachedReading {
+    /// Weak, because a view holds the connection to its shim.
+    view: Weak<View>,
+    usage: Usage,
+    interfaces: Vec<(String, Counters)>,
+}
+
+impl CachedReading {
+    fn of(reading: &Reading) -> Self {
+        Self {
+            view: Arc::downgrade(&reading.view),
+            usage: reading.usage,
+            interfaces: reading.interfaces.clone(),
+        }
+    }
+
+    fn restore(&self) -> Option<Reading> {
+        Some(Reading {
+            view: self.view.upgrade()?,
+            usage: self.usage,
+            interfaces: self.interfaces.clone(),
+        })
+    }
+}
+
 impl Containers {
+    /// Reads CPU time, memory and traffic for a periodic caller. While all containers sleep, it reads none of their cgroups. Blocks.
+    pub fn sample_usage(&self, cache: &mut UsageCache) -> Vec<Reading> {
+        let running = self.running();
+        let views = || running.iter().map(|(_, view)| view);
+        let parents: BTreeSet<_> = views()
+            .map(|view| &view.record.host.resources.cgroup_parent)
+            .collect();
+        let activity: Option<Vec<_>> = parents
+            .iter()
+            .map(|parent| self.describer.groups.activity(parent))
+            .collect();
+        let cached = cache.readings.iter().map(|reading| reading.view.as_ptr());
+        let is_idle = activity.is_some() && activity == cache.activity && views().map(Arc::as_ptr).eq(cached);
+        if is_idle && cache.traffic_skips > 0 {
+            cache.traffic_skips -= 1;
+            return cache.readings.iter().filter_map(CachedReading::restore).collect();
+        }
+        let readings = if is_idle {
+            let usages = cache.readings.iter().map(|reading| Some(reading.usage)).collect();
+            self.with_traffic(&running, usages, &Traffic::read().unwrap_or_default())
+        } else {
+            self.read_usage(&|_| false)
+        };
+        let is_silent =
+            std::iter::zip(&readings, &cache.readings).all(|(new, old)| new.interfaces == old.interfaces);
+        *cache = UsageCache {
+            readings: readings.iter().map(CachedReading::of).collect(),
+            activity,
+            traffic_skips: if is_idle && is_silent { TRAFFIC_SKIPS } else { 0 },
+        };
+        readings
+    }
+
     /// Reads CPU time, memory and traffic, and the rest of [`Usage`] for the containers that `details` selects. Blocks, and
     /// uses several threads if there are many containers.
     pub fn read_usage(&self, details: Selection<'_>) -> Vec<Reading> {

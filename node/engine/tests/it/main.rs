@@ -8,3 +8,4 @@ mod life;
 mod recovery;
 mod setup;
 mod steps;
+mod usage;

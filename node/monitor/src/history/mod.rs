@@ -10,10 +10,10 @@ use ring::{Ring, STEP_SECONDS, STEPS};
 use sample::{Sample, Totals};
 use shoal_api_backend::{ReadHistory, SHORT_ID};
 use shoal_api_types::monitor::{ContainerHistory, HistoryResponse};
-use shoal_node_engine::Containers;
+use shoal_node_engine::{Containers, UsageCache};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// Stopped and removed containers whose history is kept: those that stopped last.
@@ -42,27 +42,39 @@ fn now() -> Duration {
     SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
+fn until_next_step() -> Duration {
+    let time = now();
+    Duration::from_secs((time.as_secs() / STEP_SECONDS + 1) * STEP_SECONDS) - time
+}
+
 impl History {
     /// Takes a sample at every multiple of the step, and has no timer while no container runs. Never returns.
     pub async fn record(self: Arc<Self>, containers: Containers) {
         loop {
             containers.until_any_runs().await;
-            let time = now();
-            let next = Duration::from_secs((time.as_secs() / STEP_SECONDS + 1) * STEP_SECONDS);
-            tokio::time::sleep(next - time).await;
+            // Dropping this future ends the thread.
+            let (_recording, cancelled) = mpsc::channel();
             let (history, containers) = (self.clone(), containers.clone());
-            if let Err(error) = tokio::task::spawn_blocking(move || history.sample(&containers)).await {
+            let sample = move || history.sample_while_any_runs(&containers, &cancelled);
+            if let Err(error) = tokio::task::spawn_blocking(sample).await {
                 tracing::warn!(%error, "could not sample the containers' resource usage");
             }
         }
     }
 
-    fn sample(&self, containers: &Containers) {
-        let (at, time) = (Instant::now(), now());
-        let readings = containers.read_usage(&|_| false);
-        // The nearest step, because the timer's clock and the wall clock may drift apart.
-        let step = (time.as_secs() + STEP_SECONDS / 2) / STEP_SECONDS;
-        self.add(step, readings.iter().map(|reading| Sample::of(reading, at, time)));
+    /// Sleeps in its thread: the runtime's timer would wake the daemon five times for each sample.
+    fn sample_while_any_runs(&self, containers: &Containers, cancelled: &mpsc::Receiver<()>) {
+        let mut cache = UsageCache::default();
+        while cancelled.recv_timeout(until_next_step()) == Err(mpsc::RecvTimeoutError::Timeout) {
+            let (at, time) = (Instant::now(), now());
+            let readings = containers.sample_usage(&mut cache);
+            // The nearest step, because the timer's clock and the wall clock may drift apart.
+            let step = (time.as_secs() + STEP_SECONDS / 2) / STEP_SECONDS;
+            self.add(step, readings.iter().map(|reading| Sample::of(reading, at, time)));
+            if readings.is_empty() {
+                return;
+            }
+        }
     }
 
     fn add(&self, step: u64, samples: impl IntoIterator<Item = Sample>) {
