@@ -3,13 +3,14 @@
 use super::parse::{list, nano_cpus, number, on, switch, text};
 use crate::format::{bytes_of, duration_of};
 use anyhow::Result;
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use serde_json::{Value as Json, json};
 
 /// What an option takes, and so what its value becomes in JSON.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Takes {
-    /// Nothing, or `=false`; true where it is given.
+    /// Nothing, or `=false`.
     Switch,
     Text,
     Int,
@@ -96,7 +97,9 @@ pub fn apply(m: &ArgMatches, table: &[Opt], request: &mut Json) -> Result<()> {
     for option in table.iter().filter(|o| !o.member.is_empty()) {
         let (name, _) = option.spelled();
         let value = match option.takes {
-            Takes::Switch => on(m, name).then_some(Json::from(true)),
+            Takes::Switch => {
+                (m.value_source(name) == Some(ValueSource::CommandLine)).then(|| on(m, name).into())
+            }
             Takes::Text => text(m, name).map(Json::from),
             Takes::Int => number::<i64>(m, name)?.map(Json::from),
             Takes::Float => number::<f64>(m, name)?.map(Json::from),
@@ -142,6 +145,11 @@ mod tests {
             request,
             json!({"HostConfig": {"Memory": 64 << 20, "Kept": 2, "MemorySwap": -1, "Dns": ["a", "b"], "Init": true}})
         );
+        for (line, init) in [("x", true), ("x --init=false", false)] {
+            let m = args(Command::new("x"), &table).get_matches_from(line.split(' '));
+            apply(&m, &table, &mut request).unwrap();
+            assert_eq!(request["HostConfig"]["Init"], init, "{line}");
+        }
         let m = args(Command::new("x"), &table).get_matches_from(["x", "--other", "nine"]);
         assert!(apply(&m, &table, &mut request).is_err());
     }

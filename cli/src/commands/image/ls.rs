@@ -19,7 +19,10 @@ pub fn leaf() -> Leaf {
             Listing::args(c)
                 .arg(switch("all", "Include the intermediate images of builds").short('a'))
                 .arg(switch("digests", "Add a column with registry digests"))
-                .arg(switch("tree", "Show the platforms of each image below it"))
+                .arg(
+                    switch("tree", "Show the platforms of each image below it")
+                        .conflicts_with_all(["quiet", "format", "digests"]),
+                )
                 .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
         },
         run: |s, m| Box::pin(ls(s, m)),
