@@ -20,6 +20,8 @@ use tokio_util::sync::CancellationToken;
 const TELL_EVERY: Duration = Duration::from_millis(300);
 /// The leader has so long to answer.
 const TELL_TIMEOUT: Duration = Duration::from_secs(1);
+/// How old a heartbeat in a follower's report can be.
+const REPORT_AGE: Duration = TELL_EVERY.saturating_add(TELL_TIMEOUT);
 /// Without a leader for so long, this manager speaks for nobody.
 const LOST: Duration = Duration::from_secs(3);
 
@@ -40,6 +42,8 @@ pub(crate) struct Update {
 
 pub(crate) struct Heartbeats {
     heard: Mutex<Heard>,
+    /// The nodes that said good-bye recently, and when.
+    goodbyes: Mutex<BTreeMap<NodeId, Instant>>,
     /// Wakes the loop at once.
     urgent: Notify,
     /// Woken for the leader's loop.
@@ -104,6 +108,7 @@ impl Heartbeats {
     pub fn new() -> Self {
         Self {
             heard: Mutex::default(),
+            goodbyes: Mutex::default(),
             urgent: Notify::new(),
             judge: Notify::new(),
             // Nobody is spoken for before a leader has accepted this manager.
@@ -115,6 +120,14 @@ impl Heartbeats {
         self.heard.lock().alive.insert(node.clone(), Instant::now());
     }
 
+    /// A follower has heard the node. That may have been in an earlier session, before a good-bye to another manager.
+    pub fn reported(&self, node: &NodeId) {
+        let goodbyes = self.goodbyes.lock();
+        if goodbyes.get(node).is_none_or(|at| at.elapsed() > REPORT_AGE) {
+            self.heard(node);
+        }
+    }
+
     /// The node's agent has just come: it should be seen at once.
     pub fn came(&self, node: &NodeId) {
         self.heard(node);
@@ -123,6 +136,9 @@ impl Heartbeats {
 
     /// The node's agent said good-bye.
     pub fn left(&self, node: &NodeId) {
+        let mut goodbyes = self.goodbyes.lock();
+        goodbyes.retain(|_, at| at.elapsed() <= REPORT_AGE);
+        goodbyes.insert(node.clone(), Instant::now());
         let mut heard = self.heard.lock();
         heard.alive.remove(node);
         heard.left.insert(node.clone());
@@ -277,6 +293,21 @@ mod tests {
 
     fn ago(seconds: u64) -> Duration {
         uptime() - Duration::from_secs(seconds)
+    }
+
+    #[test]
+    fn a_late_report_does_not_revive_a_node_that_left() {
+        let (heartbeats, node) = (Heartbeats::new(), NodeId::from("n"));
+        heartbeats.left(&node);
+        heartbeats.reported(&node);
+        assert!(heartbeats.take().alive.is_empty());
+
+        heartbeats
+            .goodbyes
+            .lock()
+            .insert(node.clone(), Instant::now() - REPORT_AGE * 2);
+        heartbeats.reported(&node);
+        assert!(heartbeats.take().alive.contains_key(&node));
     }
 
     #[tokio::test]

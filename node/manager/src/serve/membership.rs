@@ -156,7 +156,7 @@ impl Membership for Service {
             manager.heartbeats.left(&NodeId::from(node));
         }
         for node in request.alive {
-            manager.heartbeats.heard(&NodeId::from(node));
+            manager.heartbeats.reported(&NodeId::from(node));
         }
         for (node, index) in request.networks_applied {
             manager.heartbeats.networks_applied(&NodeId::from(node), index);
