@@ -20,6 +20,7 @@ const OUTPUT_BYTES_MAX: usize = 4096;
 const LOG_MAX: usize = 5;
 /// Docker's code for a probe that took too long.
 const TIMED_OUT: i64 = -1;
+const NOT_STARTED: i64 = -1;
 const KILLED: i64 = 137;
 /// The end of a container is known this long after that of its processes.
 const LAST_BREATH: Duration = Duration::from_millis(100);
@@ -118,8 +119,8 @@ pub(super) fn start(
                 // A check that was frozen with its container could not be in time.
                 continue;
             }
-            if result.exit_code == KILLED {
-                // Together with the container, perhaps: then this task ends with it, and the check did not fail.
+            if matches!(result.exit_code, KILLED | NOT_STARTED) {
+                // The container may be exiting: then this task ends with it, and the check did not fail.
                 tokio::time::sleep(LAST_BREATH).await;
             }
             let input = Input::Probed {
@@ -158,7 +159,12 @@ async fn probe(
         .await;
     let mut exec = match made {
         Ok(exec) => exec,
-        Err((_, e)) => return end(-1, shoal_api_types::os_error::reword(&e.message).into_owned()),
+        Err((_, e)) => {
+            return end(
+                NOT_STARTED,
+                shoal_api_types::os_error::reword(&e.message).into_owned(),
+            );
+        }
     };
     let mut output = Vec::new();
     let stream = exec.stream.take();
