@@ -34,7 +34,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["stack", "diff"],
             also: &[],
-            about: "Preview a deploy: its changes, its restarts and tasks that no node can run",
+            about: "Preview a deploy: what would change, restart or stay pending",
             args: |c| project_args(c).arg(switch("exit-code", "Exit with status 2 if there are changes")),
             run: |s, m| Box::pin(diff::run(s, m)),
         },
@@ -131,7 +131,7 @@ fn project_args(command: Command) -> Command {
         one(
             "resolve-image",
             "string",
-            "Look up image tags on every deploy (always), or only if the image name changed (changed, never)",
+            "When to look up image tags: 'always', or 'changed' (only for a changed image name); 'never' acts like 'changed'",
         )
         .value_parser(["always", "changed", "never"]),
         switch("allow-pending", "Allow tasks that no node can run yet"),

@@ -40,7 +40,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "full-mesh-nodes",
                     "int",
-                    "Maximum cluster size for sharing images between all pairs of nodes (default 256)",
+                    "Node count above which nodes fetch images only from managers and 16 peers (default 256)",
                 ))
         },
         run: |s, m| Box::pin(update(s, m)),

@@ -51,7 +51,7 @@ const DAEMON: &[Known] = &[
         "Report experimental mode, which the docker CLI requires for build --squash"),
     works("feature", "features", Map, "Turn a feature on or off (NAME=true or NAME=false)"),
     works("users-addr", "users-addr", Text,
-        "TLS address for users from `shoal user add`, open only if users exist: [IP]:PORT or \"off\" (default :2376)"),
+        "TLS address for API users, opened once a user exists: IP:PORT, :PORT or \"off\" (default :2376)"),
     works("metrics-addr", "metrics-addr", Text, "Serve Prometheus metrics at HOST:PORT"),
     works("metrics-container-label", "metrics-container-labels", List,
         "Container label to export as a metric label, in addition to the Swarm and Compose labels"),
