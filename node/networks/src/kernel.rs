@@ -6,9 +6,11 @@ use crate::names::{ResolverView, dns_overrides};
 use crate::request::EndpointRequest;
 use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
-use shoal_node_core_host::{caps, netplan};
+use shoal_node_core_host::caps;
 use shoal_node_drivers_network as network;
-use shoal_node_drivers_network::{BridgePort, DefaultRoute, Inside, Links, Netns, SubKind, Until, Veth};
+use shoal_node_drivers_network::{
+    BridgePort, DefaultRoute, Inside, Interfaces, Links, Netns, SubKind, Until, Veth,
+};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -225,11 +227,12 @@ impl NetworkTable {
     }
 
     /// Repairs bridges, their veths and nftables rules that another program has changed.
-    pub(crate) fn repair(&self) -> Result<()> {
+    /// Returns the interfaces that it found, or `None` after the table's end.
+    pub(crate) fn repair(&self) -> Result<Option<Interfaces>> {
         {
             let _turn = self.inner.converging.lock();
             if self.inner.ended.load(Ordering::Relaxed) {
-                return Ok(());
+                return Ok(None);
             }
             self.ensure_all();
         }
@@ -252,24 +255,29 @@ impl NetworkTable {
                 .collect()
         };
         let ports: Vec<BridgePort> = held.iter().flat_map(|(_, e)| e).filter_map(port).collect();
-        for link in self.inner.links.reattach(&ports).map_err(Error::internal)? {
+        let interfaces = self.inner.links.list().map_err(Error::internal)?;
+        for link in self
+            .inner
+            .links
+            .reattach(&ports, &interfaces)
+            .map_err(Error::internal)?
+        {
             tracing::warn!(link, "reattached a container that was detached from its bridge");
         }
-        self.recreate_veths(&held)?;
-        self.converge(true).map(drop)
+        self.recreate_veths(&held, &interfaces);
+        self.converge(true)?;
+        Ok(Some(interfaces))
     }
 
     /// Recreates veths that another program has deleted.
-    fn recreate_veths(&self, held: &[(Arc<Netns>, Vec<Endpoint>)]) -> Result<()> {
-        let prefix = netplan::link_prefix(&self.inner.sid);
-        let there = self.inner.links.list_ours(&prefix).map_err(Error::internal)?;
+    fn recreate_veths(&self, held: &[(Arc<Netns>, Vec<Endpoint>)], interfaces: &Interfaces) {
         let mut created = false;
         for (netns, endpoints) in held {
             let ways = default_routes(endpoints);
             for (at, endpoint) in endpoints.iter().enumerate() {
                 let gone = endpoint
                     .host_link()
-                    .is_some_and(|link| !there.iter().any(|t| t == link) && self.is_veth_in_use(link));
+                    .is_some_and(|link| !interfaces.contains(link) && self.is_veth_in_use(link));
                 if !gone {
                     continue;
                 }
@@ -289,7 +297,6 @@ impl NetworkTable {
         if created {
             self.bypass_again();
         }
-        Ok(())
     }
 }
 

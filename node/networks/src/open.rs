@@ -122,7 +122,7 @@ pub(crate) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
 /// Converges the rules and deletes unused veths, after all containers are recovered.
 pub fn finish_recovery(table: &NetworkTable) -> Result<()> {
     table.recover_plugins();
-    table.inspect_other_engines()?;
+    table.inspect_other_engines(None)?;
     table.repair()?;
     // Before containers start. If it fails, `watch` reports it and retries.
     let _ = table.configure_firewall();

@@ -4,7 +4,7 @@ use crate::record::Record;
 use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_host::netplan::{link_prefix, other_engines};
-use shoal_node_drivers_network::dockerd_runs;
+use shoal_node_drivers_network::{Interfaces, dockerd_runs};
 use std::collections::BTreeSet;
 
 /// The result of the last inspection of the host.
@@ -54,8 +54,10 @@ impl NetworkTable {
     }
 
     /// Looks at the host's bridges again. Returns whether Docker's have changed, and the nftables rules with them.
-    pub(crate) fn inspect_other_engines(&self) -> Result<bool> {
-        let host = self.inner.links.bridges().map_err(Error::internal)?;
+    pub(crate) fn inspect_other_engines(&self, listed: Option<Interfaces>) -> Result<bool> {
+        let links = &self.inner.links;
+        let host = listed.map_or_else(|| links.bridges(), |listed| links.bridges_among(listed));
+        let host = host.map_err(Error::internal)?;
         let conflicts = other_engines::conflicts(&self.own_bridges(), &host);
         let docker_bridges = other_engines::docker_bridges(&host);
         let changed = {

@@ -84,13 +84,15 @@ impl Watcher {
             Ok(None) | Err(_) => (true, true),
         };
         let repair = due || rules.own || own_link;
+        let mut interfaces = None;
         if repair {
             user_chains();
             if let Err(error) = table.repair_overlays() {
                 tracing::warn!(%error, "could not repair cluster networks");
             }
-            if let Err(error) = table.repair() {
-                tracing::warn!(%error, "could not repair networks");
+            match table.repair() {
+                Ok(found) => interfaces = found,
+                Err(error) => tracing::warn!(%error, "could not repair networks"),
             }
         }
         if due {
@@ -101,7 +103,7 @@ impl Watcher {
         }
         let inspect = due || rules.firewall || other_link;
         if inspect {
-            let changed = table.inspect_other_engines();
+            let changed = table.inspect_other_engines(interfaces);
             if let Err(error) = changed.and_then(|changed| Ok(changed && table.converge(false)?)) {
                 tracing::warn!(%error, "could not inspect the bridges of other engines");
             }

@@ -4,6 +4,7 @@ mod announce;
 mod bridge;
 mod gone;
 mod inside;
+mod interfaces;
 mod moved;
 mod other_engines;
 mod reattach;
@@ -24,6 +25,7 @@ use crate::netlink::{Family, Message, Request, Socket};
 
 pub use gone::Until;
 pub use inside::{DefaultRoute, Inside};
+pub use interfaces::Interfaces;
 pub use moved::Route;
 pub use other_engines::dockerd_runs;
 pub use reattach::BridgePort;
@@ -103,23 +105,6 @@ impl Links {
             .map(|(_, address)| address)
             .collect();
         Ok(Some(shown))
-    }
-
-    /// Names of the interfaces that begin with `prefix` (see `netplan::link_prefix`).
-    pub fn list_ours(&self, prefix: &str) -> Result<Vec<String>> {
-        let build = |request: &mut Request| {
-            request.begin(libc::RTM_GETLINK, 0, &[0; LINK_HEAD_BYTES]);
-            request.put_u32(libc::IFLA_EXT_MASK, FILTER_SKIP_STATS);
-        };
-        let messages = self.socket.lock().dump(build, "list interfaces")?;
-        let mut names: Vec<String> = messages
-            .iter()
-            .filter_map(parse)
-            .map(|shown| shown.name)
-            .filter(|name| name.starts_with(prefix))
-            .collect();
-        names.sort();
-        Ok(names)
     }
 
     /// Every address of the host, but those of a link alone.

@@ -7,24 +7,23 @@ use ipnet::IpNet;
 use shoal_node_core_host::ipam::overlaps;
 use shoal_node_core_host::netplan::other_engines::HostBridge;
 
-use super::{CONTAINERS_GROUP, FILTER_SKIP_STATS, LINK_HEAD_BYTES, Links, Shown, link_head, parse, used};
+use super::{CONTAINERS_GROUP, Interfaces, Links, Shown, link_head, parse, used};
 use crate::error::Result;
 use crate::netlink::Request;
 
 impl Links {
     /// Lists all bridges of the host.
     pub fn bridges(&self) -> Result<Vec<HostBridge>> {
+        self.bridges_among(self.list()?)
+    }
+
+    pub fn bridges_among(&self, interfaces: Interfaces) -> Result<Vec<HostBridge>> {
         let mut socket = self.socket.lock();
-        let build = |request: &mut Request| {
-            request.begin(libc::RTM_GETLINK, 0, &[0; LINK_HEAD_BYTES]);
-            request.put_u32(libc::IFLA_EXT_MASK, FILTER_SKIP_STATS);
-        };
         let (mut bridges, mut veths) = (BTreeMap::new(), BTreeMap::<u32, Vec<String>>::new());
-        for message in socket.dump(build, "list interfaces")? {
-            let master = message.attributes(LINK_HEAD_BYTES).u32(libc::IFLA_MASTER);
-            match (parse(&message), master) {
-                (Some(link), _) if link.kind == "bridge" => drop(bridges.insert(link.index, link)),
-                (Some(link), Some(master)) if link.kind == "veth" => {
+        for interface in interfaces.0.into_values() {
+            match interface {
+                (link, _) if link.kind == "bridge" => drop(bridges.insert(link.index, link)),
+                (link, Some(master)) if link.kind == "veth" => {
                     veths.entry(master).or_default().push(link.name)
                 }
                 _ => {}

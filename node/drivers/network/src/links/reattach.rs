@@ -1,7 +1,7 @@
 //! Putting veths back onto a bridge that somebody deleted and that was made anew.
 
 use super::veth::set_port;
-use super::{FILTER_SKIP_STATS, LINK_HEAD_BYTES, Links, UP, link_head, parse};
+use super::{Interfaces, Links, UP, link_head};
 use crate::error::Result;
 use crate::netlink::Request;
 
@@ -15,32 +15,12 @@ pub struct BridgePort {
 
 impl Links {
     /// Attaches every veth that is there but on no bridge, or on a wrong one. Answers their names.
-    pub fn reattach(&self, ports: &[BridgePort]) -> Result<Vec<String>> {
-        if ports.is_empty() {
-            return Ok(Vec::new());
-        }
+    pub fn reattach(&self, ports: &[BridgePort], interfaces: &Interfaces) -> Result<Vec<String>> {
         let mut socket = self.socket.lock();
-        let build = |request: &mut Request| {
-            request.begin(libc::RTM_GETLINK, 0, &[0; LINK_HEAD_BYTES]);
-            request.put_u32(libc::IFLA_EXT_MASK, FILTER_SKIP_STATS);
-        };
-        let messages = socket.dump(build, "list interfaces")?;
-        let shown: Vec<(String, u32, Option<u32>)> = messages
-            .iter()
-            .filter_map(|message| {
-                let shown = parse(message)?;
-                Some((
-                    shown.name,
-                    shown.index,
-                    message.attributes(LINK_HEAD_BYTES).u32(libc::IFLA_MASTER),
-                ))
-            })
-            .collect();
-        let find = |name: &str| shown.iter().find(|(shown, _, _)| shown == name);
+        let find = |name: &str| interfaces.0.get(name).map(|(link, master)| (&link.index, master));
         let mut attached = Vec::new();
         for port in ports {
-            let (Some((_, index, master)), Some((_, bridge, _))) =
-                (find(&port.host_link), find(&port.bridge))
+            let (Some((index, master)), Some((bridge, _))) = (find(&port.host_link), find(&port.bridge))
             else {
                 continue;
             };

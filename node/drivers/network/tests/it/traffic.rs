@@ -372,13 +372,19 @@ fn a_bridge_that_was_deleted_comes_back_with_its_containers() {
             port_of("svgone", &w.one),
         ];
         assert!(
-            w.links.reattach(&ports).unwrap().is_empty(),
+            w.links
+                .reattach(&ports, &w.links.list().unwrap())
+                .unwrap()
+                .is_empty(),
             "all is as it should be"
         );
         run("ip", &["link", "delete", "docker0"]);
         assert_eq!(ask_from(&w.outside, HOST, 8080), None);
         w.links.ensure_bridge(&w.one).unwrap();
-        assert_eq!(w.links.reattach(&ports).unwrap(), ["svtest1"]);
+        assert_eq!(
+            w.links.reattach(&ports, &w.links.list().unwrap()).unwrap(),
+            ["svtest1"]
+        );
         assert_eq!(reach_from(&w.outside, HOST, 8080), Some(OUTSIDE));
         assert_eq!(
             reach_from(&w.a.0, HOST, 8080),
