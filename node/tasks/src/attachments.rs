@@ -142,7 +142,9 @@ impl Attachments {
     }
 
     async fn tend(self) {
-        loop {
+        let mut membership = self.inner.managers.subscribe();
+        // No timer runs outside a cluster.
+        while membership.wait_for(Option::is_some).await.is_ok() {
             let _ = tokio::time::timeout(LOOK_EVERY, self.inner.changed.notified()).await;
             let managers = self.inner.managers.borrow().clone();
             let applied = self.inner.applied.borrow().clone();
