@@ -123,6 +123,9 @@ def huge_context(peer: Peer, add: Add, run: Run) -> None:
     for door in doors(run):
         grown, _ = peer.peak(lambda door=door: build(peer, door, folder))
         add(f"build_{door}_2GB_daemon_growth_MiB", grown)
+        # Growth alone counts against a daemon that frees more memory between builds.
+        peak_kib = Path(f"/proc/{peer.pid}/status").read_text().split("VmHWM:")[1].split()[0]
+        add(f"build_{door}_2GB_daemon_peak_MiB", int(peak_kib) / 1024)
         forget(peer)
     shutil.rmtree(folder)
 
