@@ -32,7 +32,7 @@ pub fn run() -> Result<(), Error> {
     // SAFETY: the daemon has put a socket here; nobody else in this process knows of it.
     let mut control = UnixStream::from(unsafe { OwnedFd::from_raw_fd(CONTROL) });
     let launch = receive(&mut control)?;
-    let tied = launch.tied;
+    let (tied, gated) = (launch.tied, launch.gate);
     let netns = (launch.netns == Netns::Given).then(|| {
         // SAFETY: the launch says that a namespace is here; nobody else in this process knows of it.
         unsafe { OwnedFd::from_raw_fd(NETNS) }
@@ -49,11 +49,11 @@ pub fn run() -> Result<(), Error> {
     let reply = frame::encode(&Message::Reply(Reply::Started(
         event_loop.container.running.clone(),
     )))?;
-    // A daemon that is gone by now will find the container by itself.
-    let _ = std::io::Write::write_all(&mut control, &reply);
+    // If the daemon is gone, its successor may have looked for this shim before it listened. Nobody would open the gate.
+    let abandoned = std::io::Write::write_all(&mut control, &reply).is_err() && gated;
     control.set_nonblocking(true)?;
     let owner = event_loop.add_control(control.into(), true);
-    event_loop.owner = owner.filter(|_| tied);
+    event_loop.owner = owner.filter(|_| tied || abandoned);
     // The launch description is the largest thing ever allocated here; it is not needed any more.
     // SAFETY: takes a number.
     unsafe { libc::malloc_trim(0) };

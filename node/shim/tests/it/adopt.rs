@@ -1,5 +1,8 @@
 //! The daemon goes and comes back.
 
+use std::io::Write;
+use std::process::Command;
+
 use shoal_node_drivers_shim::{Found, Shim};
 
 use crate::support::*;
@@ -69,6 +72,29 @@ async fn a_gated_container_survives_its_daemon_too() {
     };
     shim.start().await.unwrap();
     assert_eq!(within(shim.exited()).await.code, 2);
+}
+
+#[tokio::test]
+async fn a_launch_whose_daemon_goes_before_the_reply_ends_by_itself() {
+    let world = World::new();
+    let mut launch = world.launch(&world.input(&["true"]));
+    // The shim reads its seccomp program from a pipe, which holds it in the middle of the launch.
+    let pipe = world.dir.path().join("pipe");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let program = std::fs::read(launch.seccomp.replace(pipe.clone()).unwrap()).unwrap();
+    let mut pipe = tokio::select! {
+        _ = world.launcher.launch(&launch, None) => panic!("the shim did not wait"),
+        pipe = tokio::task::spawn_blocking(|| std::fs::File::create(pipe)) => pipe.unwrap().unwrap(),
+    };
+    pipe.write_all(&program).unwrap();
+    drop(pipe);
+    let hierarchy = shoal_node_drivers_cgroup::Hierarchy::detect().unwrap();
+    within(async {
+        while !launch.exit_file.exists() || !hierarchy.list(&world.parent).unwrap().is_empty() {
+            tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        }
+    })
+    .await;
 }
 
 #[tokio::test]
