@@ -182,7 +182,13 @@ impl Host {
     pub fn crash(&mut self) {
         self.remember();
         for _ in 0..50 {
-            let pids = self.processes();
+            // A daemon that was just spawned is not in the namespace yet.
+            let mut pids = self.processes();
+            pids.extend(
+                self.daemon
+                    .as_mut()
+                    .and_then(|daemon| matches!(daemon.try_wait(), Ok(None)).then(|| daemon.id())),
+            );
             if pids.is_empty() {
                 break;
             }
@@ -311,6 +317,16 @@ fn remove_tree(dir: &Path) -> bool {
         if entry.file_type().is_ok_and(|t| t.is_dir()) {
             remove_tree(&entry.path());
         }
+    }
+    // `crash` misses a shim while it is in its container's network namespace. It exits with the container.
+    let members = std::fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
+    let pids: Vec<u32> = members
+        .lines()
+        .flat_map(str::parse)
+        .filter(|&pid| pid > 1)
+        .collect();
+    if !pids.is_empty() {
+        kill_family(&pids);
     }
     std::fs::remove_dir(dir).is_ok() || !dir.exists()
 }
