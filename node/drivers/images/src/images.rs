@@ -65,6 +65,9 @@ impl Images {
     /// Waits until all unpacked layers are on the disk, which otherwise takes up to 30 seconds. Called before a shutdown: after a
     /// reboot the next start would unpack them again.
     pub async fn sync_layers(&self) -> Result<()> {
+        if !self.store.has_unsynced_layers() {
+            return Ok(());
+        }
         self.blocking(|store| store.sync_layers()).await
     }
 

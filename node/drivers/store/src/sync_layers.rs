@@ -1,4 +1,4 @@
-//! EndOnDrop unpacked layers to the disk, some time after whoever asked for them was told that they are there.
+//! Syncs unpacked layers to disk in the background, after the request that brought them has returned.
 //!
 //! Until then their blobs, which are on the disk, stand for them: who opens the store after a power cut unpacks them again
 //! (`restore`). So nobody waits for thousands of small files, nor for what containers write to the same disk.
@@ -22,13 +22,17 @@ const MOST: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
 pub struct SyncSchedule {
-    /// Set while a thread waits.
+    /// Set while a thread waits or syncs.
     running: bool,
-    /// When the last layer came.
+    /// When the last layer came, if one has since the last sync began.
     last: Option<Instant>,
 }
 
 impl Store {
+    pub fn has_unsynced_layers(&self) -> bool {
+        !self.state.lock().unsynced_layers.is_empty()
+    }
+
     /// All unpacked layers that are in the store are on the disk then.
     pub fn sync_layers(&self) -> Result<()> {
         let made = {
@@ -111,21 +115,26 @@ impl Store {
         }
         let store = Arc::downgrade(self);
         let work = move || {
-            let began = Instant::now();
+            let mut began = Instant::now();
             let mut pause = QUIET;
             loop {
                 thread::sleep(pause);
                 // A store that is gone is not waited for.
                 let Some(store) = store.upgrade() else { return };
-                match store.sync_schedule.lock().left(began) {
-                    Some(left) => pause = left,
-                    None => {
-                        if let Err(error) = store.sync_layers() {
-                            tracing::warn!("could not sync layers to disk: {error}");
-                        }
-                        return;
-                    }
+                if let Some(left) = store.sync_schedule.lock().left(began) {
+                    pause = left;
+                    continue;
                 }
+                // The schedule is unlocked here: every new layer needs it, and a sync can take seconds.
+                if let Err(error) = store.sync_layers() {
+                    tracing::warn!("could not sync layers to disk: {error}");
+                }
+                let mut schedule = store.sync_schedule.lock();
+                if schedule.last.is_none() {
+                    schedule.running = false;
+                    return;
+                }
+                (began, pause) = (Instant::now(), Duration::ZERO);
             }
         };
         let thread = thread::Builder::new().name("images-sync".into()).spawn(work);
@@ -135,14 +144,15 @@ impl Store {
 }
 
 impl SyncSchedule {
-    /// How long to wait still, of a thread that began then. When there is nothing to wait for, layers that come from now on
-    /// get a thread of their own.
+    /// How long to wait still, for a wait that began then. After `None` the caller syncs.
     fn left(&mut self, began: Instant) -> Option<Duration> {
         let quiet = self.last.and_then(|last| QUIET.checked_sub(last.elapsed()));
         let most = MOST.checked_sub(began.elapsed());
         let left = quiet.zip(most).map(|(quiet, most)| quiet.min(most));
         let left = left.filter(|left| !left.is_zero());
-        self.running = left.is_some();
+        if left.is_none() {
+            self.last = None;
+        }
         left
     }
 }

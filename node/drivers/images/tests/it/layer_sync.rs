@@ -4,9 +4,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::{Arc, Mutex, mpsc};
 use std::time::{Duration, Instant};
 
-use shoal_node_drivers_images::{Images, RegistryConfig};
+use shoal_node_drivers_images::{FaultHook, Images, RegistryConfig};
 
 use crate::crashes::Disk;
 use crate::{archive, directory, file, import, open};
@@ -81,6 +82,33 @@ async fn they_come_to_the_disk_by_themselves_and_when_asked() {
     images.remove("three", false, false, &[]).await.expect("remove");
     images.sync_layers().await.expect("sync");
     assert_eq!(counts(root.path()), (2, 0));
+}
+
+#[tokio::test]
+async fn an_import_does_not_wait_for_the_background_sync() {
+    let root = tempfile::tempdir().expect("dir");
+    // Holds the first sync until the test sends.
+    let (entered, is_entered) = mpsc::channel();
+    let (resume, resumed) = mpsc::channel();
+    let resumed = Mutex::new(Some(resumed));
+    let hook: FaultHook = Arc::new(move |step| {
+        if step == "layers-synced"
+            && let Some(resumed) = resumed.lock().expect("lock").take()
+        {
+            entered.send(()).expect("send");
+            let _ = resumed.recv_timeout(Duration::from_secs(60));
+        }
+    });
+    let images = Images::open_with_faults(root.path(), RegistryConfig::default(), Some(hook)).expect("open");
+    import(&images, archive(&[file("a", b"1")]), "one").await;
+    is_entered.recv_timeout(Duration::from_secs(60)).expect("a sync");
+    import(&images, archive(&[file("a", b"2")]), "two").await;
+    resume.send(()).expect("the sync is still held");
+    let began = Instant::now();
+    while counts(root.path()) != (2, 0) {
+        assert!(began.elapsed() < Duration::from_secs(60), "no second sync");
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
 }
 
 #[tokio::test]
