@@ -97,8 +97,7 @@ impl Engine {
                 .await;
         }
         self.containers.save_states().await;
-        let networks = self.containers.actors.networks().clone();
-        let _ = tokio::task::spawn_blocking(move || networks.wait_for_plugins()).await;
+        self.containers.actors.networks().wait_for_plugins().await;
         if let Err(error) = self.images.store().sync_layers().await {
             tracing::warn!("could not sync layers; the next start may unpack them again: {error}");
         }

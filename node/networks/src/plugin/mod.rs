@@ -105,7 +105,11 @@ impl crate::NetworkTable {
     }
 
     /// Gives plugins time to clean up after the containers that a shutdown has stopped. The next start does the rest.
-    pub fn wait_for_plugins(&self) {
-        self.inner.drivers.journal.wait(None, SHUTDOWN_TIMEOUT);
+    pub async fn wait_for_plugins(&self) {
+        let inner = self.inner.clone();
+        let wait = move |timeout| inner.drivers.journal.wait(None, timeout);
+        if !wait(Duration::ZERO) {
+            let _ = tokio::task::spawn_blocking(move || wait(SHUTDOWN_TIMEOUT)).await;
+        }
     }
 }
