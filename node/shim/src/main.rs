@@ -20,6 +20,7 @@ mod external;
 mod finish;
 mod first_process;
 mod init;
+mod launch_lock;
 mod log;
 mod pipe;
 mod poll;

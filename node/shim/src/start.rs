@@ -8,7 +8,7 @@ use std::path::Path;
 
 use oci_spec::runtime::{Capability, Mount, Spec};
 use rustix::fs::{Mode, OFlags};
-use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
+use rustix::net::{AddressFamily, RecvFlags, SocketAddrUnix, SocketFlags, SocketType};
 use shoal_node_drivers_cgroup::{Cgroup, Config, Hierarchy};
 use shoal_node_drivers_runtime as runtime;
 use shoal_node_drivers_runtime::seccomp::Program;
@@ -17,6 +17,7 @@ use shoal_node_drivers_shim::{Launch, Message, Netns, Reply, StartError, frame};
 use crate::event_loop::EventLoop;
 use crate::external::{External, orphans};
 use crate::first_process::{spawn, spawn_external};
+use crate::launch_lock::LaunchLock;
 
 /// Where the daemon puts the control connection and the network namespace.
 const CONTROL: i32 = 3;
@@ -37,8 +38,14 @@ pub fn run() -> Result<(), Error> {
         // SAFETY: the launch says that a namespace is here; nobody else in this process knows of it.
         unsafe { OwnedFd::from_raw_fd(NETNS) }
     });
-    let mut event_loop = match start(launch, netns) {
-        Ok(event_loop) => event_loop,
+    let lock = LaunchLock::acquire(&launch.run_dir)
+        .map_err(|e| because("wait for an earlier start of the container")(&e));
+    if is_closed(&control) {
+        // The next daemon may have started the container already.
+        return Ok(());
+    }
+    let (mut event_loop, lock) = match lock.and_then(|lock| Ok((start(launch, netns)?, lock))) {
+        Ok(started) => started,
         Err(error) => {
             eprintln!("shoal-shim: could not start the container: {error}");
             let reply = frame::encode(&Message::Reply(Reply::NotStarted(error)))?;
@@ -51,6 +58,8 @@ pub fn run() -> Result<(), Error> {
     )))?;
     // If the daemon is gone, its successor may have looked for this shim before it listened. Nobody would open the gate.
     let abandoned = std::io::Write::write_all(&mut control, &reply).is_err() && gated;
+    // The next launch must also wait for the cleanup of an abandoned one.
+    let _lock = abandoned.then_some(lock);
     control.set_nonblocking(true)?;
     let owner = event_loop.add_control(control.into(), true);
     event_loop.owner = owner.filter(|_| tied || abandoned);
@@ -61,6 +70,13 @@ pub fn run() -> Result<(), Error> {
     // Nobody waits any more.
     event_loop.container.kept.clear();
     Ok(())
+}
+
+fn is_closed(socket: &UnixStream) -> bool {
+    matches!(
+        rustix::net::recv(socket, &mut [0u8; 1], RecvFlags::PEEK | RecvFlags::DONTWAIT),
+        Ok((0, _))
+    )
 }
 
 /// What every shim does to itself first.

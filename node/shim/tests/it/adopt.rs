@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::Command;
 
-use shoal_node_drivers_shim::{Found, Shim};
+use shoal_node_drivers_shim::{Found, Launch, Shim};
 
 use crate::support::*;
 
@@ -74,20 +74,44 @@ async fn a_gated_container_survives_its_daemon_too() {
     assert_eq!(within(shim.exited()).await.code, 2);
 }
 
-#[tokio::test]
-async fn a_launch_whose_daemon_goes_before_the_reply_ends_by_itself() {
-    let world = World::new();
-    let mut launch = world.launch(&world.input(&["true"]));
-    // The shim reads its seccomp program from a pipe, which holds it in the middle of the launch.
-    let pipe = world.dir.path().join("pipe");
+/// Disconnects from a shim that waits for its seccomp program on a pipe. The result lets the shim continue.
+async fn abandon(world: &World, launch: &Launch) -> impl FnOnce() + use<> {
+    let (mut launch, pipe) = (launch.clone(), world.dir.path().join("pipe"));
     assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
     let program = std::fs::read(launch.seccomp.replace(pipe.clone()).unwrap()).unwrap();
     let mut pipe = tokio::select! {
         _ = world.launcher.launch(&launch, None) => panic!("the shim did not wait"),
         pipe = tokio::task::spawn_blocking(|| std::fs::File::create(pipe)) => pipe.unwrap().unwrap(),
     };
-    pipe.write_all(&program).unwrap();
-    drop(pipe);
+    move || pipe.write_all(&program).unwrap()
+}
+
+#[tokio::test]
+async fn a_launch_waits_for_an_abandoned_one() {
+    let world = World::new();
+    let launch = world.launch(&world.input(&["sh", "-c", "exit 2"]));
+    let resume = abandon(&world, &launch).await;
+    let mut second = std::pin::pin!(world.launcher.launch(&launch, None));
+    assert!(
+        tokio::time::timeout(std::time::Duration::from_millis(300), &mut second)
+            .await
+            .is_err()
+    );
+    resume();
+    let (shim, _) = within(second).await.unwrap();
+    let found = Shim::adopt(&launch.run_dir, &launch.exit_file).await.unwrap();
+    assert!(matches!(found, Found::Running { running, .. } if running.pid == shim.pid()));
+    assert!(!launch.exit_file.exists());
+    shim.start().await.unwrap();
+    assert_eq!(within(shim.exited()).await.code, 2);
+}
+
+#[tokio::test]
+async fn an_abandoned_launch_ends_by_itself() {
+    let world = World::new();
+    let launch = world.launch(&world.input(&["true"]));
+    let resume = abandon(&world, &launch).await;
+    resume();
     let hierarchy = shoal_node_drivers_cgroup::Hierarchy::detect().unwrap();
     within(async {
         while !launch.exit_file.exists() || !hierarchy.list(&world.parent).unwrap().is_empty() {
