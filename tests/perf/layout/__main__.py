@@ -28,8 +28,9 @@ def sections(link_map: Path) -> dict[int, str]:
 
 
 def pattern(section: str) -> str:
-    """Replaces the hashes in a Rust name, which change with the compiler and with every dependency."""
+    """Replaces the hashes and counters in a Rust name, which change with the compiler and with every dependency."""
     section = re.sub(r"17h[0-9a-f]{16}E.*", "17h*", section)
+    section = re.sub(r"\.\d+$", "*", section)
     section = re.sub(r"Cs[0-9A-Za-z]{9,11}_", "Cs*_", section)
     return section if len(section) <= NAME_LENGTH_MAX else section[:NAME_LENGTH_MAX] + "*"
 
