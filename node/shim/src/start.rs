@@ -39,7 +39,7 @@ pub fn run() -> Result<(), Error> {
         unsafe { OwnedFd::from_raw_fd(NETNS) }
     });
     let lock = LaunchLock::acquire(&launch.run_dir)
-        .map_err(|e| because("wait for an earlier start of the container")(&e));
+        .map_err(|e| because("lock the container against a concurrent start")(&e));
     if is_closed(&control) {
         // The next daemon may have started the container already.
         return Ok(());

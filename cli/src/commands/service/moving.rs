@@ -54,7 +54,7 @@ pub fn leaf() -> Leaf {
 pub fn force() -> Arg {
     switch(
         "force",
-        "Move even if data in bind mounts or anonymous volumes is left behind, or an idle service shares a volume",
+        "Move even if bind mounts or anonymous volumes are left behind, or another service's next task would get an empty volume",
     )
 }
 

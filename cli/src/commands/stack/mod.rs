@@ -131,7 +131,7 @@ fn project_args(command: Command) -> Command {
         one(
             "resolve-image",
             "string",
-            "When to look up image tags: 'always', or 'changed' (only for a changed image name); 'never' acts like 'changed'",
+            "When to resolve tags to digests: 'always' (every deploy) or 'changed' (new image name or tag; 'never' is an alias). Default: on a change, after a local rebuild, and with pull_policy: always",
         )
         .value_parser(["always", "changed", "never"]),
         switch("allow-pending", "Allow tasks that no node can run yet"),

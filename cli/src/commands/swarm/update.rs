@@ -40,7 +40,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "full-mesh-nodes",
                     "int",
-                    "Node count above which nodes fetch images only from managers and 16 peers (default 256)",
+                    "Largest cluster in which every node knows all others (default 256); in larger ones, a node fetches images only from managers and 16 peers",
                 ))
         },
         run: |s, m| Box::pin(update(s, m)),
