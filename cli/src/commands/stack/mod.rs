@@ -131,7 +131,7 @@ fn project_args(command: Command) -> Command {
         one(
             "resolve-image",
             "string",
-            "When to resolve tags to digests: 'always' (every deploy) or 'changed' (new image name or tag; 'never' is an alias). Default: on a change, after a local rebuild, and with pull_policy: always",
+            "When to resolve tags to digests: 'always' or 'changed' (new image name or tag); 'never' acts like 'changed'. If unset, acts like 'changed', but also picks up local rebuilds and follows pull_policy",
         )
         .value_parser(["always", "changed", "never"]),
         switch("allow-pending", "Allow tasks that no node can run yet"),

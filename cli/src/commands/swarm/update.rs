@@ -40,7 +40,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "full-mesh-nodes",
                     "int",
-                    "Largest cluster in which every node knows all others (default 256); in larger ones, a node fetches images only from managers and 16 peers",
+                    "Maximum node count at which all nodes share images with each other (default 256); above it, a node gets images from registries, managers and 16 peers",
                 ))
         },
         run: |s, m| Box::pin(update(s, m)),
