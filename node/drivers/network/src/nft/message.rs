@@ -98,11 +98,17 @@ impl ChainName<'_> {
         request
             .put_text(CHAIN_TABLE, self.table)
             .put_text(CHAIN_NAME, self.chain);
-        match socket.exchange(&mut request, |_| format!("look up nftables chain {self}")) {
-            Ok(answers) => Ok(answers.into_iter().next().map(|(_, message)| message)),
-            Err(e) if e.is_not_found() => Ok(None),
-            Err(e) => Err(e),
-        }
+        look_up(socket, request, |_| format!("look up nftables chain {self}"))
+    }
+
+    /// Returns the rule with this handle, or `None` if the chain does not have it.
+    pub fn rule(self, socket: &mut Socket, handle: u64) -> Result<Option<Message>> {
+        let mut request = Request::new();
+        self.begin_rule(&mut request, Kind::GetRule, 0);
+        request.put(RULE_HANDLE, &handle.to_be_bytes());
+        look_up(socket, request, |_| {
+            format!("read a rule of nftables chain {self}")
+        })
     }
 
     /// Returns the chain's rules in order; none if it does not exist.
@@ -118,6 +124,18 @@ impl ChainName<'_> {
             attributes.text(RULE_TABLE) == Some(self.table) && attributes.text(RULE_CHAIN) == Some(self.chain)
         });
         Ok(rules)
+    }
+}
+
+fn look_up(
+    socket: &mut Socket,
+    mut request: Request,
+    what: impl Fn(usize) -> String,
+) -> Result<Option<Message>> {
+    match socket.exchange(&mut request, what) {
+        Ok(answers) => Ok(answers.into_iter().next().map(|(_, message)| message)),
+        Err(e) if e.is_not_found() => Ok(None),
+        Err(e) => Err(e),
     }
 }
 

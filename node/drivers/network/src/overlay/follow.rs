@@ -13,8 +13,8 @@ use super::ruleset::{CONTAINER_TABLE, IDLE_CHAIN};
 use crate::conntrack::{Led, forget_led_elsewhere, forget_stale_udp};
 use crate::error::Result;
 use crate::expression;
-use crate::netlink::Socket;
-use crate::nft::{ChainName, FAMILY_INET};
+use crate::netlink::{Message, Socket};
+use crate::nft::{ChainName, FAMILY_INET, rule_handle};
 
 /// In the calling thread's network namespace, once its rules lead there. What fails here costs a sender its answers until it
 /// pauses, and nothing else.
@@ -32,21 +32,47 @@ pub(super) fn to_targets<'b>(leads: impl Iterator<Item = (&'b Vip, &'b BTreeSet<
     let _ = forget_led_elsewhere(&led.collect::<Vec<_>>());
 }
 
-/// Whether the container of this socket has sent UDP to a service's address since its table was written. A table of an older
-/// version has no counter; once it is rewritten, the next datagram of an existing flow is counted.
-pub(super) fn has_sent_udp(socket: &mut Socket) -> Result<bool> {
+/// Reads a container's counter of UDP to services.
+#[derive(Debug, Default)]
+pub(super) struct UdpCounter {
+    /// Remembered, because rewriting the table resets the counter.
+    sent: bool,
+    /// The rule that last had the counter. Reading one rule is much quicker than listing the chain.
+    handle: Option<u64>,
+}
+
+impl UdpCounter {
+    /// Whether the container of this socket has sent UDP to a service's address. A table of an older version has no counter; once
+    /// it is rewritten, the next datagram of an existing flow is counted.
+    pub fn has_sent(&mut self, socket: &mut Socket) -> bool {
+        self.sent = self.sent || self.read(socket).unwrap_or(false);
+        self.sent
+    }
+
+    fn read(&mut self, socket: &mut Socket) -> Result<bool> {
+        let chain = ChainName {
+            family: FAMILY_INET,
+            table: CONTAINER_TABLE,
+            chain: IDLE_CHAIN,
+        };
+        // After a rewrite the handle may belong to another rule, or to none.
+        if let Some(handle) = self.handle
+            && let Some(counted) = chain.rule(socket, handle)?.as_ref().and_then(has_counted)
+        {
+            return Ok(counted);
+        }
+        let rules = chain.rules(socket)?;
+        let rule = rules.iter().find(|rule| has_counted(rule).is_some());
+        self.handle = rule.and_then(rule_handle);
+        Ok(rule.and_then(has_counted).unwrap_or(false))
+    }
+}
+
+/// Whether the rule's counter is above zero; `None` if it has no counter.
+fn has_counted(rule: &Message) -> Option<bool> {
     const PACKETS: u16 = 2;
-    let chain = ChainName {
-        family: FAMILY_INET,
-        table: CONTAINER_TABLE,
-        chain: IDLE_CHAIN,
-    };
-    let rules = chain.rules(socket)?;
-    let counter = rules
-        .iter()
-        .flat_map(expression::of_rule)
-        .find(|(name, _)| *name == "counter");
-    Ok(counter.is_some_and(|(_, data)| data.get(PACKETS) != Some(&[0; 8])))
+    let (_, data) = expression::of_rule(rule).find(|(name, _)| *name == "counter")?;
+    Some(data.get(PACKETS) != Some(&[0; 8]))
 }
 
 /// Deletes a container's UDP flows to these addresses that lead to none of their targets. The next datagram gets a new task.

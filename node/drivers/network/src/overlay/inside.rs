@@ -3,13 +3,12 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use shoal_node_core_host::netplan::Protocol;
 use shoal_node_core_host::overlay::{Balance, Target, Vip};
 
-use super::follow;
+use super::follow::{self, UdpCounter};
 use super::maps::address_parts;
 use super::ruleset::{CONTAINER_TABLE, services};
 use super::table::Tables;
@@ -37,8 +36,7 @@ const TO_TABLE: u8 = 1;
 #[derive(Debug)]
 pub struct Inside {
     tables: Mutex<Tables>,
-    /// The container has sent UDP to a service. Remembered, because rewriting the table resets its counter.
-    sends_udp: AtomicBool,
+    udp: Mutex<UdpCounter>,
 }
 
 impl Inside {
@@ -50,15 +48,12 @@ impl Inside {
         })?;
         Ok(Inside {
             tables: Mutex::new(tables),
-            sends_udp: AtomicBool::new(false),
+            udp: Mutex::default(),
         })
     }
 
     fn sends_udp(&self, tables: &mut Tables) -> bool {
-        if !self.sends_udp.load(Ordering::Relaxed) && follow::has_sent_udp(tables.socket()).unwrap_or(false) {
-            self.sends_udp.store(true, Ordering::Relaxed);
-        }
-        self.sends_udp.load(Ordering::Relaxed)
+        self.udp.lock().has_sent(tables.socket())
     }
 
     /// How often the table was read whole: not when the kernel says that nobody changed anything.
