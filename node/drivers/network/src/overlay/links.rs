@@ -1,6 +1,6 @@
 //! Bridges and VXLAN interfaces.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use shoal_node_core_host::overlay::{OverlayPlan, Segment, tunnel_name};
@@ -69,12 +69,16 @@ impl Walk<'_> {
             .collect();
         // Before what is bound to it. VXLAN interfaces go with a tunnel that goes.
         let by = self.tunnel(plan.tunnel.as_ref(), there.remove(&tunnel).as_ref());
-        let planned = |name: &str| {
-            plan.segments
-                .values()
-                .any(|s| s.bridge == name || s.vxlan == name)
-        };
-        let mut gone: Vec<String> = there.keys().filter(|name| !planned(name)).cloned().collect();
+        let planned: BTreeSet<&String> = plan
+            .segments
+            .values()
+            .flat_map(|s| [&s.bridge, &s.vxlan])
+            .collect();
+        let mut gone: Vec<String> = there
+            .keys()
+            .filter(|name| !planned.contains(name))
+            .cloned()
+            .collect();
         // An interface cannot be told another address or port: it is made anew.
         for segment in plan.segments.values() {
             let fits = there

@@ -1,6 +1,6 @@
 //! Who is where: the forwarding table of a VXLAN interface, and the addresses that an interface knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
 
 use shoal_node_core_host::overlay::Segment;
@@ -55,7 +55,7 @@ impl Walk<'_> {
             Some((mac, dst.into(), attributes.u32(LINK)))
         };
         // A bridge's own table has no addresses of nodes in it.
-        let there: Vec<(Mac, Ipv4Addr, Option<u32>)> = there.iter().filter_map(parse).collect();
+        let there: BTreeSet<(Mac, Ipv4Addr, Option<u32>)> = there.iter().filter_map(parse).collect();
         for (mac, addr, link) in &there {
             if segment.forwarding.get(mac) != Some(addr) || *link != by {
                 self.stop_sending(&segment.vxlan, index, mac, Some((*addr, *link)));
