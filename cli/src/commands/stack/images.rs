@@ -129,7 +129,7 @@ async fn rebuilt(s: &Session, service: &Service) -> Result<Option<String>> {
         return Ok(Some(id.into()));
     }
     eprintln!(
-        "note: services.{}.image: this node has another image of that name: --resolve-image always deploys it",
+        "note: services.{}.image: this node has a different image with that name; to deploy it, pass --resolve-image=always",
         service.key
     );
     Ok(None)

@@ -131,7 +131,7 @@ fn project_args(command: Command) -> Command {
         one(
             "resolve-image",
             "string",
-            "When to resolve tags to digests: 'always' or 'changed' (new image name or tag); 'never' acts like 'changed'. If unset, acts like 'changed', but also picks up local rebuilds and follows pull_policy",
+            "When to look up image tags: 'always' (every deploy), or 'changed' or 'never' (only if the name or tag changed). Default: like 'changed', but also follows pull_policy: always and local rebuilds. Images that this command builds are always used",
         )
         .value_parser(["always", "changed", "never"]),
         switch("allow-pending", "Allow tasks that no node can run yet"),

@@ -40,7 +40,7 @@ pub fn leaf() -> Leaf {
                 .arg(one(
                     "full-mesh-nodes",
                     "int",
-                    "Maximum node count at which all nodes share images with each other (default 256); above it, a node gets images from registries, managers and 16 peers",
+                    "All nodes share images in clusters of up to this many nodes (default 256). In larger clusters, a node gets images only from registries, managers and 16 other nodes",
                 ))
         },
         run: |s, m| Box::pin(update(s, m)),
