@@ -6,6 +6,7 @@ from figures import Figure, markdown
 from records import Record, ReportError
 
 BLOCK = re.compile(r"(<!-- figures: (\S+) -->\n).*?(<!-- end -->)", re.DOTALL)
+HEADINGS = {"docker": "Docker", "crun": "Docker with crun", "podman": "Podman", "etcd": "etcd", "unsynced": "without syncs", "shoal": "direct"}
 
 
 @dataclass(frozen=True)
@@ -14,21 +15,26 @@ class Row:
     part: str
     metric: str
     goal: str = ""
+    reference: str = "docker"
+    reference_metric: str = ""
 
     def figure(self, records: dict[str, Record]) -> Figure:
         if self.part not in records:
             raise ReportError(f"the part {self.part} has no record")
         record = records[self.part]
-        return Figure(self.metric, record.values(self.metric, "shoal"), record.values(self.metric, "docker"))
+        return Figure(self.metric, record.values(self.metric, "shoal"), record.values(self.reference_metric or self.metric, self.reference))
 
 
 def table(rows: list[Row], records: dict[str, Record]) -> str:
+    reference = rows[0].reference
+    if reference not in HEADINGS or any(row.reference != reference for row in rows):
+        raise ReportError(f"the table of '{rows[0].title}' needs the same reference in all rows, one of {', '.join(HEADINGS)}")
     lines = []
     for row in rows:
         figure = row.figure(records)
         goal = row.goal if not row.goal or figure.meets(row.goal) else f"{row.goal} **missed**"
         lines.append([row.title, *figure.cells(), goal, f"`{row.part}`"])
-    return markdown(["figure", "Shoal", "Docker", "ratio", "interval", "n", "goal", "part"], lines)
+    return markdown(["figure", "Shoal", HEADINGS[reference], "ratio", "interval", "n", "goal", "part"], lines)
 
 
 def blocks(tables: dict[str, list[Row]], records: dict[str, Record]) -> dict[str, str]:

@@ -60,6 +60,14 @@ class Page(unittest.TestCase):
         line = table([Row("both", "single", "a_ms+b_ms", "≤ 0.1")], records).splitlines()[2]
         self.assertEqual(line, "| both | 3.00 ms | 10.0 ms | 0.30 | | 1 | ≤ 0.1 **missed** | `single` |")
 
+    def test_a_column_is_named_after_its_reference(self):
+        records = {"single": record(a_ms=pair([1], [4]), b_ms=pair([2], [6]))}
+        direct = Row("a", "single", "a_ms", "", "shoal", "b_ms")
+        head, _, line = table([direct], records).splitlines()
+        self.assertIn("| Shoal | direct |", head)
+        self.assertIn("| 1.00 ms | 2.00 ms | 0.50 |", line)
+        self.assertRaises(ReportError, table, [direct, Row("b", "single", "b_ms")], records)
+
     def test_only_blocks_change(self):
         page = "before\n<!-- figures: a -->\nold\n<!-- end -->\nafter\n"
         self.assertEqual(fill(page, {"a": "new"}), page.replace("old", "new"))

@@ -1,4 +1,4 @@
-"""Creates services over bare sockets. Threads with http.client take 0.4 ms of CPU for a request, as much as a leader does."""
+"""Sends requests over bare sockets. Threads with http.client take 0.4 ms of CPU for a request, as much as a leader does."""
 import json
 import selectors
 import socket
@@ -6,21 +6,22 @@ import socket
 from labapi import ApiError, Peer, now
 
 
-def request(spec: dict[str, object]) -> bytes:
-    body = json.dumps(spec).encode()
-    head = f"POST /services/create HTTP/1.1\r\nHost: docker\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
+def request(route: str, fields: dict[str, object] | None = None) -> bytes:
+    body = b"" if fields is None else json.dumps(fields).encode()
+    head = f"{route} HTTP/1.1\r\nHost: docker\r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\n\r\n"
     return head.encode() + body
 
 
 def is_whole(answer: bytes) -> bool:
-    """Both engines give the length of an answer this short."""
+    """All peers give the length of an answer this short."""
     head, end, body = answer.partition(b"\r\n\r\n")
     return bool(end) and len(body) >= int(head.lower().split(b"content-length:")[1].split()[0])
 
 
-def creations(peer: Peer, specs: list[dict[str, object]], clients: int) -> tuple[float, list[float]]:
+def timed_requests(peer: Peer, requests: list[bytes], clients: int) -> tuple[float, list[float]]:
     """Seconds for all of them, and milliseconds for each. A client has one request under way at a time."""
-    left, times = [request(spec) for spec in reversed(specs)], []
+    left, times = requests[::-1], []
+    attempt = f"{requests[0].partition(b' HTTP')[0].decode()} on {peer.name}"
     pending: dict[socket.socket, tuple[float, bytes]] = {}
 
     def send(client: socket.socket) -> None:
@@ -39,7 +40,7 @@ def creations(peer: Peer, specs: list[dict[str, object]], clients: int) -> tuple
         while pending:
             ready = selector.select(60)
             if not ready:
-                raise ApiError("POST /services/create: no answer within 60 s")
+                raise ApiError(f"{attempt}: no answer within 60 s")
             for key, _ in ready:
                 sent, answer = pending.pop(key.data)
                 more = key.data.recv(65536)
@@ -47,11 +48,15 @@ def creations(peer: Peer, specs: list[dict[str, object]], clients: int) -> tuple
                 if more and not is_whole(answer):
                     pending[key.data] = sent, answer
                     continue
-                if not answer.startswith(b"HTTP/1.1 201"):
-                    raise ApiError(f"POST /services/create: {answer[:300]!r}")
+                if not answer.startswith(b"HTTP/1.1 2"):
+                    raise ApiError(f"{attempt}: {answer[:300]!r}")
                 times.append((now() - sent) * 1e3)
                 send(key.data)
         took = now() - start
     for client in sockets:
         client.close()
     return took, times
+
+
+def creations(peer: Peer, specs: list[dict[str, object]], clients: int) -> tuple[float, list[float]]:
+    return timed_requests(peer, [request("POST /services/create", spec) for spec in specs], clients)
