@@ -29,6 +29,7 @@ class Store:
     members: dict[str, Peer]
     write: Callable[[Spec], bytes]
     read: Callable[[str], bytes]
+    write_status: int
 
 
 def start_shoal(cluster: Cluster) -> Store:
@@ -43,6 +44,7 @@ def start_shoal(cluster: Cluster) -> Store:
         {"leader": leader, "follower": follower},
         lambda spec: request("POST /services/create", spec),
         lambda name: request(f"GET /services/{name}"),
+        write_status=201,
     )
 
 
@@ -68,6 +70,7 @@ def start_etcd() -> Store:
         {etcd_role(member): member for member in members},
         lambda spec: request("POST /v3/kv/put", {"key": encoded(str(spec["Name"])), "value": encoded(json.dumps(spec))}),
         lambda name: request("POST /v3/kv/range", {"key": encoded(name)}),
+        write_status=200,
     )
 
 
@@ -81,10 +84,11 @@ def measure_idle(stores: list[Store], results: Results) -> None:
 def measure_load(store: Store, cluster: Cluster, sample: int, results: Results) -> None:
     for clients in (1, 16):
         names = [f"s{sample}-{clients}-{number}" for number in range(REQUESTS)]
-        seconds, _ = timed_requests(store.members["leader"], [store.write(cluster.spec(name, 0)) for name in names], clients)
+        writes = [store.write(cluster.spec(name, 0)) for name in names]
+        seconds, _ = timed_requests(store.members["leader"], writes, clients, store.write_status)
         results.add(store, f"consensus_write_{clients}clients_per_s", REQUESTS / seconds)
     for role, peer in store.members.items():
-        _, times = timed_requests(peer, [store.read(name) for name in names], 1)
+        _, times = timed_requests(peer, [store.read(name) for name in names], 1, 200)
         results.add(store, f"consensus_read_{role}_ms", median(times))
 
 

@@ -18,7 +18,7 @@ def is_whole(answer: bytes) -> bool:
     return bool(end) and len(body) >= int(head.lower().split(b"content-length:")[1].split()[0])
 
 
-def timed_requests(peer: Peer, requests: list[bytes], clients: int) -> tuple[float, list[float]]:
+def timed_requests(peer: Peer, requests: list[bytes], clients: int, status: int) -> tuple[float, list[float]]:
     """Seconds for all of them, and milliseconds for each. A client has one request under way at a time."""
     left, times = requests[::-1], []
     attempt = f"{requests[0].partition(b' HTTP')[0].decode()} on {peer.name}"
@@ -48,7 +48,7 @@ def timed_requests(peer: Peer, requests: list[bytes], clients: int) -> tuple[flo
                 if more and not is_whole(answer):
                     pending[key.data] = sent, answer
                     continue
-                if not answer.startswith(b"HTTP/1.1 2"):
+                if not answer.startswith(b"HTTP/1.1 %d" % status):
                     raise ApiError(f"{attempt}: {answer[:300]!r}")
                 times.append((now() - sent) * 1e3)
                 send(key.data)
@@ -59,4 +59,4 @@ def timed_requests(peer: Peer, requests: list[bytes], clients: int) -> tuple[flo
 
 
 def creations(peer: Peer, specs: list[dict[str, object]], clients: int) -> tuple[float, list[float]]:
-    return timed_requests(peer, [request("POST /services/create", spec) for spec in specs], clients)
+    return timed_requests(peer, [request("POST /services/create", spec) for spec in specs], clients, 201)
