@@ -3,6 +3,8 @@
 use std::fs::File;
 use std::io::Write;
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::LazyLock;
+use std::thread::available_parallelism;
 
 use rustix::fs::{
     AtFlags, FileType, Gid, Mode, OFlags, Stat, Timespec, Uid, fchmod, fchown, fstat, openat, unlinkat,
@@ -18,6 +20,10 @@ use super::tree::{NewDirectory, Target, Tree};
 use crate::error::{Error, Kind, Result};
 use crate::files::{Files, Filter, Object, Selected, follow, join, resolve, select, split};
 use crate::sources::is_archive;
+
+/// More threads would mostly wait for the file system's locks.
+static THREADS: LazyLock<usize> =
+    LazyLock::new(|| available_parallelism().map_or(1, |cpus| cpus.get().min(4)));
 
 const ROOT: NewDirectory = NewDirectory {
     owner: Some((0, 0)),
@@ -190,6 +196,7 @@ impl Copying<'_> {
             merge: true,
             update_directories: true,
             replace_types: self.step.classic,
+            threads: *THREADS,
             ..Options::default()
         })
     }

@@ -37,6 +37,7 @@ mod sync_layers;
 mod trash;
 pub mod unpack;
 mod upper;
+mod write_behind;
 mod writeback;
 
 pub use blobs::{BlobWriter, Spooled};

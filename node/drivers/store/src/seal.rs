@@ -15,6 +15,7 @@ use crate::records::LayerRecord;
 use crate::state::lower;
 use crate::unpack::{Applied, CacheBudget, Unlisted};
 use crate::upper::{clean, remove_mount_points};
+use crate::write_behind::write_behind;
 use crate::{BlobWriter, Lease, Store};
 
 impl Store {
@@ -36,7 +37,9 @@ impl Store {
         remove_mount_points(&upper, &lower, mount_points).map_err(failed)?;
         let cleaned = clean(&upper).map_err(failed)?;
         let mut blob = BlobWriter::new(self)?;
-        write(&upper, &mut blob)?;
+        let (packed, written) = write_behind(&mut blob, |out| write(&upper, out));
+        written.map_err(|e| Error::storage("write blob", blob.path(), e))?;
+        packed?;
         let (diff_id, size) = (blob.digest(), blob.size());
         let id = LayerId {
             chain: chain_id(top.as_ref(), &diff_id),

@@ -21,6 +21,7 @@ use crate::unpack::{Seen, look, open};
 
 /// No file system gives a longer list of names: xattr(7).
 const NAMES_MAX: usize = 64 << 10;
+const NAMES_USUAL: usize = 256;
 const CAPABILITY: &[u8] = b"security.capability";
 
 /// Cleans all that is in the directory. Returns the bytes of its files; `None` if data of some lie in the layers below, so that
@@ -102,7 +103,12 @@ fn seconds(mtime: i64) -> Timestamps {
 
 /// Removes the attributes that archives of layers do not have. False if one of them says that data lie in a layer below.
 fn strip(path: &[u8], names: &mut [u8]) -> io::Result<bool> {
-    let length = match llistxattr(path, &mut *names) {
+    // The kernel allocates as much as it is offered.
+    let listed = match llistxattr(path, &mut names[..NAMES_USUAL]) {
+        Err(Errno::RANGE) => llistxattr(path, &mut *names),
+        listed => listed,
+    };
+    let length = match listed {
         Err(Errno::OPNOTSUPP) => 0,
         length => length?,
     };
