@@ -33,6 +33,7 @@ impl Roots {
             upper: rootfs.upper,
             work: rootfs.work,
             partial: !record.whole_layer,
+            volatile: false,
         })
     }
 

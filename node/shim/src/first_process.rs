@@ -216,11 +216,13 @@ pub fn rootfs(launch: &Launch) -> runtime::Rootfs {
             upper,
             work,
             partial,
+            volatile,
         } => runtime::Rootfs::Overlay {
             lower: lower.clone(),
             upper: upper.clone(),
             work: work.clone(),
             partial: *partial,
+            volatile: *volatile,
         },
         Rootfs::Directory(path) => runtime::Rootfs::Directory(path.clone()),
     }

@@ -103,6 +103,8 @@ pub(crate) fn writable(rootfs: Root) -> Result<OwnedFd> {
         upper: rootfs.upper,
         work: rootfs.work,
         partial: false,
+        // After a power cut the layer is unpacked again from its archive.
+        volatile: true,
     };
     overlay
         .detached()

@@ -21,6 +21,11 @@ pub fn takes_single_layers() -> bool {
     *VERSION >= (6, 7)
 }
 
+/// Whether overlayfs has the option `volatile`.
+pub fn has_volatile_overlays() -> bool {
+    *VERSION >= (5, 10)
+}
+
 #[cfg(test)]
 mod tests {
     use super::version;

@@ -137,7 +137,7 @@ fn overlay(options: &Options, mapping: Option<&Mapping>) -> Result<Kind, Errno> 
     let (upper, work) = (one("upperdir")?, one("workdir")?);
     let tree = match mapping {
         Some(mapping) => root::mapped_overlay(&lower, &upper, &work, false, mapping)?,
-        None => root::overlay(&lower, &upper, &work, false)?,
+        None => root::overlay(&lower, &upper, &work, false, false)?,
     };
     let subpath = all("subpath").next().unwrap_or_default();
     Ok(Kind::Made { tree, subpath })

@@ -7,6 +7,7 @@ use rustix::fs::{CWD, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, MountFlags, UnmountFlags};
 use shoal_node_os::overlay::{uses_userxattr, xattr_option};
+use shoal_node_os::{descriptor, tree};
 
 use crate::attributes::{self, Change};
 use crate::error::{Error, Result, doing};
@@ -24,6 +25,8 @@ pub enum Rootfs {
         /// `upper` may hold files without their data and directories without their contents, which lie in the layers
         /// below: it was written to as the kernel's defaults were. Any other holds whole ones only.
         partial: bool,
+        /// `upper` is discarded after a crash, so syncs may be skipped. Otherwise the unmount syncs the whole file system below.
+        volatile: bool,
     },
     Directory(PathBuf),
 }
@@ -54,7 +57,8 @@ impl Rootfs {
                 upper,
                 work,
                 partial,
-            } => overlay(lower, upper, work, *partial),
+                volatile,
+            } => overlay(lower, upper, work, *partial, *volatile),
         };
         root.map_err(|e| self.failed(e))
     }
@@ -69,6 +73,7 @@ impl Rootfs {
                 upper,
                 work,
                 partial,
+                ..
             } => {
                 mount_overlay(lower, upper, work, *partial, TEMPORARY_ROOT).map_err(|e| self.failed(e))?;
                 let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
@@ -90,6 +95,7 @@ impl Rootfs {
                 upper,
                 work,
                 partial,
+                ..
             } => mapped_overlay(lower, upper, work, *partial, mapping).map_err(no_ids(self)),
         }
     }
@@ -105,6 +111,7 @@ impl Rootfs {
                 upper,
                 work,
                 partial,
+                ..
             } => {
                 let target = format!("/proc/self/fd/{}", target.as_raw_fd());
                 mount_overlay(lower, upper, work, *partial, &target).map_err(|e| self.failed(e))
@@ -154,9 +161,15 @@ fn options(partial: bool) -> &'static [(&'static str, &'static str)] {
 }
 
 /// Layers one by one, as kernels from 6.7 on take them; else in one string, which must be short.
-pub(crate) fn overlay(lower: &[PathBuf], upper: &Path, work: &Path, partial: bool) -> Result<OwnedFd, Errno> {
+pub(crate) fn overlay(
+    lower: &[PathBuf],
+    upper: &Path,
+    work: &Path,
+    partial: bool,
+    volatile: bool,
+) -> Result<OwnedFd, Errno> {
     if kernel::takes_single_layers() {
-        match overlay_with(upper, work, partial, |context, kept| {
+        match overlay_with(upper, work, partial, volatile, |context, kept| {
             lower.iter().try_for_each(|layer| {
                 rustix::mount::fsconfig_set_string(context, "lowerdir+", &*short(layer, kept)?)
             })
@@ -165,7 +178,7 @@ pub(crate) fn overlay(lower: &[PathBuf], upper: &Path, work: &Path, partial: boo
             other => return other,
         }
     }
-    overlay_with(upper, work, partial, |context, kept| {
+    overlay_with(upper, work, partial, volatile, |context, kept| {
         let mut names = Vec::with_capacity(lower.len());
         for layer in lower {
             names.push(by_descriptor(layer, kept)?.display().to_string());
@@ -178,6 +191,7 @@ fn overlay_with(
     upper: &Path,
     work: &Path,
     partial: bool,
+    volatile: bool,
     layers: impl FnOnce(&OwnedFd, &mut Vec<OwnedFd>) -> Result<(), Errno>,
 ) -> Result<OwnedFd, Errno> {
     let context = rustix::mount::fsopen("overlay", FsOpenFlags::FSOPEN_CLOEXEC)?;
@@ -196,7 +210,16 @@ fn overlay_with(
     if uses_userxattr() {
         rustix::mount::fsconfig_set_flag(&context, "userxattr")?;
     }
+    let volatile = volatile && kernel::has_volatile_overlays();
+    if volatile {
+        rustix::mount::fsconfig_set_flag(&context, "volatile")?;
+    }
     rustix::mount::fsconfig_create(&context)?;
+    if volatile {
+        // The kernel refuses any later mount while this marker exists, and a build step may mount its root twice.
+        let work = rustix::fs::open(work.join("work"), descriptor::DIRECTORY, Mode::empty())?;
+        tree::remove(work.as_fd(), b"incompat")?;
+    }
     rustix::mount::fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())
 }
 

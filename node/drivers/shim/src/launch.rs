@@ -66,6 +66,9 @@ pub enum Rootfs {
         /// What lies in `upper` may have its data or contents in `lower`, as the kernel's defaults were.
         #[serde(default)]
         partial: bool,
+        /// `upper` is discarded after a crash, so syncs may be skipped.
+        #[serde(default)]
+        volatile: bool,
     },
     /// A plain directory, bind-mounted.
     Directory(PathBuf),

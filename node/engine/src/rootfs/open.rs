@@ -213,11 +213,13 @@ pub(crate) fn overlay(rootfs: Rootfs) -> Base {
             upper,
             work,
             partial,
+            volatile,
         } => runtime::Rootfs::Overlay {
             lower,
             upper,
             work,
             partial,
+            volatile,
         },
         Rootfs::Directory(path) => runtime::Rootfs::Directory(path),
     };

@@ -140,7 +140,10 @@ impl Preparer {
         let mut granted = requests::grant(request.as_slice(), &self.cdi_dirs)?;
         let hooks = requests::oci_hooks(&granted.hooks)?;
         let image = step.root.lower.clone();
-        let rootfs = self.roots.with_mount_points(overlay(&step.root))?;
+        // Cache mounts outlive the step, and rely on the sync that the root's unmount causes.
+        let is_cache = |mount: &Mount| !mount.read_only && matches!(mount.source, process::Source::Host(_));
+        let root = overlay(&step.root, !step.mounts.iter().any(is_cache));
+        let rootfs = self.roots.with_mount_points(root)?;
         let layers = open(&rootfs)?;
         let rootfs = self.with_points(rootfs, &layers, &step, &granted, &record.id)?;
         let confinement = &self.confinement;
@@ -287,12 +290,13 @@ fn check(step: &Process, cpus: u32) -> Result<()> {
     resources::check(&step.limits, cpus, false).map_err(invalid)
 }
 
-fn overlay(root: &Root) -> Rootfs {
+fn overlay(root: &Root, volatile: bool) -> Rootfs {
     Rootfs::Overlay {
         lower: root.lower.clone(),
         upper: root.upper.clone(),
         work: root.work.clone(),
         partial: false,
+        volatile,
     }
 }
 
@@ -315,7 +319,7 @@ fn is_dir(mount: &Mount) -> Result<bool> {
         }
         process::Source::Layers { path, .. } if path.is_empty() => Ok(true),
         process::Source::Layers { root, path } => {
-            let found = open(&overlay(root))?.is_dir(path);
+            let found = open(&overlay(root, false))?.is_dir(path);
             found.map_err(io("stat", path))
         }
     }

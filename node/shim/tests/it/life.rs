@@ -276,3 +276,17 @@ async fn mount_points_leave_no_trace_in_the_container_s_own_layer() {
         .collect();
     assert!(left.is_empty(), "{left:?}");
 }
+
+#[tokio::test]
+async fn a_volatile_root_can_be_mounted_again() {
+    let world = World::new();
+    let script = "grep -c ' / overlay .*volatile' /proc/mounts >>/seen; cat /seen";
+    let input = world.input(&["sh", "-c", script]);
+    let (mut first, mut second) = (world.launch(&input), world.launch(&input));
+    second.rootfs = first.rootfs.clone();
+    if let shoal_node_drivers_shim::Rootfs::Overlay { volatile, .. } = &mut first.rootfs {
+        *volatile = true;
+    }
+    assert_eq!(world.run_launch(&first).await.stdout, "1\n");
+    assert_eq!(world.run_launch(&second).await.stdout, "1\n0\n");
+}

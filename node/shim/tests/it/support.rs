@@ -134,6 +134,7 @@ impl World {
                 upper: at("upper"),
                 work: at("work"),
                 partial: false,
+                volatile: false,
             },
             netns: Netns::New,
             cgroup: CgroupName {
