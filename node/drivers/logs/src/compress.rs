@@ -38,6 +38,11 @@ pub fn compress(path: &Path) -> Result<u32> {
     Ok(done)
 }
 
+/// Whether [`compress`] has any file to look at.
+pub fn has_rotated(path: &Path) -> bool {
+    nth(path, 1).exists() || nth_packed(path, 1).exists()
+}
+
 fn one(path: &Path, file: File) -> io::Result<bool> {
     let inode = file.metadata()?.ino();
     let packing = with(path, ".packing");

@@ -33,7 +33,7 @@ mod tail;
 mod window;
 mod writer;
 
-pub use compress::compress;
+pub use compress::{compress, has_rotated};
 pub use error::{Error, Result};
 pub use follow::Stop;
 pub use json::attributes;

@@ -119,6 +119,7 @@ impl Maintenance {
                 let now = *heard.borrow_and_update();
                 if let Some(path) = &compress
                     && now.rotated != seen.0
+                    && logs::has_rotated(path)
                 {
                     maintenance.pack(path.clone());
                 }
