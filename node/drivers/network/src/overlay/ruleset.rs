@@ -310,7 +310,9 @@ fn redirects(bridge: &str, families: &[bool]) -> Vec<Vec<u8>> {
 /// Services' addresses, in a container.
 pub(super) fn services(balance: &Balance, counts: &Counts) -> Ruleset {
     let mut sets = BTreeMap::new();
-    let (mut lead, mut idle) = (Vec::new(), Vec::new());
+    // Most packets end at this rule, without a lookup.
+    let connected = Expressions::new().protocol(TCP).established();
+    let (mut lead, mut idle) = (Vec::new(), vec![connected.verdict(Verdict::Accept).finish()]);
     for v6 in [false, true] {
         sets.extend(balance_sets(balance, counts, Keys::Addresses, v6));
         lead.extend(counts.walk(v6).map(|count| {
