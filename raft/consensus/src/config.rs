@@ -43,7 +43,8 @@ pub struct Timing {
 impl Default for Timing {
     fn default() -> Self {
         Timing {
-            heartbeat: Duration::from_millis(100),
+            // Half of the lease. Heartbeats are most of an idle manager's work.
+            heartbeat: Duration::from_millis(200),
             // With the lease that is 0.55 to 0.8 s of silence; pre-vote keeps a follower that only imagines it from
             // deposing anybody.
             election_min: Duration::from_millis(150),
@@ -103,12 +104,12 @@ impl Config {
     }
 }
 
-/// How long openraft waits for the response to a heartbeat. It is also the interval of its own heartbeats, which add nothing.
+/// How long openraft waits for the response to a heartbeat.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long openraft waits for a vote. A dead connection ends the wait much earlier.
 const VOTE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// openraft's configuration for ours. Its election timer is off: see [`crate::election`].
+/// openraft's configuration for ours. Its election and heartbeat timers are off: see [`crate::election`].
 pub(crate) fn raft(config: &Config) -> Result<openraft::Config, openraft::ConfigError> {
     let millis = |d: Duration| u64::try_from(d.as_millis()).unwrap_or(u64::MAX);
     openraft::Config {
@@ -117,6 +118,7 @@ pub(crate) fn raft(config: &Config) -> Result<openraft::Config, openraft::Config
         election_timeout_min: millis(VOTE_TIMEOUT),
         election_timeout_max: millis(VOTE_TIMEOUT) + 1,
         enable_elect: false,
+        enable_heartbeat: false,
         // A leader that restarts may have lost the tail of its own log, while followers made just that tail durable and it
         // was acknowledged. To lead on in the same term would be to write other entries under the same log ids, and to
         // read from before what a majority holds. A new term costs half a second and finds the longest log.

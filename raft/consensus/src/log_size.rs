@@ -90,10 +90,12 @@ pub async fn keep_small<RT: AsyncRuntime>(
     disk: Weak<dyn Snapshots>,
 ) {
     let mut metrics = raft.metrics();
+    // Only to notice the stop: unlike `metrics`, it does not change with each message.
+    let mut running = raft.server_metrics();
     loop {
         tokio::select! {
             () = size.due.notified() => {}
-            changed = metrics.changed() => match changed {
+            changed = running.changed() => match changed {
                 Ok(()) => continue,
                 Err(_) => return,
             },

@@ -160,7 +160,7 @@ impl<RT: AsyncRuntime> Node<RT> {
             match asked {
                 Err(ReadError::NoQuorum) => {
                     // Wait for a leader, or give the same one a moment; the caller's timeout bounds this.
-                    let changed = RT::timeout(self.timing.heartbeat, leadership.changed()).await;
+                    let changed = RT::timeout(self.timing.heartbeat / 2, leadership.changed()).await;
                     if let Ok(Err(_)) = changed {
                         return Err(ReadError::Stopped("raft stopped".into()));
                     }

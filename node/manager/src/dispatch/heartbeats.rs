@@ -16,7 +16,9 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// How often a follower tells the leader.
+/// How long a follower without news stays silent. That much of [`LOST`] may have passed when a leader fails.
+const SILENCE_MAX: Duration = Duration::from_millis(600);
+/// How often a follower with news tells the leader.
 const TELL_EVERY: Duration = Duration::from_millis(300);
 /// The leader has so long to answer.
 const TELL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -44,6 +46,8 @@ pub(crate) struct Heartbeats {
     heard: Mutex<Heard>,
     /// The nodes that said good-bye recently, and when.
     goodbyes: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Something was heard.
+    news: Notify,
     /// Wakes the loop at once.
     urgent: Notify,
     /// Woken for the leader's loop.
@@ -109,6 +113,7 @@ impl Heartbeats {
         Self {
             heard: Mutex::default(),
             goodbyes: Mutex::default(),
+            news: Notify::new(),
             urgent: Notify::new(),
             judge: Notify::new(),
             // Nobody is spoken for before a leader has accepted this manager.
@@ -118,6 +123,7 @@ impl Heartbeats {
 
     pub fn heard(&self, node: &NodeId) {
         self.heard.lock().alive.insert(node.clone(), Instant::now());
+        self.news.notify_one();
     }
 
     /// A follower has heard the node. That may have been in an earlier session, before a good-bye to another manager.
@@ -151,6 +157,7 @@ impl Heartbeats {
         let mut heard = self.heard.lock();
         let known = heard.networks_applied.entry(node.clone()).or_default();
         *known = (*known).max(index);
+        self.news.notify_one();
     }
 
     /// The leader waits for what was heard.
@@ -182,15 +189,18 @@ impl Heartbeats {
     /// those of removed nodes end for good.
     pub async fn run(&self, ledger: Ledger, sessions: &Sessions, stop: CancellationToken) {
         let mut leadership = ledger.leadership();
+        let mut settled = false;
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(TELL_EVERY) => {}
+                () = self.next_report(settled) => {}
                 () = self.urgent.notified() => {}
                 changed = leadership.changed() => if changed.is_err() { return },
             }
             self.freshness.lock().disk_allowance = ledger.consensus().disk_allowance();
-            match self.tell(&ledger).await {
+            let outcome = self.tell(&ledger).await;
+            settled = matches!(outcome, Outcome::Accepted { .. }) && self.freshness.lock().goal.is_none();
+            match outcome {
                 Outcome::Accepted { removed } => {
                     for node in removed {
                         sessions.dismiss(&node);
@@ -203,6 +213,15 @@ impl Heartbeats {
                 sessions.end_all();
             }
         }
+    }
+
+    /// Waits until a report is due. `settled`: the last one was accepted, and this replica was up to date.
+    async fn next_report(&self, settled: bool) {
+        let earliest = Instant::now() + TELL_EVERY;
+        if settled {
+            let _ = tokio::time::timeout(SILENCE_MAX, self.news.notified()).await;
+        }
+        tokio::time::sleep_until(earliest).await;
     }
 
     async fn tell(&self, ledger: &Ledger) -> Outcome {

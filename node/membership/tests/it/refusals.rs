@@ -68,6 +68,10 @@ async fn manager_calls(channel: Channel) -> Vec<(&'static str, Code)> {
         ("vote", code(raft.vote(m()).await.map(drop))),
         ("pre-vote", code(raft.pre_vote(m()).await.map(drop))),
         ("heartbeat", code(raft.heartbeat(m()).await.map(drop))),
+        (
+            "heartbeats",
+            code(raft.heartbeats(tokio_stream::iter([m()])).await.map(drop)),
+        ),
         ("transfer", code(raft.transfer(m()).await.map(drop))),
         (
             "replicate",

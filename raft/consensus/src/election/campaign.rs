@@ -98,7 +98,7 @@ impl<RT: AsyncRuntime> Role<'_, RT> {
                 let age = acknowledged.map(|at| openraft::Instant::elapsed(&at));
                 let mut timer = self.elections.timer.lock();
                 timer.leader_contact(now, term);
-                timer.record_delay(now, age.unwrap_or_default());
+                timer.record_silence(now, age.unwrap_or_default());
             }
         }
     }
@@ -119,7 +119,7 @@ impl<RT: AsyncRuntime> Role<'_, RT> {
             let _ = RT::timeout(left, elections.changed.notified()).await;
             let now = elections.now();
             let late = now.saturating_sub(began + left);
-            if late > elections.timing.heartbeat {
+            if late > elections.timing.heartbeat / 2 {
                 // This process did not run, so the leader's messages may still be unread.
                 let mut timer = elections.timer.lock();
                 timer.record_delay(now, late);

@@ -140,7 +140,8 @@ impl<RT: AsyncRuntime> Node<RT> {
 
     /// This manager leads, but no majority has responded within the lease. A write would be left undecided in the log.
     pub(crate) fn has_lost_quorum(&self) -> bool {
-        let lease = self.elections.lease();
+        // With room for one TCP retransmission of the latest heartbeat.
+        let lease = self.elections.lease() + self.timing.heartbeat / 2;
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.state.is_leader()

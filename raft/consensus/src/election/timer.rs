@@ -55,6 +55,11 @@ impl Timer {
         self.delay = (delay.min(self.lease(now)).max(self.delay(now)), now);
     }
 
+    /// The time between two contacts. The lease becomes one heartbeat interval plus twice the time by which they were late.
+    pub fn record_silence(&mut self, now: Duration, silence: Duration) {
+        self.record_delay(now, silence.saturating_sub(self.timing.heartbeat / 2));
+    }
+
     pub fn lease(&self, now: Duration) -> Duration {
         (self.delay(now) * 2).min(LEASE_MAX).max(self.timing.election_max)
     }
@@ -67,7 +72,7 @@ impl Timer {
         if let Some((last, last_term)) = self.contact
             && last_term == term
         {
-            self.record_delay(now, now.saturating_sub(last));
+            self.record_silence(now, now.saturating_sub(last));
         }
         self.contact = Some((now, term));
         self.election_until = Duration::ZERO;
@@ -199,7 +204,7 @@ mod tests {
         for second in 32..36 {
             timer.leader_contact(ms(second * 1000), 1);
         }
-        assert_eq!(timer.lease(ms(35_000)), ms(2000));
+        assert_eq!(timer.lease(ms(35_000)), ms(1800));
         assert_eq!(timer.lease(ms(50_000)), ms(400));
     }
 

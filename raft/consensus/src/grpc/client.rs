@@ -1,10 +1,11 @@
 //! The calling side.
 
+use super::heartbeats::Heartbeats;
+use super::pipeline::Pipeline;
 use crate::config::{Dial, Peer};
 use crate::node::{Ask, PreVote, PreVoteResponse};
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -26,9 +27,7 @@ use shoal_raft_store::State;
 use std::collections::HashMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tonic::Status;
 use tonic::transport::Channel;
 
 type C = TypeConfig<TokioRuntime>;
@@ -36,9 +35,6 @@ type SnapshotOf = openraft::storage::Snapshot<CommittedLeaderId, u64, Member, St
 
 /// The timeout for opening a stream of entries.
 const STREAM_OPENS: Duration = Duration::from_secs(5);
-/// A stream of entries on which nothing has come back for this long is given up. Each response waits for a sync, and the
-/// connection's pings notice a dead manager much earlier.
-const STREAM_STALLS: Duration = Duration::from_secs(60);
 
 /// Connections to the other managers, one each.
 #[derive(Clone)]
@@ -84,7 +80,8 @@ impl Peers {
             to: target,
             client: self.channel(&peer).map(client).map_err(|e| e.to_string()),
             heartbeat: self.heartbeat,
-            unary: false,
+            heartbeats: Heartbeats::default(),
+            sequential: false,
         }
     }
 }
@@ -130,7 +127,7 @@ impl RaftNetworkFactory<C> for Peers {
 
     async fn new_heartbeat_client(&mut self, target: u64, member: &Member) -> Link {
         let mut link = self.link(target, member);
-        link.unary = true;
+        link.sequential = true;
         link
     }
 }
@@ -141,8 +138,9 @@ pub struct Link {
     /// An address that is not one fails every call, as an unreachable one does.
     client: Result<RaftClient<Channel>, String>,
     heartbeat: Duration,
-    /// Heartbeats come one by one; a stream for each would only cost.
-    unary: bool,
+    heartbeats: Heartbeats,
+    /// The link carries heartbeats, which come one by one.
+    sequential: bool,
 }
 
 /// One call, by name, within its time.
@@ -168,14 +166,6 @@ fn open<T: DeserializeOwned>(body: &[u8]) -> Result<T, RPCError<C>> {
 }
 
 impl Link {
-    async fn send_heartbeat(
-        &self,
-        request: &AppendEntriesRequest<C>,
-        option: RPCOption,
-    ) -> Result<StreamAppendResult<C>, RPCError<C>> {
-        call!(self.heartbeat, request, option)
-    }
-
     fn client(&self) -> Result<RaftClient<Channel>, RPCError<C>> {
         self.client.clone().map_err(unreachable)
     }
@@ -201,14 +191,12 @@ impl RaftNetworkV2<C> for Link {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<C>, RPCError<C>> {
         let range_last = request.entries.last().map(|e| e.log_id).or(request.prev_log_id);
-        // Repeated until one copy is answered: the follower's election timer must not depend on how long a response takes.
-        let mut copies = FuturesUnordered::new();
-        let result = loop {
-            copies.push(self.send_heartbeat(&request, option.clone()));
-            if let Ok(Some(result)) = tokio::time::timeout(self.heartbeat, copies.next()).await {
-                break result?;
-            }
-        };
+        let sent = self
+            .heartbeats
+            .send(self.client()?, self.message(&request)?, self.heartbeat);
+        let response = tokio::time::timeout(option.hard_ttl(), sent).await;
+        let response = response.map_err(|_| unreachable("heartbeat timed out"))?;
+        let result: StreamAppendResult<C> = open(&response.map_err(unreachable)?.body)?;
         Ok(match result {
             Ok(last) if last == range_last => AppendEntriesResponse::Success,
             Ok(last) => AppendEntriesResponse::PartialSuccess(last),
@@ -224,7 +212,7 @@ impl RaftNetworkV2<C> for Link {
     where
         S: Stream<Item = AppendEntriesRequest<C>> + Send + Unpin + 'static,
     {
-        if self.unary {
+        if self.sequential {
             return stream_append_sequential(self, input, option);
         }
         async move {
@@ -236,15 +224,10 @@ impl RaftNetworkV2<C> for Link {
             let Some(first) = input.next().await else {
                 return Ok(stream::empty().boxed());
             };
-            let sent = Arc::new(AtomicU64::new(0));
-            let counted = sent.clone();
+            let (pipeline, requests) = Pipeline::new(first, input);
             // A request that cannot be encoded ends the stream; the replies end with it.
-            let requests = stream::once(std::future::ready(first))
-                .chain(input)
-                .map(move |request| {
-                    counted.fetch_add(1, Ordering::Relaxed);
-                    message(to, &request)
-                })
+            let requests = requests
+                .map(move |request| message(to, &request))
                 .take_while(|message| std::future::ready(message.is_ok()))
                 .filter_map(|message| std::future::ready(message.ok()));
             let replies = tokio::time::timeout(STREAM_OPENS, client.replicate(requests))
@@ -252,22 +235,8 @@ impl RaftNetworkV2<C> for Link {
                 .map_err(|_| unreachable("replicate timed out"))?
                 .map_err(unreachable)?
                 .into_inner();
-            let results = stream::unfold(Some((replies, 0)), move |state| {
-                let sent = sent.clone();
-                async move {
-                    let (mut replies, received) = state?;
-                    match reply(&mut replies, &sent, received).await {
-                        Ok(None) => None,
-                        Ok(Some(body)) => {
-                            let result: Result<StreamAppendResult<C>, _> = open(&body);
-                            let next = result.is_ok().then_some((replies, received + 1));
-                            Some((result, next))
-                        }
-                        Err(error) => Some((Err(error), None)),
-                    }
-                }
-            });
-            Ok(results.boxed())
+            let replies = replies.map(|reply| open(&reply.map_err(unreachable)?.body));
+            Ok(pipeline.run(replies).boxed())
         }
         .boxed()
     }
@@ -314,32 +283,4 @@ impl RaftNetworkV2<C> for Link {
         let delays = [10, 20, 50, 100].into_iter().chain(std::iter::repeat(200));
         Some(Backoff::new(delays.map(Duration::from_millis)))
     }
-}
-
-/// The next reply on a stream; an error if requests are under way and nothing moves.
-async fn reply(
-    replies: &mut tonic::Streaming<Message>,
-    sent: &AtomicU64,
-    received: u64,
-) -> Result<Option<Bytes>, RPCError<C>> {
-    let mut waited_for = None;
-    loop {
-        match tokio::time::timeout(STREAM_STALLS, replies.next()).await {
-            Ok(None) => return Ok(None),
-            Ok(Some(Ok(message))) => return Ok(Some(message.body)),
-            Ok(Some(Err(status))) => return Err(lost(status)),
-            Err(_) => {
-                // Idle is fine. A request that was under way for the whole time is not.
-                let under_way = sent.load(Ordering::Relaxed) > received;
-                if under_way && waited_for == Some(received) {
-                    return Err(unreachable("the stream of log entries has stalled"));
-                }
-                waited_for = under_way.then_some(received);
-            }
-        }
-    }
-}
-
-fn lost(status: Status) -> RPCError<C> {
-    unreachable(status)
 }

@@ -1,6 +1,8 @@
 //! Managers talk gRPC over streams that the caller lends.
 
 mod client;
+mod heartbeats;
+mod pipeline;
 mod server;
 mod snapshot;
 

@@ -56,6 +56,21 @@ impl Service {
         }
     }
 
+    async fn answer_heartbeat(&self, message: Message) -> Result<Response<Message>, Status> {
+        let request: AppendEntriesRequest<C> = self.open(message)?;
+        let (previous, last) = (
+            request.prev_log_id,
+            request.entries.last().map(|e| e.log_id).or(request.prev_log_id),
+        );
+        let answered = self.node.heartbeat(request).await;
+        respond(answered.map(|response| -> StreamAppendResult<C> {
+            match response {
+                openraft::raft::AppendEntriesResponse::Conflict if previous.is_none() => Ok(None),
+                response => response.into_stream_result(previous, last),
+            }
+        }))
+    }
+
     fn open<T: DeserializeOwned>(&self, message: Message) -> Result<T, Status> {
         self.check(message.to)?;
         codec::decode(&message.body).map_err(|e| Status::invalid_argument(e.to_string()))
@@ -98,6 +113,7 @@ fn respond<T: Serialize, E: ToString>(result: Result<T, E>) -> Result<Response<M
 
 #[tonic::async_trait]
 impl Raft for Service {
+    type HeartbeatsStream = BoxStream<'static, Result<Message, Status>>;
     type ReplicateStream = BoxStream<'static, Result<Message, Status>>;
 
     async fn replicate(
@@ -139,18 +155,19 @@ impl Raft for Service {
     }
 
     async fn heartbeat(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
-        let request: AppendEntriesRequest<C> = self.open(request.into_inner())?;
-        let (previous, last) = (
-            request.prev_log_id,
-            request.entries.last().map(|e| e.log_id).or(request.prev_log_id),
-        );
-        let answered = self.node.heartbeat(request).await;
-        respond(answered.map(|response| -> StreamAppendResult<C> {
-            match response {
-                openraft::raft::AppendEntriesResponse::Conflict if previous.is_none() => Ok(None),
-                response => response.into_stream_result(previous, last),
-            }
-        }))
+        self.answer_heartbeat(request.into_inner()).await
+    }
+
+    async fn heartbeats(
+        &self,
+        request: Request<Streaming<Message>>,
+    ) -> Result<Response<Self::HeartbeatsStream>, Status> {
+        let service = self.clone();
+        let replies = request.into_inner().then(move |message| {
+            let service = service.clone();
+            async move { service.answer_heartbeat(message?).await.map(Response::into_inner) }
+        });
+        Ok(Response::new(replies.boxed()))
     }
 
     async fn vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {

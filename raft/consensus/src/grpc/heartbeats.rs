@@ -1,0 +1,78 @@
+//! The leader's heartbeats to one manager, on a stream that stays open.
+
+use futures_util::StreamExt;
+use futures_util::future::Either;
+use futures_util::stream::FuturesUnordered;
+use shoal_api_wire::raft::Message;
+use shoal_api_wire::raft::raft_client::RaftClient;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status, Streaming};
+
+#[derive(Default)]
+pub(super) enum Heartbeats {
+    #[default]
+    Closed,
+    /// Every request on it has been answered. A late response must never pass for that of a newer heartbeat: reads rely on it.
+    Open(mpsc::Sender<Message>, Streaming<Message>),
+    /// The manager runs an earlier build. A stream is tried again after the next failure, which may be its upgrade.
+    Unsupported,
+}
+
+impl Heartbeats {
+    /// Repeats `message` after each `interval` until one copy is answered: the follower's election timer must not depend on how
+    /// long a response takes.
+    pub async fn send(
+        &mut self,
+        client: RaftClient<Channel>,
+        message: Message,
+        interval: Duration,
+    ) -> Result<Message, Status> {
+        let mut copies = FuturesUnordered::new();
+        copies.push(Either::Left(self.exchange(client.clone(), message.clone())));
+        loop {
+            if let Ok(Some(response)) = tokio::time::timeout(interval, copies.next()).await {
+                return response;
+            }
+            copies.push(Either::Right(unary(client.clone(), message.clone())));
+        }
+    }
+
+    /// Leaves `Closed` if it fails or is cancelled.
+    async fn exchange(
+        &mut self,
+        mut client: RaftClient<Channel>,
+        message: Message,
+    ) -> Result<Message, Status> {
+        let ended = || Status::unavailable("the stream of heartbeats has ended");
+        let stream = match std::mem::take(self) {
+            Self::Unsupported => None,
+            Self::Open(requests, responses) => {
+                requests.try_send(message.clone()).map_err(|_| ended())?;
+                Some((requests, responses))
+            }
+            Self::Closed => {
+                let (requests, queue) = mpsc::channel(1);
+                requests.try_send(message.clone()).map_err(|_| ended())?;
+                match client.heartbeats(ReceiverStream::new(queue)).await {
+                    Err(status) if status.code() == Code::Unimplemented => None,
+                    opened => Some((requests, opened?.into_inner())),
+                }
+            }
+        };
+        let Some((requests, mut responses)) = stream else {
+            let response = unary(client, message).await?;
+            *self = Self::Unsupported;
+            return Ok(response);
+        };
+        let response = responses.message().await?.ok_or_else(ended)?;
+        *self = Self::Open(requests, responses);
+        Ok(response)
+    }
+}
+
+async fn unary(mut client: RaftClient<Channel>, message: Message) -> Result<Message, Status> {
+    client.heartbeat(message).await.map(Response::into_inner)
+}
