@@ -134,7 +134,10 @@ impl<RT: AsyncRuntime> Node<RT> {
         let eligible = request.last_log_id >= last_log && candidate.term > vote.leader_id.term;
         let goes_first = request.last_log_id > last_log || candidate.voted_for < self.me.id.0;
         let now = self.elections.now();
-        let granted = eligible && self.elections.timer.lock().grant_pre_vote(now, goes_first);
+        // The timer learns of a majority's responses only one heartbeat later.
+        let leads = self.raft.server_metrics().borrow_watched().state.is_leader();
+        let leads = leads && !self.has_lost_quorum();
+        let granted = eligible && !leads && self.elections.timer.lock().grant_pre_vote(now, goes_first);
         VoteResponse::new(vote, last_log, granted)
     }
 

@@ -1,8 +1,13 @@
 //! Three managers over loopback TCP.
 
 use crate::world::{Manager, create, join, leader, three};
+use openraft::raft::{VoteRequest, VoteResponse};
+use openraft_rt_tokio::TokioRuntime;
+use shoal_api_wire::raft::Message;
+use shoal_api_wire::raft::raft_server::Raft;
 use shoal_raft_consensus::{MembershipError, ProposeError};
-use shoal_raft_objects::RaftId;
+use shoal_raft_log::types::{CommittedLeaderId, LogId, TypeConfig, Vote};
+use shoal_raft_objects::{RaftId, codec};
 use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -166,4 +171,31 @@ async fn a_manager_that_is_gone_is_called_a_few_times_a_second() {
     for manager in managers {
         manager.close().await;
     }
+}
+
+/// A join restarts the streams of entries, and a follower then asks by a pre-vote whether its leader is gone.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_refuses_pre_votes_right_after_a_join() {
+    type C = TypeConfig<TokioRuntime>;
+    let dir = tempfile::tempdir().unwrap();
+    let first = Manager::start(dir.path(), 1, None).await;
+    first.consensus.bootstrap().await.unwrap();
+    let second = Manager::start(dir.path(), 11, None).await;
+    // Until its own election's time is over it refuses anyway.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    join(&first, &second).await;
+    let request = VoteRequest::<C>::new(Vote::new(9, 11), Some(LogId::new(CommittedLeaderId::new(8), 100)));
+    let body = codec::encode(&request).unwrap().into();
+    let request = tonic::Request::new(Message { to: 1, body });
+    let response = first
+        .consensus
+        .service()
+        .unwrap()
+        .pre_vote(request)
+        .await
+        .unwrap();
+    let response: VoteResponse<C> = codec::decode(&response.into_inner().body).unwrap();
+    assert!(!response.vote_granted);
+    second.close().await;
+    first.close().await;
 }
