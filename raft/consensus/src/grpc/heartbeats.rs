@@ -40,39 +40,53 @@ impl Heartbeats {
         }
     }
 
-    /// Leaves `Closed` if it fails or is cancelled.
+    /// A failed or cancelled exchange closes the stream.
     async fn exchange(
         &mut self,
         mut client: RaftClient<Channel>,
         message: Message,
     ) -> Result<Message, Status> {
-        let ended = || Status::unavailable("the stream of heartbeats has ended");
-        let stream = match std::mem::take(self) {
-            Self::Unsupported => None,
-            Self::Open(requests, responses) => {
-                requests.try_send(message.clone()).map_err(|_| ended())?;
-                Some((requests, responses))
-            }
-            Self::Closed => {
-                let (requests, queue) = mpsc::channel(1);
-                requests.try_send(message.clone()).map_err(|_| ended())?;
-                match client.heartbeats(ReceiverStream::new(queue)).await {
-                    Err(status) if status.code() == Code::Unimplemented => None,
-                    opened => Some((requests, opened?.into_inner())),
+        match std::mem::take(self) {
+            Self::Unsupported => return self.without_stream(client, message).await,
+            // The connection may have been reset since the last heartbeat. That must not cost this one.
+            Self::Open(requests, mut responses) => {
+                if requests.try_send(message.clone()).is_ok()
+                    && let Ok(Some(response)) = responses.message().await
+                {
+                    *self = Self::Open(requests, responses);
+                    return Ok(response);
                 }
             }
-        };
-        let Some((requests, mut responses)) = stream else {
-            let response = unary(client, message).await?;
-            *self = Self::Unsupported;
-            return Ok(response);
+            Self::Closed => {}
+        }
+        let ended = || Status::unavailable("the stream of heartbeats has ended");
+        let (requests, queue) = mpsc::channel(1);
+        requests.try_send(message.clone()).map_err(|_| ended())?;
+        let mut responses = match client.heartbeats(ReceiverStream::new(queue)).await {
+            Err(status) if status.code() == Code::Unimplemented => {
+                return self.without_stream(client, message).await;
+            }
+            opened => opened?.into_inner(),
         };
         let response = responses.message().await?.ok_or_else(ended)?;
         *self = Self::Open(requests, responses);
         Ok(response)
+    }
+
+    async fn without_stream(
+        &mut self,
+        client: RaftClient<Channel>,
+        message: Message,
+    ) -> Result<Message, Status> {
+        // Set first: over a slow link a repeated copy is answered sooner, which cancels this call.
+        *self = Self::Unsupported;
+        unary(client, message).await.inspect_err(|_| *self = Self::Closed)
     }
 }
 
 async fn unary(mut client: RaftClient<Channel>, message: Message) -> Result<Message, Status> {
     client.heartbeat(message).await.map(Response::into_inner)
 }
+
+#[cfg(test)]
+mod tests;
