@@ -27,6 +27,8 @@ use super::{errors, location};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Connections to one host that wait for more to do.
 const IDLE_MAX: usize = 8;
+/// Of one read, and so of a response's headers. Each download has several such buffers in flight.
+const BUFFER_BYTES_MAX: usize = 128 << 10;
 /// The longest wait that a busy server may ask for.
 const PATIENCE_MAX: Duration = Duration::from_secs(30);
 /// Some gateways turn those away who do not say what they are.
@@ -159,6 +161,7 @@ impl Http {
             builder.pool_timer(TokioTimer::new());
             builder.pool_idle_timeout(KEPT);
             builder.pool_max_idle_per_host(IDLE_MAX);
+            builder.http1_max_buf_size(BUFFER_BYTES_MAX);
             builder.build(connector)
         };
         let home = format!("https://{}/", host_of(domain));

@@ -17,9 +17,9 @@ use crate::images::Images;
 use crate::install::Fetch;
 use crate::peers::FetchPermit;
 
-/// Chunks on their way to the disk, and bytes of them: a plain connection gives 400 KiB at a time, one with TLS 16.
+/// Chunks on their way to the disk, and bytes of them: a plain connection gives 128 KiB at a time, one with TLS 16.
 const CHUNKS: usize = 64;
-const BYTES: usize = 512 << 10;
+const BYTES: usize = 256 << 10;
 /// Bytes between two reports of progress.
 const REPORT_EVERY: u64 = 256 * 1024;
 

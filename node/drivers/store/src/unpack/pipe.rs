@@ -21,7 +21,7 @@ use crate::read_filled;
 
 const CHUNK: usize = 128 * 1024;
 /// Chunks between two threads: bounds what a layer costs in memory.
-const CHUNKS: usize = 8;
+const CHUNKS: usize = 4;
 
 /// Bytes that the two readers share; the buffer goes back to whom it came from.
 #[derive(Debug)]
