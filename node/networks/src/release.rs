@@ -1,6 +1,7 @@
 //! Takes networks out of the kernel: one that is deleted, or all when the daemon stops.
 
 use crate::config::DEFAULT_BRIDGE;
+use crate::driver::Driver;
 use crate::plugin::CLEANUP_TIMEOUT;
 use crate::record::Record;
 use crate::table::NetworkTable;
@@ -101,7 +102,10 @@ impl NetworkTable {
     /// Deletes this daemon's nftables rules and bridges when no container needs them; the next start recreates them. A node
     /// with cluster networks keeps both, because they route to other nodes while its daemon is down.
     pub fn release_all(&self) -> Result<()> {
-        if !self.overlay_links().is_empty() {
+        // A daemon that has just started, or is locked, has their records but no plan yet.
+        if !self.overlay_links().is_empty()
+            || self.all().iter().any(|record| record.driver == Driver::Overlay)
+        {
             return Ok(());
         }
         // Stops the watcher from restoring the rules.

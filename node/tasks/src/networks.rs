@@ -35,6 +35,19 @@ pub async fn apply(overlays: &OverlayNetworks, update: NetworkUpdate) -> Result<
         .map_err(|e| TaskError::Temporary(e.to_string()))
 }
 
+/// Runs blocking probes. A failure to send them says nothing about other nodes, so it has no results.
+pub async fn probe<T: Send + 'static>(
+    send: impl FnOnce() -> shoal_api_backend::Result<Vec<T>> + Send + 'static,
+) -> Vec<T> {
+    let results = tokio::task::spawn_blocking(send).await.map_err(fatal);
+    results
+        .and_then(|results| results.map_err(fatal))
+        .unwrap_or_else(|error| {
+            tracing::debug!(%error, "could not probe the data path");
+            Vec::new()
+        })
+}
+
 /// Waits until the task's networks are there.
 pub async fn of_task(runner: &TaskRunner, task: &Task) -> Result<TaskNetworks, TaskError> {
     let mut found = TaskNetworks::default();

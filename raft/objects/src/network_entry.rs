@@ -35,6 +35,9 @@ pub struct EndpointEntry {
     /// It runs, is healthy and wanted: names and virtual addresses lead to it. One that is not may still answer what
     /// was begun before.
     pub live: bool,
+    /// It would be live, but its node is out of service. It gets requests only while its service has no better task.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub fallback: bool,
     /// Its container is starting and not healthy yet: the task's own names resolve, those of its service leave it out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub starting: bool,
@@ -72,6 +75,15 @@ pub struct PeerEntry {
     /// Its addresses, one for each network.
     #[serde(rename = "places")]
     pub attachments: Vec<Attachment>,
+    /// It is out of service.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lost: bool,
+    /// It is short of disk or memory. Its tasks stay `live`, so builds that ignore this keep using them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub degraded: bool,
+    /// It has reported that its data path is broken.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub isolated: bool,
 }
 
 impl NetworkEntry {

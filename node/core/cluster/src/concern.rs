@@ -1,7 +1,7 @@
 //! Whose assignments a change may touch, so that a manager looks again for those nodes only.
 
-use crate::network_entries::endpoint;
-use crate::task::{is_over, is_wanted, occupies};
+use crate::network_entries::{endpoint, health};
+use crate::task::{is_desired, is_over, occupies};
 use shoal_raft_objects::{Event, NetworkId, Node, NodeId, Object, ServiceId, Task, TaskId};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -123,7 +123,7 @@ pub fn of(view: &State, event: &Event) -> Concern {
 pub fn is_awaited(event: &Event) -> bool {
     let deleted = matches!(event, Event::Deleted(_));
     match event.object() {
-        Object::Task(task) => !task.networks.is_empty() && (deleted || !is_wanted(task) || is_over(task)),
+        Object::Task(task) => !task.networks.is_empty() && (deleted || !is_desired(task) || is_over(task)),
         Object::Service(service) => deleted && !service.endpoint.virtual_ips.is_empty(),
         _ => false,
     }
@@ -136,12 +136,13 @@ fn same_peer(old: &Node, new: &Node) -> bool {
         && old.description.hostname == new.description.hostname
         && old.description.data_path_key == new.description.data_path_key
         && old.images_peer() == new.images_peer()
+        && health(old) == health(new)
 }
 
 /// Other nodes know the task as they did.
 fn same_entry(old: &Task, new: &Task) -> bool {
     (old.networks.is_empty() && new.networks.is_empty())
-        || (occupies(old) == occupies(new) && endpoint(old, |_| true) == endpoint(new, |_| true))
+        || (occupies(old) == occupies(new) && endpoint(old, true, |_| true) == endpoint(new, true, |_| true))
 }
 
 fn networks(task: &Task) -> impl Iterator<Item = Topic> + '_ {
@@ -196,6 +197,88 @@ mod tests {
             let seen = update(task(old), task(new));
             assert!(seen.is_of(&peers), "{old:?} to {new:?}");
             assert!(!seen.is_of(&[Topic::Node("b".into())].into()));
+        }
+    }
+
+    #[test]
+    fn a_nodes_health_reaches_the_entries_of_its_peers() {
+        use crate::assignments::{of_node, renew};
+        use shoal_raft_objects::{
+            Absence, Condition, ConditionKind, NetworkEntry, NodeState, Proposal, Write,
+        };
+        let view_with = |node: &Node| {
+            let peer = Task {
+                id: "u".into(),
+                node_id: "b".into(),
+                ..task(TaskState::Running)
+            };
+            let b = Node {
+                id: "b".into(),
+                ..Node::default()
+            };
+            let service = Service {
+                id: "s".into(),
+                ..Service::default()
+            };
+            let network = shoal_raft_objects::Network {
+                id: "mesh".into(),
+                ..Default::default()
+            };
+            let mut objects: Vec<Object> =
+                vec![node.clone().into(), b.into(), network.into(), service.into()];
+            for (slot, mut task) in (1_u8..).zip([task(TaskState::Running), peer]) {
+                (task.service_id, task.slot) = ("s".into(), slot.into());
+                task.networks[0].address = [10, 0, 0, slot].into();
+                objects.push(task.into());
+            }
+            let mut view = State::default();
+            let writes = objects.into_iter().map(Write::Create).collect();
+            let outcome = view.apply(
+                1,
+                &Proposal {
+                    writes,
+                    ..Proposal::default()
+                },
+            );
+            assert!(
+                matches!(outcome, shoal_raft_store::Outcome::Applied(_)),
+                "{outcome:?}"
+            );
+            view
+        };
+        let mut held = Node {
+            id: "a".into(),
+            ..Node::default()
+        };
+        held.status.state = NodeState::Down;
+        held.status.absence = Some(Absence {
+            in_service: true,
+            hold: None,
+        });
+        let (mut lost, mut full) = (held.clone(), held.clone());
+        lost.status.absence = Some(Absence::default());
+        full.description.conditions.push(Condition {
+            kind: ConditionKind::DiskFull,
+            message: String::new(),
+        });
+        for (node, expected) in [(lost, (false, true, false)), (full, (true, false, true))] {
+            let (mut set, view) = (of_node(&view_with(&held), &"b".into()), view_with(&node));
+            let concern = of(
+                &view,
+                &Event::Updated {
+                    old: held.clone().into(),
+                    new: node.into(),
+                },
+            );
+            assert!(concern.is_of(&set.topics()));
+            let mut touched = Touched::default();
+            touched.add(&concern);
+            renew(&view, &"b".into(), &mut set, &touched, 2);
+            let entries = (&*set.network_entries["e/t"], &*set.network_entries["p/a"]);
+            let (NetworkEntry::Endpoint(task), NetworkEntry::Peer(peer)) = entries else {
+                panic!("{entries:?}")
+            };
+            assert_eq!((task.live, task.fallback, peer.degraded), expected);
         }
     }
 

@@ -5,10 +5,12 @@
 //! of them may pass it a client.
 
 use crate::concern::{Topic, Touched};
-use crate::task::{is_wanted, occupies};
+use crate::task::{is_desired, occupies};
 use crate::{mesh, port_options};
 use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry, ServiceEntry};
-use shoal_raft_objects::{Attachment, NetworkEntry, NetworkId, NodeId, Service, Task, TaskState};
+use shoal_raft_objects::{
+    Attachment, ConditionKind, NetworkEntry, NetworkId, Node, NodeId, Service, Task, TaskState,
+};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,7 +33,7 @@ pub fn of_node(view: &State, visible: &Visible) -> NetworkEntries {
             add(NetworkEntry::Network(shoal_raft_objects::Network::clone(network)));
         }
         for task in view.tasks_of_network(id).filter(|task| tasks.insert(&task.id)) {
-            if let Some(entry) = visible.task(task) {
+            if let Some(entry) = visible.task(view, task) {
                 peers.insert(&task.node_id);
                 add(entry);
             }
@@ -61,9 +63,12 @@ pub fn renew(
     let mut now: BTreeMap<String, Option<NetworkEntry>> = BTreeMap::new();
     // With the nodes that tasks came to or went from.
     let mut nodes = touched.nodes.clone();
-    for id in &touched.tasks {
+    // A task's entry depends on whether its node is in service.
+    let of_nodes = touched.nodes.iter().flat_map(|id| view.tasks_of_node(id));
+    let of_nodes = of_nodes.filter(|task| visible.shows(task)).map(|task| &task.id);
+    for id in touched.tasks.iter().chain(of_nodes) {
         let key = format!("e/{id}");
-        let entry = view.task(id).and_then(|task| visible.task(task));
+        let entry = view.task(id).and_then(|task| visible.task(view, task));
         for either in [network_entries.get(&key).map(Arc::as_ref), entry.as_ref()] {
             if let Some(NetworkEntry::Endpoint(endpoint)) = either {
                 nodes.insert(endpoint.node.clone());
@@ -135,9 +140,10 @@ impl Visible {
         occupies(task) && task.networks.iter().any(|on| self.networks.contains(&on.network))
     }
 
-    fn task(&self, task: &Task) -> Option<NetworkEntry> {
+    fn task(&self, view: &State, task: &Task) -> Option<NetworkEntry> {
+        let in_service = || view.node(&task.node_id).is_some_and(|node| node.is_in_service());
         self.shows(task)
-            .then(|| NetworkEntry::Endpoint(endpoint(task, |id| self.networks.contains(id))))
+            .then(|| NetworkEntry::Endpoint(endpoint(task, in_service(), |id| self.networks.contains(id))))
     }
 
     fn peer(&self, view: &State, id: &NodeId) -> Option<NetworkEntry> {
@@ -152,6 +158,7 @@ impl Visible {
                 port: self.port,
                 key: peer.description.data_path_key.clone(),
                 attachments,
+                ..health(peer)
             })
         })
     }
@@ -161,15 +168,29 @@ impl Visible {
     }
 }
 
+/// The part of a node's entry by which other nodes rank its tasks.
+pub(crate) fn health(node: &Node) -> PeerEntry {
+    use ConditionKind::{DataPathBroken, DiskFull, DiskHung, MemoryPressure};
+    PeerEntry {
+        lost: !node.is_in_service(),
+        degraded: [DiskFull, DiskHung, MemoryPressure]
+            .into_iter()
+            .any(|kind| node.has_condition(kind)),
+        isolated: node.has_condition(DataPathBroken),
+        ..PeerEntry::default()
+    }
+}
+
 fn port(view: &State) -> u16 {
     let port = view.cluster().map_or(0, |c| c.data_path_port);
     let port = u16::try_from(port).ok().filter(|p| *p > 0);
     port.unwrap_or(DATA_PATH_PORT)
 }
 
-/// As nodes see it that are `on` some of its networks.
-pub(crate) fn endpoint(task: &Task, on: impl Fn(&NetworkId) -> bool) -> EndpointEntry {
+/// As nodes see it that are `on` some of its networks. `in_service` is that of its node.
+pub(crate) fn endpoint(task: &Task, in_service: bool, on: impl Fn(&NetworkId) -> bool) -> EndpointEntry {
     let container = task.status.container.as_ref();
+    let is_in = |state| task.status.state == state && is_desired(task);
     EndpointEntry {
         task: task.id.clone(),
         service: task.service_id.clone(),
@@ -183,8 +204,9 @@ pub(crate) fn endpoint(task: &Task, on: impl Fn(&NetworkId) -> bool) -> Endpoint
             .filter(|attachment| on(&attachment.network))
             .cloned()
             .collect(),
-        live: task.status.state == TaskState::Running && is_wanted(task),
-        starting: task.status.state == TaskState::Starting && is_wanted(task) && container.is_some(),
+        live: is_in(TaskState::Running) && in_service,
+        fallback: is_in(TaskState::Running) && !in_service,
+        starting: is_in(TaskState::Starting) && in_service && container.is_some(),
     }
 }
 

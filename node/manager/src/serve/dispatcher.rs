@@ -5,11 +5,13 @@ use crate::control::Control;
 use crate::{secret_provider, session};
 use shoal_api_wire::dispatcher::dispatcher_server::Dispatcher;
 use shoal_api_wire::dispatcher::{
-    AttachRequest, AttachResponse, DetachRequest, DetachResponse, FindRequest, FindResponse, FromAgent,
-    FromManager, GetSecretRequest, GetSecretResponse, NeededImagesRequest, NeededImagesResponse,
+    AttachRequest, AttachResponse, CrossCheckRequest, CrossCheckResponse, DetachRequest, DetachResponse,
+    FindRequest, FindResponse, FromAgent, FromManager, GetSecretRequest, GetSecretResponse,
+    NeededImagesRequest, NeededImagesResponse, RenewLeasesRequest, RenewLeasesResponse,
     ServerCertificateRequest, ServerCertificateResponse,
 };
 use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
+use shoal_node_core_cluster::lease;
 use shoal_raft_objects::{AttachedContainer, codec};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -39,6 +41,16 @@ impl Dispatcher for Service {
         Ok(Response::new(ReceiverStream::new(messages)))
     }
 
+    async fn cross_check(
+        &self,
+        request: Request<CrossCheckRequest>,
+    ) -> Result<Response<CrossCheckResponse>, Status> {
+        let (_, manager) = self.0.known_caller(request.extensions()).await?;
+        let nodes: Vec<_> = request.into_inner().nodes.into_iter().map(Into::into).collect();
+        let connected = manager.witnesses.cross_check(&nodes).await;
+        Ok(Response::new(CrossCheckResponse { connected }))
+    }
+
     async fn needed_images(
         &self,
         request: Request<NeededImagesRequest>,
@@ -55,6 +67,18 @@ impl Dispatcher for Service {
             images = needed(manager.ledger.current().await.map_err(to_status)?);
         }
         Ok(Response::new(NeededImagesResponse { images }))
+    }
+
+    async fn renew_leases(
+        &self,
+        request: Request<RenewLeasesRequest>,
+    ) -> Result<Response<RenewLeasesResponse>, Status> {
+        let (caller, manager) = self.0.known_caller(request.extensions()).await?;
+        // A stale replica could grant a lease after the leader has begun to wait for its end.
+        let state = manager.ledger.current().await.map_err(to_status)?;
+        let mut task_ids = request.into_inner().task_ids;
+        task_ids.retain(|task| lease::may_renew(&state, &caller.node, &task.as_str().into()));
+        Ok(Response::new(RenewLeasesResponse { task_ids }))
     }
 
     async fn get_secret(

@@ -7,8 +7,9 @@ use crate::peers::LEADER;
 use shoal_api_wire::membership::membership_server::Membership;
 use shoal_api_wire::membership::{
     ExamineRequest, ExamineResponse, HeardRequest, HeardResponse, JoinRequest, JoinResponse, LeaveRequest,
-    LeaveResponse, LocateRequest, LocateResponse, Member, PokeRequest, PokeResponse, ProbeRequest,
-    ProbeResponse, ProposeRequest, ProposeResponse, QueryImageRequest, QueryImageResponse,
+    LeaveResponse, LocateRequest, LocateResponse, Member, PokeRequest, PokeResponse, ProbeHostsRequest,
+    ProbeHostsResponse, ProbeRequest, ProbeResponse, ProposeRequest, ProposeResponse, QueryImageRequest,
+    QueryImageResponse,
 };
 use shoal_api_wire::removed;
 use shoal_raft_consensus::ProposeError;
@@ -25,6 +26,20 @@ impl Membership for Service {
         let manager = self.0.manager()?;
         let nodes = manager.examiner.ask(&manager.sessions).await;
         Ok(Response::new(ExamineResponse { nodes }))
+    }
+
+    async fn probe_hosts(
+        &self,
+        request: Request<ProbeHostsRequest>,
+    ) -> Result<Response<ProbeHostsResponse>, Status> {
+        self.0.manager_caller(request.extensions())?;
+        let manager = self.0.manager()?;
+        let responds = manager
+            .witnesses
+            .query_own_session(request.get_ref())
+            .await
+            .unwrap_or_default();
+        Ok(Response::new(ProbeHostsResponse { responds }))
     }
 
     async fn query_image(
@@ -152,18 +167,11 @@ impl Membership for Service {
                 Err(_) => Vec::new(),
             },
         };
-        for node in request.left {
-            manager.heartbeats.left(&NodeId::from(node));
-        }
-        for node in request.alive {
-            manager.heartbeats.reported(&NodeId::from(node));
-        }
-        for (node, index) in request.networks_applied {
-            manager.heartbeats.networks_applied(&NodeId::from(node), index);
-        }
-        manager.heartbeats.wake_leader(&manager.ledger);
+        let state = manager.ledger.state();
+        manager.heartbeats.receive_report(&caller.node, request, &state);
         Ok(Response::new(HeardResponse {
-            applied: manager.ledger.state().applied(),
+            applied: state.applied(),
+            cold_start: manager.heartbeats.is_cold_start(),
             removed,
         }))
     }

@@ -4,6 +4,7 @@
 //! also get rules that balance service addresses over tasks, and return routes for published ports.
 
 mod container_rules;
+mod data_path;
 mod doctor;
 mod names;
 mod records;
@@ -14,11 +15,12 @@ use super::attached::Attached;
 use super::names::SharedZone;
 use super::table::NetworkTable;
 use crate::driver::Driver;
+use crate::resolver_recovery::LoadedNames;
 use container_rules::ContainerRules;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_host::overlay::{
-    self, Attachment, Changes, EndpointEntry, Layout, NetworkUpdate, OverlayPlan,
+    self, Attachment, Changes, EndpointEntry, Layout, Monitor, NetworkUpdate, OverlayPlan, Paths,
 };
 use shoal_node_drivers_network::Error as DriverError;
 use shoal_node_drivers_network::overlay::{Overlays, Port};
@@ -48,6 +50,7 @@ pub(super) struct State {
     now: Mutex<Current>,
     /// Held while a plan is applied, so that an older one never overwrites a newer one.
     applying: Mutex<()>,
+    data_path: data_path::DataPath,
 }
 
 #[derive(Default)]
@@ -63,6 +66,9 @@ struct Current {
     /// By container.
     inside: HashMap<String, Arc<ContainerRules>>,
     read_at: Option<Instant>,
+    monitor: Monitor,
+    /// Computed from the layout on demand.
+    paths: Option<Arc<Paths>>,
 }
 
 impl Current {
@@ -74,12 +80,18 @@ impl Current {
     /// back.
     fn receive(&mut self, sid: &str, update: NetworkUpdate) -> (OverlayPlan, Option<Changes>, bool) {
         self.updates += 1;
+        self.paths = None;
         let look = matches!(&update, NetworkUpdate::Changed(entries) if entries.is_empty());
         let changes = match update {
             // Changes are ignored until a full update has arrived.
             NetworkUpdate::Changed(entries) => self.layout.as_mut().and_then(|layout| layout.change(entries)),
             NetworkUpdate::Whole(node, network_entries) => {
-                self.layout = Some(Layout::of(sid, &node, network_entries));
+                let mut layout = Layout::of(sid, &node, network_entries);
+                if self.layout.is_none() || node.is_empty() {
+                    self.monitor = Monitor::new(layout.is_isolated());
+                }
+                layout.avoid(self.monitor.broken_paths());
+                self.layout = Some(layout);
                 None
             }
         };
@@ -103,6 +115,7 @@ impl State {
             driver: Overlays::open(sid)?,
             now: Mutex::default(),
             applying: Mutex::default(),
+            data_path: Default::default(),
         })
     }
 }
@@ -119,7 +132,14 @@ impl OverlayNetworks {
         let state = &table.inner.overlay;
         let _turn = state.applying.lock();
         let is_check = matches!(&update, NetworkUpdate::Changed(entries) if entries.is_empty());
+        let is_whole = matches!(&update, NetworkUpdate::Whole(..));
         let (plan, changes, recheck) = state.now.lock().receive(&table.inner.sid, update);
+        if is_whole {
+            self.report_paths();
+            if plan.segments.is_empty() {
+                self.configure_beacon();
+            }
+        }
         let done = match &changes {
             Some(changes) => table.apply_changes(&plan, changes),
             None => table.apply(&plan, recheck, is_check),
@@ -129,11 +149,20 @@ impl OverlayNetworks {
         }
         // After the networks are in the table.
         table.put_names(changes.as_ref());
+        if state.now.lock().layout.is_some() {
+            table.resume_resolvers(LoadedNames::Cluster);
+        }
         table.log_conflicts(&match &changes {
             Some(changes) => doctor::port_conflicts(changes.ports.iter()),
             None => state.driver.unusable().into_values().collect(),
         });
         done
+    }
+
+    /// Lets recovered containers resolve other names although the cluster's are unavailable. Blocks while an update is applied.
+    pub fn stop_waiting_for_names(&self) {
+        let _turn = self.0.inner.overlay.applying.lock();
+        self.0.resume_resolvers(LoadedNames::Cluster);
     }
 
     /// Lists the standalone containers of this node that the managers know.

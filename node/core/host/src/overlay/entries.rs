@@ -3,9 +3,10 @@
 use super::balance::{Target, Vip};
 use super::known::Known;
 use super::plan::OverlayPlan;
+use super::preference::{Preference, is_running};
 use crate::netplan::Protocol;
 use shoal_raft_objects::network_entry::{EndpointEntry, ServiceEntry};
-use shoal_raft_objects::{NetworkId, NodeId};
+use shoal_raft_objects::{NetworkId, NodeId, TaskId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -33,21 +34,21 @@ impl Entries {
     /// `tasks` are those of the service, or one container alone. Networks and nodes are as in `frame`, of which nothing else
     /// is looked at.
     pub fn of(
-        me: &NodeId,
         frame: &OverlayPlan,
-        known: Known<'_>,
+        preference: Preference<'_>,
         service: Option<&ServiceEntry>,
         tasks: &[&EndpointEntry],
     ) -> Entries {
+        let Preference { me, known, .. } = preference;
         let mut entries = Entries::default();
         for task in tasks {
             entries.ways(me, frame, known, task);
         }
         if let Some(service) = service {
-            entries.addresses(frame, service, tasks);
-            entries.ports(me, frame, service, tasks);
+            entries.addresses(frame, preference, service, tasks);
+            entries.ports(frame, preference, service, tasks);
         }
-        entries.names(known, service, tasks);
+        entries.names(preference, service, tasks);
         entries.reverse(frame, service, tasks);
         entries
     }
@@ -102,16 +103,20 @@ impl Entries {
         }
     }
 
-    fn addresses(&mut self, frame: &OverlayPlan, service: &ServiceEntry, tasks: &[&EndpointEntry]) {
+    fn addresses(
+        &mut self,
+        frame: &OverlayPlan,
+        preference: Preference<'_>,
+        service: &ServiceEntry,
+        tasks: &[&EndpointEntry],
+    ) {
         for vip in &service.virtual_ips {
             let Some(segment) = frame.segments.get(vip.network.as_str()) else {
                 continue;
             };
+            let selected = preference.select(&vip.network, tasks);
             for address in segment.both(vip.address) {
-                let attachments = tasks
-                    .iter()
-                    .filter(|task| task.live)
-                    .flat_map(|task| &task.attachments);
+                let attachments = selected.iter().flat_map(|task| &task.attachments);
                 let targets = attachments
                     .filter(|attachment| attachment.network == vip.network)
                     .flat_map(|attachment| segment.both(attachment.address))
@@ -123,15 +128,32 @@ impl Entries {
         }
     }
 
-    /// Where published ports lead. Called after `ways`: a task whose node cannot be reached over the ingress network yet is none.
-    fn ports(&mut self, me: &NodeId, frame: &OverlayPlan, service: &ServiceEntry, tasks: &[&EndpointEntry]) {
+    /// Where published ports lead. A task whose node cannot be reached over the ingress network yet is none.
+    fn ports(
+        &mut self,
+        frame: &OverlayPlan,
+        preference: Preference<'_>,
+        service: &ServiceEntry,
+        tasks: &[&EndpointEntry],
+    ) {
         let Some(ingress) = &frame.ingress else { return };
         let Some(segment) = frame.segments.get(&ingress.network) else {
             return;
         };
         let mut live: BTreeSet<Ipv4Addr> = BTreeSet::new();
         let mut here: BTreeSet<Ipv4Addr> = BTreeSet::new();
-        for task in tasks.iter().filter(|task| task.live) {
+        let Preference { me, known, .. } = preference;
+        let mut routed = tasks.to_vec();
+        routed.retain(|task| task.node == *me || gateway(frame, known, &task.node).is_some());
+        // Other nodes may prefer a task that this one avoids.
+        let own = tasks.iter().filter(|task| task.node == *me && is_running(task));
+        let own = own
+            .flat_map(|task| &task.attachments)
+            .filter(|a| a.network.as_str() == ingress.network);
+        let own: Vec<IpAddr> = own
+            .flat_map(|attachment| segment.both(attachment.address))
+            .collect();
+        for task in preference.select(&ingress.network.as_str().into(), &routed) {
             for attachment in task
                 .attachments
                 .iter()
@@ -139,8 +161,6 @@ impl Entries {
             {
                 if task.node == *me {
                     here.insert(attachment.address);
-                } else if !self.routes.contains_key(&attachment.address.into()) {
-                    continue;
                 }
                 live.insert(attachment.address);
             }
@@ -170,8 +190,12 @@ impl Entries {
                     })
                     .collect();
                 if protocol == Protocol::Sctp {
+                    let own = own.iter().map(|&address| Target {
+                        address,
+                        port: port.target_port,
+                    });
                     self.associations
-                        .extend(targets.iter().map(|target| (*target, ())));
+                        .extend(targets.iter().copied().chain(own).map(|target| (target, ())));
                 }
                 match named(&service.proxied) && !targets.is_empty() {
                     true => self.relayed.insert(vip, targets),
@@ -203,9 +227,15 @@ impl Entries {
         }
     }
 
-    /// A service is its virtual address (or, without one, its live tasks), `tasks.` before its name always its live tasks.
+    /// A service is its virtual address (or, without one, its preferred tasks), `tasks.` before its name always those tasks.
     /// A task's own names resolve from its start: members of a database cluster must find each other to become healthy.
-    fn names(&mut self, known: Known<'_>, service: Option<&ServiceEntry>, tasks: &[&EndpointEntry]) {
+    fn names(
+        &mut self,
+        preference: Preference<'_>,
+        service: Option<&ServiceEntry>,
+        tasks: &[&EndpointEntry],
+    ) {
+        let known = preference.known;
         let mut add = |network: &NetworkId, name: &str, addresses: &[IpAddr]| {
             if name.is_empty() {
                 return;
@@ -234,7 +264,10 @@ impl Entries {
         }
         let live = tasks.iter().filter(|task| task.live);
         let live_hostnames: BTreeSet<&str> = live.map(|task| task.hostname.as_str()).collect();
-        let started = tasks.iter().filter(|task| task.live || task.starting);
+        let starting = tasks.iter().filter(|task| task.starting);
+        let starting_hostnames: BTreeSet<&str> = starting.map(|task| task.hostname.as_str()).collect();
+        let mut selected: BTreeMap<&NetworkId, BTreeSet<&TaskId>> = BTreeMap::new();
+        let started = tasks.iter().filter(|task| is_running(task) || task.starting);
         for (task, attachment) in
             started.flat_map(|task| task.attachments.iter().map(move |attachment| (task, attachment)))
         {
@@ -254,11 +287,17 @@ impl Entries {
             // A task that is called as its service is found by the service's address alone.
             let called = |name: &String| name.eq_ignore_ascii_case(&task.hostname);
             // A host name that a healthy task has too, as during a start-first update, resolves to that task alone.
-            let yields = !task.live && live_hostnames.contains(task.hostname.as_str());
+            // The replacement of a lost task has the name from its start.
+            let yields = (!task.live && live_hostnames.contains(task.hostname.as_str()))
+                || (task.fallback && starting_hostnames.contains(task.hostname.as_str()));
             if !yields && !called(&service.name) && !attachment.aliases.iter().any(called) {
                 add(&attachment.network, &task.hostname, &addresses);
             }
-            if !task.live {
+            let selected = selected.entry(&attachment.network).or_insert_with(|| {
+                let tasks = preference.select(&attachment.network, tasks);
+                tasks.into_iter().map(|task| &task.task).collect()
+            });
+            if !selected.contains(&task.task) {
                 continue;
             }
             for name in std::iter::once(&service.name).chain(&attachment.aliases) {

@@ -6,7 +6,9 @@ use super::entries::{Entries, Mac};
 use super::ingress::Ingress;
 use super::known::{Known, NetworkEntries};
 use super::names::Names;
+use super::paths::{Path, Paths};
 use super::plan::{OverlayPlan, Segment, frame};
+use super::preference::Preference;
 use super::probes::{self, Probe};
 use shoal_raft_objects::network_entry::EndpointEntry;
 use shoal_raft_objects::{NetworkEntry, NodeId, ServiceId, TaskId};
@@ -56,6 +58,7 @@ pub struct Layout {
     tasks: BTreeMap<ServiceId, BTreeSet<TaskId>>,
     plan: OverlayPlan,
     names: Names,
+    unreachable: BTreeSet<Path>,
     /// Two groups want the same at the moment. Whose it is once one of them goes is found by making all anew.
     crowded: bool,
 }
@@ -70,6 +73,7 @@ impl Layout {
             tasks: BTreeMap::new(),
             plan: OverlayPlan::default(),
             names: Names::new(),
+            unreachable: BTreeSet::new(),
             crowded: false,
         };
         layout.remake();
@@ -87,6 +91,28 @@ impl Layout {
     /// Returns the packets that test this node's paths to the other nodes.
     pub fn probes(&self) -> Vec<Probe> {
         probes::plan(&self.me, &self.plan, Known(&self.network_entries))
+    }
+
+    /// Lists the paths to other nodes. Reads all entries.
+    pub fn paths(&self) -> Paths {
+        Paths::of(&self.me, &self.plan, Known(&self.network_entries))
+    }
+
+    /// Whether the managers have this node's data path on record as broken.
+    pub fn is_isolated(&self) -> bool {
+        Known(&self.network_entries)
+            .peer(&self.me)
+            .is_some_and(|own| own.isolated)
+    }
+
+    /// Replaces the paths whose tasks are a last resort. Returns whether plan and names may have changed.
+    pub fn avoid(&mut self, unreachable: BTreeSet<Path>) -> bool {
+        let differs = self.unreachable != unreachable;
+        if differs {
+            self.unreachable = unreachable;
+            self.remake();
+        }
+        differs
     }
 
     /// Plain containers of this node.
@@ -190,7 +216,12 @@ impl Layout {
                 (known.service(id), network_entries.collect())
             }
         };
-        Entries::of(&self.me, &self.plan, known, service, &tasks)
+        let preference = Preference {
+            me: &self.me,
+            known,
+            unreachable: &self.unreachable,
+        };
+        Entries::of(&self.plan, preference, service, &tasks)
     }
 
     /// Brings plan and names from what groups added before to what they add now. False when two want the same.

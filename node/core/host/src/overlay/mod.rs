@@ -19,8 +19,11 @@ mod entries;
 mod ingress;
 mod known;
 mod layout;
+mod monitor;
 mod names;
+mod paths;
 mod plan;
+mod preference;
 mod probes;
 mod tunnel;
 
@@ -28,11 +31,13 @@ pub use balance::{Balance, Target, Vip};
 pub use ingress::{Ingress, Peer};
 pub use known::NetworkEntries;
 pub use layout::{Changes, Layout, NetworkUpdate};
+pub use monitor::Monitor;
 pub use names::{Name, Names};
+pub use paths::{BeaconPlan, Evidence, HostProbe, Path, Paths, Ping};
 pub use plan::{OverlayPlan, Problem, Segment};
 pub use probes::{Outcome, Probe, Station};
-pub use shoal_raft_objects::Attachment;
 pub use shoal_raft_objects::network_entry::EndpointEntry;
+pub use shoal_raft_objects::{Attachment, Condition, NodeId};
 pub use tunnel::{Key, Tunnel, WIREGUARD_BYTES, tunnel_name, write_key};
 
 use crate::netplan::LINK_NAME_BYTES_MAX;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 /// Containers pinged per node and network. One reply is enough: a container may ignore pings.
-const TARGETS_MAX: usize = 3;
+pub(super) const TARGETS_MAX: usize = 3;
 
 /// One end of a probe: MAC address and IP address.
 pub type Station = ([u8; 6], Ipv4Addr);

@@ -327,3 +327,94 @@ fn a_network_with_ipv6_has_everything_in_both_families() {
         .collect();
     assert_eq!(web, ["10.0.1.2", "fd00:1::a00:102"]);
 }
+
+/// The view of `n1`, with the task `tN` on each node `nN` in the given state.
+fn layout_with(states: [&str; 3]) -> Layout {
+    let mut entries = network_entries();
+    let mut broken = std::collections::BTreeSet::new();
+    for (n, state) in (1_u8..).zip(states) {
+        let node = format!("n{n}");
+        let mut peer = peer(&node, &format!("192.0.2.{n}"), &format!("10.0.0.{}", n + 1));
+        let mut task = task(
+            &format!("t{n}"),
+            &node,
+            10 + n,
+            !["lost", "stopped"].contains(&state),
+        );
+        if let (NetworkEntry::Peer(peer), NetworkEntry::Endpoint(task)) = (&mut peer, &mut task) {
+            (peer.degraded, peer.isolated) = (state == "degraded", state == "isolated");
+            (peer.lost, task.fallback) = (state == "lost", state == "lost");
+        }
+        if state.starts_with("cut") {
+            broken.insert(Path {
+                node: node.as_str().into(),
+                encrypted: state == "cut tunnel",
+            });
+        }
+        entries.extend([peer, task].map(|entry| (entry.key(), entry)));
+    }
+    let mut layout = Layout::of("abcdef01", &"n1".into(), shared(&entries));
+    layout.avoid(broken);
+    layout
+}
+
+#[test]
+fn addresses_ports_and_names_use_the_best_tasks() {
+    for (states, expected) in [
+        (["ok", "degraded", "lost"], vec![11]),
+        (["stopped", "degraded", "lost"], vec![12]),
+        (["stopped", "lost", "lost"], vec![12, 13]),
+        (["stopped", "cut", "lost"], vec![13]),
+        (["stopped", "cut", "stopped"], vec![12]),
+        (["degraded", "cut", "isolated"], vec![11]),
+        (["isolated", "ok", "ok"], vec![11]),
+        (["ok", "cut tunnel", "cut"], vec![11, 12]),
+    ] {
+        let layout = layout_with(states);
+        let on = |net: u8| Vec::from_iter(expected.iter().map(|last: &u8| IpAddr::from([10, 0, net, *last])));
+        let (mesh, ingress) = (
+            &layout.plan().segments["mesh"],
+            layout.plan().ingress.as_ref().unwrap(),
+        );
+        assert_eq!(
+            led(&mesh.balance, Vip::Address(ip("10.0.1.2"))),
+            on(1),
+            "{states:?}"
+        );
+        assert_eq!(led(&ingress.balance, Vip::Port(6, 8080)), on(0), "{states:?}");
+        let names = &layout.names()["mesh"];
+        assert_eq!(
+            Vec::from_iter(names["tasks.web"].addresses.clone()),
+            on(1),
+            "{states:?}"
+        );
+        // An avoided task keeps its name, and the routes that its connections use.
+        assert!(names.contains_key("web.12.t2"), "{states:?}");
+        assert_eq!(
+            (ingress.routes.len(), mesh.forwarding.len()),
+            (2, 2),
+            "{states:?}"
+        );
+    }
+}
+
+#[test]
+fn a_bare_kernel_is_no_evidence_of_living_tasks() {
+    let paths = layout_with(["ok", "lost", "stopped"]).paths();
+    let targets = |probe: HostProbe| Vec::from_iter(probe.pings.iter().map(|ping| ping.target.1.to_string()));
+    assert_eq!(
+        targets(paths.liveness_probe(&"n2".into(), Evidence::Tasks)),
+        ["10.0.1.12", "10.0.0.12"]
+    );
+    assert_eq!(
+        paths.liveness_probe(&"n3".into(), Evidence::Tasks),
+        HostProbe::default()
+    );
+    assert_eq!(
+        targets(paths.path_probe(&Path {
+            node: "n3".into(),
+            encrypted: false
+        })),
+        ["10.0.0.2"]
+    );
+}

@@ -215,7 +215,7 @@ pub(crate) fn ask_link(request: &mut Request, name: &str, filter: u32) -> usize 
     at
 }
 
-fn link(socket: &mut Socket, name: &str) -> Result<Option<Message>> {
+pub(crate) fn link(socket: &mut Socket, name: &str) -> Result<Option<Message>> {
     link_with(socket, name, FILTER_SKIP_STATS)
 }
 

@@ -9,13 +9,13 @@ use super::{Known, Walk};
 use crate::links::{CONTAINERS_GROUP, LINK_HEAD_BYTES, UP, link_head};
 use crate::netlink::{Message, Request};
 
-const VXLAN_ID: u16 = 1;
+pub(super) const VXLAN_ID: u16 = 1;
 const VXLAN_LINK: u16 = 3;
-const VXLAN_LOCAL: u16 = 4;
-const VXLAN_LEARNING: u16 = 7;
+pub(super) const VXLAN_LOCAL: u16 = 4;
+pub(super) const VXLAN_LEARNING: u16 = 7;
 const VXLAN_PROXY: u16 = 11;
-const VXLAN_PORT: u16 = 15;
-const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
+pub(super) const VXLAN_PORT: u16 = 15;
+pub(super) const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
 const FILTER_SKIP_STATS: u32 = 8;
 
 pub(super) struct Shown {
@@ -260,7 +260,7 @@ fn wanted(segment: &Segment, tunnel: Option<u32>) -> Option<Vxlan> {
 }
 
 /// Whether this host has the address.
-fn is_here(addr: Ipv4Addr) -> bool {
+pub(super) fn is_here(addr: Ipv4Addr) -> bool {
     std::net::UdpSocket::bind((addr, 0)).is_ok()
 }
 

@@ -6,9 +6,11 @@
 //! is. What is not of this daemon's naming is never touched.
 
 mod addresses;
+mod beacon;
 mod bypass;
 mod change;
 mod follow;
+mod host_probe;
 mod inside;
 mod links;
 mod maps;
@@ -34,7 +36,9 @@ use relay::Relays;
 use table::Tables;
 use tunnel::Path;
 
+pub use beacon::Beacon;
 pub use bypass::Port;
+pub use host_probe::probe_hosts;
 pub use inside::{Inside, answer_over};
 pub use probe::send_probes;
 

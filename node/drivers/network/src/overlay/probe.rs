@@ -26,46 +26,79 @@ pub fn send_probes(probes: &[Probe]) -> Result<Vec<Outcome>> {
     if probes.is_empty() {
         return Ok(outcomes);
     }
-    let mut token = [0; 4];
-    let socket = rustix::rand::getrandom(&mut token, rustix::rand::GetRandomFlags::empty())
-        .map_err(io::Error::from)
-        .and_then(|_| open(token))
-        .map_err(|e| Error::io("open a packet socket for probes", e))?;
+    let pinger = Pinger::open()?;
     for _ in 0..ROUNDS {
         for (index, probe) in probes.iter().enumerate() {
             if outcomes[index] == Outcome::Reachable {
                 continue;
             }
-            // A missing interface or a failed send is a probe without a reply.
-            let Ok(link) = rustix::net::netdevice::name_to_index(&socket, &probe.link) else {
-                continue;
-            };
-            for (target, large) in probe
-                .targets
-                .iter()
-                .flat_map(|target| [(target, false), (target, true)])
-            {
-                let payload = [&token[..], &(index as u32).to_be_bytes(), &[large.into()]].concat();
-                let length = if large {
-                    ETHERNET_BYTES + probe.mtu as usize
-                } else {
-                    0
-                };
-                send(&socket, link, &ping(&probe.source, target, &payload, length));
+            for target in &probe.targets {
+                for mtu in [None, Some(probe.mtu)] {
+                    pinger.send(index, &probe.link, &probe.source, target, mtu);
+                }
             }
             // Replies must not pile up in the socket's buffer while the others are sent.
-            receive(&socket, &mut outcomes);
+            pinger.receive(&mut outcomes);
         }
         let deadline = Instant::now() + ROUND_TIMEOUT;
         while outcomes.iter().any(|outcome| *outcome != Outcome::Reachable)
             && let Some(left) = deadline.checked_duration_since(Instant::now())
         {
             let timeout = Timespec::try_from(left).unwrap_or_default();
-            let _ = poll(&mut [PollFd::new(&socket, PollFlags::IN)], Some(&timeout));
-            receive(&socket, &mut outcomes);
+            let _ = poll(&mut [PollFd::new(&pinger.socket, PollFlags::IN)], Some(&timeout));
+            pinger.receive(&mut outcomes);
         }
     }
     Ok(outcomes)
+}
+
+/// Sends pings, and recognizes their replies.
+pub(super) struct Pinger {
+    pub socket: OwnedFd,
+    token: [u8; 4],
+}
+
+impl Pinger {
+    pub fn open() -> Result<Self> {
+        let mut token = [0; 4];
+        let socket = rustix::rand::getrandom(&mut token, rustix::rand::GetRandomFlags::empty())
+            .map_err(io::Error::from)
+            .and_then(|_| open(token))
+            .map_err(|e| Error::io("open a packet socket for probes", e))?;
+        Ok(Self { socket, token })
+    }
+
+    /// Sends a ping for the outcome at `index`: a small one, or one that fills `mtu`.
+    pub fn send(&self, index: usize, link: &str, source: &Station, target: &Station, mtu: Option<u32>) {
+        // A missing interface or a failed send is a probe without a reply.
+        let Ok(link) = rustix::net::netdevice::name_to_index(&self.socket, link) else {
+            return;
+        };
+        let payload = [
+            &self.token[..],
+            &(index as u32).to_be_bytes(),
+            &[mtu.is_some().into()],
+        ]
+        .concat();
+        let length = mtu.map_or(0, |mtu| ETHERNET_BYTES + mtu as usize);
+        send(&self.socket, link, &ping(source, target, &payload, length));
+    }
+
+    /// Records the replies that are waiting.
+    pub fn receive(&self, outcomes: &mut [Outcome]) {
+        let mut frame = [0; PAYLOAD_AT + PAYLOAD_BYTES];
+        while let Ok((length, _)) = rustix::net::recv(&self.socket, &mut frame, RecvFlags::empty()) {
+            let [.., a, b, c, d, large] = frame;
+            let outcome = outcomes.get_mut(u32::from_be_bytes([a, b, c, d]) as usize);
+            if let Some(outcome) = outcome.filter(|_| length == frame.len()) {
+                *outcome = (*outcome).max(if large == 1 {
+                    Outcome::Reachable
+                } else {
+                    Outcome::SmallOnly
+                });
+            }
+        }
+    }
 }
 
 /// Opens a socket that sees incoming frames with this token on any interface, before rules or bridges do.
@@ -117,22 +150,6 @@ fn send(socket: &OwnedFd, link: u32, frame: &[u8]) {
             (&raw const address).cast(),
             size_of::<libc::sockaddr_ll>() as libc::socklen_t,
         );
-    }
-}
-
-/// Records the replies that are waiting.
-fn receive(socket: &OwnedFd, outcomes: &mut [Outcome]) {
-    let mut frame = [0; PAYLOAD_AT + PAYLOAD_BYTES];
-    while let Ok((length, _)) = rustix::net::recv(socket, &mut frame, RecvFlags::empty()) {
-        let [.., a, b, c, d, large] = frame;
-        let outcome = outcomes.get_mut(u32::from_be_bytes([a, b, c, d]) as usize);
-        if let Some(outcome) = outcome.filter(|_| length == frame.len()) {
-            *outcome = (*outcome).max(if large == 1 {
-                Outcome::Reachable
-            } else {
-                Outcome::SmallOnly
-            });
-        }
     }
 }
 

@@ -1,0 +1,239 @@
+//! Decides which paths a node probes in each round, and which of them are broken.
+//!
+//! It counts rounds and not time, so a stalled daemon concludes nothing. A round has at most 45 paths, in any cluster.
+
+use super::paths::{Path, Paths};
+use shoal_raft_objects::{Condition, ConditionKind, NodeId};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
+
+/// Paths per round, taken in turn from all paths, and from the broken ones.
+const ROTATING: usize = 8;
+const ROTATING_BROKEN: usize = 4;
+/// Consecutive rounds after which a path counts as broken, and as repaired.
+const ROUNDS_TO_FAIL: usize = 4;
+const ROUNDS_TO_RECOVER: usize = 2;
+/// Nodes in one warning.
+const NAMED_NODES_MAX: usize = 4;
+
+#[derive(Debug, Default)]
+pub struct Monitor {
+    broken: BTreeMap<Path, ()>,
+    /// Consecutive rounds whose result contradicts a path's state.
+    changing: BTreeMap<Path, usize>,
+    cursor: Option<Path>,
+    broken_cursor: Option<Path>,
+    /// A plain path that worked in the last round. It is probed again, so that a run of dead peers does not look like isolation.
+    anchor: Option<Path>,
+    /// Consecutive rounds in which some plain path worked.
+    connected_rounds: usize,
+    isolated: bool,
+}
+
+impl Monitor {
+    /// `isolated` is what this node reported before its daemon was restarted.
+    pub fn new(isolated: bool) -> Self {
+        Self {
+            isolated,
+            ..Self::default()
+        }
+    }
+
+    /// Chooses the paths of the next round.
+    pub fn next_round(&mut self, paths: &Paths) -> BTreeSet<Path> {
+        let exists = |path: &Path| paths.remotes.contains_key(path);
+        self.broken.retain(|path, _| exists(path));
+        self.changing.retain(|path, _| exists(path));
+        self.isolated &= paths
+            .remotes
+            .iter()
+            .any(|(path, remote)| !path.encrypted && !remote.lost);
+        let mut round: BTreeSet<Path> = self
+            .changing
+            .keys()
+            .take(ROTATING * ROUNDS_TO_FAIL)
+            .cloned()
+            .collect();
+        round.extend(self.anchor.clone().filter(exists));
+        round.extend(rotate(&paths.remotes, &mut self.cursor, ROTATING));
+        round.extend(rotate(&self.broken, &mut self.broken_cursor, ROTATING_BROKEN));
+        round
+    }
+
+    /// Records a round. If this node reaches no other, returns nodes for a cross-check: it is at fault only if those reach each
+    /// other. `cross_checked` says that they did, just before this round.
+    pub fn record(&mut self, results: &[(Path, bool)], cross_checked: bool) -> Vec<NodeId> {
+        for (path, works) in results {
+            self.record_path(path, *works);
+        }
+        let plain = || results.iter().filter(|(path, _)| !path.encrypted);
+        self.anchor = plain().find(|(_, works)| *works).map(|(path, _)| path.clone());
+        if self.anchor.is_some() {
+            self.connected_rounds = self.connected_rounds.saturating_add(1);
+            if self.isolated && self.connected_rounds >= ROUNDS_TO_RECOVER {
+                // The fault was here, and the rotation would take long to clear every path.
+                self.isolated = false;
+                self.broken.retain(|path, _| path.encrypted);
+                self.changing.clear();
+            }
+            return Vec::new();
+        }
+        self.connected_rounds = 0;
+        let silent = plain().filter(|(path, _)| self.broken.contains_key(path));
+        let silent: Vec<NodeId> = silent.map(|(path, _)| path.node.clone()).collect();
+        if silent.len() < 2 {
+            return Vec::new();
+        }
+        self.isolated |= cross_checked;
+        if self.isolated { Vec::new() } else { silent }
+    }
+
+    fn record_path(&mut self, path: &Path, works: bool) {
+        let rounds = self.changing.remove(path).unwrap_or(0) + 1;
+        match (self.broken.contains_key(path), works) {
+            (false, true) | (true, false) => {}
+            (false, false) if rounds >= ROUNDS_TO_FAIL => {
+                self.broken.insert(path.clone(), ());
+            }
+            (true, true) if rounds >= ROUNDS_TO_RECOVER => {
+                self.broken.remove(path);
+            }
+            _ => {
+                self.changing.insert(path.clone(), rounds);
+            }
+        }
+    }
+
+    pub fn broken_paths(&self) -> BTreeSet<Path> {
+        self.broken.keys().cloned().collect()
+    }
+
+    pub fn condition(&self, paths: &Paths) -> Option<Condition> {
+        let port = paths.beacon.filter(|_| self.isolated)?.port;
+        Some(Condition {
+            kind: ConditionKind::DataPathBroken,
+            message: format!(
+                "the data path is broken: this node reaches no other node on {port}/udp, although they reach each other; {REMEDY}"
+            ),
+        })
+    }
+
+    /// Describes the broken paths for the user, except those to nodes that are known to be down.
+    pub fn warning(&self, paths: &Paths) -> Option<String> {
+        if let Some(condition) = self.condition(paths) {
+            return Some(condition.message);
+        }
+        let mut remotes = self
+            .broken
+            .keys()
+            .filter_map(|path| paths.remotes.get(path))
+            .filter(|remote| !remote.lost);
+        let named = remotes.by_ref().take(NAMED_NODES_MAX);
+        let named: Vec<String> = named
+            .map(|r| format!("node {} ({}, {}/udp)", r.name, r.addr, r.port))
+            .collect();
+        let more = if remotes.next().is_some() {
+            " and others"
+        } else {
+            ""
+        };
+        (!named.is_empty()).then(|| {
+            format!(
+                "no reply on the data path from {}{more}: requests avoid the tasks there; {REMEDY}",
+                named.join(", ")
+            )
+        })
+    }
+}
+
+const REMEDY: &str =
+    "check that firewalls let the port pass in both directions, and run `shoal network doctor`";
+
+/// Returns up to `count` keys after the cursor, wrapping around, and advances it.
+fn rotate<V>(all: &BTreeMap<Path, V>, cursor: &mut Option<Path>, count: usize) -> Vec<Path> {
+    let after = all.range((cursor.take().map_or(Unbounded, Excluded), Unbounded));
+    let next: Vec<Path> = after
+        .chain(all)
+        .take(count.min(all.len()))
+        .map(|(path, _)| path.clone())
+        .collect();
+    *cursor = next.last().cloned();
+    next
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::overlay::paths::Remote;
+
+    fn path(n: usize) -> Path {
+        Path {
+            node: format!("{n:04}").as_str().into(),
+            encrypted: false,
+        }
+    }
+
+    fn paths(peers: usize) -> Paths {
+        Paths {
+            beacon: None,
+            remotes: (0..peers).map(|n| (path(n), Remote::default())).collect(),
+        }
+    }
+
+    /// Runs rounds. `others_connect` is the result of every cross-check.
+    fn run(
+        monitor: &mut Monitor,
+        paths: &Paths,
+        rounds: usize,
+        others_connect: bool,
+        works: impl Fn(&Path) -> bool,
+    ) {
+        let mut cross_checked = false;
+        for _ in 0..rounds {
+            let round = monitor.next_round(paths);
+            assert!(round.len() <= 45, "{}", round.len());
+            let results: Vec<_> = round.iter().map(|path| (path.clone(), works(path))).collect();
+            cross_checked = !monitor.record(&results, cross_checked).is_empty() && others_connect;
+        }
+    }
+
+    #[test]
+    fn isolation_is_found_and_cleared_quickly_at_any_size() {
+        for peers in [2, 9, 5000] {
+            let (mut monitor, paths) = (Monitor::default(), paths(peers));
+            run(&mut monitor, &paths, 5, true, |_| false);
+            assert!(monitor.isolated, "{peers}");
+            run(&mut monitor, &paths, 100, true, |_| false);
+            run(&mut monitor, &paths, 2, true, |_| true);
+            assert!(!monitor.isolated && monitor.warning(&paths).is_none(), "{peers}");
+        }
+    }
+
+    #[test]
+    fn a_node_is_not_blamed_for_its_peers() {
+        for (peers, others_connect, working) in [(1, true, 0), (5, false, 0), (200, true, 1)] {
+            let (mut monitor, paths) = (Monitor::default(), paths(peers));
+            run(&mut monitor, &paths, 60, others_connect, |p| *p < path(working));
+            assert!(!monitor.isolated && monitor.warning(&paths).is_some(), "{peers}");
+            assert_eq!(monitor.broken_paths().len(), peers - working);
+        }
+    }
+
+    #[test]
+    fn a_path_changes_only_after_consecutive_rounds() {
+        let (mut monitor, paths) = (Monitor::default(), paths(2));
+        let steps = [
+            (3, false, 0),
+            (1, true, 0),
+            (3, false, 0),
+            (1, false, 1),
+            (1, true, 1),
+            (1, false, 1),
+            (2, true, 0),
+        ];
+        for (rounds, works, broken) in steps {
+            run(&mut monitor, &paths, rounds, true, |p| works || *p == path(0));
+            assert_eq!(monitor.broken_paths().len(), broken);
+        }
+    }
+}

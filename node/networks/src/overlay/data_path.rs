@@ -1,0 +1,184 @@
+//! Probes of the data path: this node's beacon, its periodic rounds, and the probes that managers request.
+
+use super::{Current, OverlayNetworks};
+use crate::table::NetworkTable;
+use parking_lot::Mutex;
+use shoal_api_backend::{Error, Result};
+use shoal_node_core_host::overlay::{BeaconPlan, Condition, Evidence, HostProbe, Layout, NodeId, Paths};
+use shoal_node_drivers_network::overlay::{Beacon, probe_hosts};
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+#[derive(Default)]
+pub(super) struct DataPath {
+    /// Locked before `State::now`.
+    beacon: Mutex<OwnBeacon>,
+    condition: watch::Sender<Option<Condition>>,
+    warning: Mutex<Option<String>>,
+}
+
+#[derive(Default)]
+struct OwnBeacon {
+    beacon: Option<Arc<Beacon>>,
+    configured: Option<BeaconPlan>,
+    /// The last attempt to configure it failed, and that is in the log.
+    failing: bool,
+}
+
+impl OwnBeacon {
+    fn get_or_create(&mut self) -> shoal_node_drivers_network::Result<&Beacon> {
+        let beacon = self
+            .beacon
+            .take()
+            .map_or_else(|| Beacon::create().map(Arc::new), Ok)?;
+        Ok(&**self.beacon.insert(beacon))
+    }
+}
+
+impl Current {
+    fn paths(&mut self) -> Arc<Paths> {
+        let compute = || Arc::new(self.layout.as_ref().map(Layout::paths).unwrap_or_default());
+        self.paths.get_or_insert_with(compute).clone()
+    }
+}
+
+impl NetworkTable {
+    /// Returns the descriptor with which a task's shim keeps this node's beacon answering while the daemon is away.
+    pub fn beacon(&self) -> Result<OwnedFd> {
+        let mut own = self.inner.overlay.data_path.beacon.lock();
+        own.get_or_create()
+            .and_then(Beacon::try_clone_fd)
+            .map_err(Error::internal)
+    }
+
+    /// Takes the beacon back from a shim, unless the daemon has it already. A task that was recovered first and had none may
+    /// have caused an empty one to be created.
+    pub fn adopt_beacon(&self, fd: OwnedFd) -> Result<()> {
+        let mut own = self.inner.overlay.data_path.beacon.lock();
+        if !own.beacon.as_deref().is_some_and(Beacon::has_interface) {
+            own.beacon = Some(Arc::new(Beacon::of_fd(fd).map_err(Error::internal)?));
+        }
+        Ok(())
+    }
+
+    /// Describes the broken paths to other nodes, for `docker info`.
+    pub fn data_path_warning(&self) -> Option<String> {
+        self.inner.overlay.data_path.warning.lock().clone()
+    }
+}
+
+impl OverlayNetworks {
+    /// Has a value while this node is at fault for a broken data path.
+    pub fn condition(&self) -> watch::Receiver<Option<Condition>> {
+        self.0.inner.overlay.data_path.condition.subscribe()
+    }
+
+    /// Runs one round of probes, and routes requests around the broken paths. Blocks. `cross_checked` and the result are those of
+    /// `Monitor::record`.
+    pub fn check_paths(&self, cross_checked: bool, timeout: Duration) -> Result<Vec<NodeId>> {
+        let state = &self.0.inner.overlay;
+        self.configure_beacon();
+        let paths = state.now.lock().paths();
+        let round = state.now.lock().monitor.next_round(&paths);
+        let probes = round.into_iter().map(|path| (paths.path_probe(&path), path));
+        let results = self.send_probes(probes, timeout)?;
+        let silent = state.now.lock().monitor.record(&results, cross_checked);
+        self.report_paths();
+        self.avoid_broken_paths()?;
+        Ok(silent)
+    }
+
+    /// Tests whether the tasks of these nodes are alive. Nodes that cannot be probed from here are left out. Blocks.
+    pub fn probe_hosts(
+        &self,
+        hosts: Vec<(NodeId, Evidence)>,
+        timeout: Duration,
+    ) -> Result<Vec<(NodeId, bool)>> {
+        let paths = self.0.inner.overlay.now.lock().paths();
+        let probes = hosts
+            .into_iter()
+            .map(|(node, evidence)| (paths.liveness_probe(&node, evidence), node));
+        self.send_probes(probes, timeout)
+    }
+
+    fn send_probes<K>(
+        &self,
+        probes: impl Iterator<Item = (HostProbe, K)>,
+        timeout: Duration,
+    ) -> Result<Vec<(K, bool)>> {
+        let (probes, keys): (Vec<HostProbe>, Vec<K>) = probes.unzip();
+        let (beacon, plan) = {
+            let own = self.0.inner.overlay.data_path.beacon.lock();
+            (own.beacon.clone(), own.configured)
+        };
+        let replies = probe_hosts(beacon.as_deref().zip(plan), &probes, timeout).map_err(Error::internal)?;
+        Ok(keys
+            .into_iter()
+            .zip(replies)
+            .filter_map(|(key, replied)| Some((key, replied?)))
+            .collect())
+    }
+
+    /// Sets up the beacon, or removes it from a node without cluster networks.
+    pub(super) fn configure_beacon(&self) {
+        let state = &self.0.inner.overlay;
+        let mut own = state.data_path.beacon.lock();
+        let plan = state.now.lock().paths().beacon;
+        let is_done = match plan {
+            Some(_) => own.configured == plan,
+            None => own.beacon.is_none(),
+        };
+        if is_done {
+            return;
+        }
+        let done = own.get_or_create().and_then(|beacon| beacon.configure(plan));
+        own.configured = plan.filter(|_| done.is_ok());
+        if !std::mem::replace(&mut own.failing, done.is_err())
+            && let Err(error) = done
+        {
+            tracing::warn!(%error, "could not set up the beacon that answers probes while the daemon is away; retrying");
+        }
+    }
+
+    /// Publishes the condition and the warning, and logs their changes.
+    pub(super) fn report_paths(&self) {
+        let state = &self.0.inner.overlay;
+        let mut reported = state.data_path.warning.lock();
+        let (condition, warning) = {
+            let mut now = state.now.lock();
+            let paths = now.paths();
+            (now.monitor.condition(&paths), now.monitor.warning(&paths))
+        };
+        state
+            .data_path
+            .condition
+            .send_if_modified(|old| std::mem::replace(old, condition) != *old);
+        if *reported != warning {
+            match &warning {
+                Some(reason) => tracing::warn!(reason, "could not reach other nodes on the data path"),
+                None => tracing::info!("no data path to a node in service is broken any more"),
+            }
+            *reported = warning;
+        }
+    }
+
+    fn avoid_broken_paths(&self) -> Result<()> {
+        let state = &self.0.inner.overlay;
+        let _turn = state.applying.lock();
+        let plan = {
+            let mut now = state.now.lock();
+            let broken = now.monitor.broken_paths();
+            if !now.layout.as_mut().is_some_and(|layout| layout.avoid(broken)) {
+                return Ok(());
+            }
+            now.updates += 1;
+            now.plan().cloned().unwrap_or_default()
+        };
+        let done = self.0.apply(&plan, false, false);
+        state.now.lock().stale |= done.is_err();
+        self.0.put_names(None);
+        done
+    }
+}
