@@ -18,6 +18,8 @@ pub struct CreateContainer {
     pub request: CreateRequest,
     /// The container of a cluster's task, which comes with its addresses on networks. No client can ask for it.
     pub of_task: bool,
+    /// The task runs at most once, so its container starts only with a lease.
+    pub needs_lease: bool,
     /// The image of a task, whatever the name in `request` means on this node.
     pub image_id: Option<String>,
     /// Read-only `Binds` leave the mounts below them writable, as clients before API 1.44 expect.

@@ -2,6 +2,7 @@
 
 use crate::attachments::Attachments;
 use crate::executor::Executor;
+use crate::leases::LeaseRenewal;
 use crate::managers::{ClusterView, ManagerPeer, Managers};
 use crate::network_state::NetworkState;
 use crate::orders::Orders;
@@ -36,7 +37,8 @@ const CHANGES_TIMEOUT: Duration = Duration::from_secs(2);
 /// Called when a manager asks for a connection to this node's engine, with the channel to that manager. Returns at once.
 pub type OnDialBack = Arc<dyn Fn(Channel, DialBack) + Send + Sync>;
 
-/// Called with the cluster object, which has no secrets: the saved one at the start, then each new one once it is saved.
+/// Called with the cluster object, which has no secrets: the saved one at the start, then each new one once it is saved
+/// or the disk has proved slow.
 pub type OnCluster = Arc<dyn Fn(&Cluster) + Send + Sync>;
 
 pub struct Config {
@@ -70,6 +72,7 @@ pub struct Agent {
     channel: watch::Receiver<Option<Channel>>,
     removed: watch::Receiver<Option<String>>,
     leaving: CancellationToken,
+    restarting: CancellationToken,
     session_over: CancellationToken,
     stop: CancellationToken,
     loops: TaskTracker,
@@ -98,15 +101,16 @@ impl Agent {
             executor: config.executor,
             secret_providers: SecretProviders::new(attachments),
             reporter: Reporter::default(),
-            orders: Orders::new(),
+            orders: Orders::default(),
             networks: NetworkState::load(&config.state_dir),
+            leases: Arc::default(),
             permits: Arc::new(Semaphore::new(PERMITS)),
             changes: TaskTracker::new(),
             changed: Notify::new(),
         });
         let worker = Worker::start(shared.clone(), SavedTasks::new(&config.state_dir), stop.clone());
         let renew = Arc::new(Notify::new());
-        let leaving = CancellationToken::new();
+        let (leaving, restarting) = (CancellationToken::new(), CancellationToken::new());
         let (connected, is_connected) = watch::channel(false);
         let (removed, is_removed) = watch::channel(None);
         let loops = TaskTracker::new();
@@ -120,10 +124,21 @@ impl Agent {
             stop: stop.clone(),
         };
         loops.spawn(renewal.keep());
-        loops.spawn(managers.clone().retry_saving(stop.clone()));
+        loops.spawn(managers.clone().keep_saving(config.on_cluster, stop.clone()));
+        let leases = LeaseRenewal {
+            leases: shared.leases.clone(),
+            executor: shared.executor.clone(),
+            credentials: config.credentials.clone(),
+            managers: managers.clone(),
+            own: config.own_manager.clone(),
+            session: open_channel.clone(),
+        };
+        loops.spawn(stop.clone().run_until_cancelled_owned(leases.run()));
         let applying = shared.clone();
         let (node, over) = (config.credentials.identity().node, stop.clone());
         loops.spawn(async move { applying.networks.run(node, applying.executor.clone(), over).await });
+        let monitor = crate::data_path::monitor(shared.clone(), open_channel.clone());
+        loops.spawn(stop.clone().run_until_cancelled_owned(monitor));
         let session = Session {
             credentials: config.credentials,
             managers: managers.clone(),
@@ -137,9 +152,9 @@ impl Agent {
             connected,
             channel,
             dial_back: config.dial_back,
-            on_cluster: config.on_cluster,
             removed,
             leaving: leaving.clone(),
+            restarting: restarting.clone(),
             stop: stop.clone(),
         };
         let session_over = CancellationToken::new();
@@ -157,6 +172,7 @@ impl Agent {
             channel: open_channel,
             removed: is_removed,
             leaving,
+            restarting,
             session_over,
             stop,
             loops,
@@ -217,6 +233,12 @@ impl Agent {
     /// Ends the session with a message that makes the managers mark this node down at once and replace its tasks.
     pub async fn say_goodbye(&self) {
         self.leaving.cancel();
+        let _ = tokio::time::timeout(GOODBYE_TIMEOUT, self.session_over.cancelled()).await;
+    }
+
+    /// Ends the session with a message that makes the managers wait for this daemon's return before they replace its tasks.
+    pub async fn announce_restart(&self) {
+        self.restarting.cancel();
         let _ = tokio::time::timeout(GOODBYE_TIMEOUT, self.session_over.cancelled()).await;
     }
 

@@ -5,10 +5,11 @@ use crate::peers::Peers;
 use async_trait::async_trait;
 use bytes::Bytes;
 use shoal_api_wire::dispatcher::ImageQuery;
-use shoal_node_core_host::overlay::NetworkUpdate;
+use shoal_node_core_host::overlay::{Evidence, NetworkUpdate};
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{Config, ImageReport, NodeDescription, Secret, Task, TaskId, Time};
+use shoal_raft_objects::{Config, ImageReport, NodeDescription, NodeId, Secret, Task, TaskId, Time};
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
 /// Selects services by id.
@@ -20,6 +21,9 @@ pub enum TaskError {
     /// It will not succeed: the task is rejected, or failed if it had been started.
     #[error("{0}")]
     Fatal(String),
+    /// As `Fatal`, but the cause is this node, so the task may succeed on another.
+    #[error("{0}")]
+    NodeFault(String),
     /// It may succeed later; it is tried again with growing pauses.
     #[error("{0}")]
     Temporary(String),
@@ -39,6 +43,8 @@ pub struct Exit {
     pub code: i32,
     /// Docker's words where there are any, for example that it was killed for using too much memory.
     pub error: Option<String>,
+    /// Its lease expired.
+    pub node_fault: bool,
     pub container: ContainerStatus,
 }
 
@@ -119,6 +125,17 @@ pub trait Executor: Send + Sync + 'static {
         Ok(Vec::new())
     }
 
+    /// Probes some paths to other nodes, and avoids the tasks behind broken ones. If this node reaches no other, returns some of
+    /// them; `cross_checked` says that those of the previous call reach each other.
+    async fn check_paths(&self, _cross_checked: bool, _timeout: Duration) -> Vec<NodeId> {
+        std::future::pending().await
+    }
+
+    /// Tests whether the tasks of these nodes are alive. Nodes that cannot be probed from here are left out.
+    async fn probe_hosts(&self, _hosts: Vec<(NodeId, Evidence)>, _timeout: Duration) -> Vec<(NodeId, bool)> {
+        Vec::new()
+    }
+
     /// Called once, before anything else. `peers` are the other nodes, which offer their images; the list in it changes with the
     /// cluster. `attachments` requests addresses for containers that are not tasks.
     fn joined(&self, _peers: Peers, _attachments: Attachments) {}
@@ -148,9 +165,22 @@ pub trait Executor: Send + Sync + 'static {
     /// Creates the container, from the image that `fetch` returned.
     async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError>;
 
-    /// Starts it with its secrets and configs, and returns once it runs.
-    async fn start(&self, task: &Task, secrets_and_configs: &SecretsAndConfigs)
-    -> Result<Started, TaskError>;
+    /// Starts it with its secrets and configs, and returns once it runs. A task with a lease is killed at `deadline`
+    /// (`CLOCK_BOOTTIME`), even if the daemon is gone by then.
+    async fn start(
+        &self,
+        task: &Task,
+        secrets_and_configs: &SecretsAndConfigs,
+        deadline: Option<Duration>,
+    ) -> Result<Started, TaskError>;
+
+    /// Moves the deadlines of tasks that are starting or running. Must not block.
+    fn renew_leases(&self, _deadlines: &[(TaskId, Duration)]) {}
+
+    /// Stops a task with a lease, and succeeds only if none of its processes exists.
+    async fn fence(&self, task: &Task) -> Result<(), TaskError> {
+        self.shutdown(task).await
+    }
 
     /// Returns once the started container can take requests; where it has a health check, once it is healthy.
     async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {

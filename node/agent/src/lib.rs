@@ -14,8 +14,11 @@
 
 mod agent;
 mod attachments;
+mod data_path;
 mod executor;
 mod image_source;
+mod leases;
+pub mod link;
 mod logs;
 mod managers;
 mod network_state;

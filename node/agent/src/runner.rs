@@ -1,6 +1,7 @@
 //! One task from assignment to its end: asks `taskstep` what to do, has the executor do it, says what came of it.
 
 use crate::executor::{Executor, SecretsAndConfigs, TaskError};
+use crate::leases::{HeldLease, Leases};
 use crate::network_state::NetworkState;
 use crate::orders::Orders;
 use crate::provided_secrets::SecretProviders;
@@ -45,6 +46,7 @@ pub(crate) struct Shared {
     pub reporter: Reporter,
     pub orders: Orders,
     pub networks: NetworkState,
+    pub leases: Arc<Leases>,
     /// One for each task that is being prepared, started, stopped or removed.
     pub permits: Arc<Semaphore>,
     /// Changes of the host that are in progress.
@@ -71,6 +73,9 @@ pub(crate) struct Runner {
     pub status: Arc<Mutex<TaskStatus>>,
     /// With the values from secret providers, from the first attempt to prepare until the start: each is requested once.
     pub provided: Option<Arc<SecretsAndConfigs>>,
+    pub lease: Option<HeldLease>,
+    /// The task has failed by a fault of this node.
+    pub node_fault: bool,
 }
 
 /// Why an act ended early.
@@ -117,6 +122,7 @@ impl Runner {
                 };
                 self.say(&wanted.task, report, container, None);
             }
+            self.hold_lease(&wanted.task);
             if step.act == Act::Rest {
                 if !reported && self.wanted.changed().await.is_err() {
                     return;
@@ -127,6 +133,9 @@ impl Runner {
             match self.act(&wanted, step.act).await {
                 Ok((outcome, container, ports)) => {
                     if let Some(report) = taskstep::report_after(state, step.act, &outcome) {
+                        if report.state.is_terminal() && wanted.task.lease.is_some() {
+                            self.fence(&wanted.task).await;
+                        }
                         self.say(&wanted.task, report, container, ports);
                     }
                     if step.act == Act::Remove {
@@ -136,6 +145,26 @@ impl Runner {
                 Err(Interruption::Changed) => {}
                 Err(Interruption::Over) => return,
             }
+        }
+    }
+
+    /// A lease is renewed from the start until the end of a graceful stop.
+    fn hold_lease(&mut self, task: &Task) {
+        let state = self.status.lock().state;
+        if state.is_terminal() {
+            self.lease = None;
+        } else if state >= TaskState::Starting && self.lease.is_none() {
+            self.lease = task.lease.map(|length| self.shared.leases.hold(&task.id, length));
+        }
+    }
+
+    /// Waits until no process of the task exists: its successor starts as soon as a terminal state is reported.
+    async fn fence(&self, task: &Task) {
+        let mut pause = RETRY_FIRST;
+        while let Err(error) = self.shared.executor.fence(task).await {
+            tracing::warn!(task = %task.id, %error, "could not kill the processes of an at-most-once task; retrying");
+            tokio::time::sleep(pause).await;
+            pause = (pause * 2).min(RETRY_MAX);
         }
     }
 
@@ -161,6 +190,12 @@ impl Runner {
                 {
                     return Ok((Outcome::Failed { error }, None, None));
                 }
+                Err(Failure::Task(TaskError::NodeFault(error)))
+                    if matches!(act, Act::Prepare | Act::Start) =>
+                {
+                    self.node_fault = true;
+                    return Ok((Outcome::Failed { error }, None, None));
+                }
                 Err(Failure::Task(error)) => error,
             };
             tracing::warn!(task = %self.wanted.borrow().task.id, operation = ?act, %error, "could not complete a task operation; retrying");
@@ -178,6 +213,9 @@ impl Runner {
             self.provided = self.unless_changed(act, complete).await??.map(Arc::new);
         }
         let files = self.provided.clone().unwrap_or(files);
+        if let (Act::Start, Some(lease)) = (act, self.lease.clone()) {
+            self.unless_changed(act, lease.wait_fresh()).await?;
+        }
         let permit = self.permit(act).await?;
         match act {
             Act::Prepare => {
@@ -188,6 +226,7 @@ impl Runner {
             Act::Start => return self.start(task, files, permit).await,
             Act::Wait => {
                 let exit = self.unless_changed(act, executor.wait(&task)).await??;
+                self.node_fault = exit.node_fault;
                 let outcome = Outcome::Ended {
                     exit_code: exit.code,
                     error: exit.error,
@@ -228,9 +267,13 @@ impl Runner {
         permit: Option<OwnedSemaphorePermit>,
     ) -> Result<Done, Failure> {
         let executor = self.shared.executor.clone();
+        let deadline = self.lease.as_ref().and_then(HeldLease::fresh_deadline);
+        if task.lease.is_some() && deadline.is_none() {
+            return Err(TaskError::Temporary("the task's lease is out of date".into()).into());
+        }
         let start = {
             let (executor, task) = (executor.clone(), task.clone());
-            async move { executor.start(&task, &files).await }
+            async move { executor.start(&task, &files, deadline).await }
         };
         let started = self.shared.uninterrupted(start).await?;
         // Tasks that wait for their health checks must not keep others from starting or stopping.
@@ -252,6 +295,9 @@ impl Runner {
                 self.unless_changed(Act::Start, executor.shutdown(&task))
                     .await??;
                 let exit = self.unless_changed(Act::Start, executor.wait(&task)).await?;
+                let fault = exit.as_ref().ok().filter(|exit| exit.node_fault);
+                self.node_fault = fault.is_some();
+                let error = fault.and_then(|exit| exit.error.clone()).unwrap_or(error);
                 Ok((
                     Outcome::Failed { error },
                     exit.ok().map(|exit| exit.container),
@@ -300,6 +346,7 @@ impl Runner {
         if let Some(message) = report.message {
             status.message = message.to_owned();
         }
+        status.node_fault = self.node_fault;
         status.err = report.error;
         if let Some(container) = container {
             status.container = Some(container);

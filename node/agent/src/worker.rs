@@ -77,15 +77,19 @@ impl Worker {
         worker
     }
 
-    /// Exactly these tasks are this node's; whatever else it has is stopped and removed.
-    pub async fn complete(self: &Arc<Self>, changes: Vec<Change>) {
-        let present: BTreeSet<TaskId> = match self.shared.executor.tasks().await {
+    /// Lists the tasks that have a container on this host.
+    pub async fn list_present(self: Arc<Self>) -> BTreeSet<TaskId> {
+        match self.shared.executor.tasks().await {
             Ok(present) => present.into_iter().collect(),
             Err(error) => {
                 tracing::warn!(%error, "could not list the containers of tasks");
                 BTreeSet::new()
             }
-        };
+        }
+    }
+
+    /// Exactly these tasks are this node's; whatever else it has is stopped and removed.
+    pub fn complete(self: &Arc<Self>, changes: Vec<Change>, present: BTreeSet<TaskId>) {
         {
             let mut tables = self.tables.lock();
             tables.secrets.clear();
@@ -204,6 +208,8 @@ impl Worker {
             wanted: receiver,
             status: status.clone(),
             provided: None,
+            lease: None,
+            node_fault: false,
         };
         tables.entries.insert(id.clone(), Entry { wanted, status });
         drop(tables);

@@ -15,6 +15,7 @@ use shoal_api_http::{Backends, router};
 use shoal_api_types::swarm::AllowList;
 use shoal_node_audit::AuditLog;
 use shoal_node_builder::{Builder, Builds};
+use shoal_node_conditions::Conditions;
 use shoal_node_core_host::task::generic;
 use shoal_node_cri::Endpoint;
 use shoal_node_drivers_plugins::Plugins;
@@ -32,6 +33,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Work of the start that goes on in the background is usually over after this time.
 const STARTUP_TAIL: Duration = Duration::from_millis(500);
+/// How long containers' DNS queries wait for the cluster's saved names, after its state is opened.
+const SAVED_NAMES_TIMEOUT: Duration = Duration::from_secs(3);
 /// Covers the last calls to managed plugins and their stop, which take up to 45 s after the containers have stopped.
 const PLUGINS_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -108,6 +111,7 @@ async fn serve_with(
     let oldest = config.min_api_version().map_err(anyhow::Error::msg)?;
     engine.system.serve_from(&format!("1.{oldest}"));
     let runner = Arc::new(task_runner(&engine, attachments, &plugins, &managed, config)?);
+    let conditions = runner.conditions.clone();
     let authorization = Authorization::new(plugins.clone(), config.authorization_plugins.clone());
     authorization.check().await?;
     let trust = config.builder.cluster_cache;
@@ -133,8 +137,11 @@ async fn serve_with(
         timing: Default::default(),
     })
     .await;
+    tokio::spawn(limit_wait_for_names(engine.overlays.clone()));
     let warnings = Warnings::default();
-    let mut backends = backends(&engine, &managed, builder, &swarm, &warnings, &audit, config)?;
+    let mut backends = backends(
+        &engine, &managed, builder, &swarm, &warnings, conditions, &audit, config,
+    )?;
     let users = UserService::new(UsersConfig {
         swarm: swarm.clone(),
         remote: backends.remote.clone(),
@@ -180,7 +187,12 @@ async fn serve_with(
     shutdown.cancel();
     match host_stops {
         true => host_shutdown::stop_node(&swarm, &engine).await,
-        false => swarm.shutdown().await,
+        false => {
+            if engine.system.live().live_restore {
+                swarm.announce_restart().await;
+            }
+            swarm.shutdown().await;
+        }
     }
     engine.shutdown().await;
     serving.wait().await;
@@ -193,6 +205,12 @@ async fn serve_with(
     done.cancel();
     tracing::info!("daemon shutdown complete");
     Ok(())
+}
+
+/// A running agent applies the cluster's saved names at once. A locked manager has no agent.
+async fn limit_wait_for_names(overlays: shoal_node_engine::OverlayNetworks) {
+    tokio::time::sleep(SAVED_NAMES_TIMEOUT).await;
+    tokio::task::spawn_blocking(move || overlays.stop_waiting_for_names());
 }
 
 /// Much of the code that starts the daemon, or joins a cluster, never runs again.
@@ -230,6 +248,7 @@ fn task_runner(
 ) -> Result<TaskRunner> {
     Ok(TaskRunner {
         containers: Arc::new(engine.containers.clone()),
+        engine: engine.containers.clone(),
         files: engine.containers.task_files(),
         images: engine.images.clone(),
         system: Arc::new(engine.system.clone()),
@@ -244,6 +263,8 @@ fn task_runner(
             .map_err(anyhow::Error::msg)?,
         shares_images: config.cluster_access,
         others: Default::default(),
+        conditions: Conditions::open(&config.data_root, &config.exec_root),
+        description: Default::default(),
     })
 }
 
@@ -254,6 +275,7 @@ fn backends(
     builder: Builder,
     swarm: &Swarm,
     warnings: &Warnings,
+    conditions: Conditions,
     audit: &Option<Arc<dyn Audit>>,
     config: &Config,
 ) -> Result<Backends> {
@@ -289,6 +311,7 @@ fn backends(
             cache.clone(),
             swarm.clone(),
             warnings.clone(),
+            conditions,
             config.experimental,
         )),
         swarm: Arc::new(swarm.clone()),

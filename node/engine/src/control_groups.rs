@@ -202,6 +202,14 @@ impl ControlGroups {
         released.map(drop).map_err(internal)
     }
 
+    /// Kills a container's processes, if it has any. Fails if one remains after 10 s.
+    pub fn kill(&self, record: &Record) -> Result<()> {
+        match self.open(&record.host.resources.cgroup_parent, &record.id) {
+            Err(error) if error.is_not_found() => Ok(()),
+            opened => opened.and_then(|group| group.kill()).map_err(internal),
+        }
+    }
+
     /// Kills what is left in a group whose shim is gone, and removes it. One that is not there is fine.
     pub fn clear(&self, asked: &str, name: &str) {
         if let Ok(group) = self.open(asked, name) {

@@ -224,6 +224,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         confinement: confinement.clone(),
         settings: settings.clone(),
         task_files: Default::default(),
+        task_leases: Default::default(),
         cdi_dirs: config.cdi_dirs.clone(),
         init: Init {
             program: config.init_bin.clone().unwrap_or_else(|| config.shim_bin.clone()),

@@ -65,12 +65,13 @@ pub use events::Events;
 pub use execs::Execs;
 pub use home::{Error as HomeError, Home};
 pub use images::{Exchange, ImagesService, ServiceImages};
-pub use launch::{Supplied, TaskFiles};
+pub use launch::{Supplied, SuppliedLease, TaskFiles};
 pub use logging::check as check_log_options;
 pub use networks::{NameFilter, Networks, PruneFilter};
 pub use processes::{NewProcess, Processes};
 pub use shoal_node_drivers_cgroup::Usage;
 pub use shoal_node_drivers_network::Counters;
+pub use shoal_node_drivers_shim::{LEASE_EXPIRED, Lease};
 pub use shoal_node_networks::{
     AttachRequest, Attached, Bridge, Cluster, ClusterNetworks, DEFAULT_BRIDGE, Found, GATEWAY_BRIDGE, Grant,
     OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, gateway_bridge_request,

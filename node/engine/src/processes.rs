@@ -101,6 +101,7 @@ impl Processes {
             gate: true,
             runtime: None,
             tied: false,
+            lease: None,
         };
         Ok((launch, netns))
     }

@@ -17,6 +17,7 @@ use shoal_node_core_host::netplan::{self, Mode, Protocol};
 use shoal_node_drivers_network::{HostPort, Netns, PortGuard, Resolver, has_v6};
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
 /// The network resources of one container.
@@ -329,8 +330,15 @@ impl NetworkTable {
         let _ = self.inner.cleaning.send(Cleanup::Left(endpoints.to_vec()));
     }
 
-    /// Restores the allocation and the resolver of a container that outlived the previous daemon.
-    pub fn readopt(&self, container: EndpointRequest<'_>, endpoints: &[Endpoint], pid: i32) {
+    /// Restores the allocation and the resolver of a container that outlived the previous daemon. `sockets` are that
+    /// daemon's [`resolver_fds`](Self::resolver_fds), if they were kept.
+    pub fn readopt(
+        &self,
+        container: EndpointRequest<'_>,
+        endpoints: &[Endpoint],
+        pid: i32,
+        sockets: Vec<OwnedFd>,
+    ) {
         let id = container.id;
         let mut held = Allocation {
             endpoints: endpoints.to_vec(),
@@ -366,14 +374,14 @@ impl NetworkTable {
         }
         self.update_proxies(&mut held.guards, endpoints);
         self.inner.state.lock().allocations.insert(id.into(), held);
-        if endpoints.iter().all(|e| e.attach == Attach::None) {
+        if sockets.is_empty() && endpoints.iter().all(|e| e.attach == Attach::None) {
             return;
         }
         let netns = Netns::of_pid(pid).map_err(Error::internal);
         if let Err(error) = netns.and_then(|netns| {
             let netns = Arc::new(netns);
             self.enter_overlays(id, &netns, endpoints)?;
-            self.sync_names(container, endpoints, Some(netns))
+            self.sync_names(container, endpoints, Some(netns), Some(sockets))
         }) {
             tracing::warn!(id, %error, "could not start a container's DNS resolver");
         }

@@ -213,7 +213,7 @@ impl NetworkTable {
                 tracing::warn!(id = container.id, %error, "could not change the default route");
             }
         }
-        self.sync_names(container, &after, None)?;
+        self.sync_names(container, &after, None, None)?;
         Ok(after)
     }
 }

@@ -11,6 +11,7 @@ use shoal_node_drivers_network as network;
 use shoal_node_drivers_network::{
     BridgePort, DefaultRoute, Inside, Interfaces, Links, Netns, SubKind, Until, Veth,
 };
+use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -41,7 +42,7 @@ impl NetworkTable {
             let _ = self.inner.cleaning.send(Cleanup::Published(endpoints.to_vec()));
         }
         self.enter_overlays(container.id, &netns, endpoints)?;
-        self.sync_names(container, endpoints, Some(netns.clone()))?;
+        self.sync_names(container, endpoints, Some(netns.clone()), None)?;
         self.announce(container.id, endpoints);
         if endpoints.iter().any(Endpoint::awaits_join) {
             let extended = self.extend(container, &netns, endpoints, None);
@@ -116,14 +117,17 @@ impl NetworkTable {
         }
     }
 
-    /// Starts the resolver if these networks need one, and updates its zones. `netns` is given once.
+    /// Starts the resolver if these networks need one, and updates its zones. `netns` is given once. `recovered` has the
+    /// stored sockets of a container that outlived the previous daemon.
     pub(crate) fn sync_names(
         &self,
         container: EndpointRequest<'_>,
         endpoints: &[Endpoint],
         netns: Option<Arc<Netns>>,
+        recovered: Option<Vec<OwnedFd>>,
     ) -> Result<()> {
-        let wanted = endpoints.iter().any(Endpoint::has_names);
+        let (is_recovery, stored) = (recovered.is_some(), recovered.unwrap_or_default());
+        let wanted = !stored.is_empty() || endpoints.iter().any(Endpoint::has_names);
         let (view, netns) = {
             let mut state = self.inner.state.lock();
             let Some(held) = state.allocations.get_mut(container.id) else {
@@ -141,7 +145,7 @@ impl NetworkTable {
                 let served = self
                     .inner
                     .resolvers
-                    .serve(netns.clone(), view.clone())
+                    .open(netns.clone(), view.clone(), stored)
                     .map_err(Error::internal)?;
                 if may_use_iptables(container)
                     && let Err(error) = served.add_iptables_rules(&netns)
@@ -155,6 +159,11 @@ impl NetworkTable {
         };
         self.name(container, endpoints, view.as_deref());
         let mut state = self.inner.state.lock();
+        if let Some(resolver) = &mut resolver
+            && (!is_recovery || state.loaded_names.suffice_for(endpoints))
+        {
+            resolver.start().map_err(Error::internal)?;
+        }
         if let Some(held) = state.allocations.get_mut(container.id) {
             held.view = view;
             if resolver.is_some() {

@@ -30,6 +30,7 @@ mod ports;
 mod record;
 mod release;
 mod request;
+mod resolver_recovery;
 mod rules;
 mod store;
 mod sub;

@@ -6,6 +6,7 @@ use crate::driver::Driver;
 use crate::plugin::PluginDrivers;
 use crate::record::{Record, new_id, now};
 use crate::request::Containers;
+use crate::resolver_recovery::LoadedNames;
 use crate::table::{Net, NetworkTable};
 use crate::{default_bridge, store};
 use parking_lot::RwLock;
@@ -121,6 +122,7 @@ pub(crate) fn insert(table: &NetworkTable, record: Record) -> Result<()> {
 
 /// Converges the rules and deletes unused veths, after all containers are recovered.
 pub fn finish_recovery(table: &NetworkTable) -> Result<()> {
+    table.resume_resolvers(LoadedNames::Containers);
     table.recover_plugins();
     table.inspect_other_engines(None)?;
     table.repair()?;

@@ -13,6 +13,7 @@ use crate::overlay;
 use crate::plugin::PluginDrivers;
 use crate::record::Record;
 use crate::request::Containers;
+use crate::resolver_recovery::LoadedNames;
 use parking_lot::Mutex;
 use shoal_api_backend::{Error, Result};
 use shoal_node_core_host::ipam::{AddressPool, Pool};
@@ -68,6 +69,7 @@ pub(crate) struct State {
     pub networks: Nets,
     /// By container.
     pub allocations: HashMap<String, Allocation>,
+    pub loaded_names: LoadedNames,
 }
 
 pub(crate) struct Net {

@@ -5,7 +5,7 @@ use std::os::fd::OwnedFd;
 use rustix::event::epoll::EventFlags;
 use rustix::io::Errno;
 use rustix::net::SocketFlags;
-use shoal_node_drivers_shim::{Attach, Message, Notice, Reply, Request, Status, Target, frame};
+use shoal_node_drivers_shim::{Attach, Message, Notice, Reply, Request, Status, Target, fds, frame};
 
 use crate::event_loop::{CONTAINER, EventLoop, Gate};
 use crate::poll::Token;
@@ -16,6 +16,8 @@ pub struct Control {
     socket: OwnedFd,
     /// The beginning of a request.
     received: Vec<u8>,
+    /// The descriptors that came with it.
+    fds: Vec<OwnedFd>,
     queue: Queue,
     /// Wants to hear of exits.
     subscribed: bool,
@@ -23,6 +25,8 @@ pub struct Control {
 
 /// A connection that leaves this much unread is closed: its owner is stuck, and will find everything by asking again.
 const UNREAD_MAX: usize = 256 << 10;
+/// Names under which descriptors are stored.
+const STORED_NAMES_MAX: usize = 8;
 
 impl EventLoop {
     pub fn accept(&mut self) {
@@ -41,6 +45,7 @@ impl EventLoop {
             let control = Control {
                 socket,
                 received: Vec::new(),
+                fds: Vec::new(),
                 queue: Queue::default(),
                 subscribed,
             };
@@ -65,7 +70,7 @@ impl EventLoop {
             return;
         };
         let mut buffer = std::mem::take(&mut self.input_buffer);
-        let read = rustix::io::read(&control.socket, &mut buffer[..]);
+        let read = fds::receive(&control.socket, &mut buffer, &mut control.fds);
         if let Ok(length) = read {
             control.received.extend_from_slice(&buffer[..length]);
         }
@@ -127,8 +132,39 @@ impl EventLoop {
             }),
             Request::Attach(wants) => return self.attach_control(id, wants),
             Request::Exec(exec) => return self.exec(id, *exec),
+            Request::StoreFds { name } => self.store_fds(id, name),
+            Request::GetFds { name } => return self.send_fds(id, &name),
         };
         self.reply(id, reply);
+    }
+
+    fn store_fds(&mut self, id: u32, name: String) -> Reply {
+        let fds = self
+            .controls
+            .get_mut(&id)
+            .map(|control| std::mem::take(&mut control.fds));
+        self.stored_fds.remove(&name);
+        if let Some(fds) = fds.filter(|fds| !fds.is_empty() && self.over.is_none()) {
+            if self.stored_fds.len() == STORED_NAMES_MAX {
+                return Reply::Refused(format!(
+                    "cannot store more than {STORED_NAMES_MAX} sets of descriptors"
+                ));
+            }
+            self.stored_fds.insert(name, fds);
+        }
+        Reply::Done
+    }
+
+    /// Descriptors cannot wait in the queue. The daemon requests them on a new connection, whose socket has room.
+    fn send_fds(&mut self, id: u32, name: &str) {
+        let stored = self.stored_fds.get(name).map(Vec::as_slice).unwrap_or_default();
+        if let Some(control) = self.controls.get(&id).filter(|control| control.queue.is_empty())
+            && let Ok(reply) = frame::encode(&Message::Reply(Reply::Done))
+            && fds::send(&control.socket, &reply, stored).is_ok()
+        {
+            return;
+        }
+        self.drop_control(id);
     }
 
     fn with_process(
@@ -160,10 +196,17 @@ impl EventLoop {
             ended: self.container.ended.iter().cloned().collect(),
             log: self.log.state,
             log_told: self.log.told,
+            lease: self.lease,
         }
     }
 
     fn start(&mut self) -> Reply {
+        if !matches!(self.container.gate, Gate::Open)
+            && let Some(reason) = self.lease_refusal()
+        {
+            self.kill_leased();
+            return Reply::Refused(reason.into());
+        }
         let started = match std::mem::replace(&mut self.container.gate, Gate::Open) {
             Gate::Open => return Reply::Refused("the container has already been started".into()),
             Gate::Ours(child) => child.go().and_then(|()| child.wait_exec()).map_err(not_started),

@@ -10,11 +10,12 @@ use rustix::io::Errno;
 use shoal_node_drivers_cgroup::{Cgroup, OomWatch};
 use shoal_node_drivers_runtime::Child;
 use shoal_node_drivers_runtime::seccomp::Program;
-use shoal_node_drivers_shim::{Exit, LogState, Notice, Running};
+use shoal_node_drivers_shim::{Exit, Lease, LogState, Notice, Running};
 
 use crate::attach::{Client, STALL_MAX};
 use crate::control::Control;
 use crate::external::External;
+use crate::lease::Watchdog;
 use crate::log::Log;
 use crate::pipe::{BLOCKED, CALL_TIMEOUT, Pipe, Pipes};
 use crate::poll::{Poll, Token};
@@ -82,6 +83,11 @@ pub struct EventLoop {
     pub over: Option<Instant>,
     /// The connection that the container ends with, if it is tied to one.
     pub owner: Option<u32>,
+    /// The lease of the launch. Only the watchdog receives renewals.
+    pub lease: Option<Lease>,
+    pub watchdog: Option<Watchdog>,
+    /// Kept open for the daemon, by name.
+    pub stored_fds: BTreeMap<String, Vec<OwnedFd>>,
     last_key: u32,
     full_reads: u32,
 }
@@ -102,6 +108,9 @@ impl EventLoop {
             input_buffer: vec![0; READ_MAX],
             over: None,
             owner: None,
+            lease: None,
+            watchdog: None,
+            stored_fds: BTreeMap::new(),
             last_key: CONTAINER,
             full_reads: 0,
         }
@@ -122,6 +131,9 @@ impl EventLoop {
         }
         if let Some(children) = &self.children {
             self.poll.add(children, Token::Children, EventFlags::IN)?;
+        }
+        if let Some(watchdog) = &self.watchdog {
+            self.poll.add(&watchdog.reports, Token::Lease, EventFlags::IN)?;
         }
         loop {
             let mut limit = self.drop_stalled();
@@ -159,6 +171,7 @@ impl EventLoop {
                     Token::Input(key) => self.input_ready(key),
                     Token::Children => self.reap_orphans(),
                     Token::Unblocked => self.resume_pipes(),
+                    Token::Lease => self.kill_leased(),
                 }
             }
         }

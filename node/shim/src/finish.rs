@@ -46,6 +46,9 @@ impl EventLoop {
 
     pub fn container_ended(&mut self, code: i32) {
         let finished_at = SystemTime::now();
+        let error = self.end_lease(code);
+        // Sockets keep the network namespace alive.
+        self.stored_fds.clear();
         if !self.container.own_pids
             && let Some(group) = &self.container.cgroup
             && let Err(error) = group.kill()
@@ -73,7 +76,7 @@ impl EventLoop {
             code,
             oom_killed: false,
             finished_at,
-            error: None,
+            error,
         };
         if let Some(oom) = self.container.oom.take() {
             self.poll.remove(&oom);
@@ -96,11 +99,12 @@ impl EventLoop {
         if let Err(error) = write_exit(&self.container.exit_file, &exit) {
             // Not tried again: after a failed fsync the kernel may have dropped the pages. Those who listen still
             // hear of it, with the reason.
-            exit.error = Some(format!(
+            let error = format!(
                 "could not save the exit status in {}: {error}",
                 self.container.exit_file.display()
-            ));
-            eprintln!("shoal-shim: {}", exit.error.as_deref().unwrap_or_default());
+            );
+            eprintln!("shoal-shim: {error}");
+            exit.error.get_or_insert(error);
             // For a daemon that is down now. The run directory is usually in memory.
             let _ = write_exit(&self.container.run_dir.join(FALLBACK_EXIT_NAME), &exit);
         }

@@ -27,6 +27,8 @@ pub enum Token {
     Children,
     /// A blocked call on some pipe has returned.
     Unblocked,
+    /// The lease has expired, or its watchdog has died.
+    Lease,
 }
 
 impl Token {
@@ -41,6 +43,7 @@ impl Token {
             Token::Input(key) => (6, key, 0),
             Token::Children => (7, 0, 0),
             Token::Unblocked => (8, 0, 0),
+            Token::Lease => (9, 0, 0),
         };
         kind << 40 | u64::from(extra) << 32 | u64::from(key)
     }
@@ -56,6 +59,7 @@ impl Token {
             5 => Token::Output(key, (number >> 32) as u8),
             6 => Token::Input(key),
             7 => Token::Children,
+            9 => Token::Lease,
             _ => Token::Unblocked,
         }
     }
@@ -119,6 +123,7 @@ mod tests {
             Token::Input(3),
             Token::Children,
             Token::Unblocked,
+            Token::Lease,
         ] {
             assert_eq!(Token::of(token.number()), token);
         }

@@ -18,9 +18,10 @@ use crate::event_loop::EventLoop;
 use crate::external::{External, orphans};
 use crate::first_process::{spawn, spawn_external};
 use crate::launch_lock::LaunchLock;
+use crate::lease::Watchdog;
 
 /// Where the daemon puts the control connection and the network namespace.
-const CONTROL: i32 = 3;
+pub const CONTROL: i32 = 3;
 const NETNS: i32 = 4;
 
 /// The shim is the last that the kernel should choose: with it dies the container, unrecorded.
@@ -172,23 +173,29 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
             false => Cgroup::create(&hierarchy, &config),
         })
         .map_err(|e| because("create the cgroup")(&e))?;
-    let spawned = match external {
-        None => spawn(&launch, netns, &group, seccomp),
-        Some(external) => spawn_external(&launch, netns, external),
+    let lease = launch.lease;
+    // SAFETY: the shim has one thread.
+    let watchdog = lease.map(|lease| unsafe { Watchdog::start(lease, &launch.run_dir, &group) });
+    let (watchdog, spawned) = match (watchdog.transpose(), external) {
+        (Err(error), _) => (None, Err(because("enforce the lease")(&error))),
+        (Ok(watchdog), None) => (watchdog, spawn(&launch, netns, &group, seccomp)),
+        (Ok(watchdog), Some(external)) => (watchdog, spawn_external(&launch, netns, external)),
     };
-    match spawned {
-        Ok(spawned) => match spawned.into_loop(launch, group) {
-            Ok(mut event_loop) => {
-                event_loop.children = children;
-                Ok(event_loop)
-            }
-            Err((error, group)) => {
-                let _ = group.delete();
-                Err(error)
-            }
-        },
-        Err(error) => {
+    let started = match spawned {
+        Ok(spawned) => spawned.into_loop(launch, group),
+        Err(error) => Err((error, group)),
+    };
+    match started {
+        Ok(mut event_loop) => {
+            event_loop.children = children;
+            (event_loop.lease, event_loop.watchdog) = (lease, watchdog);
+            Ok(event_loop)
+        }
+        Err((mut error, group)) => {
             // The process is dead and reaped by now.
+            if let Some(failure) = watchdog.and_then(Watchdog::stop) {
+                error.message = failure.into();
+            }
             if let Err(e) = group.delete() {
                 eprintln!("shoal-shim: could not remove the container's cgroup: {e}");
             }
@@ -209,8 +216,15 @@ fn may_manage_cgroups(spec: &Spec) -> bool {
         || spec.mounts().iter().flatten().any(exposes_cgroups)
 }
 
-/// A unix socket in `run_dir`, for root only, however long the path is.
 pub fn listen(run_dir: &Path, name: &str) -> rustix::io::Result<OwnedFd> {
+    let socket = bind(run_dir, name, SocketType::STREAM)?;
+    // The daemon does not wait for room in the backlog, and each concurrent exec needs a place.
+    rustix::net::listen(&socket, 4096)?;
+    Ok(socket)
+}
+
+/// A unix socket in `run_dir`, for root only, however long the path is.
+pub fn bind(run_dir: &Path, name: &str, kind: SocketType) -> rustix::io::Result<OwnedFd> {
     let dir = rustix::fs::open(
         run_dir,
         OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC,
@@ -222,7 +236,7 @@ pub fn listen(run_dir: &Path, name: &str) -> rustix::io::Result<OwnedFd> {
     }
     let socket = rustix::net::socket_with(
         AddressFamily::UNIX,
-        SocketType::STREAM,
+        kind,
         SocketFlags::CLOEXEC | SocketFlags::NONBLOCK,
         None,
     )?;
@@ -231,7 +245,5 @@ pub fn listen(run_dir: &Path, name: &str) -> rustix::io::Result<OwnedFd> {
     let bound = rustix::net::bind(&socket, &address);
     rustix::process::umask(before);
     bound?;
-    // The daemon does not wait for room in the backlog, and each concurrent exec needs a place.
-    rustix::net::listen(&socket, 4096)?;
     Ok(socket)
 }

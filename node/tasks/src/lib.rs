@@ -16,10 +16,12 @@ mod inventory;
 mod listening;
 mod logs;
 mod networks;
+mod node_fault;
 mod plugin_tasks;
 mod runner;
 
 pub use attachments::Attachments;
 pub use credential_helpers::CredentialHelpers;
+pub use description::LastDescription;
 pub use inventory::Inventory;
 pub use runner::TaskRunner;

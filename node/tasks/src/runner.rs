@@ -4,7 +4,9 @@
 //! here and every act may be asked for twice.
 
 use crate::attachments::Attachments;
-use crate::{Inventory, description, health, image, image_reports, listening, logs, networks, plugin_tasks};
+use crate::{
+    Inventory, description, health, image, image_reports, listening, logs, networks, node_fault, plugin_tasks,
+};
 use async_trait::async_trait;
 use futures_util::StreamExt;
 use shoal_api_backend::{
@@ -19,21 +21,24 @@ use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_agent::{
     Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, ServiceFilter, Started, TaskError,
 };
-use shoal_node_core_host::overlay::NetworkUpdate;
+use shoal_node_core_host::overlay::{Evidence, NetworkUpdate};
 use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options};
-use shoal_node_engine::{ImagesService, OverlayNetworks, TaskFiles};
+use shoal_node_engine::{ImagesService, Lease, OverlayNetworks, TaskFiles};
 use shoal_node_peers::CurrentPeers;
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{ImageReport, NodeDescription, Task, TaskId};
+use shoal_raft_objects::{ImageReport, NodeDescription, NodeId, Task, TaskId};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
 /// The engine as tasks need it.
 #[derive(Clone)]
 pub struct TaskRunner {
     pub containers: Arc<dyn Containers>,
+    /// The same containers, for operations that the API does not have.
+    pub engine: shoal_node_engine::Containers,
     /// Secrets and configs on their way into containers.
     pub files: TaskFiles,
     pub images: ImagesService,
@@ -52,6 +57,8 @@ pub struct TaskRunner {
     pub shares_images: bool,
     /// The other nodes, while this one is in a cluster.
     pub others: CurrentPeers,
+    pub conditions: shoal_node_conditions::Conditions,
+    pub description: Arc<crate::LastDescription>,
 }
 
 pub(crate) fn fatal(e: impl std::fmt::Display) -> TaskError {
@@ -82,6 +89,7 @@ impl TaskRunner {
             name: task.name(),
             request,
             of_task: true,
+            needs_lease: task.lease.is_some(),
             image_id,
             ..CreateContainer::default()
         };
@@ -95,7 +103,8 @@ impl TaskRunner {
 
     async fn has_run(&self, task: &Task) -> bool {
         let container = self.inspect(task).await;
-        container.is_ok_and(|c| c.state.status == "exited" && c.state.error.is_empty())
+        let was_started = |error: &str| error.is_empty() || node_fault::is_lease_expiry(task, error);
+        container.is_ok_and(|c| c.state.status == "exited" && was_started(&c.state.error))
     }
 
     /// By name: one look-up instead of a list, on the path that every start takes.
@@ -108,6 +117,13 @@ impl TaskRunner {
 fn files(task: &Task, secrets_and_configs: &SecretsAndConfigs) -> Result<Vec<TaskFile>, TaskError> {
     let SecretsAndConfigs { secrets, configs } = secrets_and_configs;
     task::files(task, secrets, configs, &hostname()).map_err(fatal)
+}
+
+fn stop_options(task: &Task) -> StopContainer {
+    StopContainer {
+        signal: None,
+        timeout: Some(task::grace_seconds(task)),
+    }
 }
 
 fn hostname() -> String {
@@ -143,7 +159,7 @@ impl Executor for TaskRunner {
     }
 
     fn description_changes(&self) -> watch::Receiver<()> {
-        self.inventory.changes()
+        description::changes(self)
     }
 
     async fn remove_plugins(&self, keep: &ServiceFilter<'_>) -> Result<(), TaskError> {
@@ -169,6 +185,16 @@ impl Executor for TaskRunner {
             .map_err(fatal)
     }
 
+    async fn check_paths(&self, cross_checked: bool, timeout: Duration) -> Vec<NodeId> {
+        let overlays = self.overlays.clone();
+        networks::probe(move || overlays.check_paths(cross_checked, timeout)).await
+    }
+
+    async fn probe_hosts(&self, hosts: Vec<(NodeId, Evidence)>, timeout: Duration) -> Vec<(NodeId, bool)> {
+        let overlays = self.overlays.clone();
+        networks::probe(move || overlays.probe_hosts(hosts, timeout)).await
+    }
+
     async fn starting_container(&self, task: &Task) -> Option<ContainerStatus> {
         if task.networks.is_empty() {
             return None;
@@ -185,14 +211,16 @@ impl Executor for TaskRunner {
         self.others.set(peers);
         self.images.trust().set_peers(Arc::new(self.others.clone()));
         self.attachments.joined(managers);
+        self.conditions.set_enabled(true);
     }
 
     async fn leaving(&self) {
+        self.conditions.set_enabled(false);
         self.attachments.leave().await;
     }
 
     fn set_trust_policy(&self, policy: &str) {
-        self.images.trust().set_cluster_policy(policy);
+        self.images.trust().set_cluster_policy_nonblocking(policy);
     }
 
     async fn query_image(&self, query: &ImageQuery) -> ImageReport {
@@ -205,6 +233,11 @@ impl Executor for TaskRunner {
         secrets_and_configs: &SecretsAndConfigs,
     ) -> Result<Option<String>, TaskError> {
         if let Some(spec) = &task.spec.plugin_spec {
+            if task.lease.is_some() {
+                return Err(fatal(
+                    "a plugin cannot run at most once: remove the label shoal.node-loss",
+                ));
+            }
             return plugin_tasks::install(self, task, spec).await.map(|()| None);
         }
         // What cannot be had is told before anything is fetched or made.
@@ -216,27 +249,31 @@ impl Executor for TaskRunner {
         for attachment in &task.networks {
             networks::wait(&self.overlays, attachment.network.as_str()).await?;
         }
-        image::ensure(self, task).await
+        match image::ensure(self, task).await {
+            Ok(image_id) => Ok(image_id),
+            Err(error) => Err(node_fault::classify_fetch(self, task, error).await),
+        }
     }
 
     async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError> {
         if task.spec.plugin_spec.is_some() || self.containers.contains(&task.name()) {
             return Ok(());
         }
-        let created = self.create(task, image_id).await;
-        if created.is_err() {
+        if let Err(error) = self.create(task, image_id).await {
             // Without a container, no removal would find the networks that were made for it.
             for network in &task.node_networks {
                 networks::forget_own(self, &network.name).await;
             }
+            return Err(node_fault::classify(self, task, error).await);
         }
-        created
+        Ok(())
     }
 
     async fn start(
         &self,
         task: &Task,
         secrets_and_configs: &SecretsAndConfigs,
+        deadline: Option<Duration>,
     ) -> Result<Started, TaskError> {
         if let Some(spec) = &task.spec.plugin_spec {
             return plugin_tasks::start(self, task, spec)
@@ -246,19 +283,35 @@ impl Executor for TaskRunner {
         // The daemon may have restarted with a shorter list since the container was created.
         run_options::admit(task, &self.allowed).map_err(fatal)?;
         let supplied = self.files.supply(&task.name(), files(task, secrets_and_configs)?);
+        let lease = deadline.map(|deadline| self.engine.supply_lease(task.id.as_str(), Lease { deadline }));
         match self.containers.start(&task.name()).await {
             Ok(()) => {}
             Err(e) if e.class == Class::NotModified => {}
             // It was started before the daemon was, and has ended since: how, the wait for its end tells.
             Err(e) if e.class == Class::Conflict && self.has_run(task).await => {}
-            Err(e) => return Err(fatal(e)),
+            Err(e) => return Err(node_fault::classify(self, task, fatal(e)).await),
         }
-        drop(supplied);
+        drop((supplied, lease));
         let container = self.inspect(task).await?;
         Ok(Started {
             container: status_of(task, &container),
             ports: ports(&container),
         })
+    }
+
+    fn renew_leases(&self, deadlines: &[(TaskId, Duration)]) {
+        let leases = deadlines
+            .iter()
+            .map(|(task, at)| (task.as_str(), Lease { deadline: *at }));
+        self.engine.renew_leases(&leases.collect());
+    }
+
+    async fn fence(&self, task: &Task) -> Result<(), TaskError> {
+        let fenced = self
+            .engine
+            .fence_task(task.id.as_str(), &stop_options(task))
+            .await;
+        fenced.map_err(|e| TaskError::Temporary(e.to_string()))
     }
 
     async fn await_ready(&self, task: &Task) -> Result<(), TaskError> {
@@ -307,6 +360,7 @@ impl Executor for TaskRunner {
         };
         Ok(Exit {
             code: status.exit_code,
+            node_fault: node_fault::is_lease_expiry(task, &container.state.error),
             error,
             container: status,
         })
@@ -314,11 +368,7 @@ impl Executor for TaskRunner {
 
     async fn shutdown(&self, task: &Task) -> Result<(), TaskError> {
         networks::finish_exchanges(self.containers.as_ref(), task).await;
-        let options = StopContainer {
-            signal: None,
-            timeout: Some(task::grace_seconds(task)),
-        };
-        match self.containers.stop(&task.name(), options).await {
+        match self.containers.stop(&task.name(), stop_options(task)).await {
             Ok(()) => Ok(()),
             Err(e) if matches!(e.class, Class::NotFound | Class::NotModified) => Ok(()),
             Err(e) => Err(TaskError::Temporary(e.to_string())),

@@ -118,6 +118,7 @@ async fn create(
         platform,
         request,
         of_task: false,
+        needs_lease: false,
         image_id: None,
         read_only_non_recursive: !version.at_least(44),
     };

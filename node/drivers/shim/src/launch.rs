@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use oci_spec::runtime::Spec;
 use serde::{Deserialize, Serialize};
 
+use crate::Lease;
+
 /// The description of one container start, handed to the shim over an inherited descriptor.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Launch {
@@ -46,6 +48,9 @@ pub struct Launch {
     /// connection closes that it was launched over. Its readers may be as slow as they like.
     #[serde(default)]
     pub tied: bool,
+    /// Requires `gate`, because an older shim ignores this field.
+    #[serde(default)]
+    pub lease: Option<Lease>,
 }
 
 /// An OCI runtime's program, with arguments that go before its verb.

@@ -9,14 +9,17 @@
 //! ```text
 //! engine ── posix_spawn, socketpair ──▶ shim ── clone3 ──▶ container
 //!        ── run_dir/shim.sock ───────▶   (control, attach and exec connections, any number)
+//!        ── run_dir/lease.sock ──────▶   (renewals, if the container has a lease)
 //!        ◀── exit_file ──────────────    (fsynced before anybody is told)
 //! ```
 
 #[cfg(feature = "client")]
 mod client;
 mod exit;
+pub mod fds;
 pub mod frame;
 mod launch;
+mod lease;
 mod message;
 #[cfg(test)]
 mod mutated;
@@ -25,6 +28,7 @@ mod mutated;
 pub use client::{Error, ExecHandle, Found, Launcher, Shim, raise_descriptors, release_program_pages};
 pub use exit::{Exit, FALLBACK_EXIT_NAME, read_exit, write_exit};
 pub use launch::{CgroupName, Launch, LogTarget, Netns, Rootfs, Runtime};
+pub use lease::{LEASE_EXPIRED, LEASE_SOCKET_NAME, Lease};
 pub use message::{
     Attach, Exec, LogState, Message, Notice, Reply, Request, Running, SOCKET_NAME, STATE_NAME, StartError,
     Status, Target, start_ticks,

@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use oci_spec::runtime::Process;
 use serde::{Deserialize, Serialize};
 
-use crate::Exit;
+use crate::{Exit, Lease};
 
 /// The unix socket (0600) in a container's run directory.
 pub const SOCKET_NAME: &str = "shim.sock";
@@ -29,6 +29,10 @@ pub enum Request {
     Exec(Box<Exec>),
     /// Open the log file again by its name. Shims before 0.3.0 do not know it.
     ReopenLog,
+    /// Keep the descriptors that accompany this request open, in place of those with the same name.
+    StoreFds { name: String },
+    /// Send the descriptors with this name along with the reply `Done`.
+    GetFds { name: String },
 }
 
 /// Which process of the container a request means.
@@ -109,6 +113,9 @@ pub struct Status {
     pub log: LogState,
     #[serde(default)]
     pub log_told: LogState,
+    /// The lease of the launch, as far as this shim understood it.
+    #[serde(default)]
+    pub lease: Option<Lease>,
 }
 
 /// What has become of a container's output, counted since its start.

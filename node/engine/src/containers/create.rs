@@ -78,6 +78,7 @@ impl Creator {
             platform,
             request,
             of_task,
+            needs_lease,
             image_id,
             read_only_non_recursive,
         } = request;
@@ -159,6 +160,7 @@ impl Creator {
             mounts: resolved.mounts.clone(),
             stop_signal,
             of_task,
+            needs_lease,
             pod,
             whole_layer: true,
             inherited: Default::default(),

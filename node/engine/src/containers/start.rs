@@ -10,6 +10,10 @@ impl Containers {
         let handle = self.registry.get(reference)?;
         let view = handle.view();
         once(&view.record, &view.state)?;
+        if !view.phase().is_live() {
+            // The launch checks this too, but would record the refusal as a failed start.
+            self.actors.starter.preparer.task_leases.for_start(&view.record)?;
+        }
         match handle.ask(Input::Start).await? {
             Ok(()) => Ok(()),
             Err(Refusal::Paused) => Err(conflict("cannot start a paused container, try unpause instead")),

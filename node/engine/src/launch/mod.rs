@@ -23,6 +23,7 @@ mod rights;
 mod seccomp;
 mod start;
 mod task_files;
+mod task_leases;
 mod tmpfs;
 
 pub use container::{Request, Starter};
@@ -40,4 +41,5 @@ pub use seccomp::Profiles;
 pub use start::{Described, Start, Stdin, abandon, clear, open_gate, to_gate};
 pub(crate) use task_files::file_mount;
 pub use task_files::{Supplied, TaskFiles};
+pub use task_leases::{SuppliedLease, TaskLeases};
 pub use tmpfs::take_modes as take_tmpfs_modes;

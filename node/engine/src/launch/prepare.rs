@@ -5,7 +5,7 @@ use super::mounts::{self, Missing};
 use super::namespaces::{self, Network};
 use super::rights::Confinement;
 use super::start::{Described, Start, Stdin};
-use super::{TaskFiles, devices, files, links, requests, seccomp, tmpfs};
+use super::{TaskFiles, TaskLeases, devices, files, links, requests, seccomp, tmpfs};
 use crate::config::Settings;
 use crate::control_groups::ControlGroups;
 use crate::error::{Result, failed, invalid, io, system};
@@ -31,6 +31,7 @@ pub struct Preparer {
     /// Where other runtimes are named.
     pub settings: Settings,
     pub task_files: TaskFiles,
+    pub task_leases: TaskLeases,
     /// Where devices are described (CDI).
     pub cdi_dirs: Vec<PathBuf>,
     pub init: Init,
@@ -104,6 +105,7 @@ impl Preparer {
             exit_file: dir.join(EXIT),
             runtime,
             tied: false,
+            lease: self.task_leases.for_start(record)?,
             held,
         };
         start.describe()

@@ -41,6 +41,7 @@ pub struct Start {
     pub runtime: Option<shim::Runtime>,
     /// It ends with this daemon.
     pub tied: bool,
+    pub lease: Option<shim::Lease>,
     /// Descriptors that mounts name: open until the process is made.
     pub held: Vec<OwnedFd>,
 }
@@ -110,6 +111,7 @@ impl Start {
             gate: true,
             runtime: self.runtime,
             tied: self.tied,
+            lease: self.lease,
         };
         Ok(Described {
             launch,

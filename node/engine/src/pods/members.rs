@@ -58,6 +58,7 @@ impl Pods {
             platform: None,
             request,
             of_task: false,
+            needs_lease: false,
             image_id: Some(image.id),
             read_only_non_recursive: false,
         };

@@ -94,6 +94,7 @@ impl Pods {
             gate: true,
             runtime: None,
             tied: false,
+            lease: None,
         })
     }
 

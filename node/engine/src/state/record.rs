@@ -39,6 +39,9 @@ pub struct Record {
     pub stop_signal: i32,
     /// It is run for the cluster, which has given it its places on networks.
     pub of_task: bool,
+    /// Its task runs at most once.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub needs_lease: bool,
     /// Set if kubelet owns the container.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod: Option<Box<shoal_node_core_pod::Member>>,
@@ -96,6 +99,11 @@ const STATE: &str = "state.json";
 pub const EXIT: &str = "exit.json";
 
 impl Record {
+    pub fn task_id(&self) -> Option<&str> {
+        let label = self.config.labels.get(shoal_node_core_host::task::TASK_ID);
+        label.filter(|_| self.of_task).map(String::as_str)
+    }
+
     pub fn rules(&self) -> Rules {
         let policy = &self.host.restart_policy;
         Rules {

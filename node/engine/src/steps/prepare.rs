@@ -185,6 +185,7 @@ impl Preparer {
             exit_file: dir.join(EXIT),
             runtime: None,
             tied: true,
+            lease: None,
             held: Vec::new(),
         };
         start.describe()

@@ -36,6 +36,8 @@ pub struct FakeHost {
     pub peers: Mutex<Option<Peers>>,
     /// Lines that were taken of the logs of containers from the image `loud`, which never stops talking.
     pub taken: Arc<AtomicUsize>,
+    /// The engine neither describes the host nor lists containers.
+    pub hangs: watch::Sender<bool>,
     /// Open connections to its engine.
     pub connections: Arc<AtomicUsize>,
 }
@@ -48,6 +50,7 @@ impl FakeHost {
             secrets: Mutex::default(),
             peers: Mutex::default(),
             taken: Arc::default(),
+            hangs: watch::Sender::default(),
             connections: Arc::default(),
         }
     }
@@ -67,6 +70,10 @@ impl FakeHost {
         }
     }
 
+    async fn await_engine(&self) {
+        self.hangs.subscribe().wait_for(|hangs| !hangs).await.unwrap();
+    }
+
     fn status(code: i32) -> ContainerStatus {
         ContainerStatus {
             container_id: "c".repeat(64),
@@ -80,6 +87,7 @@ impl FakeHost {
 #[async_trait]
 impl Executor for FakeHost {
     async fn describe(&self) -> NodeDescription {
+        self.await_engine().await;
         NodeDescription {
             hostname: self.name.clone(),
             os: "linux".into(),
@@ -111,7 +119,12 @@ impl Executor for FakeHost {
         Ok(())
     }
 
-    async fn start(&self, task: &Task, files: &SecretsAndConfigs) -> Result<Started, TaskError> {
+    async fn start(
+        &self,
+        task: &Task,
+        files: &SecretsAndConfigs,
+        _: Option<std::time::Duration>,
+    ) -> Result<Started, TaskError> {
         let own = files
             .secrets
             .iter()
@@ -141,6 +154,7 @@ impl Executor for FakeHost {
             Ok(Life::Ended(code)) => Ok(Exit {
                 code,
                 error: None,
+                node_fault: false,
                 container: Self::status(code),
             }),
             _ => Err(TaskError::Fatal("container was removed".into())),
@@ -160,6 +174,7 @@ impl Executor for FakeHost {
     }
 
     async fn tasks(&self) -> Result<Vec<TaskId>, TaskError> {
+        self.await_engine().await;
         Ok(self.containers.lock().keys().cloned().collect())
     }
 

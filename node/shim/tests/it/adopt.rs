@@ -158,3 +158,23 @@ async fn a_killed_shim_takes_its_container_along_and_adopt_says_so() {
         group.delete().unwrap();
     }
 }
+
+#[tokio::test]
+async fn stored_descriptors_stay_open_until_the_container_exits() {
+    let world = World::new();
+    let (shim, launch) = world.idle(None).await;
+    let (reader, writer) = std::io::pipe().unwrap();
+    shim.store_fds("pipe", &[writer.into()]).await.unwrap();
+    drop(shim);
+    let Found::Running { shim, .. } = Shim::adopt(&launch.run_dir, &launch.exit_file).await.unwrap() else {
+        panic!("not found");
+    };
+    assert!(shim.stored_fds("other").await.unwrap().is_empty());
+    for _ in 0..2 {
+        let writer = shim.stored_fds("pipe").await.unwrap().remove(0);
+        std::fs::File::from(writer).write_all(b"x").unwrap();
+    }
+    shim.signal(9).await.unwrap();
+    within(shim.exited()).await;
+    assert_eq!(std::io::read_to_string(reader).unwrap(), "xx");
+}

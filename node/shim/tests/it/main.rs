@@ -4,6 +4,7 @@
 mod adopt;
 mod exec;
 mod inside;
+mod lease;
 mod life;
 mod locked;
 mod speed;

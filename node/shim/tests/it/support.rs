@@ -157,6 +157,7 @@ impl World {
             seccomp: Some(self.seccomp(input)),
             runtime: None,
             tied: false,
+            lease: None,
             gate: true,
             spec,
             id,

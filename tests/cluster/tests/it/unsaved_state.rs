@@ -7,10 +7,10 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// A small file system for the directories of containers.
-struct SmallDisk(PathBuf);
+pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
-    fn mount(host: &Host) -> Self {
+    pub fn mount(host: &Host) -> Self {
         let path = host.data_root().join("containers");
         run_ok(
             Command::new("mount")
@@ -20,12 +20,12 @@ impl SmallDisk {
         Self(path)
     }
 
-    fn fill(&self) {
+    pub fn fill(&self) {
         let error = std::fs::write(self.0.join("filler"), vec![1; 2 << 20]).unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::StorageFull);
     }
 
-    fn make_room(&self) {
+    pub fn make_room(&self) {
         std::fs::remove_file(self.0.join("filler")).unwrap();
     }
 }

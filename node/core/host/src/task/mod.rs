@@ -7,6 +7,7 @@ mod files;
 pub mod generic;
 mod host_config;
 pub mod run_options;
+pub mod storage_error;
 mod template;
 
 pub use container::{OWN_NETWORKS, TASK_ID, TaskNetworks, check, grace_seconds, image_name, request};

@@ -30,7 +30,7 @@ pub(super) struct Datagrams {
 }
 
 struct Slot {
-    /// One for each lane.
+    /// Dealt to the lanes in turn: the daemon that opened them may have had more or fewer lanes.
     sockets: Vec<Arc<UdpSocket>>,
     client: Arc<Client>,
 }
@@ -80,16 +80,14 @@ impl Datagrams {
         self.lanes.len()
     }
 
-    /// One socket for each lane.
-    pub fn add(&self, sockets: Vec<UdpSocket>, client: Arc<Client>) -> Result<u64> {
+    pub fn add(&self, sockets: &[Arc<UdpSocket>], client: Arc<Client>) -> Result<u64> {
         let number = self.next.fetch_add(1, Ordering::Relaxed);
-        let sockets: Vec<_> = sockets.into_iter().map(Arc::new).collect();
         let slot = Slot {
-            sockets: sockets.clone(),
+            sockets: sockets.to_vec(),
             client,
         };
         self.slots.write().insert(number, Arc::new(slot));
-        for (epoll, socket) in self.lanes.iter().zip(&sockets) {
+        for (epoll, socket) in self.lanes.iter().cycle().zip(sockets) {
             let data = epoll::EventData::new_u64(number);
             if let Err(e) = epoll::add(epoll, &**socket, data, epoll::EventFlags::IN) {
                 self.remove(number);
@@ -102,7 +100,7 @@ impl Datagrams {
     /// The sockets are closed, and so off the waiting lists, with their last user.
     pub fn remove(&self, number: u64) {
         if let Some(slot) = self.slots.write().remove(&number) {
-            for (epoll, socket) in self.lanes.iter().zip(&slot.sockets) {
+            for (epoll, socket) in self.lanes.iter().cycle().zip(&slot.sockets) {
                 let _ = epoll::delete(epoll, &**socket);
             }
         }
@@ -112,9 +110,12 @@ impl Datagrams {
         let Some(slot) = self.slots.read().get(&number).cloned() else {
             return;
         };
-        let Some(socket) = slot.sockets.get(lane) else {
-            return;
-        };
+        for socket in slot.sockets.iter().skip(lane).step_by(self.lanes.len()) {
+            self.serve_socket(&slot, socket, buffer);
+        }
+    }
+
+    fn serve_socket(&self, slot: &Slot, socket: &Arc<UdpSocket>, buffer: &mut [u8]) {
         for _ in 0..AT_A_TIME {
             let Ok((length, from)) = socket.recv_from(buffer) else {
                 return;

@@ -6,8 +6,8 @@
 //!                                    ├ connections: a task each
 //!                                    └ what nobody here knows: a task each, asks outside
 //! ```
-//! The sockets are the namespace's, the threads are the daemon's: nothing runs inside of a container. After a restart the
-//! daemon opens the same ports again; a question that was asked meanwhile is asked once more by whoever asked it.
+//! The sockets are the namespace's, the threads are the daemon's: nothing runs inside of a container. The container's
+//! shim keeps duplicates of the sockets, so queries wait in them while the daemon restarts.
 
 mod datagrams;
 mod forward;
@@ -15,14 +15,17 @@ mod lanes;
 mod open;
 mod streams;
 
+use std::net::UdpSocket;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 
 use shoal_node_core_host::dns::{ADDRESS, Answer};
 use shoal_node_core_host::resolvconf::Server;
+use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 use crate::netlink::{Family, Socket};
 use crate::netns::Netns;
 use crate::nft::add_docker_resolver_rules;
@@ -48,14 +51,33 @@ pub struct Resolvers {
 
 /// One container's resolver; it ends when this is dropped.
 pub struct Resolver {
-    datagrams: Arc<Datagrams>,
-    slot: u64,
-    streams: tokio::task::AbortHandle,
+    all: Resolvers,
+    client: Arc<Client>,
+    udp: Vec<Arc<UdpSocket>>,
+    tcp: Arc<TcpListener>,
+    /// The slot of its datagrams and the task of its connections, once it is started.
+    serving: Option<(u64, tokio::task::AbortHandle)>,
     /// Of UDP and of TCP.
     ports: (u16, u16),
 }
 
 impl Resolver {
+    /// Begins to respond, first to the queries that have waited. A second call does nothing.
+    pub fn start(&mut self) -> Result<()> {
+        if self.serving.is_none() {
+            let slot = self.all.datagrams.add(&self.udp, self.client.clone())?;
+            let streams = streams::serve(self.tcp.clone(), self.client.clone());
+            self.serving = Some((slot, self.all.runtime.spawn(streams).abort_handle()));
+        }
+        Ok(())
+    }
+
+    /// Returns the UDP sockets and then the TCP socket. Later releases rely on this order.
+    pub fn duplicate_fds(&self) -> std::io::Result<Vec<OwnedFd>> {
+        let fds = self.udp.iter().map(AsFd::as_fd).chain([self.tcp.as_fd()]);
+        fds.map(|fd| fd.try_clone_to_owned()).collect()
+    }
+
     /// Adds the iptables rules that Docker has in a container, for programs that read and rewrite them. `netns` is the
     /// namespace that this resolver serves.
     pub fn add_iptables_rules(&self, netns: &Netns) -> Result<()> {
@@ -81,23 +103,23 @@ impl Resolvers {
         })
     }
 
-    /// Opens the sockets inside of the namespace and leads port 53 to them.
-    pub fn serve(&self, netns: Arc<Netns>, names: Arc<dyn Names>) -> Result<Resolver> {
-        let sockets = open::open(&netns, self.datagrams.lanes())?;
-        let client = Arc::new(Client {
-            names,
-            netns,
-            forwards: self.forwards.clone(),
-        });
-        let slot = self.datagrams.add(sockets.udp, client.clone())?;
-        let streams = self
-            .runtime
-            .spawn(streams::serve(sockets.tcp, client))
-            .abort_handle();
+    /// Redirects port 53 of the namespace to the `stored` sockets of [`Resolver::duplicate_fds`], or to new ones if there are
+    /// none. Queries wait until [`Resolver::start`].
+    pub fn open(&self, netns: Arc<Netns>, names: Arc<dyn Names>, stored: Vec<OwnedFd>) -> Result<Resolver> {
+        let sockets = open::open(&netns, self.datagrams.lanes(), stored)?;
+        let _runtime = self.runtime.enter();
+        let tcp =
+            TcpListener::from_std(sockets.tcp).map_err(|e| Error::io("set up the resolver's sockets", e))?;
         Ok(Resolver {
-            datagrams: self.datagrams.clone(),
-            slot,
-            streams,
+            all: self.clone(),
+            client: Arc::new(Client {
+                names,
+                netns,
+                forwards: self.forwards.clone(),
+            }),
+            udp: sockets.udp.into_iter().map(Arc::new).collect(),
+            tcp: Arc::new(tcp),
+            serving: None,
             ports: sockets.ports,
         })
     }
@@ -105,7 +127,9 @@ impl Resolvers {
 
 impl Drop for Resolver {
     fn drop(&mut self) {
-        self.datagrams.remove(self.slot);
-        self.streams.abort();
+        if let Some((slot, streams)) = &self.serving {
+            self.all.datagrams.remove(*slot);
+            streams.abort();
+        }
     }
 }

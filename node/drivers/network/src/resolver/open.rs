@@ -1,6 +1,7 @@
 //! The sockets of one container's resolver.
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::os::fd::OwnedFd;
 
 use rustix::net::sockopt::set_socket_reuseport;
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
@@ -23,10 +24,12 @@ pub(super) struct Sockets {
     pub ports: (u16, u16),
 }
 
-pub(super) fn open(netns: &Netns, lanes: usize) -> Result<Sockets> {
+pub(super) fn open(netns: &Netns, lanes: usize, mut stored: Vec<OwnedFd>) -> Result<Sockets> {
     netns.visit(|| {
-        let udp = datagrams(lanes)?;
-        let tcp = first("a listening socket", TcpListener::bind)?;
+        let (udp, tcp): (Vec<UdpSocket>, TcpListener) = match stored.pop() {
+            Some(tcp) if !stored.is_empty() => (stored.into_iter().map(Into::into).collect(), tcp.into()),
+            _ => (datagrams(lanes)?, first("a listening socket", TcpListener::bind)?),
+        };
         let fail = |e: std::io::Error| Error::io("set up the resolver's sockets", e);
         tcp.set_nonblocking(true).map_err(fail)?;
         let ports = (

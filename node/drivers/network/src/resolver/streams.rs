@@ -1,12 +1,11 @@
 //! Questions over TCP: each behind its length.
 
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
 use shoal_node_core_host::dns::Answer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
@@ -16,10 +15,7 @@ use super::{Client, forward};
 const CONNECTIONS_MAX: usize = 64;
 const IDLE: Duration = Duration::from_secs(10);
 
-pub(super) async fn serve(listener: TcpListener, client: Arc<Client>) {
-    let Ok(listener) = tokio::net::TcpListener::from_std(listener) else {
-        return;
-    };
+pub(super) async fn serve(listener: Arc<TcpListener>, client: Arc<Client>) {
     let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     // They end with this.
     let mut connections = JoinSet::new();

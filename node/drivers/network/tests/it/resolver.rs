@@ -44,7 +44,8 @@ fn a_question_is_answered_on_the_processor_that_it_was_asked_on() {
     let netns = Arc::new(Netns::create().unwrap());
     Links::loopback_up(&netns).unwrap();
     let echo = Arc::new(Echo::default());
-    let resolver = resolvers.serve(netns.clone(), echo.clone()).unwrap();
+    let mut resolver = resolvers.open(netns.clone(), echo.clone(), Vec::new()).unwrap();
+    resolver.start().unwrap();
     let may = sched_getaffinity(None).unwrap();
     let processors: Vec<usize> = (0..CpuSet::MAX_CPU).filter(|at| may.is_set(*at)).collect();
     let lanes = processors.len().min(8);
@@ -69,7 +70,8 @@ fn a_question_is_answered_on_the_processor_that_it_was_asked_on() {
     }
     // It ends, and another begins, with the same ports.
     drop(resolver);
-    let again = resolvers.serve(netns.clone(), echo.clone()).unwrap();
+    let mut again = resolvers.open(netns.clone(), echo.clone(), Vec::new()).unwrap();
+    again.start().unwrap();
     netns.run(|| ask(&connected(), &[7; 12])).unwrap();
     drop(again);
 }
@@ -95,7 +97,10 @@ fn a_port_that_somebody_inside_has_is_left_to_them() {
             UdpSocket::from(socket)
         })
         .unwrap();
-    let _resolver = resolvers.serve(netns.clone(), Arc::new(Echo::default())).unwrap();
+    let mut resolver = resolvers
+        .open(netns.clone(), Arc::new(Echo::default()), Vec::new())
+        .unwrap();
+    resolver.start().unwrap();
     netns
         .run(|| {
             for round in 0..20u8 {

@@ -6,6 +6,7 @@ use std::os::fd::{AsFd, AsRawFd, FromRawFd, OwnedFd};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustix::fs::{MemfdFlags, SealFlags};
 use rustix::mount::{MountPropagationFlags, OpenTreeFlags};
@@ -14,7 +15,10 @@ use tokio::io::unix::AsyncFd;
 use tokio::net::UnixStream;
 
 use super::{Error, Shim, connection};
-use crate::{Launch, Message, Netns, Reply, Running, frame};
+use crate::{Launch, Lease, Message, Netns, Reply, Running, frame};
+
+/// The wait for the cleanup of a refused launch.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Starts shims. Cheap to clone; made once.
 ///
@@ -51,6 +55,9 @@ impl Launcher {
             return Err(Error::Refused(
                 "a network namespace must be passed if and only if the mode is Netns::Given".into(),
             ));
+        }
+        if launch.lease.is_some() && !launch.gate {
+            return Err(Error::Refused("a launch with a lease needs a gate".into()));
         }
         match std::fs::DirBuilder::new()
             .mode(0o700)
@@ -106,6 +113,9 @@ impl Launcher {
                     running.clone(),
                     Default::default(),
                 );
+                if let Some(lease) = launch.lease {
+                    self.confirm_lease(&shim, lease).await?;
+                }
                 Ok((shim, running))
             }
             Ok(Message::Reply(Reply::NotStarted(error))) => Err(Error::NotStarted(error)),
@@ -122,6 +132,21 @@ impl Launcher {
             }
             Err(e) => Err(Error::io("communicate with the shim of", &launch.run_dir)(e)),
         }
+    }
+
+    /// Kills the process at its gate unless the shim enforces the lease.
+    async fn confirm_lease(&self, shim: &Shim, lease: Lease) -> Result<(), Error> {
+        let error = match shim.status().await {
+            Ok(status) if status.lease == Some(lease) => return Ok(()),
+            Ok(_) => Error::Refused(format!(
+                "{} is too old to enforce the lease of an at-most-once task: upgrade it and restart the daemon",
+                self.path.display()
+            )),
+            Err(error) => shim.explain(error).await,
+        };
+        let _ = shim.signal(libc::SIGKILL).await;
+        let _ = tokio::time::timeout(EXIT_TIMEOUT, shim.exited()).await;
+        Err(error)
     }
 }
 

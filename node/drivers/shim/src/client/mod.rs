@@ -9,6 +9,7 @@ mod launcher;
 mod program_pages;
 mod shim;
 mod spawn;
+mod stored_fds;
 
 pub use adopt::Found;
 pub use descriptors::raise_descriptors;

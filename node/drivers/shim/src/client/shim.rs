@@ -21,7 +21,7 @@ pub struct Shim {
 
 pub(super) struct Inner {
     pub connection: Connection,
-    run_dir: PathBuf,
+    pub run_dir: PathBuf,
     running: Running,
     log_told: LogState,
 }
@@ -53,7 +53,18 @@ impl Shim {
 
     /// Open the gate of a launch with `gate`. Returns once the exec has happened; a second call is refused.
     pub async fn start(&self) -> Result<(), Error> {
-        self.inner.connection.ask(&Request::Start).await.map(drop)
+        match self.ask(Request::Start).await {
+            Ok(()) => Ok(()),
+            Err(error) => Err(self.explain(error).await),
+        }
+    }
+
+    /// Replaces [`Error::Gone`] by the error of the exit, such as a lease that expired at the gate.
+    pub(super) async fn explain(&self, error: Error) -> Error {
+        match error {
+            Error::Gone => self.exited().await.error.map_or(Error::Gone, Error::Refused),
+            other => other,
+        }
     }
 
     /// Wait for the container's end. If the shim was killed this says so (code 137 and an `error`), and the container's

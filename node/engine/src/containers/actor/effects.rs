@@ -108,6 +108,7 @@ impl Actor {
         let exit = Box::pin(async move { watched.exited().await });
         let probe = probe::start(&self.services, &self.record, &mut self.run, &shim, (run, age_ms));
         self.process = Some(Process { shim, exit, probe });
+        self.store_fds();
     }
 
     pub(super) fn drop_process(&mut self) {

@@ -10,6 +10,7 @@ mod probe;
 mod recover;
 mod services;
 mod spawn;
+mod stored_fds;
 mod waiters;
 
 pub use services::Services;

@@ -246,6 +246,7 @@ impl Actor {
     }
 
     fn changed(&mut self, before: &[shoal_node_networks::Endpoint]) {
+        self.store_fds();
         self.persist();
         if self.run.state.phase.is_live()
             && let Err(error) = networks_changed(&self.record, &self.dir, before, &self.run.endpoints)

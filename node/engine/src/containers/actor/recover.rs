@@ -1,7 +1,7 @@
 //! A daemon's start seen from one container: what is there is taken over, what is gone is written down. This is the
 //! only way in which a container that was not just created gets its state.
 
-use super::Actor;
+use super::{Actor, stored_fds};
 use crate::clock;
 use crate::state::EXIT;
 use shoal_node_core_host::lifecycle::Input;
@@ -42,9 +42,14 @@ impl Actor {
                 shim, running, execs, ..
             }) => {
                 let pid = i32::try_from(running.pid).unwrap_or(0);
-                self.services
-                    .networks()
-                    .readopt(self.record.endpoint_request(), &self.run.endpoints, pid);
+                self.restore_beacon(&shim).await;
+                let sockets = stored_fds::restore(&shim, &self.record.id, stored_fds::RESOLVER).await;
+                self.services.networks().readopt(
+                    self.record.endpoint_request(),
+                    &self.run.endpoints,
+                    pid,
+                    sockets,
+                );
                 self.services.execs.table.readopt(&self.record.id, execs);
                 let at = clock::from_system(running.started_at);
                 let age_ms = u64::try_from(clock::now().ms_since(at)).unwrap_or(0);

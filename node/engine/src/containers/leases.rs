@@ -1,0 +1,49 @@
+//! The leases of at-most-once tasks. Containers are found by their task's id, which a rename does not change.
+
+use super::Containers;
+use crate::blocking::blocking;
+use crate::error::Result;
+use crate::launch::SuppliedLease;
+use shoal_api_backend::StopContainer;
+use shoal_node_core_host::lifecycle::Then;
+use shoal_node_drivers_shim::Lease;
+use std::collections::HashMap;
+use std::io::ErrorKind;
+
+impl Containers {
+    pub fn supply_lease(&self, task: &str, lease: Lease) -> SuppliedLease {
+        self.actors.starter.preparer.task_leases.supply(task, lease)
+    }
+
+    /// Takes leases by task id. Bypasses the containers' actors, which may be waiting for the disk.
+    pub fn renew_leases(&self, leases: &HashMap<&str, Lease>) {
+        for handle in self.registry.all() {
+            let view = handle.view();
+            let Some((task, lease)) = view.record.task_id().and_then(|task| leases.get_key_value(task))
+            else {
+                continue;
+            };
+            self.actors.starter.preparer.task_leases.renew(task, *lease);
+            // Nothing listens before the start and after the exit.
+            if let Err(error) = lease.send_renewal(handle.run_dir())
+                && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused)
+            {
+                tracing::warn!(id = handle.id(), %error, "could not renew a container's lease");
+            }
+        }
+    }
+
+    /// Stops the task's containers. Succeeds only if the kernel has no process of them, whatever their recorded state is.
+    pub async fn fence_task(&self, task: &str, options: &StopContainer) -> Result<()> {
+        for handle in self.registry.all() {
+            let record = handle.view().record.clone();
+            if record.task_id() == Some(task) {
+                // Usually it has stopped already. Any other failure is covered by the kill.
+                let _ = super::stop::stop(&handle, options, Then::Stay).await;
+                let groups = self.actors.groups.clone();
+                blocking(move || groups.kill(&record)).await?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,46 @@
+//! Attribution of a task's failure to its node. Such failures are retried without limit, so a doubtful one is the task's.
+
+use crate::TaskRunner;
+use shoal_node_agent::TaskError;
+use shoal_node_core_host::task::storage_error;
+use shoal_node_engine::LEASE_EXPIRED;
+use shoal_raft_objects::Task;
+use std::time::Duration;
+
+/// A disk that takes longer for the probe counts as failing.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub fn is_lease_expiry(task: &Task, error: &str) -> bool {
+    task.lease.is_some() && error.contains(LEASE_EXPIRED)
+}
+
+/// A fetch writes only to the image store. A probe could not confirm its error, because the rollback frees the space.
+pub async fn classify_fetch(runner: &TaskRunner, task: &Task, error: TaskError) -> TaskError {
+    match error {
+        TaskError::Fatal(text) if storage_error::is_from_system_call(&text) => TaskError::NodeFault(text),
+        other => classify(runner, task, other).await,
+    }
+}
+
+/// A task's read-only mount or small volume causes the same errors as the node's disk, so that disk must fail a probe too.
+pub async fn classify(runner: &TaskRunner, task: &Task, error: TaskError) -> TaskError {
+    let TaskError::Fatal(text) = error else {
+        return error;
+    };
+    if is_lease_expiry(task, &text) || storage_error::is_mentioned(&text) && fails_probe(runner).await {
+        return TaskError::NodeFault(text);
+    }
+    TaskError::Fatal(text)
+}
+
+async fn fails_probe(runner: &TaskRunner) -> bool {
+    let engine = runner.engine.clone();
+    let probe = tokio::task::spawn_blocking(move || engine.probe_storage());
+    let Ok(errors) = tokio::time::timeout(PROBE_TIMEOUT, probe).await else {
+        return true;
+    };
+    errors
+        .iter()
+        .flatten()
+        .any(|error| storage_error::is_from_system_call(&error.to_string()))
+}
