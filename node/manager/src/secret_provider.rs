@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use shoal_node_core_cluster::{is_over, is_wanted};
+use shoal_node_core_cluster::{is_over, is_desired};
 use shoal_node_drivers_plugins::{Call, Error, Plugins, kind};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{EndpointSpec, NodeId, Secret, SecretId, Task, TaskId, image_of};
@@ -35,7 +35,7 @@ pub(crate) async fn get(
 ) -> Result<Vec<u8>, Status> {
     let needs_it = |task: &Task| {
         task.node_id == *node
-            && is_wanted(task)
+            && is_desired(task)
             && !is_over(task)
             && task.spec.secret_ids().any(|id| id == secret.as_str())
     };

@@ -10,6 +10,7 @@
 pub mod cluster;
 pub mod codec;
 pub mod feature_level;
+pub mod health;
 pub mod id;
 pub mod image;
 pub mod meta;
@@ -25,12 +26,14 @@ pub mod replica_move;
 pub mod secret;
 pub mod service;
 pub mod service_image;
+mod stop_reason;
 pub mod task;
 pub mod users;
 pub mod volume;
 
 pub use cluster::{CaState, Cluster, ClusterSpec, JoinTokens, RootCa};
 pub use feature_level::{FeatureLevel, RequiredLevels};
+pub use health::{Absence, Condition, ConditionKind, Hold, HoldReason};
 pub use id::{
     ClusterId, ConfigId, IdSource, NetworkId, NodeId, RaftId, SecretId, ServiceId, TaskId, VolumeId,
 };
@@ -48,6 +51,7 @@ pub use service::{
     TaskSpec, UpdateConfig, UpdateStatus, VirtualIp,
 };
 pub use service_image::{ImageReport, PlatformImage, ResolvedImage, ServiceImage, TagOrigin, image_of};
+pub use stop_reason::StopReason;
 pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
 pub use users::{User, Users};
 pub use volume::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};

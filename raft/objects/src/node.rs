@@ -1,5 +1,6 @@
 //! A node: one host of the cluster.
 
+use crate::health::{Absence, Condition, ConditionKind, Hold};
 use crate::id::{NodeId, RaftId};
 use crate::meta::{Meta, Time};
 use crate::network::Attachment;
@@ -63,6 +64,9 @@ pub struct NodeStatus {
     pub addr: String,
     /// When `state` last changed, by the swarm's clock.
     pub since: Time,
+    /// Only while the node is down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub absence: Option<Absence>,
 }
 
 /// What a node says of itself when its session opens.
@@ -96,6 +100,9 @@ pub struct NodeDescription {
     /// Images that it has, each as [`held_image`](crate::held_image) numbers it, in order; not all if they are many.
     /// Its named volumes are among them, by [`held_volume`](crate::held_volume).
     pub images: Vec<u64>,
+    /// Sorted, at most one of each kind.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<Condition>,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -178,6 +185,27 @@ impl Node {
     pub fn holds_image(&self, name: &str) -> bool {
         let number = crate::image::held_image(name);
         self.description.images.binary_search(&number).is_ok()
+    }
+
+    /// Needed in an update that changes only fields which earlier builds drop. They would find no difference and keep the
+    /// object's version, and then refuse its next update.
+    pub fn mark_changed(&mut self) {
+        self.status.since.0 += 1;
+    }
+
+    pub fn has_condition(&self, kind: ConditionKind) -> bool {
+        self.description.conditions.iter().any(|c| c.kind == kind)
+    }
+
+    /// Whether its tasks are believed to respond, as far as its liveness is concerned.
+    pub fn is_in_service(&self) -> bool {
+        self.status.state != NodeState::Down || self.status.absence.is_some_and(|a| a.in_service)
+    }
+
+    /// The reason why the node's tasks are not replaced although it is down. A drain ends the hold.
+    pub fn hold(&self) -> Option<Hold> {
+        let hold = self.status.absence?.hold;
+        hold.filter(|_| self.spec.availability != Availability::Drain)
     }
 
     /// May get new tasks as far as the user and its health are concerned.

@@ -3,6 +3,7 @@
 use crate::id::{NodeId, TaskId};
 use crate::meta::Time;
 use crate::object::{Kind, Object};
+use crate::stop_reason::StopReason;
 use crate::task::{TaskState, TaskStatus};
 use serde::{Deserialize, Serialize};
 
@@ -21,7 +22,12 @@ pub enum Write {
     Status { task: TaskId, status: TaskStatus },
     /// What the managers want of a task. Merged forward only, like a status, so it needs no version: it never
     /// conflicts with a report that arrives meanwhile. Ignored for a task that is gone.
-    Desired { task: TaskId, desired: TaskState },
+    Desired {
+        task: TaskId,
+        desired: TaskState,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        reason: Option<StopReason>,
+    },
     /// No node sends anything new to the task any more, or it was waited for in vain that these say so. Ignored for a task
     /// that is gone.
     Drained {

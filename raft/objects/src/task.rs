@@ -6,9 +6,11 @@ use crate::network::{Attachment, NodeNetwork};
 use crate::node::GenericResource;
 use crate::service::{PortConfig, TaskSpec};
 use crate::service_image::ServiceImage;
+use crate::stop_reason::StopReason;
 use serde::{Deserialize, Serialize};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// How far a task has come. States only move forward: the greater one always wins, so reports may arrive late or
 /// twice. The gaps are SwarmKit's, which leaves room between states.
@@ -83,6 +85,9 @@ pub struct TaskStatus {
     /// Host-mode ports as they really were bound on the node.
     #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<PortConfig>,
+    /// The task ended by a fault of its node, such as a full disk or an expired lease. Only set with a terminal state.
+    #[serde(skip_serializing_if = "is_default")]
+    pub node_fault: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -142,6 +147,15 @@ pub struct Task {
     pub status: TaskStatus,
     /// Written by managers only; monotonic like the observed state.
     pub desired: TaskState,
+    /// Set when the managers stop a task that has not ended by itself.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stop_reason: Option<StopReason>,
+    /// Its node is lost and a replacement is sought. The task is stopped once that runs, and kept if the node returns first.
+    #[serde(skip_serializing_if = "is_default")]
+    pub stranded: bool,
+    /// The container runs only for this long after its node last sent a renewal that a manager granted.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lease: Option<Duration>,
     /// Published ports of the service as allocated when the task was made (host mode ones bind on the node).
     #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<PortConfig>,
@@ -187,6 +201,11 @@ pub struct Task {
 }
 
 impl Task {
+    /// See [`Node::mark_changed`](crate::Node::mark_changed).
+    pub fn mark_changed(&mut self) {
+        self.status.timestamp.0 = self.status.timestamp.0.wrapping_add(1);
+    }
+
     /// Docker's container and task name: `service.slot.taskid`, or `service.nodeid.taskid` for global services; the
     /// container's own for one that is attached.
     pub fn name(&self) -> String {

@@ -133,7 +133,11 @@ impl State {
                 }
             },
             Write::Status { task, status } => Ok(self.merge_status(at, task, status)),
-            Write::Desired { task, desired } => Ok(self.merge_desired(at, task, *desired)),
+            Write::Desired {
+                task,
+                desired,
+                reason,
+            } => Ok(self.merge_desired(at, task, *desired, *reason)),
             Write::Drained { task, unheard } => Ok(self.merge_drained(at, task, unheard)),
             Write::Delete { kind, id, touched } => match kind {
                 Kind::Cluster => delete::<Cluster>(self, id, *touched),

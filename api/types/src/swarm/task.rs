@@ -73,6 +73,9 @@ pub struct TaskStatus {
     #[serde(skip_serializing_if = "empty")]
     #[serde(serialize_with = "crate::os_error::serialize")]
     pub err: String,
+    /// Shoal's extension: why the managers stopped the task.
+    #[serde(skip_serializing_if = "empty")]
+    pub stop_reason: String,
     #[serde(skip_serializing_if = "empty")]
     pub container_status: Option<ContainerStatus>,
     pub port_status: PortStatus,

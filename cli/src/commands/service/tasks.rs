@@ -54,6 +54,7 @@ pub async fn print(s: &Session, m: &ArgMatches, wanted: &[String]) -> Result<u8>
             "DesiredState": lower_title(t["DesiredState"].text()),
             "CurrentState": format!("{} {} ago", lower_title(status["State"].text()), since_now(status["Timestamp"].text()).to_lowercase()),
             "Error": if error.is_empty() { String::new() } else { format!("\"{error}\"") },
+            "StopReason": status["StopReason"].text(),
             "Ports": ports.join(","),
         }));
     }

@@ -6,7 +6,7 @@
 
 use crate::concern::{Topic, Touched};
 use crate::network_entries::Visible;
-use crate::task::{is_assigned, is_over, is_wanted};
+use crate::task::{is_assigned, is_desired, is_over};
 use crate::{allocator, network_entries};
 use shoal_raft_objects::{
     Config, ConfigId, Meta, NetworkEntry, NodeId, Secret, SecretId, Task, TaskId, TaskState,
@@ -92,7 +92,7 @@ fn tasks_of_node(view: &State, node: &NodeId) -> Set {
         if !is_assigned(task) || task.status.state == TaskState::Orphaned || task.attached.is_some() {
             continue;
         }
-        if is_wanted(task) && !is_over(task) {
+        if is_desired(task) && !is_over(task) {
             for id in task.spec.secret_ids().map(SecretId::from) {
                 set.secrets.extend(view.secret(&id).map(|s| (id, s.clone())));
             }
@@ -109,7 +109,8 @@ fn tasks_of_node(view: &State, node: &NodeId) -> Set {
 
 /// A task that nodes may still send to is not stopped yet, whatever is desired of it.
 fn held_back(task: &Arc<Task>) -> Arc<Task> {
-    if !allocator::is_draining(task) {
+    // One that has not started gets no requests, and must not start now.
+    if !allocator::is_draining(task) || task.status.state < TaskState::Starting {
         return task.clone();
     }
     let mut held = Task::clone(task);

@@ -99,6 +99,7 @@ mod tests {
             .map(|i| Write::Desired {
                 task: format!("t{i}").into(),
                 desired: TaskState::Shutdown,
+                reason: None,
             })
             .collect()
     }

@@ -7,8 +7,8 @@
 use crate::decision::Packer;
 use crate::task::spec_bytes;
 use shoal_raft_objects::{
-    Kind, NetworkId, Node, NodeId, Now, Object, Proposal, Refusal, Service, ServiceId, Task, TaskId,
-    TaskState, Time, Write,
+    Kind, NetworkId, Node, NodeId, Now, Object, Proposal, Refusal, Service, ServiceId, StopReason, Task,
+    TaskId, TaskState, Time, Write,
 };
 use shoal_raft_store::{Outcome, State};
 use std::cell::OnceCell;
@@ -69,6 +69,11 @@ impl<'a> Draft<'a> {
         &self.state
     }
 
+    /// The view without this step's decisions.
+    pub fn committed(&self) -> &'a State {
+        self.base
+    }
+
     /// Begins a batch of writes to the tasks of `service`.
     pub fn begin_batch(&mut self, service: &ServiceId) {
         self.batch = Batch {
@@ -105,12 +110,13 @@ impl<'a> Draft<'a> {
         );
     }
 
-    pub fn desire(&mut self, task: &Task, desired: TaskState) {
+    pub fn desire(&mut self, task: &Task, desired: TaskState, reason: Option<StopReason>) {
         self.write(
             task_key(task),
             Write::Desired {
                 task: task.id.clone(),
                 desired,
+                reason,
             },
         );
     }
@@ -268,6 +274,7 @@ impl<'a> Draft<'a> {
                 Some(Write::Desired {
                     task: new.id.clone(),
                     desired: new.desired,
+                    reason: new.stop_reason,
                 })
             }
             (Some(Object::Task(old)), Some(Object::Task(new))) if only_drained_differs(&old, &new) => {
@@ -304,6 +311,7 @@ fn only_desired_differs(old: &Task, new: &Task) -> bool {
     }
     let mut same = old.clone();
     same.desired = new.desired;
+    same.stop_reason = new.stop_reason;
     same.meta = new.meta;
     same == *new
 }

@@ -1,35 +1,37 @@
-//! What may not stay where it is, and what is given up: tasks on nodes that no longer qualify, are gone, or have been
-//! away for too long.
+//! Tasks that may not stay on their node, and tasks whose end the managers record because their node cannot.
 
-use crate::constraint;
 use crate::draft::Draft;
+use crate::scheduler::filter::disk;
 use crate::step::earliest;
-use crate::task::{is_assigned, is_over, is_wanted, occupies};
-use shoal_raft_objects::{Availability, Node, NodeState, Service, ServiceId, Task, TaskState, Time};
+use crate::task::{is_assigned, is_desired, is_over, is_wanted, occupies};
+use crate::{constraint, lease};
+use shoal_raft_objects::{Availability, NodeState, Service, ServiceId, StopReason, Task, TaskState, Time};
+use shoal_raft_store::State;
 use std::time::Duration;
 
-/// A node that has been down for so long is not waited for: its tasks are given up.
+/// A node that has been down for so long is not waited for: its tasks release their addresses.
 const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Whether a task may not stay on its node: drained, or excluded by the constraints of the service as it is now (a task
-/// made from an older spec moves if the new constraints exclude its node). The task runs until its node has stopped
-/// it, and holds its resources and ports so long.
-pub(crate) fn must_leave(service: &Service, task: &Task, node: &Node) -> Option<Reason> {
-    if !(is_wanted(task) && occupies(task)) || node.status.state == NodeState::Down {
-        None
-    } else if node.spec.availability == Availability::Drain {
-        Some(Reason::Drained)
+/// Whether a task may not stay on its node: drained, excluded by the constraints of the service as it is now, or unable to
+/// start there. The task runs until its node has stopped it, and holds its resources and ports so long.
+pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Option<StopReason> {
+    let node = state
+        .node(&task.node_id)
+        .filter(|_| is_desired(task) && occupies(task))?;
+    let is_unstarted = task.status.state < TaskState::Running && task.status.container.is_none();
+    if node.spec.availability == Availability::Drain {
+        Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template) {
-        Some(Reason::Unfit)
+        Some(StopReason::Constraints)
+    } else if is_unstarted
+        && task.slot != 0
+        && node.status.state == NodeState::Ready
+        && disk::fault(node).is_some()
+    {
+        Some(StopReason::NodeCondition)
     } else {
         None
     }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Reason {
-    Drained,
-    Unfit,
 }
 
 /// Says on the task why it leaves. Texts are Docker's.
@@ -40,29 +42,64 @@ pub(crate) fn explain(draft: &mut Draft<'_>, task: &Task) {
     draft.update_task(task);
 }
 
-/// Gives up tasks of nodes that are gone or down for a day, so that they do not wait for a report that never comes.
-pub(crate) fn abandon(draft: &mut Draft<'_>, service: &ServiceId) -> Option<Time> {
+/// Attributes new failures on a node with a faulty disk to that node, before anything counts them against the service.
+pub(crate) fn attribute_failures(draft: &mut Draft<'_>, service: &ServiceId) {
+    let state = draft.state();
+    let failed = state.tasks_of_service(service).filter(|task| {
+        matches!(task.status.state, TaskState::Failed | TaskState::Rejected)
+            && is_wanted(task)
+            && !task.status.node_fault
+            && state
+                .node(&task.node_id)
+                .is_some_and(|node| disk::fault(node).is_some())
+    });
+    for mut task in failed.map(|task| Task::clone(task)).collect::<Vec<_>>() {
+        task.status.node_fault = true;
+        task.mark_changed();
+        draft.update_task(task);
+    }
+}
+
+/// Ends the tasks whose report will never come: their lease has expired, or their node is removed or down for a day.
+pub(crate) fn abandon(
+    draft: &mut Draft<'_>,
+    service: &ServiceId,
+    refusals: &mut lease::Refusals,
+) -> Option<Time> {
     let mut wake_at = None;
     let tasks = draft.state().tasks_of_service(service);
     let placed = tasks.filter(|task| !task.node_id.is_empty() && !is_over(task));
     for task in placed.cloned().collect::<Vec<_>>() {
-        let node = draft.state().node(&task.node_id).cloned();
-        let due = match &node {
-            None => Some(draft.now),
-            Some(node) if node.status.state == NodeState::Down && is_assigned(&task) => {
-                Some(node.status.since.after(ORPHANED_AFTER))
-            }
-            Some(_) => None,
+        let lease = task.lease.filter(|_| is_assigned(&task));
+        let due = match lease {
+            Some(lease) => refusals.expiry(draft, &task, lease),
+            None => orphaned_at(draft, &task),
         };
-        if due.is_some_and(|at| at <= draft.now) {
-            let mut task = Task::clone(&task);
-            task.status.state = TaskState::Orphaned;
-            task.status.timestamp = draft.wall;
-            task.status.message = "node is gone".into();
-            draft.update_task(task);
-        } else {
+        if due.is_none_or(|at| draft.now < at) {
             wake_at = earliest(wake_at, due);
+            continue;
         }
+        let mut task = Task::clone(&task);
+        task.status.timestamp = draft.wall;
+        if lease.is_some() {
+            task.status.state = TaskState::Failed;
+            task.status.node_fault = true;
+            task.stop_reason.get_or_insert(StopReason::LeaseExpired);
+        } else {
+            task.status.state = TaskState::Orphaned;
+            task.status.message = "node is gone".into();
+        }
+        draft.update_task(task);
     }
     wake_at
+}
+
+fn orphaned_at(draft: &Draft<'_>, task: &Task) -> Option<Time> {
+    let Some(node) = draft.state().node(&task.node_id) else {
+        return Some(draft.now);
+    };
+    // A replica waits for ever. Global services would collect the tasks of every host that was ever discarded.
+    let is_kept = task.attached.is_none() && is_desired(task) && (task.slot != 0 || !task.stranded);
+    (node.status.state == NodeState::Down && is_assigned(task) && !is_kept)
+        .then(|| node.status.since.after(ORPHANED_AFTER))
 }

@@ -7,11 +7,13 @@ use crate::scheduler::filter::Pipeline;
 use crate::scheduler::load_of;
 use crate::scheduler::volumes::{self, Affinity, Binding};
 use crate::secret_versions::{Versioned, successor};
-use crate::task;
+use crate::{node_loss, task};
 use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{Config, Secret, Service, Task, TaskState, image_of};
 use shoal_raft_store::State;
+
+const NODE_NOTES_MAX: usize = 50;
 
 pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     let tasks = state.tasks_of_service(&service.id);
@@ -20,6 +22,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     let slots = orchestrator::slots(moving.others(tasks.cloned().collect()));
     let slots: Vec<Slot> = slots.into_iter().filter(|slot| slot.counts(service)).collect();
     let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
+    notes.extend(node_notes(state, service));
     notes.extend(version_notes::<Secret>(state, service));
     notes.extend(version_notes::<Config>(state, service));
     notes.extend(growth_note(state, service, slots.len() as u64));
@@ -34,7 +37,10 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     };
     ServiceExplanation {
         name: service.spec.name.clone(),
-        running: slots.iter().filter(|slot| slot.is_running()).count() as u64,
+        running: slots
+            .iter()
+            .filter(|slot| slot.tasks.iter().any(|task| node_loss::is_serving(state, task)))
+            .count() as u64,
         update: service
             .update_status
             .as_ref()
@@ -64,6 +70,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
 fn waiting(state: &State, slot: &Slot) -> Option<WaitingReplica> {
     let task = slot.wanted().last().or(slot.newest())?;
     let reason = match task.status.state {
+        TaskState::Running if !node_loss::is_serving(state, task) => node_loss::note(state, task)?,
         TaskState::Running | TaskState::Complete => return None,
         _ if task::is_wanted(task) => task::waits_for(state, task),
         _ => "the restart policy allows no further attempt".into(),
@@ -129,6 +136,29 @@ fn volume_note(state: &State, slot: &Slot) -> Option<String> {
         "{note} To start it elsewhere without the data, {drain}label the service {}=none.",
         volumes::LABEL
     ))
+}
+
+/// The tasks that are kept on nodes that are down, and the conditions of nodes.
+fn node_notes(state: &State, service: &Service) -> Vec<String> {
+    let kept = state.tasks_of_service(&service.id).filter_map(|task| {
+        let note = node_loss::note(state, task)?;
+        Some(format!("{}: {note}.", replica_name(state, task)))
+    });
+    let conditions = state.nodes().iter().flat_map(|node| {
+        let conditions = node.description.conditions.iter();
+        conditions.map(|c| {
+            format!(
+                "Node {} has the condition {}: {}",
+                node.display_name(),
+                c.kind.name(),
+                c.message
+            )
+        })
+    });
+    let mut notes: Vec<String> = kept.take(NODE_NOTES_MAX).collect();
+    notes.sort();
+    notes.extend(conditions.take(NODE_NOTES_MAX));
+    notes
 }
 
 fn growth_note(state: &State, service: &Service, slots: u64) -> Option<String> {

@@ -6,7 +6,7 @@ use crate::allocator::{Acknowledgements, Quarantine, is_draining};
 use crate::orchestrator::{depends, rebalance};
 use crate::scheduler::{Failures, Fleet};
 use crate::task::{is_assigned, is_over};
-use crate::{liveness, secret_versions};
+use crate::{lease, liveness, secret_versions};
 use shoal_raft_objects::{Event, NodeId, Object, ServiceId, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,6 +15,7 @@ use std::ops::Bound;
 #[derive(Clone, Debug)]
 pub struct Memory {
     pub liveness: liveness::Memory,
+    pub(crate) refusals: lease::Refusals,
     /// Everything is to be looked at again.
     pub(crate) all: bool,
     /// Services of which something has changed.
@@ -60,6 +61,7 @@ impl Memory {
     pub fn new(now: Time) -> Self {
         Self {
             liveness: liveness::Memory::new(now),
+            refusals: lease::Refusals::default(),
             all: true,
             services: BTreeSet::new(),
             nodes: BTreeSet::new(),
@@ -145,6 +147,7 @@ impl Memory {
     /// Marks everything in `view` as changed, and every node that may have left it unnoticed.
     pub(crate) fn scan(&mut self, view: &State) {
         self.timers.clear();
+        self.refusals.forget_unused(view);
         self.depends.scan(view);
         self.balanced.retain(|id, _| view.service(id).is_some());
         self.services.extend(view.services().iter().map(|s| s.id.clone()));
@@ -191,7 +194,9 @@ impl Memory {
             Some(Object::Task(old)) => Some(old),
             _ => None,
         };
-        let stays_wanted = |old: &Task| old.desired == task.desired && task.desired == TaskState::Running;
+        let stays_wanted = |old: &Task| {
+            (old.desired, old.stranded) == (task.desired, task.stranded) && task.desired == TaskState::Running
+        };
         if old.is_some_and(|old| is_assigned(old) && stays_wanted(old)) && !is_over(task) {
             self.starting.insert(task.id.clone());
             return;

@@ -3,6 +3,7 @@
 use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::memory::Memory;
+use crate::task::is_lost;
 use crate::{allocator, liveness, moves, orchestrator, scheduler, secret_versions};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{IdSource, NodeId, NodeState, Now, Task, Time};
@@ -87,6 +88,12 @@ fn note_nodes(view: &State, draft: &State, memory: &mut Memory, nodes: &BTreeSet
                 .acknowledgements
                 .set_up(id, known.any(|node| node.status.state == NodeState::Ready)),
             None => memory.acknowledgements.forget(id),
+        }
+        if [view, draft]
+            .iter()
+            .any(|state| !is_lost(state.node(id).map(|node| &**node)))
+        {
+            memory.refusals.end(id);
         }
         memory.unattached.insert(id.clone());
         memory.fleet.forget(id);

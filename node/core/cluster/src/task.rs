@@ -2,10 +2,11 @@
 
 use crate::allocator;
 use crate::draft::Draft;
+use crate::node_loss::Policy;
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
-    Annotations, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, Task, TaskId, TaskSpec, TaskState,
-    Time, codec,
+    Annotations, IdSource, Node, NodeId, NodeState, Service, ServiceSpec, StopReason, Task, TaskId, TaskSpec,
+    TaskState, Time, codec,
 };
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -13,9 +14,14 @@ use std::sync::Arc;
 /// Docker's message for a task that waits for a node.
 pub(crate) const PENDING: &str = "pending task scheduling";
 
-/// Managers want it to run (or, for a job, to run to its end).
-pub fn is_wanted(task: &Task) -> bool {
+/// Its node is to run it (or, for a job, to run it to its end).
+pub fn is_desired(task: &Task) -> bool {
     task.desired <= TaskState::Complete
+}
+
+/// It is desired, and its replica relies on it.
+pub fn is_wanted(task: &Task) -> bool {
+    is_desired(task) && !task.stranded
 }
 
 /// Nothing more will come from it.
@@ -40,9 +46,25 @@ pub(crate) fn occupies(task: &Task) -> bool {
     is_assigned(task) && !is_over(task)
 }
 
-/// Nobody waits for what runs there: the node is gone or does not answer.
+/// The node is removed or down.
 pub(crate) fn is_lost(node: Option<&Node>) -> bool {
     node.is_none_or(|node| node.status.state == NodeState::Down)
+}
+
+pub(crate) fn is_on_lost_node(state: &State, task: &Task) -> bool {
+    is_assigned(task) && is_lost(state.node(&task.node_id).map(|node| &**node))
+}
+
+/// The service as the version that `model` was made from. The result must not be stored.
+pub(crate) fn version_of(service: &Service, model: &Task) -> Service {
+    let mut old = service.clone();
+    old.spec.task_template = TaskSpec::clone(&model.spec);
+    old.spec.labels.clone_from(&model.service.labels);
+    old.spec_version = model.spec_version;
+    old.image.clone_from(&model.image);
+    old.endpoint.ports.clone_from(&model.ports);
+    old.update_status = None;
+    old
 }
 
 /// A new task of the service, for a slot or (global) for a node.
@@ -88,6 +110,7 @@ pub(crate) fn with_spec(
             TaskState::Running
         },
         ports: allocator::ports_of(service),
+        lease: Policy::of(&service.spec).lease(),
         job_iteration: job.then_some(service.job_iteration),
         ..Default::default()
     };
@@ -118,16 +141,17 @@ pub(crate) fn spec_bytes(spec: &ServiceSpec) -> u64 {
 }
 
 /// The task shall end. One that no node has ever seen ends at once.
-pub(crate) fn shut_down(draft: &mut Draft<'_>, task: &Task, desired: TaskState) {
+pub(crate) fn shut_down(draft: &mut Draft<'_>, task: &Task, desired: TaskState, reason: StopReason) {
     let Some(task) = draft.state().task(&task.id).cloned() else {
         return;
     };
     if is_assigned(&task) {
-        draft.desire(&task, desired);
+        draft.desire(&task, desired, (!ended_by_itself(&task)).then_some(reason));
         return;
     }
     let mut task = Task::clone(&task);
     task.desired = task.desired.max(desired);
+    task.stop_reason = Some(reason);
     task.status.state = TaskState::Shutdown;
     task.status.timestamp = draft.wall;
     task.status.message = "shut down before it had a node".into();

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use shoal_api_backend::{Error, ReplicaMoves, Result, Services, UpdateService};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
-use shoal_node_core_cluster::{allocator, defaults, explain, secret_versions, validate};
+use shoal_node_core_cluster::{allocator, defaults, explain, node_loss, secret_versions, validate};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
@@ -252,6 +252,16 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
     validate::service(&new_labels).map_err(|e| invalid_argument(&e.to_string()))?;
     require_ingress(state, spec, old)?;
     service_actions::check_labels(ledger, state, spec, old).await?;
+    node_loss::check(spec).map_err(|e| invalid_argument(&e.to_string()))?;
+    let scope = match node_loss::Policy::of(spec) {
+        node_loss::Policy::Replace => None,
+        node_loss::Policy::Wait => Some(Scope::Managers),
+        node_loss::Policy::AtMostOnce(_) => Some(Scope::Nodes),
+    };
+    if let Some(scope) = scope {
+        let feature = format!("the label {}", node_loss::LABEL);
+        feature_level::require(ledger, scope, FeatureLevel::V4, &feature).await?;
+    }
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
         old.task_template == spec.task_template && old.endpoint_spec == spec.endpoint_spec

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use shoal_api_backend::{Result, Tasks};
 use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
+use shoal_node_core_cluster::node_loss;
 use shoal_node_core_cluster::orchestrator::is_dirty;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{Task, TaskId, TaskState};
@@ -77,7 +78,7 @@ pub(super) fn find_task(state: &State, asked: &str) -> Result<Arc<Task>> {
 }
 
 fn wanted(state: &State, task: &Task, filters: &Filters) -> bool {
-    let desired = match task.desired {
+    let desired = match node_loss::shown_desired(state, task) {
         TaskState::Remove => "shutdown",
         desired => desired.name(),
     };

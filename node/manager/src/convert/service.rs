@@ -3,6 +3,7 @@
 use super::{as_stored, meta, timestamp};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
+use shoal_node_core_cluster::node_loss;
 use shoal_node_core_cluster::orchestrator::depends;
 use shoal_node_core_cluster::{defaults, validate};
 use shoal_raft_consensus::State;
@@ -155,13 +156,13 @@ pub fn counts(state: &State, service: &Service) -> api::ServiceStatus {
     let mut wanted = 0;
     for task in state.tasks_of_service(&service.id) {
         let this_iteration = task.job_iteration.is_none_or(|i| i == service.job_iteration);
-        if task.status.state == TaskState::Running && task.desired <= TaskState::Complete {
+        if node_loss::is_serving(state, task) {
             counts.running_tasks += 1;
         }
         if task.status.state == TaskState::Complete && this_iteration {
             counts.completed_tasks += 1;
         }
-        if this_iteration && task.desired <= TaskState::Complete {
+        if this_iteration && node_loss::shown_desired(state, task) <= TaskState::Complete {
             wanted += 1;
         }
     }

@@ -4,7 +4,7 @@ use super::node::generic;
 use super::service::task_spec;
 use super::{annotations, meta, timestamp};
 use shoal_api_types::swarm as api;
-use shoal_node_core_cluster::images;
+use shoal_node_core_cluster::{images, node_loss};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{NodeId, Task, TaskSpec, TaskState, image_of};
 use std::collections::BTreeMap;
@@ -40,7 +40,11 @@ fn with_spec(state: &State, task: &Task, spec: Arc<TaskSpec>) -> api::Task {
             timestamp: timestamp(status.timestamp),
             state: status.state.name().to_owned(),
             message: message(state, task),
-            err: status.err.clone(),
+            err: error(state, task),
+            stop_reason: task
+                .stop_reason
+                .map(|reason| reason.text().to_owned())
+                .unwrap_or_default(),
             container_status: status
                 .container
                 .as_ref()
@@ -54,7 +58,7 @@ fn with_spec(state: &State, task: &Task, spec: Arc<TaskSpec>) -> api::Task {
                 ports: status.ports.clone(),
             },
         },
-        desired_state: task.desired.name().to_owned(),
+        desired_state: node_loss::shown_desired(state, task).name().to_owned(),
         networks_attachments: attachments(state, task),
         generic_resources: match task.generic.is_empty() {
             true => Default::default(),
@@ -73,6 +77,17 @@ fn with_spec(state: &State, task: &Task, spec: Arc<TaskSpec>) -> api::Task {
 pub(super) fn slot(task: &Task) -> i64 {
     let of_job = u64::from(task.job_iteration.is_some());
     i64::try_from(task.slot.saturating_sub(of_job)).unwrap_or(i64::MAX)
+}
+
+/// The task's own error, else the fault of its node: `docker service ps` shows no other text.
+fn error(state: &State, task: &Task) -> String {
+    if !task.status.err.is_empty() {
+        return task.status.err.clone();
+    }
+    match task.stop_reason.filter(|reason| reason.is_fault()) {
+        Some(reason) => format!("stopped: {}", reason.text()),
+        None => node_loss::note(state, task).unwrap_or_default(),
+    }
 }
 
 /// What its node says of it, and whether clients may have been sent to it after its end.

@@ -63,7 +63,7 @@ pub(crate) fn task<'a>(state: &'a State, asked: &str) -> Option<&'a Arc<Task>> {
         // The one that runs, else the last one that ran: `docker logs web.1` then says why it has failed.
         return meant.max_by_key(|task| {
             let runs = (TaskState::Starting..=TaskState::Running).contains(&task.status.state);
-            let wanted = task.desired <= TaskState::Complete;
+            let wanted = task.desired <= TaskState::Complete && !task.stranded;
             (
                 runs && wanted,
                 task.status.state >= TaskState::Starting,

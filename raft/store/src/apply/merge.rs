@@ -2,7 +2,7 @@
 
 use super::At;
 use crate::state::State;
-use shoal_raft_objects::{Event, NodeId, Object, Task, TaskId, TaskState, TaskStatus};
+use shoal_raft_objects::{Event, NodeId, Object, StopReason, Task, TaskId, TaskState, TaskStatus};
 use std::sync::Arc;
 
 impl State {
@@ -33,8 +33,20 @@ impl State {
     }
 
     /// Takes what the managers want of a task, if that is further on than what they wanted before.
-    pub(super) fn merge_desired(&mut self, at: At, id: &TaskId, desired: TaskState) -> Option<Event> {
-        self.merge(at, id, |task| task.desired = task.desired.max(desired))
+    pub(super) fn merge_desired(
+        &mut self,
+        at: At,
+        id: &TaskId,
+        desired: TaskState,
+        reason: Option<StopReason>,
+    ) -> Option<Event> {
+        self.merge(at, id, |task| {
+            // A reason alone changes nothing, so builds that drop it come to the same versions.
+            if desired > task.desired {
+                task.desired = desired;
+                task.stop_reason = task.stop_reason.or(reason);
+            }
+        })
     }
 
     /// Takes note that nobody sends anything new to the task, as far as nodes are heard.

@@ -401,6 +401,7 @@ fn what_is_wanted_only_moves_forward_and_needs_no_version() {
             &proposal([Write::Desired {
                 task: "t1".into(),
                 desired,
+                reason: None,
             }]),
         ))
         .len()

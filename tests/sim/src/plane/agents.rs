@@ -2,11 +2,14 @@
 //!
 //! What a task does is said by its image: `web` runs until it is stopped, `broken` cannot be prepared, `crash` fails
 //! as soon as it runs, `crash:SECONDS` fails after so long, `once` (and `once:SECONDS`) ends well after so long,
-//! `flaky` fails by chance, `slow` takes ten seconds to prepare, `unhealthy` starts and never runs.
+//! `flaky` fails by chance, `slow` takes ten seconds to prepare, `unhealthy` starts and never runs, `lingering` takes
+//! three seconds to stop.
 
 use crate::plane::dice::Dice;
 use shoal_node_core_cluster::assignments::Change;
+use shoal_node_core_cluster::lease;
 use shoal_raft_objects::{NodeId, Task, TaskId, TaskState, TaskStatus, Time};
+use shoal_raft_store::State;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,6 +34,9 @@ struct Held {
     /// Was told to stop and takes its time.
     stopping: bool,
     has_run: bool,
+    /// When its lease ends.
+    expiry: Option<Time>,
+    is_expired: bool,
 }
 
 impl Held {
@@ -75,6 +81,8 @@ impl Agent {
                         listed: true,
                         stopping: false,
                         has_run: false,
+                        expiry: None,
+                        is_expired: false,
                     };
                     let held = self.held.entry(task.id.clone()).or_insert(fresh);
                     held.listed = true;
@@ -98,9 +106,23 @@ impl Agent {
             .retain(|_, held| held.listed || has_container(held.state));
     }
 
+    pub fn renew_leases(&mut self, state: &State, now: Time) {
+        for (id, held) in &mut self.held {
+            if let Some(length) = held.task.lease.filter(|_| lease::may_renew(state, &self.id, id)) {
+                held.expiry = Some(now.after(length));
+            }
+        }
+    }
+
     /// Takes every task that is due one step further.
     pub fn step(&mut self, now: Time, dice: &mut Dice) {
         for (id, held) in &mut self.held {
+            if held.task.lease.is_some()
+                && has_container(held.state)
+                && held.expiry.is_none_or(|at| at <= now)
+            {
+                (held.is_expired, held.lost, held.next_at) = (true, true, now);
+            }
             while held.next_at <= now {
                 let Some((state, after)) = next(held, dice) else {
                     held.next_at = Time(i64::MAX);
@@ -121,7 +143,13 @@ impl Agent {
     pub fn next_at(&self) -> Option<Time> {
         self.held
             .values()
-            .map(|held| held.next_at)
+            .flat_map(|held| {
+                [
+                    Some(held.next_at),
+                    held.expiry.filter(|_| has_container(held.state)),
+                ]
+            })
+            .flatten()
             .filter(|at| *at < Time(i64::MAX))
             .min()
     }
@@ -174,13 +202,14 @@ fn has_container(state: TaskState) -> bool {
 
 /// The next state and how long the one after it lies ahead; `None` while nothing happens by itself.
 fn next(held: &mut Held, dice: &mut Dice) -> Option<(TaskState, Duration)> {
-    if held.must_stop() && !held.state.is_terminal() && !held.stopping {
-        held.stopping = true;
-        return Some((held.state, dice.millis(1, 40)));
-    }
     let task = held.task.clone();
     let image = task.spec.container_spec.as_ref().map_or("", |c| &c.image);
     let (kind, seconds) = image.split_once(':').unwrap_or((image, "0"));
+    if held.must_stop() && !held.state.is_terminal() && !held.stopping {
+        held.stopping = true;
+        let extra = if kind == "lingering" { 3 } else { 0 };
+        return Some((held.state, Duration::from_secs(extra) + dice.millis(1, 40)));
+    }
     let seconds = Duration::from_secs(seconds.parse().unwrap_or(0));
     let soon = |dice: &mut Dice| dice.millis(1, 40);
     Some(match held.state {
@@ -234,6 +263,7 @@ fn status(held: &Held, now: Time) -> TaskStatus {
         timestamp: now,
         message: message.into(),
         err: err.into(),
+        node_fault: held.is_expired && held.state == TaskState::Failed,
         container: held.has_run.then(Default::default),
         ..Default::default()
     }

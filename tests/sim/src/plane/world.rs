@@ -55,6 +55,8 @@ pub struct Host {
     /// Managers and node hear of each other.
     pub connected: bool,
     pub alive: bool,
+    /// While it is not connected: whether it responds to probes.
+    responds: bool,
     /// By how many nanoseconds its wall clock is wrong.
     pub wall_error: i64,
     /// What the managers sent last; none without a session.
@@ -171,6 +173,12 @@ impl World {
                 any = true;
             }
         }
+        if any {
+            for node in self.memory.liveness.suspects(&self.state, self.now) {
+                let responds = self.hosts.get(&node).is_some_and(|host| host.responds);
+                self.memory.liveness.probed(&node, responds, self.now);
+            }
+        }
         any
     }
 
@@ -214,6 +222,9 @@ impl World {
                     }
                     host.sent = Some(set);
                 }
+            }
+            if host.connected {
+                host.agent.renew_leases(&self.state, now);
             }
             host.agent.step(now, &mut self.dice);
             if host.connected {

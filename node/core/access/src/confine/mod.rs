@@ -23,6 +23,8 @@ const HARMLESS_LABELS: &[&str] = &[
     "shoal.rebalance.delay",
     "shoal.stack.revision",
     "shoal.update.progress-deadline",
+    "shoal.node-loss",
+    "shoal.node-loss.lease",
     "shoal.volumes.affinity",
     "shoal.publish.local-first",
     "shoal.publish.proxy-protocol",

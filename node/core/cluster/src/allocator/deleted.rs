@@ -1,7 +1,7 @@
 //! Networks that a user deletes. What is wanted on a network keeps it; tasks that are stopping do not, but they end on it.
 
 use crate::draft::Draft;
-use crate::task::{is_lost, is_over, is_wanted, occupies};
+use crate::task::{is_desired, is_lost, is_over, occupies};
 use shoal_raft_objects::{Network, NetworkId};
 use shoal_raft_store::State;
 
@@ -23,7 +23,7 @@ pub fn holder(state: &State, network: &Network) -> Option<String> {
     }
     let mut tasks = state.tasks_of_network(&network.id);
     let task = tasks.find(|task| {
-        let wanted = is_wanted(task) && state.service(&task.service_id).is_some();
+        let wanted = is_desired(task) && state.service(&task.service_id).is_some();
         !is_over(task) && (wanted || task.attached.is_some())
     });
     task.map(|task| format!("task {}", task.id))
@@ -119,6 +119,7 @@ mod tests {
         let desired = Write::Desired {
             task: "a".into(),
             desired: TaskState::Shutdown,
+            reason: None,
         };
         apply(&mut state, desired);
         assert_eq!(holder(&state, &network), None);

@@ -3,7 +3,7 @@
 use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::step::earliest;
-use crate::task::{is_over, is_wanted};
+use crate::task::{is_desired, is_over};
 use shoal_raft_objects::{Task, TaskId, Time};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const UNHEARD_MAX: usize = 16;
 
 /// The task is to be stopped and nodes may still send to it.
 pub(crate) fn is_draining(task: &Task) -> bool {
-    !task.networks.is_empty() && !task.drained && !is_wanted(task) && !is_over(task)
+    !task.networks.is_empty() && !task.drained && !is_desired(task) && !is_over(task)
 }
 
 /// Lets tasks be stopped whose end every node has acknowledged. Answers when the next waits in vain.

@@ -1,7 +1,7 @@
 //! Filters for the images that the cluster needs. They return a subset of what they are given, so a caller learns no new id.
 
 use super::id_digits;
-use crate::task::{is_over, is_wanted};
+use crate::task::{is_desired, is_over};
 use shoal_raft_objects::{NodeId, ServiceImage, TaskSpec, image_key, image_of};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ pub fn needed_by_node(state: &State, node: &NodeId, images: &[String]) -> Vec<St
     let mut needed = Needed::default();
     for task in state
         .tasks_of_node(node)
-        .filter(|task| is_wanted(task) && !is_over(task))
+        .filter(|task| is_desired(task) && !is_over(task))
     {
         needed.add(&task.spec, task.image.as_deref());
     }

@@ -2,11 +2,11 @@
 
 use super::replica::Replica;
 use crate::draft::Draft;
-use crate::orchestrator::restart::hold_back;
+use crate::orchestrator::succession::hold_back;
 use crate::step::earliest;
 use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies, shut_down};
 use shoal_raft_objects::MovePhase::{self, *};
-use shoal_raft_objects::{IdSource, MoveOutcome, NodeId, ReplicaMove, Task, TaskState, Time};
+use shoal_raft_objects::{IdSource, MoveOutcome, NodeId, ReplicaMove, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,9 +69,9 @@ fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica,
         Stopping => {
             replica
                 .wanted_others()
-                .for_each(|task| shut_down(draft, task, TaskState::Shutdown));
+                .for_each(|task| shut_down(draft, task, TaskState::Shutdown, StopReason::Moved));
             if let Some(standby) = replica.overtaken_standby() {
-                shut_down(draft, standby, TaskState::Remove);
+                shut_down(draft, standby, TaskState::Remove, StopReason::Moved);
                 create(draft, true);
             }
         }
@@ -82,7 +82,7 @@ fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica,
                 false => task.node_id.is_empty(),
             };
             for task in replica.others.iter().filter(is_stray).collect::<Vec<_>>() {
-                shut_down(draft, task, TaskState::Remove);
+                shut_down(draft, task, TaskState::Remove, StopReason::Moved);
             }
         }
         // Whatever the restart policy says, since the task did not end by itself.
@@ -90,7 +90,7 @@ fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica,
         Discarding => replica
             .standbys
             .iter()
-            .for_each(|task| shut_down(draft, task, TaskState::Remove)),
+            .for_each(|task| shut_down(draft, task, TaskState::Remove, StopReason::Moved)),
         _ => {}
     }
 }

@@ -1,5 +1,6 @@
 //! Whether a task must be replaced for its service's present spec.
 
+use crate::node_loss::Policy;
 use crate::{allocator, constraint, defaults};
 use shoal_raft_objects::{Node, Service, Task, TaskSpec, TaskState};
 
@@ -7,6 +8,10 @@ use shoal_raft_objects::{Node, Service, Task, TaskSpec, TaskState};
 /// Two kinds of change touch no task: placement that the task's node satisfies as well, and how the image is pulled once
 /// it was pulled.
 pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
+    // A container cannot be put under a lease, or freed of it, while it runs.
+    if task.lease != Policy::of(&service.spec).lease() {
+        return true;
+    }
     if task.spec_version == service.spec_version {
         return false;
     }

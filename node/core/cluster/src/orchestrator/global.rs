@@ -1,12 +1,12 @@
 //! A global service: one task on every node that qualifies.
 
 use super::slot::{self, Slot};
-use super::{Scene, restart, update};
+use super::{Scene, restart, stranded, succession, update};
 use crate::constraint;
 use crate::scheduler::filter::platform;
 use crate::step::earliest;
-use crate::task::{self, is_lost, is_wanted, shut_down};
-use shoal_raft_objects::{Availability, Membership, Node, Service, TaskState, Time};
+use crate::task::{self, is_lost, shut_down};
+use shoal_raft_objects::{Availability, Membership, Node, Service, StopReason, Task, TaskState, Time};
 use std::collections::BTreeSet;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
@@ -24,16 +24,17 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
             }
             Some(node) if constraint::satisfies(node, &service.spec.task_template) => {
                 // Down or drained, not unfit: what it ran stays visible as history.
-                end(scene, slot, TaskState::Shutdown);
+                slot.wanted().for_each(|task| vacate(scene, service, task));
             }
-            _ => end(scene, slot, TaskState::Remove),
+            Some(_) => remove(scene, slot, StopReason::Constraints),
+            None => remove(scene, slot, StopReason::NodeRemoved),
         }
     }
     for node in nodes.iter() {
         let new_here = node.spec.availability == Availability::Active && qualifies(service, node);
         if new_here && !occupied.contains(&node.id) && !scene.draft.is_full() {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
-            restart::hold_back(scene.draft.state(), &mut new);
+            succession::hold_back(scene.draft.state(), &mut new);
             scene.draft.create_task(new);
         }
     }
@@ -60,13 +61,28 @@ pub(crate) fn qualifies(service: &Service, node: &Node) -> bool {
         && platform::supports(node, &service.spec.task_template)
 }
 
-fn end(scene: &mut Scene<'_, '_>, slot: &Slot, desired: TaskState) {
+/// Ends a wanted task whose node does not qualify, unless the node is only down.
+pub(super) fn vacate(scene: &mut Scene<'_, '_>, service: &Service, task: &Task) {
     if scene.draft.is_full() {
         return;
     }
-    for task in &slot.tasks {
-        if is_wanted(task) || (desired == TaskState::Remove && task.desired < desired) {
-            shut_down(scene.draft, task, desired);
+    let reason = match scene.draft.state().node(&task.node_id) {
+        None => StopReason::NodeRemoved,
+        Some(node) if node.spec.availability == Availability::Drain => StopReason::NodeDrained,
+        Some(node) if is_lost(Some(node)) && constraint::satisfies(node, &service.spec.task_template) => {
+            stranded::set_aside(scene.draft, task);
+            return;
         }
+        Some(_) => StopReason::Constraints,
+    };
+    shut_down(scene.draft, task, TaskState::Shutdown, reason);
+}
+
+fn remove(scene: &mut Scene<'_, '_>, slot: &Slot, reason: StopReason) {
+    if scene.draft.is_full() {
+        return;
+    }
+    for task in slot.tasks.iter().filter(|task| task.desired < TaskState::Remove) {
+        shut_down(scene.draft, task, TaskState::Remove, reason);
     }
 }

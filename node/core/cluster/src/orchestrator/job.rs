@@ -2,10 +2,12 @@
 
 use super::slot;
 use super::{Scene, growth, restart, runs};
-use crate::orchestrator::global::qualifies;
-use crate::task::{self, is_over, is_wanted, shut_down};
+use crate::node_loss;
+use crate::orchestrator::global::{qualifies, vacate};
+use crate::task::{self, is_desired, is_over, shut_down};
+use shoal_api_types::swarm::RunState;
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{Availability, NodeId, Service, Task, TaskState, Time};
+use shoal_raft_objects::{Availability, NodeId, Service, StopReason, Task, TaskState, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -67,7 +69,7 @@ fn global(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
             Some(node) if qualifies(service, node) => restart::replace_ended(scene, service, slot),
             _ => {
                 for task in slot.wanted().filter(|t| !is_over(t)) {
-                    shut_down(scene.draft, task, TaskState::Shutdown);
+                    vacate(scene, service, task);
                 }
             }
         }
@@ -96,23 +98,31 @@ fn present(scene: &Scene<'_, '_>, service: &Service) -> Vec<Arc<Task>> {
 /// these may still be running.
 fn retire(scene: &mut Scene<'_, '_>, service: &Service, is_idle: bool) -> bool {
     let mut is_stopping = false;
+    // A run that failed by the loss of a node may still complete there, until the next one begins.
+    let has_failed = service
+        .runs
+        .last()
+        .is_some_and(|run| run.state == RunState::Failed);
     for task in scene.tasks(&service.id) {
         let is_present = task.job_iteration == Some(service.job_iteration);
-        if is_present && (!is_idle || task.status.state == TaskState::Complete) {
+        if is_present
+            && (!is_idle || task.status.state == TaskState::Complete || (has_failed && !is_over(&task)))
+        {
             continue;
         }
         let is_recorded = service
             .runs
             .iter()
             .any(|run| task.job_iteration == Some(run.iteration));
-        let node = scene.draft.state().node(&task.node_id).map(|node| &**node);
-        is_stopping |= is_recorded && task::occupies(&task) && !task::is_lost(node);
+        let state = scene.draft.state();
+        let is_awaited = !task::is_on_lost_node(state, &task) || node_loss::delay(state, &task).is_some();
+        is_stopping |= is_recorded && task::occupies(&task) && is_awaited;
         let desired = match is_recorded {
             true => TaskState::Shutdown,
             false => TaskState::Remove,
         };
-        if task.desired < desired && (is_wanted(&task) || is_over(&task)) && !scene.draft.is_full() {
-            shut_down(scene.draft, &task, desired);
+        if task.desired < desired && (is_desired(&task) || is_over(&task)) && !scene.draft.is_full() {
+            shut_down(scene.draft, &task, desired, StopReason::RunEnded);
         }
     }
     is_stopping

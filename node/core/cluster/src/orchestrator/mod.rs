@@ -1,6 +1,6 @@
 //! One service after the other: which tasks it has and which it should have.
 //!
-//! For one service, in this order: what cannot stay where it is (enforcer), its schedule or rebalance, its
+//! For one service, in this order: what cannot stay where it is (enforcer), stranded tasks, its schedule or rebalance, its
 //! dependencies, what must be counted against a rolling
 //! update before anything replaces it, scale down, restart what ended, scale up, the rolling update's next slots,
 //! promotion of tasks that waited for their turn, and the reaper.
@@ -16,6 +16,8 @@ mod replicated;
 pub(crate) mod restart;
 pub mod runs;
 mod slot;
+mod stranded;
+pub(crate) mod succession;
 pub(crate) mod update;
 
 pub use dirty::is_dirty;
@@ -28,7 +30,7 @@ use crate::step::earliest;
 use crate::task::{is_over, shut_down};
 use crate::{enforcer, reaper};
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{IdSource, Service, ServiceId, Task, TaskId, TaskState, Time};
+use shoal_raft_objects::{IdSource, Service, ServiceId, StopReason, Task, TaskId, TaskState, Time};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -76,16 +78,18 @@ pub(crate) fn reconcile(
     ids: &mut dyn IdSource,
 ) -> Option<Time> {
     if id.is_empty() {
-        return attachments(draft, id);
+        return attachments(draft, id, memory);
     }
     draft.begin_batch(id);
     let Some(service) = draft.state().service(id).cloned() else {
         orphaned_service(draft, id);
-        let wake_at = enforcer::abandon(draft, id);
+        let wake_at = enforcer::abandon(draft, id, &mut memory.refusals);
         reaper::reap(draft, id, 0);
         return wake_at;
     };
-    let mut wake_at = enforcer::abandon(draft, id);
+    let mut wake_at = enforcer::abandon(draft, id, &mut memory.refusals);
+    stranded::settle(draft, &service);
+    enforcer::attribute_failures(draft, id);
     // No task is made, or stopped for another, before it is known which image the new one would run.
     if service.is_image_pending() {
         return wake_at;
@@ -134,8 +138,8 @@ fn orchestrate(
 }
 
 /// Places of users' own containers belong to no service. Their nodes give them up, or are gone themselves.
-fn attachments(draft: &mut Draft<'_>, none: &ServiceId) -> Option<Time> {
-    let wake_at = enforcer::abandon(draft, none);
+fn attachments(draft: &mut Draft<'_>, none: &ServiceId, memory: &mut Memory) -> Option<Time> {
+    let wake_at = enforcer::abandon(draft, none, &mut memory.refusals);
     let over: Vec<Arc<Task>> = draft
         .state()
         .tasks_of_service(none)
@@ -153,7 +157,7 @@ fn orphaned_service(draft: &mut Draft<'_>, id: &ServiceId) {
         if draft.is_full() {
             break;
         }
-        shut_down(draft, task, TaskState::Remove);
+        shut_down(draft, task, TaskState::Remove, StopReason::ServiceRemoved);
     }
 }
 

@@ -8,7 +8,7 @@ use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies, shut
 use shoal_api_types::swarm::{ModeKind, RebalanceMove, RebalancePlan, RebalanceState};
 use shoal_node_core_schedule::rebalance::{LABEL, automatic_after};
 use shoal_raft_objects::orchestration::{Handover, Rebalance};
-use shoal_raft_objects::{FeatureLevel, Node, Service, ServiceId, Task, TaskId, TaskState, Time};
+use shoal_raft_objects::{FeatureLevel, Node, Service, ServiceId, StopReason, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow::{self, Break, Continue};
@@ -269,7 +269,7 @@ fn follow(scene: &mut Scene<'_, '_>, service: &Service, handover: &Handover) -> 
         _ if !runs => Continue(deadline),
         _ if proven_at > now => Continue(Some(proven_at)),
         Some(old) => {
-            shut_down(scene.draft, &old, TaskState::Shutdown);
+            shut_down(scene.draft, &old, TaskState::Shutdown, StopReason::Rebalanced);
             Continue(None)
         }
         None => store(scene, service, |rebalance| {
@@ -286,12 +286,12 @@ fn stop(scene: &mut Scene<'_, '_>, service: &Service, why: &str) -> Flow {
         && let Some(new) = state.task(&handover.new).filter(|new| !is_over(new)).cloned()
     {
         if !is_assigned(&new) {
-            shut_down(scene.draft, &new, TaskState::Remove);
+            shut_down(scene.draft, &new, TaskState::Remove, StopReason::Rebalanced);
         } else if state
             .task(&handover.old)
             .is_some_and(|old| is_wanted(old) && is_alive(state, old))
         {
-            shut_down(scene.draft, &new, TaskState::Shutdown);
+            shut_down(scene.draft, &new, TaskState::Shutdown, StopReason::Rebalanced);
         }
     }
     store(scene, service, |rebalance| {

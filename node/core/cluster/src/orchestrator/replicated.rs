@@ -1,11 +1,12 @@
 //! A replicated service: so many slots, wherever they fit.
 
 use super::slot::{self, Slot};
-use super::{Scene, growth, restart, update};
+use super::{Scene, growth, restart, succession, update};
 use crate::moves::Reserved;
 use crate::step::earliest;
 use crate::task::{self, shut_down};
-use shoal_raft_objects::{NodeId, Service, TaskState, Time};
+use shoal_raft_objects::{NodeId, Service, StopReason, TaskState, Time};
+use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -15,13 +16,13 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
     let slots = slot::group(tasks.clone());
     // A replica that is stopped for a move counts, but displaces none with a lower number.
     let stopped = moving.slots.range(..=replicas).count() as u64;
-    let (kept, surplus) = keep(slots, service, replicas - stopped);
+    let (kept, surplus) = keep(scene.draft.state(), slots, service, replicas - stopped);
     for slot in &surplus {
         if scene.draft.is_full() {
             break;
         }
         for task in slot.tasks.iter().filter(|t| t.desired < TaskState::Remove) {
-            shut_down(scene.draft, task, TaskState::Remove);
+            shut_down(scene.draft, task, TaskState::Remove, StopReason::ScaledDown);
         }
     }
     for slot in &kept {
@@ -51,13 +52,15 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service, replicas: 
 
 /// The slots that stay and those that are too many. Slots that run nothing go first, then those on nodes that have
 /// most replicas, so what stays is spread evenly.
-fn keep(slots: Vec<Slot>, service: &Service, replicas: u64) -> (Vec<Slot>, Vec<Slot>) {
+fn keep(state: &State, slots: Vec<Slot>, service: &Service, replicas: u64) -> (Vec<Slot>, Vec<Slot>) {
     let mut counted: Vec<Slot> = slots.into_iter().filter(|slot| slot.counts(service)).collect();
     let replicas = usize::try_from(replicas).unwrap_or(usize::MAX);
     if counted.len() <= replicas {
         return (counted, Vec::new());
     }
-    counted.sort_by_key(|slot| (!slot.is_running(), slot.number));
+    let is_idle =
+        |slot: &Slot| !slot.is_running() || slot.wanted().all(|task| task::is_on_lost_node(state, task));
+    counted.sort_by_key(|slot| (is_idle(slot), slot.number));
     let mut on_node: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut ranked: Vec<_> = counted
         .into_iter()
@@ -69,7 +72,7 @@ fn keep(slots: Vec<Slot>, service: &Service, replicas: u64) -> (Vec<Slot>, Vec<S
                 .unwrap_or_default();
             let nth = on_node.entry(node).or_default();
             *nth += 1;
-            ((!slot.is_running(), *nth, slot.number), slot)
+            ((is_idle(&slot), *nth, slot.number), slot)
         })
         .collect();
     ranked.sort_by_key(|(rank, _)| *rank);
@@ -108,7 +111,7 @@ fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, taken: &BTreeSet<u64>,
             scene.wall(),
             scene.ids,
         );
-        restart::hold_back(scene.draft.state(), &mut new);
+        succession::hold_back(scene.draft.state(), &mut new);
         scene.draft.create_task(new);
     }
 }

@@ -1,25 +1,31 @@
 //! What ended is started again, as the restart policy says.
 
-use super::slot::{Slot, replica_tasks};
-use super::{Scene, nanos, update};
-use crate::enforcer::{self, Reason};
+use super::slot::Slot;
+use super::{Scene, nanos, stranded, succession, update};
+use crate::enforcer;
 use crate::step::earliest;
-use crate::task::{self, is_lost, is_over, is_wanted, shut_down};
+use crate::task::{self, is_on_lost_node, is_over, shut_down};
 use shoal_node_core_schedule::cron;
-use shoal_raft_objects::service::RestartCondition;
-use shoal_raft_objects::{Service, Task, TaskState, Time};
-use shoal_raft_store::State;
+use shoal_raft_objects::service::{RestartCondition, UpdateState};
+use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Docker's default between the end of a task and the start of the next.
 const DELAY: Duration = Duration::from_secs(5);
-/// How long a replacement waits for the task before it to stop, beyond the time that the task itself is given for that.
-const STOP_MAX: Duration = Duration::from_secs(60);
+/// Replaces that delay after a fault of the node. Such attempts are unlimited, so they must not follow at once.
+const NODE_FAULT_DELAY: Duration = Duration::from_secs(1);
+/// The end of a task of a removed service wakes no other service, so a successor with a lease polls for it.
+const RIVAL_POLL: Duration = Duration::from_secs(1);
 
 /// Whether the policy lets this task be followed by another. Depends on the task alone, so the answer for a task that
 /// has ended never changes.
 pub(crate) fn allowed(task: &Task) -> bool {
+    // The program never ran, or a service's task was lost with its node.
+    let is_expired = task.lease.is_some() && task.job_iteration.is_none();
+    if task.status.node_fault && (task.status.state == TaskState::Rejected || is_expired) {
+        return true;
+    }
     // Docker's default would retry a scheduled run for ever, and so skip all later ones.
     if task.job_iteration.is_some()
         && task.spec.restart_policy.is_none()
@@ -39,7 +45,7 @@ pub(crate) fn allowed(task: &Task) -> bool {
     }
     match policy.max_attempts {
         None | Some(0) => true,
-        Some(max) => task.restarts < max || window_is_over(task, task.meta.entered),
+        Some(max) => task.status.node_fault || task.restarts < max || window_is_over(task, task.meta.entered),
     }
 }
 
@@ -49,12 +55,8 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
         return;
     }
     for old in slot.wanted() {
-        let node = scene.draft.state().node(&old.node_id).cloned();
-        let placed = task::is_assigned(old);
-        let lost = placed && is_lost(node.as_deref());
-        let leaves = node
-            .as_deref()
-            .and_then(|node| enforcer::must_leave(service, old, node));
+        let lost = is_on_lost_node(scene.draft.state(), old);
+        let leaves = enforcer::must_leave(scene.draft.state(), service, old);
         let done = old.job_iteration.is_some() && old.status.state == TaskState::Complete;
         if done || !(is_over(old) || lost || leaves.is_some()) {
             continue;
@@ -63,18 +65,42 @@ pub(crate) fn replace_ended(scene: &mut Scene<'_, '_>, service: &Service, slot: 
             // It ended before its turn (its image cannot be had): the delay is sat out all the same.
             continue;
         }
-        if leaves == Some(Reason::Unfit) {
+        if leaves == Some(StopReason::Constraints) {
             enforcer::explain(scene.draft, old);
         }
-        shut_down(scene.draft, old, TaskState::Shutdown);
+        if let Some(reason) = leaves {
+            shut_down(scene.draft, old, TaskState::Shutdown, reason);
+        } else if !lost {
+            scene.draft.desire(old, TaskState::Shutdown, None);
+        } else if !stranded::set_aside(scene.draft, old) {
+            continue;
+        }
         if has_stand_in(scene, service, slot, old) {
             continue;
         }
-        if allowed(old) && slot.wanted().filter(|other| is_same_version(old, other)).count() < 2 {
-            let new = replacement(scene, service, slot, old, lost);
+        // A task that only changes its node needs no attempt. A job that may have begun is repeated only by its policy.
+        let moves =
+            !is_over(old) && (old.job_iteration.is_none() || leaves == Some(StopReason::NodeCondition));
+        if (moves || allowed(old)) && slot.wanted().filter(|other| is_same_version(old, other)).count() < 2 {
+            let keeps = leaves != Some(StopReason::Constraints) && keeps_version(scene, service, old, lost);
+            let own = keeps.then(|| task::version_of(service, old));
+            let new = replacement(scene, own.as_ref().unwrap_or(service), slot, old, lost);
             scene.draft.create_task(new);
         }
     }
+}
+
+/// Whether an outdated task is followed by its own version. The new one is known to fail while the update is paused, and a
+/// lost node must not advance an update faster than its parallelism allows.
+fn keeps_version(scene: &Scene<'_, '_>, service: &Service, old: &Task, lost: bool) -> bool {
+    let keeps = match service.update_status.as_ref().map(|status| status.state) {
+        Some(UpdateState::Paused) => true,
+        Some(UpdateState::Updating | UpdateState::RollbackPaused) => {
+            lost && old.status.state == TaskState::Running
+        }
+        _ => false,
+    };
+    keeps && old.job_iteration.is_none() && scene.is_dirty(service, old)
 }
 
 /// During a start-first update a slot has a task of either version. The old one is not replaced, as the new one is its
@@ -99,18 +125,12 @@ pub(crate) fn promote(scene: &mut Scene<'_, '_>, tasks: &[Arc<Task>]) -> Option<
         .iter()
         .filter(|t| t.desired == TaskState::Ready && !is_over(t))
     {
-        let mut at = task.start_after.unwrap_or_default();
-        for before in in_the_way(scene.draft.state(), task) {
-            let grace = before
-                .spec
-                .container_spec
-                .as_ref()
-                .and_then(|c| c.stop_grace_period);
-            let grace = grace.map_or(Duration::ZERO, nanos);
-            at = at.max(before.meta.changed.after(STOP_MAX + grace));
-        }
+        let poll = task.lease.map(|_| now.after(RIVAL_POLL));
+        let Some(at) = succession::start_time(scene.draft.state(), task).or(poll) else {
+            continue;
+        };
         if at <= scene.now() {
-            scene.draft.desire(task, after_waiting(task));
+            scene.draft.desire(task, after_waiting(task), None);
         } else {
             wake_at = earliest(wake_at, Some(at));
         }
@@ -131,32 +151,19 @@ pub(crate) fn after_waiting(task: &Task) -> TaskState {
     }
 }
 
-/// Tasks that still run (or may) where `new` is to take their place.
-fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a Arc<Task>> {
-    replica_tasks(state, new).filter(|old| {
-        !is_wanted(old) && task::occupies(old) && !is_lost(state.node(&old.node_id).map(|n| &**n))
-    })
-}
-
-/// Keeps `new` from starting while an earlier task of its replica is still stopping.
-pub(crate) fn hold_back(state: &State, new: &mut Task) {
-    if in_the_way(state, new).next().is_some() {
-        new.desired = TaskState::Ready;
-    }
-}
-
 fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &Task, lost: bool) -> Task {
     let now = scene.now();
     let mut new = task::new(service, old.slot, global_node(old), scene.wall(), scene.ids);
     let wanted = new.desired;
     // An update under way watches each first task of its spec in a slot, and one that only had to change its node.
-    let moves = old.by_update && old.status.state < TaskState::Running;
+    let moves = old.by_update && (old.status.state < TaskState::Running || old.status.node_fault);
     new.by_update = update::is_under_way(service) && (moves || scene.is_dirty(service, old));
-    if is_over(old) && new.by_update {
+    let own_fault = is_over(old) && !old.status.node_fault;
+    if own_fault && new.by_update {
         // Delay and attempts belong to the spec that failed: a rollback restores the slot at once.
         return new;
     }
-    if is_over(old) && !lost {
+    if own_fault && !lost {
         let policy = old.spec.restart_policy.clone().unwrap_or_default();
         let delay = policy.delay.map_or(DELAY, nanos);
         if !delay.is_zero() {
@@ -165,10 +172,13 @@ fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &
         }
         count(slot, old, &mut new, now);
     } else {
-        // The node is to blame, not the task: no delay, and no attempt of the policy is used up.
+        // The node is to blame, not the task: neither the delay nor an attempt of the policy applies.
         new.restarts = old.restarts;
         new.restarts_since = old.restarts_since;
-        new.start_after = old.start_after;
+        new.start_after = match is_over(old) && !lost {
+            true => Some(now.after(NODE_FAULT_DELAY)),
+            false => old.start_after,
+        };
         if !lost {
             // It may still be running there for a while.
             new.desired = TaskState::Ready;
@@ -176,6 +186,7 @@ fn replacement(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, old: &
             new.desired = TaskState::Ready;
         }
     }
+    succession::hold_back(scene.draft.state(), &mut new);
     debug_assert!(new.desired <= wanted);
     new
 }
@@ -190,7 +201,7 @@ fn count(slot: &Slot, old: &Task, new: &mut Task, now: Time) {
         let attempts = slot
             .tasks
             .iter()
-            .filter(|t| is_same_version(t, old) && task::ended_by_itself(t));
+            .filter(|t| is_same_version(t, old) && task::ended_by_itself(t) && !t.status.node_fault);
         let within = attempts
             .map(|t| t.meta.entered)
             .filter(|at| now.since(*at) <= window(old));

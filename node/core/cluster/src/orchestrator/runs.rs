@@ -41,8 +41,15 @@ pub fn request(state: &State, job: &Service, replace: bool, now: Now) -> Result<
 pub fn current(state: &State, job: &Service) -> Option<Run> {
     let iteration = job.job_iteration;
     let recorded = job.runs.last().filter(|run| run.iteration == iteration);
-    if recorded.is_some_and(|run| run.state != RunState::Running) {
-        return recorded.cloned();
+    if let Some(ended) = recorded.filter(|run| run.state != RunState::Running) {
+        // A node that was lost may return with its task completed.
+        let revised = (ended.state == RunState::Failed)
+            .then(|| with_outcome(ended.clone(), job, &slots(state, job, iteration)));
+        return Some(
+            revised
+                .filter(|run| run.state == RunState::Completed)
+                .unwrap_or_else(|| ended.clone()),
+        );
     }
     let slots = slots(state, job, iteration);
     if iteration == 0 && slots.is_empty() && recorded.is_none() && cron::is_scheduled(&job.spec) {
@@ -148,13 +155,17 @@ fn with_outcome(mut run: Run, job: &Service, slots: &[Slot]) -> Run {
     if (slots.len() as u64) < total || wanted.any(|task| !is_over(task) || restart::allowed(task)) {
         return run;
     }
-    let last_tasks = || slots.iter().filter_map(Slot::newest);
+    let last_tasks = || {
+        slots
+            .iter()
+            .filter_map(|slot| slot.wanted().last().or(slot.newest()))
+    };
     run.ended_at = last_tasks()
         .map(|task| task.meta.updated_at)
         .chain([run.started_at])
         .max();
     match last_tasks().find(|task| task.status.state != TaskState::Complete) {
-        None => (run.state, run.exit_code) = (RunState::Completed, Some(0)),
+        None => (run.state, run.exit_code, run.error) = (RunState::Completed, Some(0), String::new()),
         Some(task) => {
             run.state = RunState::Failed;
             let exit_code = task
@@ -163,7 +174,7 @@ fn with_outcome(mut run: Run, job: &Service, slots: &[Slot]) -> Run {
                 .as_ref()
                 .map(|container| container.exit_code);
             run.exit_code = exit_code.filter(|code| *code > 0);
-            run.error = match ended_by_itself(task) {
+            run.error = match ended_by_itself(task) && task.stop_reason.is_none() {
                 true => task.status.err.chars().take(ERROR_MAX).collect(),
                 false => "the task's node became unavailable".into(),
             };

@@ -1,7 +1,7 @@
 //! Which node runs which task.
 //!
 //! Tasks of one service and spec are placed as a group: every node passes the [`filter`]s once, then the best node is
-//! taken again and again from a heap. Best means: no streak of recent failures of this service, then the fewest of its
+//! taken again and again from a heap. Best means: no condition, no streak of recent failures of this service, then the fewest of its
 //! tasks, then that it has the [`volumes`], then the fewest tasks at all, then that it has the image. Spread preferences come
 //! before that. Whatever is in the view is placed at once; nothing waits for more to come.
 //!
@@ -11,6 +11,7 @@ mod failures;
 pub mod filter;
 mod fleet;
 pub(crate) mod rebalance;
+mod retry;
 mod spread;
 pub(crate) mod volume_names;
 pub(crate) mod volumes;
@@ -21,9 +22,11 @@ pub(crate) use fleet::{load_of, load_without};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
+use crate::orchestrator::succession;
 use crate::task::{PENDING, is_wanted};
 use filter::Pipeline;
-use shoal_raft_objects::{Node, ServiceId, Task, TaskId, TaskState};
+use retry::Retry;
+use shoal_raft_objects::{ConditionKind, Node, ServiceId, Task, TaskId, TaskState};
 use spread::{Candidate, Tree};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,7 +64,16 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
         draft.begin_batch(&service);
         let (bound, free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| !t.node_id.is_empty());
         place_bound(draft, memory, &bound);
-        place_free(draft, memory, &service, &free);
+        let mut by_retry: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for task in free {
+            by_retry
+                .entry(Retry::of(draft.state(), &task))
+                .or_default()
+                .push(task);
+        }
+        for (retry, tasks) in by_retry {
+            place_free(draft, memory, &service, &tasks, retry.as_ref());
+        }
     }
 }
 
@@ -133,12 +145,6 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
         .filter(|node| pipeline.admits(node, memory.fleet.load(&node.id)));
     let reason = match admitted.min_by_key(|node| memory.fleet.load(&node.id).of_service(&task.service_id)) {
         None => pipeline.explain_nodes(),
-        Some(node) if volumes::still_in_use(draft.state(), task, node) => {
-            format!(
-                "{}: the replica's last task has not stopped yet",
-                node.display_name()
-            )
-        }
         Some(node) => return assign(draft, memory, task, node),
     };
     refuse(
@@ -148,7 +154,13 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
     );
 }
 
-fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, tasks: &[Arc<Task>]) {
+fn place_free(
+    draft: &mut Draft<'_>,
+    memory: &mut Memory,
+    service: &ServiceId,
+    tasks: &[Arc<Task>],
+    retry: Option<&Retry>,
+) {
     let Some(first) = tasks.first() else {
         return;
     };
@@ -164,7 +176,7 @@ fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, t
         let load = memory.fleet.load(&node.id);
         tree.count(node, load.of_service(service));
         if pipeline.admits(node, load) {
-            let candidate = candidate(memory, first, &volumes, node);
+            let candidate = candidate(memory, first, &volumes, retry, node);
             ideal += usize::from(candidate.is_ideal());
             admitted.push((node, candidate));
         }
@@ -193,25 +205,45 @@ fn place_free(draft: &mut Draft<'_>, memory: &mut Memory, service: &ServiceId, t
         match node {
             Some(node) => {
                 assign(draft, memory, task, &node);
-                tree.replace_best(candidate(memory, task, &volumes, &node));
+                tree.replace_best(candidate(memory, task, &volumes, retry, &node));
             }
             None => refuse(draft, task, reasons.get_or_insert_with(|| Reasons::of(&pipeline))),
         }
     }
 }
 
-fn candidate(memory: &Memory, task: &Task, volumes: &[VolumeName], node: &Node) -> Candidate {
+fn candidate(
+    memory: &Memory,
+    task: &Task,
+    volumes: &[VolumeName],
+    retry: Option<&Retry>,
+    node: &Node,
+) -> Candidate {
     let (service, load) = (&task.service_id, memory.fleet.load(&node.id));
-    Candidate {
+    let mut candidate = Candidate {
+        impaired: is_impaired(node),
+        failed_last: false,
         failures: memory.failures.penalty(&node.id, service, task.spec_version),
         of_service: load.of_service(service),
         missing_volumes: volumes.iter().filter(|name| !name.is_on(node)).count(),
         total: load.total(),
         lacks_image: !crate::images::is_held(task, node),
+    };
+    if let Some(retry) = retry {
+        retry.adjust(&node.id, &mut candidate);
     }
+    candidate
+}
+
+/// Whether the node gets only the tasks that fit nowhere else.
+fn is_impaired(node: &Node) -> bool {
+    node.has_condition(ConditionKind::MemoryPressure) || node.has_condition(ConditionKind::DataPathBroken)
 }
 
 fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) {
+    if let Some(reason) = succession::obstacle(draft.state(), task, node) {
+        return refuse(draft, task, &Reasons::new(&reason, &reason));
+    }
     let mut task = task.clone();
     task.node_id = node.id.clone();
     if let Some(image) = crate::images::found_since(draft.state(), &task) {

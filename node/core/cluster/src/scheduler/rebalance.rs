@@ -7,6 +7,7 @@
 use super::filter::Pipeline;
 use super::spread::Tree;
 use super::{Load, load_of, volume_names};
+use crate::node_loss::{self, Policy};
 use crate::task::{is_wanted, occupies};
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ModeKind, RebalanceMove};
@@ -18,6 +19,12 @@ use std::collections::BTreeMap;
 pub(crate) fn obstacle(state: &State, service: &Service) -> Option<String> {
     if !matches!(service.spec.mode.kind(), ModeKind::Replicated { .. }) {
         return Some("it is not a replicated service".into());
+    }
+    if Policy::of(&service.spec) != Policy::Replace {
+        return Some(format!(
+            "its label {} rules out two tasks of a replica",
+            node_loss::LABEL
+        ));
     }
     let spec = &service.spec.task_template;
     if let Some(volume) = volume_names::sources(spec).next() {
@@ -105,7 +112,7 @@ impl<'a> Planner<'a> {
             // A paused node keeps what it has.
             replicas.retain(|task| node.is_schedulable() && task.status.state == TaskState::Running);
             replicas.sort_by_key(|task| task.slot);
-            let load = is_target(node).then(|| load_of(state, &node.id));
+            let load = (is_target(node) && !super::is_impaired(node)).then(|| load_of(state, &node.id));
             sites.push(Site {
                 node,
                 levels,

@@ -12,11 +12,15 @@ use std::sync::Arc;
 /// What a node is judged by, the smaller the better, in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Candidate {
+    /// The node is short of memory, or its data path is broken.
+    pub impaired: bool,
     /// Recent failures of this service here, if there are so many that the node is avoided.
     pub failures: usize,
     pub of_service: u64,
     /// Volumes that would start empty here.
     pub missing_volumes: usize,
+    /// The replica's last task failed here.
+    pub failed_last: bool,
     pub total: u64,
     /// The image would have to be brought to it.
     pub lacks_image: bool,
@@ -25,7 +29,9 @@ pub struct Candidate {
 impl Candidate {
     /// No node with more tasks is better.
     pub fn is_ideal(&self) -> bool {
-        (self.failures, self.of_service, self.missing_volumes) == (0, 0, 0)
+        !self.impaired
+            && !self.failed_last
+            && (self.failures, self.of_service, self.missing_volumes) == (0, 0, 0)
     }
 }
 

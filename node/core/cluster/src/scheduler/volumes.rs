@@ -6,10 +6,10 @@
 
 use super::filter::platform;
 use super::volume_names::{VolumeName, sources};
-use crate::task::{by_age, is_assigned, is_wanted, occupies};
+use crate::task::{by_age, is_assigned};
 use crate::validate::{Invalid, invalid};
 use crate::{constraint, moves};
-use shoal_raft_objects::{Availability, Node, ServiceSpec, Task, TaskSpec, TaskState, VolumeStorage};
+use shoal_raft_objects::{Availability, Node, ServiceSpec, Task, TaskSpec, VolumeStorage};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
@@ -157,14 +157,6 @@ fn shares_volume(task: &Task, spec: &TaskSpec) -> bool {
     }
     let own = VolumeName::all(task, &task.spec);
     VolumeName::all(task, spec).iter().any(|name| name.is_among(&own))
-}
-
-/// Whether `task` would start beside the task that it replaces. A node that was cut off returns with that one still running, and
-/// two databases must not open the same files. A task that is held back waits for the stop on its node.
-pub(super) fn still_in_use(state: &State, task: &Task, node: &Node) -> bool {
-    let mut slot = state.tasks_of_slot(&task.service_id, task.slot);
-    task.desired > TaskState::Ready
-        && slot.any(|old| old.node_id == node.id && !is_wanted(old) && occupies(old))
 }
 
 /// The volumes that make a node preferred for the tasks of `task`'s version that nothing binds.

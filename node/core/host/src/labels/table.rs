@@ -35,6 +35,8 @@ pub(super) const ALL: &[Label] = &[
     label("io.shoal.promote", &[Place::Node], Values::OneOf(&["true", "false"])),
     label("shoal.update.progress-deadline", &[Place::Service], Values::Duration),
     label("shoal.volumes.affinity", &[Place::Service], Values::OneOf(&["sticky", "strict", "none"])),
+    label("shoal.node-loss", &[Place::Service], Values::OneOf(&["replace", "wait", "at-most-once"])),
+    label("shoal.node-loss.lease", &[Place::Service], Values::Duration),
     label("shoal.depends-on", &[Place::Service], Values::Parsed),
     label("shoal.depends-on.settle", &[Place::Service], Values::Parsed),
     label("shoal.cron", &[Place::Service], Values::Parsed),

@@ -12,6 +12,7 @@ pub mod removed_after_stop;
 pub mod scheduler_obeys;
 pub mod secret_versions_kept;
 pub mod stays_with_volume;
+pub mod stops_have_reasons;
 
 use shoal_raft_store::State;
 
@@ -21,7 +22,7 @@ pub type Verdict = Result<(), String>;
 type Check = fn(&State, &State) -> Verdict;
 
 /// All of them, with their names.
-pub const ALL: [(&str, Check); 12] = [
+pub const ALL: [(&str, Check); 13] = [
     ("bounded_history", bounded_history::check),
     ("failure_by_stage", failure_by_stage::check),
     ("forward_only", forward_only::check),
@@ -34,6 +35,7 @@ pub const ALL: [(&str, Check); 12] = [
     ("scheduler_obeys", scheduler_obeys::check),
     ("secret_versions_kept", secret_versions_kept::check),
     ("stays_with_volume", stays_with_volume::check),
+    ("stops_have_reasons", stops_have_reasons::check),
 ];
 
 /// Panics with the name of the first invariant that the entry violates.

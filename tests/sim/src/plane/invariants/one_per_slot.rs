@@ -1,4 +1,5 @@
-//! At most one task of a slot is wanted running, and two only while a start-first update or a rebalance replaces it.
+//! At most one task of a slot is wanted running, and two only while a start-first update or a rebalance replaces it. Stranded
+//! tasks do not count.
 
 use super::{Verdict, changed};
 use shoal_raft_objects::{Service, Task, TaskState};
@@ -43,7 +44,9 @@ fn slot_of<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Tas
 }
 
 fn counts(task: &Task) -> bool {
-    (TaskState::Running..=TaskState::Complete).contains(&task.desired) && !task.status.state.is_terminal()
+    (TaskState::Running..=TaskState::Complete).contains(&task.desired)
+        && !task.status.state.is_terminal()
+        && !task.stranded
 }
 
 fn may_overlap(service: &Service) -> bool {

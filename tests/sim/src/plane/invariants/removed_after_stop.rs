@@ -1,7 +1,7 @@
 //! A task leaves the state only after it has stopped, or if it never had a node or its node is no longer a member.
 
 use super::Verdict;
-use shoal_raft_objects::TaskState;
+use shoal_raft_objects::{NodeState, TaskState};
 use shoal_raft_store::State;
 
 pub fn check(before: &State, after: &State) -> Verdict {
@@ -13,7 +13,14 @@ pub fn check(before: &State, after: &State) -> Verdict {
     for old in before.tasks().iter().filter(|old| after.task(&old.id).is_none()) {
         let assigned = old.status.state >= TaskState::Assigned;
         let member = after.node(&old.node_id).is_some();
-        if assigned && member && !old.status.state.is_terminal() {
+        // One entry may both end a task whose lease has expired and delete it.
+        let expired = old
+            .lease
+            .zip(after.node(&old.node_id))
+            .is_some_and(|(lease, node)| {
+                node.status.state == NodeState::Down && after.clock().since(node.status.since) > lease
+            });
+        if assigned && member && !expired && !old.status.state.is_terminal() {
             return Err(format!(
                 "{} was forgotten while it was {}",
                 old.id,

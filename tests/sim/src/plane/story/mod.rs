@@ -81,6 +81,7 @@ pub fn command(world: &mut World, line: &str, out: &mut String) {
         "kill" => world.kill(name),
         "boot" => world.boot(name),
         "cut" => world.disconnect(name),
+        "silence" => world.silence(name),
         "mend" => world.connect(name),
         "leader" => world.change_leader(),
         "drain" => world.change_node(name, |node| node.spec.availability = Availability::Drain),

@@ -1,6 +1,7 @@
 //! The commands that print.
 
 use crate::plane::world::World;
+use shoal_node_core_cluster::is_desired;
 use shoal_node_core_cluster::secret_versions::is_earlier;
 use shoal_raft_objects::{Task, TaskState};
 use std::collections::BTreeMap;
@@ -35,6 +36,9 @@ pub(super) fn ps(world: &World, name: &str, out: &mut String) {
             task.desired.name(),
             task.status.state.name()
         );
+        if task.stranded && is_desired(task) {
+            line.push_str(", stranded");
+        }
         if !task.status.err.is_empty() {
             let _ = write!(line, " ({})", task.status.err);
         }
@@ -91,7 +95,7 @@ pub(super) fn settled(world: &mut World, name: &str, max: Duration, out: &mut St
             .state
             .tasks()
             .iter()
-            .filter(|t| t.service.name == name && t.desired <= TaskState::Running)
+            .filter(|t| t.service.name == name && t.desired <= TaskState::Running && !t.stranded)
             .collect();
         !wanted.is_empty() && wanted.iter().all(|t| t.status.state == TaskState::Running)
     });

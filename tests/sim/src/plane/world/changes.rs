@@ -9,7 +9,8 @@ use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
-    Kind, NetworkSpec, Node, NodeState, Object, Service, ServiceId, ServiceSpec, UpdateStatus, Write,
+    FeatureLevel, Kind, NetworkSpec, Node, NodeState, Object, Service, ServiceId, ServiceSpec, UpdateStatus,
+    Write,
 };
 
 impl World {
@@ -42,6 +43,7 @@ impl World {
         node.description.architecture = "x86_64".into();
         node.description.nano_cpus = 4_000_000_000;
         node.description.memory_bytes = 8 << 30;
+        node.description.set_feature_level(FeatureLevel::CURRENT);
         node.status.state = NodeState::Ready;
         node.status.since = self.now;
         let id = node.id.clone();
@@ -50,6 +52,7 @@ impl World {
             agent: Agent::new(id.clone()),
             connected: true,
             alive: true,
+            responds: false,
             wall_error: 0,
             sent: None,
             touched: Touched::default(),
@@ -173,6 +176,7 @@ impl World {
     pub fn kill(&mut self, name: &str) {
         if let Some(host) = self.hosts.get_mut(&name.into()) {
             host.alive = false;
+            host.responds = false;
             host.sent = None;
             host.agent.lose_everything();
         }
@@ -189,8 +193,23 @@ impl World {
     pub fn disconnect(&mut self, name: &str) {
         if let Some(host) = self.hosts.get_mut(&name.into()) {
             host.connected = false;
+            host.responds = false;
             host.sent = None;
         }
+    }
+
+    /// The daemon falls silent, and the host keeps responding on the data path.
+    pub fn silence(&mut self, name: &str) {
+        self.disconnect(name);
+        if let Some(host) = self.hosts.get_mut(&name.into()) {
+            host.responds = host.alive;
+        }
+    }
+
+    /// A new leader among managers that have all just started.
+    pub fn start_cold(&mut self) {
+        self.change_leader();
+        self.memory.liveness.cold_start(self.now);
     }
 
     pub fn connect(&mut self, name: &str) {

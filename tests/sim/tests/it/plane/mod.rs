@@ -1,6 +1,7 @@
 mod clocks;
 mod huge;
 mod moves;
+mod node_loss;
 mod random;
 mod rebalance;
 mod restarts;

@@ -26,7 +26,10 @@ pub(super) fn service(name: &str, image: &str, replicas: u64) -> ServiceSpec {
 }
 
 /// Changes of a service, as stories write them.
-const OPTIONS: [&str; 12] = [
+const OPTIONS: [&str; 15] = [
+    "shoal.node-loss=wait",
+    "shoal.node-loss=at-most-once",
+    "shoal.node-loss=replace",
     "volume=data",
     "volume=data affinity=strict",
     "volume=other affinity=sticky",
@@ -50,7 +53,7 @@ pub(super) fn disturb(world: &mut World) {
     let nodes: Vec<String> = world.state.nodes().iter().map(|n| n.id.to_string()).collect();
     let node = world.dice.pick(&nodes).cloned().unwrap_or_default();
     let name = ["a", "b", "c", "g"][world.dice.below(4)];
-    match world.dice.below(22) {
+    match world.dice.below(23) {
         0 | 1 => {
             let replicas = world.dice.below(12) as u64;
             world.change(name, |s| {
@@ -95,6 +98,7 @@ pub(super) fn disturb(world: &mut World) {
             let options = OPTIONS[world.dice.below(OPTIONS.len())];
             update(world, name, options);
         }
+        20 => world.silence(&node),
         _ => {
             if world.service(name).is_none() {
                 match name {

@@ -2,6 +2,7 @@
 
 use super::graph::{Edge, edges};
 use super::{is_current, is_held};
+use crate::node_loss;
 use crate::orchestrator::{Slot, restart, runs, slot, update};
 use crate::task::{ended_by_itself, is_wanted, waits_for};
 use shoal_api_types::swarm::DependencyState::{self, Failed, Met, Waiting};
@@ -149,6 +150,7 @@ fn judge_replicas(state: &State, service: &Service, condition: Condition) -> Dep
     }
     let (ready, behind): (Vec<_>, Vec<_>) = slots.iter().partition(|slot| {
         slot.wanted()
+            .filter(|task| task.status.state != TaskState::Running || node_loss::is_serving(state, task))
             .chain(slot.rested())
             .any(|task| meets(task, condition))
     });

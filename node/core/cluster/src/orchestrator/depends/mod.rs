@@ -15,7 +15,7 @@ use shoal_api_types::swarm::{DependencyState, DependencyStatus, ModeKind, RunSta
 use shoal_node_core_schedule::depends::{self, LABEL};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
-    Event, FeatureLevel, Object, Service, ServiceId, Task, TaskSpec, TaskState, Time, UpdateStatus,
+    Event, FeatureLevel, Object, Service, ServiceId, Task, TaskState, Time, UpdateStatus,
 };
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -203,14 +203,7 @@ pub(super) fn running_version(state: &State, service: &Service) -> Option<Servic
         .tasks_of_service(&service.id)
         .filter(|task| task.desired < TaskState::Remove);
     let model = tasks.max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))?;
-    let mut old = service.clone();
-    old.spec.task_template = TaskSpec::clone(&model.spec);
-    old.spec.labels.clone_from(&model.service.labels);
-    old.spec_version = model.spec_version;
-    old.image.clone_from(&model.image);
-    old.endpoint.ports.clone_from(&model.ports);
-    old.update_status = None;
-    Some(old)
+    Some(crate::task::version_of(service, model))
 }
 
 fn is_current(state: &State, service: &Service, task: &Task) -> bool {

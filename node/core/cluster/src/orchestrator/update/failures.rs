@@ -49,7 +49,7 @@ fn ended_early(scene: &mut Scene<'_, '_>, service: &Service, monitor: Duration) 
     for task in &tasks {
         if task.status.state == TaskState::Running {
             scene.running.entry(task.id.clone()).or_insert(task.meta.entered);
-        } else if is_over(task) && task.status.state < TaskState::Orphaned {
+        } else if is_over(task) && task.status.state < TaskState::Orphaned && !task.status.node_fault {
             // Not seen running, perhaps by another leader: the doubt counts against the update.
             let since = scene.running.get(&task.id);
             let ran = since.map_or(Duration::ZERO, |since| task.meta.entered.since(*since));

@@ -15,11 +15,12 @@ pub(crate) use failures::stops_on_failures;
 pub(crate) use status::{is_paused, is_under_way};
 
 use super::slot::Slot;
-use super::{Scene, current, rebalance, restart};
+use super::{Scene, current, rebalance, succession};
+use crate::node_loss;
 use crate::step::earliest;
 use crate::task::{self, is_over, shut_down};
 use policy::UpdatePolicy;
-use shoal_raft_objects::{NodeId, Service, Task, TaskState, Time};
+use shoal_raft_objects::{NodeId, Service, StopReason, Task, TaskState, Time};
 use status::Cause;
 use std::sync::Arc;
 
@@ -82,8 +83,13 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         }
         // A task cannot be held back once it is wanted running, so another takes its place. It leaves no history.
         replace(scene, service, slot, false);
-        shut_down(scene.draft, &new, TaskState::Remove);
+        shut_down(scene.draft, &new, TaskState::Remove, StopReason::Updated);
     }
+    // A node that is down cannot stop its task, so that replica has its turn when the node returns or is given up.
+    dirty.retain(|slot| {
+        slot.wanted()
+            .all(|task| node_loss::delay(scene.draft.state(), task).is_none())
+    });
     // What does not run loses nothing by being replaced first.
     dirty.sort_by_key(|slot| (slot.is_running(), slot.number));
     for slot in dirty
@@ -116,7 +122,8 @@ impl Progress {
         let now = scene.now();
         let runs = new.status.state == TaskState::Running;
         let monitored = runs && self.awaits(new.meta.entered.after(policy.monitor), now);
-        let proven = runs && !(monitored && policy.keeps_old());
+        let is_confirmed = runs && !task::is_on_lost_node(scene.draft.state(), &new);
+        let proven = is_confirmed && !(monitored && policy.keeps_old());
         if proven {
             retire_others(scene, slot, &new);
         }
@@ -182,7 +189,7 @@ fn look(scene: &Scene<'_, '_>, service: &Service, slot: &Slot) -> Look {
 /// The new task runs well: what it was made for may go.
 fn retire_others(scene: &mut Scene<'_, '_>, slot: &Slot, new: &Task) {
     for old in slot.wanted().filter(|task| task.id != new.id) {
-        shut_down(scene.draft, old, TaskState::Shutdown);
+        shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
     }
 }
 
@@ -196,16 +203,16 @@ fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, start_firs
     new.by_update = true;
     // Only what runs can be left running meanwhile.
     let running = slot.wanted().find(|task| task.status.state == TaskState::Running);
-    if let Some(running) = running.filter(|_| start_first) {
+    if let Some(running) = running.filter(|old| start_first && old.lease.is_none() && new.lease.is_none()) {
         // What an update before this one had begun is not waited for: two at a time, never three.
         for old in slot.wanted().filter(|old| old.id != running.id) {
-            shut_down(scene.draft, old, TaskState::Shutdown);
+            shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
         }
     } else {
         for old in slot.wanted() {
-            shut_down(scene.draft, old, TaskState::Shutdown);
+            shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);
         }
-        restart::hold_back(scene.draft.state(), &mut new);
+        succession::hold_back(scene.draft.state(), &mut new);
     }
     scene.draft.create_task(new);
 }

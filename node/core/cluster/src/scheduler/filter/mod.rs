@@ -2,6 +2,7 @@
 
 pub mod allow_list;
 pub mod constraints;
+pub mod disk;
 pub mod host_ports;
 pub mod max_replicas;
 pub mod platform;
@@ -32,6 +33,7 @@ impl Pipeline {
     pub fn new(task: &Task) -> Self {
         let filters = [
             Some(Box::new(ready::Ready) as Box<dyn Filter>),
+            Some(Box::new(disk::Disk)),
             allow_list::filter(task),
             resources::filter(task),
             constraints::filter(task),

@@ -1,0 +1,69 @@
+//! The managers' side of at-most-once tasks.
+//!
+//! A shim kills a leased task unless its node renews the lease. A manager grants a renewal from a linearizable read, and never
+//! to a node that is down. So every granted renewal was sent before the leader saw the node down in the committed state, and
+//! one lease after that moment the task is dead. A new leader counts from zero.
+
+use crate::draft::Draft;
+use crate::orchestrator::replica_tasks;
+use crate::task::{is_on_lost_node, occupies};
+use shoal_raft_objects::{NodeId, Task, TaskId, TaskState, Time};
+use shoal_raft_store::State;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Time for the kill to take effect.
+const KILL_MARGIN: Duration = Duration::from_secs(2);
+/// Clocks may differ in rate by one part in this many.
+const DRIFT: u32 = 50;
+
+/// Whether `node` may keep running `task`. `state` must come from a linearizable read that began after the request arrived.
+pub fn may_renew(state: &State, node: &NodeId, task: &TaskId) -> bool {
+    state
+        .task(task)
+        .is_some_and(|task| task.node_id == *node && occupies(task) && !is_on_lost_node(state, task))
+}
+
+/// Since when this leader knows that a node's renewals are refused.
+#[derive(Clone, Default, Debug)]
+pub(crate) struct Refusals(BTreeMap<NodeId, Time>);
+
+impl Refusals {
+    /// The node is up, or may be so soon.
+    pub fn end(&mut self, node: &NodeId) {
+        self.0.remove(node);
+    }
+
+    pub fn forget_unused(&mut self, state: &State) {
+        self.0
+            .retain(|node, _| state.tasks_of_node(node).next().is_some());
+    }
+
+    /// The time at which the task is certainly dead; `None` while its node can renew.
+    pub fn expiry(&mut self, draft: &Draft<'_>, task: &Task, lease: Duration) -> Option<Time> {
+        (is_on_lost_node(draft.committed(), task) && is_on_lost_node(draft.state(), task)).then(|| {
+            let since = self.0.entry(task.node_id.clone()).or_insert(draft.now);
+            since.after(lease + lease / DRIFT + KILL_MARGIN)
+        })
+    }
+}
+
+/// A task that must have ended before `task` starts, however long that takes, because one of the two has a lease.
+pub(crate) fn rival<'a>(state: &'a State, task: &'a Task) -> Option<&'a Arc<Task>> {
+    // After scaling down and up, or removing and creating the service, the same replica may have another slot or service id.
+    let services = task.lease.into_iter().flat_map(|_| state.services_with_tasks());
+    let removed = services
+        .filter(|id| **id == task.service_id || state.service(id).is_none())
+        .flat_map(|id| state.tasks_of_service(id))
+        .filter(|other| other.service_id != task.service_id || other.desired == TaskState::Remove)
+        .filter(|other| {
+            other.service.name == task.service.name && (task.slot != 0 || other.node_id == task.node_id)
+        });
+    replica_tasks(state, task).chain(removed).find(|other| {
+        other.id != task.id
+            && (task.lease.is_some() || other.lease.is_some())
+            && other.desired > TaskState::Ready
+            && occupies(other)
+    })
+}

@@ -1,0 +1,156 @@
+//! A service's policy for a lost node, and its effect on a task whose node is down.
+
+use crate::task::{is_desired, is_over};
+use crate::validate::{Invalid, invalid};
+use shoal_api_types::durations;
+use shoal_raft_objects::{Availability, HoldReason, NodeState, ServiceSpec, Task, TaskState};
+use shoal_raft_store::State;
+use std::time::Duration;
+
+pub const LABEL: &str = "shoal.node-loss";
+const LEASE_LABEL: &str = "shoal.node-loss.lease";
+const LEASE_DEFAULT: Duration = Duration::from_secs(30);
+/// A shorter lease would expire in an ordinary election.
+const LEASE_MIN: Duration = Duration::from_secs(5);
+const LEASE_MAX: Duration = Duration::from_secs(60 * 60);
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Policy {
+    /// Start a replacement, and stop the original once that runs.
+    Replace,
+    /// Start no replacement until the node is drained or removed.
+    Wait,
+    /// Start a replacement once the original's lease of this length has expired.
+    AtMostOnce(Duration),
+}
+
+impl Policy {
+    /// A value that an earlier build stored unchecked counts as the default.
+    pub fn of(spec: &ServiceSpec) -> Self {
+        match spec.labels.get(LABEL).map(String::as_str) {
+            Some("wait") => Self::Wait,
+            Some("at-most-once") => Self::AtMostOnce(parse_lease(spec).unwrap_or(LEASE_DEFAULT)),
+            _ => Self::Replace,
+        }
+    }
+
+    /// As the service has it now, so that a new label releases a task that waits.
+    pub(crate) fn of_task(state: &State, task: &Task) -> Self {
+        let service = state.service(&task.service_id);
+        service.map_or(Self::Replace, |service| Self::of(&service.spec))
+    }
+
+    pub fn lease(self) -> Option<Duration> {
+        match self {
+            Self::AtMostOnce(lease) => Some(lease),
+            Self::Replace | Self::Wait => None,
+        }
+    }
+}
+
+fn parse_lease(spec: &ServiceSpec) -> Result<Duration, Invalid> {
+    let Some(value) = spec.labels.get(LEASE_LABEL) else {
+        return Ok(LEASE_DEFAULT);
+    };
+    match durations::parse(value) {
+        Some(lease) if (LEASE_MIN..=LEASE_MAX).contains(&lease) => Ok(lease),
+        _ => invalid(format!(
+            "invalid label {LEASE_LABEL}={value}: it should be a duration from 5s to 1h"
+        )),
+    }
+}
+
+/// Refuses settings that contradict the policy.
+pub fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
+    parse_lease(spec)?;
+    let mut configs = [&spec.update_config, &spec.rollback_config].into_iter().flatten();
+    match Policy::of(spec).lease() {
+        None if spec.labels.contains_key(LEASE_LABEL) => invalid(format!(
+            "label {LEASE_LABEL} has no effect without {LABEL}=at-most-once: add that label, or remove this one"
+        )),
+        Some(_) if configs.any(|config| config.order == "start-first") => invalid(format!(
+            "label {LABEL}=at-most-once conflicts with start-first, which runs two tasks of a replica: set the update and rollback order to stop-first"
+        )),
+        Some(_) if spec.task_template.plugin_spec.is_some() => {
+            invalid(format!("label {LABEL}=at-most-once does not apply to a plugin"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The reason why no task takes the place of one on a node that is down.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Delay {
+    Lease(Duration),
+    Policy,
+    Hold(HoldReason),
+}
+
+pub(crate) fn delay(state: &State, task: &Task) -> Option<Delay> {
+    let node = state.node(&task.node_id)?;
+    if node.status.state != NodeState::Down
+        || node.spec.availability == Availability::Drain
+        || task.status.state < TaskState::Assigned
+        || task.stranded
+    {
+        return None;
+    }
+    match (task.lease, Policy::of_task(state, task)) {
+        (Some(lease), _) => (!is_over(task)).then_some(Delay::Lease(lease)),
+        // A task that has not started serves no requests, so a hold would only delay its replica.
+        (None, Policy::Replace) => node
+            .hold()
+            .filter(|_| task.status.state >= TaskState::Starting && !is_over(task))
+            .map(|hold| Delay::Hold(hold.reason)),
+        // That includes a task from before at-most-once was set: nothing would stop it.
+        (None, _) => Some(Delay::Policy),
+    }
+}
+
+/// Explains a task that is kept although its node is down.
+pub fn note(state: &State, task: &Task) -> Option<String> {
+    let node = state.node(&task.node_id);
+    let node =
+        node.filter(|node| node.status.state == NodeState::Down && is_desired(task) && !is_over(task))?;
+    let why = match delay(state, task) {
+        None if task.stranded => "the task is kept if the node returns before a replacement runs".into(),
+        None => return None,
+        Some(Delay::Lease(lease)) => {
+            format!(
+                "the task is replaced once its lease of {} has expired",
+                durations::format(lease)
+            )
+        }
+        Some(Delay::Policy) => {
+            format!("the label {LABEL} keeps the task until the node is drained or removed")
+        }
+        Some(Delay::Hold(reason)) => {
+            let because = match reason {
+                HoldReason::HostResponds => "its host still responds",
+                HoldReason::DaemonRestart => "its daemon announced a restart",
+                HoldReason::MassSilence => "most nodes fell silent together",
+                HoldReason::ColdStart => "the cluster has just been restarted",
+            };
+            format!("replacement is delayed because {because}; drain the node to replace the task now")
+        }
+    };
+    Some(format!("node {} is down: {why}", node.display_name()))
+}
+
+/// The desired state for the API. Proxies and monitoring take every task that is desired running for reachable, so a stranded
+/// task that gets no requests appears as Docker shows a lost one.
+pub fn shown_desired(state: &State, task: &Task) -> TaskState {
+    match task.stranded && !is_in_service(state, task) {
+        true => task.desired.max(TaskState::Shutdown),
+        false => task.desired,
+    }
+}
+
+/// Whether the task counts among its service's running replicas.
+pub fn is_serving(state: &State, task: &Task) -> bool {
+    task.status.state == TaskState::Running && is_desired(task) && is_in_service(state, task)
+}
+
+fn is_in_service(state: &State, task: &Task) -> bool {
+    state.node(&task.node_id).is_some_and(|node| node.is_in_service())
+}

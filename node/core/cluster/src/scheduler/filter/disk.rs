@@ -1,0 +1,29 @@
+//! No new task for a node whose disk is full or hung.
+
+use super::{Filter, Load, on_nodes};
+use shoal_raft_objects::{Condition, ConditionKind, Node};
+
+pub struct Disk;
+
+/// The condition that keeps the node from creating containers.
+pub(crate) fn fault(node: &Node) -> Option<&Condition> {
+    let mut conditions = node.description.conditions.iter();
+    conditions.find(|condition| matches!(condition.kind, ConditionKind::DiskFull | ConditionKind::DiskHung))
+}
+
+impl Filter for Disk {
+    fn admits(&self, node: &Node, _: &Load) -> bool {
+        fault(node).is_none()
+    }
+
+    fn explain(&self, nodes: u64) -> String {
+        on_nodes("disk full or hung", nodes)
+    }
+
+    fn reason(&self, node: &Node, _: &Load) -> String {
+        format!(
+            "node has the condition {}",
+            fault(node).map_or("", |fault| fault.kind.name())
+        )
+    }
+}

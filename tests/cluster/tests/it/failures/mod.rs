@@ -1,0 +1,8 @@
+//! Partial failures: silent, stalled and half-broken nodes. `tests/run long failures` also runs the ignored tests.
+
+mod at_most_once;
+mod data_path;
+mod lookups;
+mod node_fault;
+mod returning;
+mod undisturbed;
