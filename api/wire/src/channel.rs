@@ -25,12 +25,6 @@ pub const KEEPALIVE_SLOW: Duration = Duration::from_secs(7);
 /// Bytes of one frame: a piece of a blob.
 const FRAME: u32 = 256 << 10;
 
-/// The agents of a lost manager come back at random moments within this time, so that their handshakes leave the other managers
-/// room for an election. It must stay well below the grace that a cluster of so many `nodes` needs.
-pub fn reconnect_within(nodes: u64) -> Duration {
-    Duration::from_millis((nodes / 2).clamp(50, 5_000))
-}
-
 /// A channel to `addr` (`host:port`) that connects at its first call, and again after a connection broke. `connect`
 /// makes the stream: TCP and TLS in production, whatever a test likes otherwise. A peer that died without a word is
 /// noticed within three seconds.

@@ -1,5 +1,6 @@
 //! The managers that this node knows, kept on disk so that a restarted node finds its cluster again.
 
+use crate::agent::OnCluster;
 use crate::worker::SAVE_RETRY;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -7,8 +8,12 @@ use shoal_node_os::file;
 use shoal_raft_objects::{Cluster, NodeId};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tokio::sync::{Notify, watch};
+use std::time::Duration;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+
+/// A new cluster object waits no longer than this to be saved: a hung disk must not keep a removed user in force.
+const SAVE_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct ManagerPeer {
@@ -57,9 +62,6 @@ pub(crate) struct Managers {
     found: watch::Sender<Option<String>>,
     /// The manager that last refused this node's certificate.
     refuser: Mutex<Option<String>>,
-    /// The file is older than `known`. Locked while it is written.
-    unsaved: Mutex<bool>,
-    save_failed: Notify,
 }
 
 impl Managers {
@@ -81,8 +83,6 @@ impl Managers {
             known: watch::Sender::new(known),
             found: watch::Sender::new(None),
             refuser: Mutex::new(None),
-            unsaved: Mutex::new(false),
-            save_failed: Notify::new(),
         }
     }
 
@@ -90,40 +90,54 @@ impl Managers {
         self.known.borrow().clone()
     }
 
-    /// Takes over what a manager says now.
+    /// Takes over what a manager says now. It is saved in the background.
     pub fn set(&self, change: impl FnOnce(&mut Known)) {
-        let mut unsaved = self.unsaved.lock();
-        let mut new = self.get();
-        change(&mut new);
-        new.managers.sort();
-        if new == *self.known.borrow() && !*unsaved {
-            return;
-        }
-        self.known
-            .send_if_modified(|known| std::mem::replace(known, new.clone()) != new);
-        let text = match serde_json::to_vec(&new) {
-            Ok(text) => text,
-            Err(error) => return tracing::warn!(%error, "could not encode the list of managers"),
-        };
-        let saved = file::replace(&self.path, &text, 0o600);
-        if let Err(error) = &saved {
-            if !*unsaved {
-                tracing::warn!(%error, path = %self.path.display(), "could not save the list of managers; retrying");
-            }
-            self.save_failed.notify_one();
-        }
-        *unsaved = saved.is_err();
+        self.known.send_if_modified(|known| {
+            let before = known.clone();
+            change(known);
+            known.managers.sort();
+            *known != before
+        });
     }
 
-    /// Writes the list again after each failure, and at the end. With an old list a restarted node may find no manager.
-    pub async fn retry_saving(self: Arc<Self>, stop: CancellationToken) {
-        while !stop.is_cancelled() {
-            let due = async {
-                self.save_failed.notified().await;
-                tokio::time::sleep(SAVE_RETRY).await;
-            };
-            stop.run_until_cancelled(due).await;
-            self.set(|_| {});
+    /// Saves each change from this call on, again after a failure, and at the end. With an old list a restarted node may find
+    /// no manager.
+    pub fn keep_saving(
+        self: Arc<Self>,
+        on_cluster: OnCluster,
+        stop: CancellationToken,
+    ) -> impl Future<Output = ()> {
+        let mut known = self.known.subscribe();
+        async move {
+            let mut unsaved = false;
+            loop {
+                tokio::select! {
+                    biased;
+                    _ = known.changed() => {}
+                    () = stop.cancelled() => if !unsaved { return },
+                    () = tokio::time::sleep(SAVE_RETRY), if unsaved => {}
+                }
+                let is_last = stop.is_cancelled();
+                let saved = self.save(&on_cluster).await;
+                if let (Err(error), false) = (&saved, unsaved) {
+                    tracing::warn!(%error, path = %self.path.display(), "could not save the list of managers; retrying");
+                }
+                unsaved = saved.is_err() && !is_last;
+            }
+        }
+    }
+
+    async fn save(&self, on_cluster: &OnCluster) -> std::io::Result<()> {
+        let (mut known, path) = (self.get(), self.path.clone());
+        let text = serde_json::to_vec(&known)?;
+        let mut writing = tokio::task::spawn_blocking(move || file::replace(&path, &text, 0o600));
+        loop {
+            let written = tokio::time::timeout(SAVE_WAIT, &mut writing).await;
+            on_cluster(&known.cluster.cluster);
+            match written {
+                Ok(written) => return written?,
+                Err(_) => known = self.get(),
+            }
         }
     }
 
@@ -136,11 +150,9 @@ impl Managers {
         self.found.send_replace(Some(addr.to_owned()));
     }
 
-    /// Returns when a manager is found while `addr` is not a known manager's address (any more).
-    pub async fn outdated(&self, addr: &str) {
-        let mut found = self.found.subscribe();
-        let is_current = |m: &ManagerPeer| m.addr == addr && !m.node.is_empty();
-        while found.changed().await.is_ok() && self.known.borrow().managers.iter().any(is_current) {}
+    /// Changes each time that a manager is [found](Self::found).
+    pub fn watch_found(&self) -> watch::Receiver<Option<String>> {
+        self.found.subscribe()
     }
 
     /// Whom to try, in order: this node's own manager, the one found last, then the others by chance so that nodes spread

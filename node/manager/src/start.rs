@@ -1,7 +1,7 @@
 //! Creates a manager and starts its loops.
 
 use crate::autolock::Autolock;
-use crate::dispatch::{Heartbeats, Sessions, notifier};
+use crate::dispatch::{Heartbeats, Sessions, Witnesses, notifier};
 use crate::host::{Events, Http};
 use crate::images::Resolver;
 use crate::leader;
@@ -21,10 +21,12 @@ impl Manager {
         plugins: Plugins,
     ) -> Arc<Self> {
         LazyLock::force(&ELECTIONS_WON);
+        crate::metrics::health::register();
         let sessions = Arc::<Sessions>::default();
         let manager = Arc::new(Self {
             broker: Broker::new(ledger.clone()),
             examiner: Default::default(),
+            witnesses: Witnesses::new(ledger.clone(), sessions.clone()),
             images: Arc::new(Resolver::new(ledger.clone(), sessions.clone())),
             moves: Default::default(),
             tickets: Default::default(),
@@ -33,7 +35,7 @@ impl Manager {
             ledger,
             autolock,
             sessions,
-            heartbeats: Heartbeats::new(),
+            heartbeats: Heartbeats::default(),
             reports: Default::default(),
             stop: Default::default(),
             http,

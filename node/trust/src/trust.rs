@@ -89,9 +89,23 @@ impl Trust {
 
     /// Sets the cluster's policy; an empty text removes it. Blocks if it has changed. Must be called within a runtime.
     pub fn set_cluster_policy(&self, text: &str) {
-        let mut unsaved = self.0.unsaved.lock();
+        if self.replace_cluster_policy(text) {
+            self.save_or_retry();
+        }
+    }
+
+    /// As [`Trust::set_cluster_policy`]. The policy is in force on return, and is saved in the background.
+    pub fn set_cluster_policy_nonblocking(&self, text: &str) {
+        if self.replace_cluster_policy(text) {
+            let trust = self.clone();
+            tokio::task::spawn_blocking(move || trust.save_or_retry());
+        }
+    }
+
+    /// Returns whether it has changed.
+    fn replace_cluster_policy(&self, text: &str) -> bool {
         if self.cluster_policy() == text {
-            return;
+            return false;
         }
         let loaded = (!text.is_empty()).then(|| Loaded::new(text));
         {
@@ -102,6 +116,11 @@ impl Trust {
             removed = text.is_empty(),
             "the cluster's trust policy has changed"
         );
+        true
+    }
+
+    fn save_or_retry(&self) {
+        let mut unsaved = self.0.unsaved.lock();
         if let Err(error) = self.save_cluster_policy() {
             tracing::warn!(%error, "could not save the cluster's trust policy; retrying");
             if !std::mem::replace(&mut *unsaved, true) {
@@ -221,9 +240,13 @@ impl Trust {
     async fn retry_saving(self) {
         loop {
             tokio::time::sleep(SAVE_RETRY).await;
-            let mut unsaved = self.0.unsaved.lock();
-            *unsaved = self.save_cluster_policy().is_err();
-            if !*unsaved {
+            let trust = self.clone();
+            let saved = tokio::task::spawn_blocking(move || {
+                let mut unsaved = trust.0.unsaved.lock();
+                *unsaved = trust.save_cluster_policy().is_err();
+                !*unsaved
+            });
+            if saved.await.unwrap_or(true) {
                 return;
             }
         }

@@ -99,12 +99,13 @@ fn run(options: Options) -> Result<()> {
         bench.options.nodes,
         bench.tasks()
     );
+    tally::log("the agents begin to join");
     bench.join(&agents, invitation)?;
     bench.assign()?;
     bench.idle()?;
     bench.requests(&worker)?;
     let peak = managers::peak_mib(&bench.managers)?;
-    let killed = bench.kill_leader()?;
+    let _killed = bench.kill_leader()?;
     let start = Instant::now();
     managers::join(&newcomer, &bench.managers[0], "Manager")?;
     row(
@@ -118,7 +119,7 @@ fn run(options: Options) -> Result<()> {
         peak.max(managers::peak_mib(&bench.managers)?),
         "MiB",
     );
-    bench.verify(&killed)
+    bench.verify()
 }
 
 impl Bench {
@@ -219,6 +220,7 @@ impl Bench {
     fn kill_leader(&mut self) -> Result<Host> {
         let mut leader = self.managers.remove(managers::leader(&self.managers)?);
         let (start, mut attempt) = (Instant::now(), 0);
+        self.tally.set_killed(managers::addr(&leader));
         leader.kill();
         reach("writes are accepted", 1, || {
             attempt += 1;
@@ -240,14 +242,11 @@ impl Bench {
         Ok(leader)
     }
 
-    fn verify(&self, killed: &Host) -> Result<()> {
-        let (ended, disturbed) = (
-            self.tally.ended_elsewhere(&managers::addr(killed)),
-            self.tally.disturbed(),
-        );
-        println!("| sessions lost with managers that lived | {} |", ended.len());
+    fn verify(&self) -> Result<()> {
+        let (lost, disturbed) = (self.tally.lost(), self.tally.disturbed());
+        println!("| sessions lost with managers that lived | {lost} |");
         println!("| tasks stopped or slots doubled | {disturbed} |");
-        ensure!(ended.is_empty(), "a session ended: {}", ended[0]);
+        ensure!(lost == 0, "sessions were lost; their times and causes are above");
         ensure!(disturbed == 0, "tasks were replaced");
         let counts = (self.ready_nodes()?, self.running_tasks()?);
         ensure!(

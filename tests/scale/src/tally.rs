@@ -4,12 +4,21 @@ use parking_lot::Mutex;
 use shoal_raft_objects::{ServiceId, Task, TaskId, TaskState};
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::sync::{LazyLock, OnceLock};
+use std::time::Instant;
+
+/// Prints an event with the time since the first one.
+pub fn log(event: &str) {
+    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
+    eprintln!("{:8.2} s  {event}", START.elapsed().as_secs_f64());
+}
 
 #[derive(Default)]
 pub struct Tally {
     sessions: AtomicUsize,
-    /// The manager and the reason.
-    ended: Mutex<Vec<(String, String)>>,
+    /// The address of the manager that was killed.
+    killed: OnceLock<String>,
+    lost: AtomicUsize,
     slots: Mutex<HashMap<(ServiceId, u64), TaskId>>,
     disturbed: AtomicUsize,
 }
@@ -21,7 +30,15 @@ impl Tally {
 
     pub fn session_ended(&self, manager: &str, why: &anyhow::Error) {
         self.sessions.fetch_sub(1, Relaxed);
-        self.ended.lock().push((manager.to_owned(), why.to_string()));
+        if self.killed.get().is_none_or(|killed| killed != manager) {
+            self.lost.fetch_add(1, Relaxed);
+            log(&format!("lost a session with {manager}: {why}"));
+        }
+    }
+
+    pub fn set_killed(&self, manager: String) {
+        log(&format!("killing the leader {manager}"));
+        self.killed.get_or_init(|| manager);
     }
 
     pub fn assigned(&self, task: &Task) {
@@ -39,14 +56,9 @@ impl Tally {
         self.sessions.load(Relaxed)
     }
 
-    /// Why each session has ended that another manager than `killed` held.
-    pub fn ended_elsewhere(&self, killed: &str) -> Vec<String> {
-        let ended = self.ended.lock();
-        ended
-            .iter()
-            .filter(|(at, _)| at != killed)
-            .map(|(_, why)| why.clone())
-            .collect()
+    /// Sessions that have ended although their manager lived.
+    pub fn lost(&self) -> usize {
+        self.lost.load(Relaxed)
     }
 
     /// Those whose task has reached an agent.

@@ -7,10 +7,22 @@ use crate::network_state::Changed;
 use crate::worker::Change;
 use shoal_api_wire::dispatcher::{self, Findings, FromManager, change, from_manager};
 use shoal_raft_objects::{NetworkEntry, TaskId, codec};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
+
+/// Changes that may wait behind a complete set. The next session begins with a new set.
+const WAITING_MAX: usize = 10_000;
+
+/// A complete set that waits for the engine to list its containers, and the changes that came after it.
+struct Waiting {
+    listing: AbortOnDropHandle<BTreeSet<TaskId>>,
+    set: Vec<Change>,
+    later: Vec<Change>,
+}
 
 /// One session's incoming half.
 pub(super) struct Conversation<'a> {
@@ -19,6 +31,7 @@ pub(super) struct Conversation<'a> {
     _ends_logs: DropGuard,
     /// Parts of a complete set, or of a change, that is still arriving.
     gathered: Vec<Change>,
+    waiting: Option<Waiting>,
     entries: Changed,
     findings: mpsc::Sender<Findings>,
     /// Weak, so that a response that is under way does not keep the session open.
@@ -45,16 +58,31 @@ impl<'a> Conversation<'a> {
                 running: Default::default(),
             }),
             gathered: Vec::new(),
+            waiting: None,
             entries: Changed::new(),
             findings,
             out: out.downgrade(),
         }
     }
 
-    pub async fn handle(&mut self, message: FromManager) -> Result<(), SessionError> {
+    /// Waits until a complete set can be applied, and applies it. Cancel safe.
+    pub async fn apply_complete_set(&mut self) {
+        let present = match &mut self.waiting {
+            Some(waiting) => (&mut waiting.listing).await.unwrap_or_default(),
+            None => std::future::pending().await,
+        };
+        if let Some(Waiting { set, later, .. }) = self.waiting.take() {
+            let worker = &self.session.worker;
+            worker.complete(set, present);
+            later.into_iter().for_each(|change| worker.change(change));
+            self.session.shared.orders.set_synced();
+        }
+    }
+
+    pub fn handle(&mut self, message: FromManager) -> Result<(), SessionError> {
         let session = self.session;
         match message.message {
-            Some(from_manager::Message::Assignments(assignments)) => self.assignments(assignments).await?,
+            Some(from_manager::Message::Assignments(assignments)) => self.assignments(assignments)?,
             Some(from_manager::Message::Acked(acked)) => session.shared.reporter.acked(acked.sequence),
             Some(from_manager::Message::Managers(list)) => {
                 let managers = list.managers.into_iter().map(|m| ManagerPeer {
@@ -81,6 +109,9 @@ impl<'a> Conversation<'a> {
             Some(from_manager::Message::LogStart(start)) => self.logs.start(start),
             Some(from_manager::Message::LogStop(stop)) => self.logs.stop(&stop.subscription),
             Some(from_manager::Message::Examine(examine)) => self.examine(examine.question),
+            Some(from_manager::Message::ProbeHosts(request)) => {
+                crate::data_path::respond(session.shared.executor.clone(), request, self.out.clone());
+            }
             Some(from_manager::Message::ImageQuery(query)) => {
                 super::image_query::respond(session.shared.executor.clone(), query, self.out.clone());
             }
@@ -113,7 +144,7 @@ impl<'a> Conversation<'a> {
         });
     }
 
-    async fn assignments(&mut self, message: dispatcher::Assignments) -> Result<(), SessionError> {
+    fn assignments(&mut self, message: dispatcher::Assignments) -> Result<(), SessionError> {
         let mut changes = Vec::with_capacity(message.changes.len());
         for change in message.changes {
             match change.change {
@@ -131,8 +162,12 @@ impl<'a> Conversation<'a> {
                 // Before the tasks: what they need is asked for first.
                 networks.change(std::mem::take(&mut self.entries), message.index);
             }
-            for change in changes {
-                self.session.worker.change(change);
+            match &mut self.waiting {
+                Some(waiting) if waiting.later.len() > WAITING_MAX => return Err(SessionError::Backlog),
+                Some(waiting) => waiting.later.append(&mut changes),
+                None => changes
+                    .into_iter()
+                    .for_each(|change| self.session.worker.change(change)),
             }
             return Ok(());
         }
@@ -141,9 +176,11 @@ impl<'a> Conversation<'a> {
             let entries = std::mem::take(&mut self.entries).into_iter();
             let network_entries = entries.filter_map(|(key, entry)| Some((key, entry?)));
             networks.replace(network_entries.collect(), message.index);
-            let set = std::mem::take(&mut self.gathered);
-            self.session.worker.complete(set).await;
-            self.session.shared.orders.synced();
+            self.waiting = Some(Waiting {
+                listing: AbortOnDropHandle::new(tokio::spawn(self.session.worker.clone().list_present())),
+                set: std::mem::take(&mut self.gathered),
+                later: Vec::new(),
+            });
         }
         Ok(())
     }

@@ -176,6 +176,12 @@ impl Sessions {
         }
     }
 
+    pub fn end(&self, node: &NodeId) {
+        if let Some(entry) = self.by_node.lock().remove(node) {
+            entry.over.cancel();
+        }
+    }
+
     /// Ends all of them: this manager cannot speak for the cluster (any more).
     pub fn end_all(&self) {
         for (_, entry) in self.by_node.lock().drain() {

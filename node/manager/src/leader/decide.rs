@@ -1,10 +1,12 @@
 //! The one loop that decides: what changed → `core/cluster::step` → proposals → what changed.
 
+use super::probes::Probes;
 use crate::dispatch::reports::until;
 use crate::ids::Ids;
 use crate::manager::Manager;
 use futures_util::{StreamExt, stream};
 use shoal_node_core_cluster::{Decision, Memory, step};
+use shoal_node_core_session::Timing;
 use shoal_raft_consensus::{Change, ProposeError, State, Watcher};
 use shoal_raft_objects::{Now, Proposal, Time, Write};
 use std::time::Duration;
@@ -24,24 +26,27 @@ const REFUSED_PAUSE: Duration = Duration::from_millis(5);
 /// Between two attempts to get an entry through.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
+pub(super) async fn run(manager: &Manager, probes: &Probes, over: CancellationToken) {
     let consensus = manager.ledger.consensus();
     if !await_earlier_proposals(manager, &over).await {
         return;
     }
     let (_, mut watcher) = consensus.watch();
-    let mut memory = Memory::new(manager.ledger.now().clock);
+    let mut memory = manager.heartbeats.take_over(manager.ledger.now().clock);
     let mut scanned = Instant::now();
     loop {
-        let view = catch_up(manager, &mut watcher, &mut memory);
+        let (view, now) = catch_up(manager, &mut watcher, &mut memory);
+        probes.exchange(&view, &mut memory.liveness, now.clock);
+        let step_by = now.clock.after(Timing::of(&view).step_interval());
         let scan_at = scanned + SCAN_EVERY.max(SCAN_PER_OBJECT.mul_f64(objects(&view) as f64));
         let decision;
-        (decision, memory) = decide(view, manager.ledger.now(), memory).await;
+        (decision, memory) = decide(view, now, memory).await;
         if decision.proposals.is_empty() {
+            let wake_at = decision.wake_at.map_or(step_by, |at| at.min(step_by));
             tokio::select! {
                 () = over.cancelled() => return,
                 changed = watcher.changed() => if !changed { return },
-                () = until(&manager.ledger, decision.wake_at.map(|at| at.max(soon(manager)))) => {}
+                () = until(&manager.ledger, Some(wake_at.max(soon(manager)))) => {}
                 () = manager.heartbeats.judge.notified() => {}
                 () = tokio::time::sleep_until(scan_at) => {
                     scanned = Instant::now();
@@ -134,22 +139,16 @@ fn soon(manager: &Manager) -> Time {
     manager.ledger.now().clock.after(Duration::from_millis(1))
 }
 
-/// A view, and a memory that was told of exactly what led to it.
-fn catch_up(manager: &Manager, watcher: &mut Watcher, memory: &mut Memory) -> State {
-    let heard = manager.heartbeats.take();
-    let now = manager.ledger.now().clock;
-    for (node, at) in heard.alive {
-        memory.liveness.heard(&node, now.before(at.elapsed()));
-    }
-    for node in heard.left {
-        memory.liveness.left(&node);
-    }
-    for (node, index) in heard.networks_applied {
-        memory.networks_applied(&node, index);
-    }
+/// Returns a view and the time of a step over it. The memory receives exactly the changes that led to the view.
+fn catch_up(manager: &Manager, watcher: &mut Watcher, memory: &mut Memory) -> (State, Now) {
     let (view, changes) = watcher.drain();
-    changes.iter().for_each(|change| observe(memory, change, now));
-    view
+    let has_quorum = manager.ledger.consensus().has_quorum();
+    let now = manager.ledger.now();
+    manager.heartbeats.feed(memory, &view, has_quorum, now.clock);
+    changes
+        .iter()
+        .for_each(|change| observe(memory, change, now.clock));
+    (view, now)
 }
 
 fn observe(memory: &mut Memory, change: &Change, now: Time) {

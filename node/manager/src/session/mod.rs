@@ -15,6 +15,7 @@ use shoal_api_wire::removed;
 use shoal_node_core_cluster::assignments::{self, Set};
 use shoal_node_core_cluster::concern::Topic;
 use shoal_node_core_cluster::liveness;
+use shoal_node_core_session::relay::Signal;
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{TaskId, TaskStatus, codec};
@@ -24,7 +25,6 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
-const HELLO_TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of assignments in one message, about.
 const CHUNK_BYTES: usize = 1 << 20;
 /// An update that takes less needs no pause after it.
@@ -50,7 +50,14 @@ pub(crate) async fn run(
         Some((ip, _)) if node == me.node => ip.trim_matches(['[', ']']).to_owned(),
         _ => addr,
     };
-    if !manager.heartbeats.is_led() {
+    // The leader must know where the session is, to excuse the node's silence if this manager fails.
+    let admitted = tokio::select! {
+        biased;
+        () = out.closed() => return,
+        () = manager.stop.cancelled() => false,
+        delivered = manager.heartbeats.deliver(&node, Signal::Alive) => delivered,
+    };
+    if !admitted {
         let _ = out
             .send(Err(Status::unavailable(
                 "this manager is not in contact with the leader",
@@ -123,14 +130,16 @@ impl Session {
         entry: &Arc<Entry>,
         addr: &str,
     ) -> Result<(), Status> {
-        let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message())
-            .await
-            .map_err(|_| Status::deadline_exceeded("timed out waiting for Hello"))??;
+        let first = tokio::time::timeout(
+            self.manager.heartbeats.timing().hello_timeout(),
+            incoming.message(),
+        )
+        .await
+        .map_err(|_| Status::deadline_exceeded("timed out waiting for Hello"))??;
         let Some(from_agent::Message::Hello(hello)) = first.and_then(|m| m.message) else {
             return Err(Status::invalid_argument("a session must begin with Hello"));
         };
         self.described(&hello.description, addr)?;
-        self.manager.heartbeats.came(&self.caller.node);
         self.update(entry).await?;
         let mut heard = Instant::now();
         // What is recomputed for each change takes its time when there is much of it; changes meanwhile are taken together.
@@ -170,10 +179,7 @@ impl Session {
         self.manager.heartbeats.heard(&node);
         match message.message {
             Some(from_agent::Message::Heartbeat(_)) => {
-                // No answer from a manager that cannot speak for the cluster: the agent shall look for another one.
-                if self.manager.heartbeats.is_led() {
-                    self.send(from_manager::Message::Alive(Alive {})).await?;
-                }
+                self.send(from_manager::Message::Alive(Alive {})).await?;
             }
             Some(from_agent::Message::Statuses(statuses)) => {
                 for report in statuses.statuses {
@@ -198,8 +204,14 @@ impl Session {
                 self.report_acknowledged();
             }
             Some(from_agent::Message::Findings(findings)) => self.manager.examiner.found(&node, findings),
+            Some(from_agent::Message::HostsProbed(probed)) => self.manager.witnesses.received(&node, probed),
             Some(from_agent::Message::ImageResponse(response)) => {
                 self.manager.images.received(&node, response)
+            }
+            Some(from_agent::Message::Restarting(_)) => {
+                self.manager.heartbeats.deliver(&node, Signal::Restarts).await;
+                // A later message would revoke the announcement.
+                return Err(Status::cancelled("the node's daemon is restarting"));
             }
             Some(from_agent::Message::Goodbye(_)) => self.manager.heartbeats.left(&node),
             Some(from_agent::Message::Hello(_)) | None => {}

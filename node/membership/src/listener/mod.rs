@@ -14,7 +14,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use stream::Conn;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,6 +22,8 @@ use tokio_util::sync::CancellationToken;
 
 /// Concurrent TLS handshakes; more connections wait in the kernel's queue.
 const HANDSHAKES: usize = 256;
+/// The length of that queue: all agents of a lost manager connect at once. The kernel limits it to `net.core.somaxconn`.
+const BACKLOG: u32 = 16_384;
 /// Time for open calls to end when the listener stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(300);
 
@@ -33,13 +35,13 @@ pub(crate) struct Server {
 
 impl Server {
     /// Separate from [`Server::start`], so that a port in use is reported before anything has changed.
-    pub async fn listen(addr: &str) -> Result<TcpListener, SwarmError> {
+    pub fn listen(addr: &str) -> Result<TcpListener, SwarmError> {
         let failed = |source| SwarmError::Listen {
             addr: addr.to_owned(),
             source,
         };
         let addr: SocketAddr = addr.parse().map_err(|e| failed(io::Error::other(e)))?;
-        TcpListener::bind(addr).await.map_err(failed)
+        bind(addr).map_err(failed)
     }
 
     /// Serves the services of `role` until [`Server::close`].
@@ -85,6 +87,16 @@ impl Server {
             tracing::error!(%error, "cluster listener failed");
         }
     }
+}
+
+fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
+    let socket = match addr {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    socket.set_reuseaddr(true)?;
+    socket.bind(addr)?;
+    socket.listen(BACKLOG)
 }
 
 async fn accept(

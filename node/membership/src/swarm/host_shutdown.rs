@@ -1,4 +1,4 @@
-//! Announcing to the cluster that this node's host shuts down.
+//! Announcing to the cluster that this node's host shuts down, or that its daemon restarts.
 
 use super::Swarm;
 use super::membership::Membership;
@@ -10,8 +10,26 @@ const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Time for the other nodes to stop sending new connections to this node's tasks.
 const REROUTE_DELAY: Duration = Duration::from_millis(300);
+const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Swarm {
+    /// Has the managers wait for this daemon's return before they replace its tasks, which keep running.
+    pub async fn announce_restart(&self) {
+        let Some(membership) = self.membership() else {
+            return;
+        };
+        if let Some(manager) = membership.manager().filter(|manager| manager.ledger.leads()) {
+            // The announcement is kept in the leader's memory, so it has to reach the next leader.
+            let consensus = manager.ledger.consensus();
+            if consensus.transfer_leader(None, HAND_OVER_TIMEOUT).await.is_err() {
+                return;
+            }
+        }
+        if let Some(agent) = membership.agent() {
+            agent.announce_restart().await;
+        }
+    }
+
     /// Has the managers mark this node down, so that they replace its tasks without waiting for missed heartbeats. The node
     /// stays a member. Its agent is stopped afterwards and starts no further container.
     pub async fn announce_host_shutdown(&self) {

@@ -59,7 +59,7 @@ impl Swarm {
                 "Datapath port number is not in valid range (1024-49151) : {port}"
             )));
         }
-        let listener = Server::listen(&listen.to_string()).await?;
+        let listener = Server::listen(&listen.to_string())?;
         let mut new = match backup.as_ref().and_then(State::cluster) {
             Some(original) => NewCluster::like(original)?,
             None => NewCluster::new(spec, pool, &request)?,

@@ -160,7 +160,7 @@ impl Swarm {
         })
         .await?;
         if response.role == "manager" {
-            let listener = Server::listen(&membership.saved().listen_addr).await?;
+            let listener = Server::listen(&membership.saved().listen_addr)?;
             let server = membership.serve(listener, parts, Role::Manager);
             match raft::join(&membership, parts, &server, &remotes).await {
                 Ok(consensus) => {

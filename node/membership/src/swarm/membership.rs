@@ -88,7 +88,7 @@ impl Membership {
         if membership.credentials.identity().role == Role::Manager
             && let Some(id) = raft_id
         {
-            let listener = Server::listen(&membership.saved().listen_addr).await?;
+            let listener = Server::listen(&membership.saved().listen_addr)?;
             let server = membership.serve(listener, parts, Role::Manager);
             let consensus = match raft::open(&membership, parts, id).await {
                 Ok(consensus) => consensus,
@@ -181,7 +181,7 @@ impl Membership {
             return;
         }
         let saved = self.saved();
-        match Server::listen(&saved.listen_addr).await {
+        match Server::listen(&saved.listen_addr) {
             Ok(listener) => {
                 let server = self.serve(listener, parts, Role::Worker);
                 *self.server.lock() = Some(server);
@@ -298,7 +298,7 @@ impl Membership {
         let remotes: Vec<String> = others.map(|manager| manager.addr).collect();
         // The port is the manager's from here on.
         self.stop_serving_images().await;
-        let listener = Server::listen(&self.saved().listen_addr).await?;
+        let listener = Server::listen(&self.saved().listen_addr)?;
         let server = self.serve(listener, parts, Role::Manager);
         let opened = match self.saved().raft_id {
             Some(id) => raft::open(self, parts, id).await,

@@ -88,7 +88,7 @@ impl Swarm {
         request: &InitRequest,
     ) -> std::result::Result<(), SwarmError> {
         // An address that cannot be listened on is refused while nothing has changed.
-        drop(Server::listen(&saved.listen_addr).await?);
+        drop(Server::listen(&saved.listen_addr)?);
         let (home, old_id) = (self.inner.home.clone(), old.id);
         blocking(move || home.adopt_next_raft(old_id)).await?;
         let state = salvage(&old).await?;

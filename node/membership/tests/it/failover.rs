@@ -1,6 +1,6 @@
 use crate::harness::{Node, create, eventually, leader_id, running, spec};
 use shoal_api_types::Filters;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leader_goes_and_the_others_go_on() {
@@ -91,6 +91,35 @@ async fn a_node_that_returns_stops_what_is_no_longer_its_own() {
     })
     .await;
     assert_eq!(running(&manager, &id).await.len(), 4);
+    manager.swarm.shutdown().await;
+    worker.swarm.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_node_whose_engine_hangs_opens_and_keeps_a_session() {
+    let mut manager = Node::init("m1").await;
+    let worker = Node::worker_of("w1", &manager).await;
+    let worker_id = worker.id().await;
+    let is_ready =
+        async |manager: &Node| manager.control().node(&worker_id).await.unwrap().status.state == "ready";
+    eventually("the worker is ready", || is_ready(&manager)).await;
+    worker.host.hangs.send_replace(true);
+    manager.swarm.shutdown().await;
+    manager.reopen().await;
+    // Longer than a new leader's first grace.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(is_ready(&manager).await);
+
+    create(&manager, spec("web", 2)).await;
+    eventually("the manager runs its task", || async {
+        manager.host.running().len() == 1
+    })
+    .await;
+    worker.host.hangs.send_replace(false);
+    eventually("the change that waited is applied", || async {
+        worker.host.running().len() == 1
+    })
+    .await;
     manager.swarm.shutdown().await;
     worker.swarm.shutdown().await;
 }

@@ -66,6 +66,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "raft-objects",
             "node-agent",
             "node-peers",
+            "node-conditions",
             "node-core-host",
             "node-core-plugin",
             "node-drivers-plugins",
@@ -105,6 +106,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-manager",
         &[
+            "node-core-session",
             "api-types",
             "api-backend",
             "api-wire",
@@ -121,6 +123,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-agent",
         &[
+            "node-core-session",
             "node-os",
             "api-types",
             "api-wire",
@@ -300,6 +303,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-pod",
         ],
     ),
+    ("node-conditions", &["node-core-host", "raft-objects"]),
     ("node-core-pod", &["node-core-host"]),
     ("api-cri", &[]),
     ("node-web", &["api-backend", "api-types"]),
@@ -324,6 +328,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-core-cluster",
         &[
+            "node-core-session",
             "api-types",
             "node-core-host",
             "node-core-schedule",
@@ -341,6 +346,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-access",
         ],
     ),
+    ("node-core-session", &["raft-objects", "raft-store"]),
     ("node-core-access", &["api-types"]),
     ("api-client", &["api-tls", "api-types"]),
     ("api-backend", &["api-types"]),
@@ -368,6 +374,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "tests-sim",
         &[
+            "node-core-session",
             "raft-objects",
             "raft-store",
             "raft-log",
@@ -382,7 +389,14 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("tests-cluster", &["tests-harness"]),
     (
         "tests-scale",
-        &["tests-harness", "api-wire", "raft-objects", "node-drivers-certs"],
+        &[
+            "tests-harness",
+            "node-agent",
+            "node-core-session",
+            "api-wire",
+            "raft-objects",
+            "node-drivers-certs",
+        ],
     ),
     ("tests-imports", &[]),
 ];

@@ -18,6 +18,11 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         "it decides and never acts",
     ),
     (
+        "node-core-session",
+        &["tokio", "rand", "nix", "rustix", "libc"],
+        "it is pure",
+    ),
+    (
         "node-core-compose",
         &["tokio", "rand", "nix", "rustix", "libc"],
         "it is pure",
