@@ -32,9 +32,15 @@ struct Durable {
     snapshot: Option<(Vec<u8>, Vec<Vec<u8>>)>,
     /// Counts crashes: a log opened before the last one writes no more.
     life: u64,
+    extra_delay: Duration,
 }
 
 impl Disk {
+    /// Makes each sync that begins from now on take longer by `delay`.
+    pub fn slow_down(&self, delay: Duration) {
+        self.0.lock().extra_delay = delay;
+    }
+
     /// Cuts off every log that was opened so far, with what it had not made durable yet.
     pub fn crash(&self) {
         self.0.lock().life += 1;
@@ -103,6 +109,7 @@ async fn write<RT: AsyncRuntime>(
 ) {
     while let Some(first) = queue.recv().await {
         let mut group = vec![first];
+        let delay = delay + disk.0.lock().extra_delay;
         if !delay.is_zero() {
             RT::sleep(delay).await;
         }

@@ -1,61 +1,44 @@
 //! The leader's loop: asks core what follows, proposes it, and asks again.
 
-use crate::cluster::runtime;
+use crate::cluster::dispatcher::Dispatcher;
+use crate::cluster::runtime::{self, uptime};
 use crate::cluster::world::{Ids, World, time};
-use parking_lot::Mutex;
 use shoal_node_core_cluster::{Memory, step};
+use shoal_node_core_session::Timing;
 use shoal_raft_consensus::{Change, Consensus, ProposeError};
-use shoal_raft_objects::{NodeId, Proposal, Time, codec};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use shoal_raft_objects::{Proposal, codec};
+use std::rc::Rc;
 use std::time::Duration;
 
-const TICK: Duration = Duration::from_millis(20);
+const PAUSE: Duration = Duration::from_millis(10);
 
 /// Runs for as long as the manager does.
-pub async fn run(
-    world: World,
-    id: u64,
-    consensus: Consensus,
-    heard: Arc<Mutex<BTreeMap<NodeId, Time>>>,
-    mut ids: Ids,
-) {
-    let mut leadership = consensus.leadership();
+pub async fn run(world: World, dispatcher: Rc<Dispatcher>, mut ids: Ids) {
+    let mut leadership = dispatcher.consensus.leadership();
     loop {
-        if leadership.wait_for(|l| l.is_self).await.is_err() {
+        let Ok(term) = leadership.wait_for(|l| l.is_self).await.map(|l| l.term) else {
             return;
+        };
+        tokio::select! {
+            biased;
+            _ = leadership.wait_for(|l| !l.is_self || l.term != term) => {}
+            () = lead(&world, &dispatcher, &mut ids) => {}
         }
-        lead(&world, id, &consensus, &heard, &mut ids).await;
-        runtime::sleep(TICK).await;
     }
 }
 
-/// Until the leadership is lost, or it is not known what became of a proposal.
-async fn lead(
-    world: &World,
-    id: u64,
-    consensus: &Consensus,
-    heard: &Mutex<BTreeMap<NodeId, Time>>,
-    ids: &mut Ids,
-) {
-    // Whatever this manager proposed before and does not know the end of comes before this in the log.
-    if consensus.propose(&Proposal::default()).await.is_err() {
-        return;
-    }
-    heard.lock().clear();
+async fn lead(world: &World, dispatcher: &Dispatcher, ids: &mut Ids) {
+    let (consensus, relay) = (&dispatcher.consensus, &dispatcher.relay);
+    await_earlier_proposals(consensus).await;
     let (_, mut watcher) = consensus.watch();
-    let mut memory = Memory::new(time());
-    let mut wake_at = Some(Time::ZERO);
-    while consensus.leadership().borrow().is_self {
-        let news: Vec<_> = std::mem::take(&mut *heard.lock()).into_iter().collect();
+    let mut memory = Memory::take_over(relay.borrow_mut().take_over(uptime()), time());
+    loop {
         let (view, changes) = watcher.drain();
-        let due = wake_at.is_some_and(|at| at <= time());
-        if news.is_empty() && changes.is_empty() && !due {
-            runtime::sleep(TICK).await;
-            continue;
-        }
-        for (node, at) in &news {
-            memory.liveness.heard(node, *at);
+        let timing = Timing::of(&view);
+        let update = relay.borrow_mut().take_update(consensus.has_quorum(), uptime());
+        memory.receive(update, timing, time());
+        if memory.has_judged_all(&view) {
+            relay.borrow_mut().end_cold_start();
         }
         for change in changes {
             match change {
@@ -63,38 +46,60 @@ async fn lead(
                 Change::Lagged(_) => memory.rescan(),
             }
         }
-        let decision = step(&view, time(), &mut memory, ids);
-        wake_at = decision.wake_at;
-        if !decision.proposals.is_empty() {
-            let encoded: Vec<_> = decision
-                .proposals
-                .iter()
-                .filter_map(|p| codec::encode(p).ok())
-                .collect();
-            world
-                .borrow_mut()
-                .oracle
-                .trace
-                .decision(runtime::now(), id, &encoded);
-        }
-        for proposal in &decision.proposals {
-            match consensus.propose(proposal).await {
-                Ok(applied) => {
-                    memory.applied();
-                    wake_at = Some(Time::ZERO);
-                    let bytes = codec::encode(proposal).unwrap_or_default();
-                    world
-                        .borrow_mut()
-                        .oracle
-                        .acknowledged
-                        .insert(applied.index, bytes);
-                }
-                Err(ProposeError::Refused(_)) => {
-                    memory.refused();
-                    wake_at = Some(Time::ZERO);
-                }
-                Err(_) => return,
+        for node in memory.liveness.suspects(&view, time()) {
+            if let Some(responds) = world.borrow().probe(consensus.me().id.0, &node) {
+                memory.liveness.probed(&node, responds, time());
             }
         }
+        let decision = step(&view, time(), &mut memory, ids);
+        if !decision.proposals.is_empty() {
+            propose(world, consensus, &decision.proposals, &mut memory).await;
+            continue;
+        }
+        let pause = decision.wake_at.map_or(Duration::MAX, |at| at.since(time()));
+        let earliest = runtime::sleep(PAUSE);
+        tokio::select! {
+            biased;
+            _ = watcher.changed() => {}
+            () = dispatcher.judge.notified() => {}
+            () = runtime::sleep(pause.min(timing.step_interval())) => {}
+        }
+        earliest.await;
+    }
+}
+
+async fn propose(world: &World, consensus: &Consensus, proposals: &[Proposal], memory: &mut Memory) {
+    let encoded: Vec<_> = proposals
+        .iter()
+        .map(|p| codec::encode(p).unwrap_or_default())
+        .collect();
+    world
+        .borrow_mut()
+        .oracle
+        .trace
+        .decision(runtime::now(), consensus.me().id.0, &encoded);
+    for (proposal, bytes) in proposals.iter().zip(encoded) {
+        match consensus.propose(proposal).await {
+            Ok(applied) => {
+                memory.applied();
+                world
+                    .borrow_mut()
+                    .oracle
+                    .acknowledged
+                    .insert(applied.index, bytes);
+            }
+            Err(ProposeError::Refused(_)) => memory.refused(),
+            Err(_) => {
+                memory.rescan();
+                return await_earlier_proposals(consensus).await;
+            }
+        }
+    }
+}
+
+/// Proposals whose outcome is unknown come before this one in the log.
+async fn await_earlier_proposals(consensus: &Consensus) {
+    while consensus.propose(&Proposal::default()).await.is_err() {
+        runtime::sleep(PAUSE * 5).await;
     }
 }

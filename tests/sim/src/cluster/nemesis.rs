@@ -1,19 +1,18 @@
 //! What goes wrong: crashes, cuts, bad weather, lost hosts, frozen ones, managers that come and go.
 
-use crate::cluster::runtime;
 use crate::cluster::world::{self, Inside, World, time};
+use crate::cluster::{runtime, session, setup};
 use rand::RngExt;
 use rand::seq::IndexedRandom;
 use shoal_raft_consensus::{Consensus, Peer};
-use shoal_raft_objects::node::ManagerStatus;
-use shoal_raft_objects::{Node, NodeId, NodeSpec, Object, Proposal, RaftId, Role, Write};
+use shoal_raft_objects::{NodeId, Object, Proposal, RaftId, Write};
 use std::time::Duration;
 
 const MANAGERS_MAX: usize = 5;
 const MILLIS: u64 = 1_000_000;
 
-/// Perhaps something goes wrong.
-pub fn act(world: &World) {
+/// Perhaps something goes wrong. The next calm begins after `calm_in`.
+pub fn act(world: &World, calm_in: Duration) {
     world.borrow_mut().calm = false;
     let roll: u32 = world.borrow_mut().rng.random_range(0..1000);
     match roll {
@@ -27,7 +26,7 @@ pub fn act(world: &World) {
         }
         56..66 => weather(world),
         66..70 => lose_host(world),
-        70..74 => freeze_host(world),
+        70..74 => freeze_host(world, calm_in),
         74..80 => add_manager(world),
         80..86 => remove_manager(world),
         86..92 => hand_over(world),
@@ -46,32 +45,22 @@ pub fn calm(world: &World) {
         for manager in inside.managers.values_mut() {
             manager.back_at = 0;
         }
-        for agent in inside.agents.values_mut() {
-            agent.frozen_until = 0;
-            agent.alive = true;
-        }
     }
+    let nodes: Vec<NodeId> = world.borrow().hosts.keys().cloned().collect();
+    nodes.iter().for_each(|node| boot(world, node));
     bring_back(world);
+}
+
+fn boot(world: &World, node: &NodeId) {
+    world.borrow_mut().set_power(node, true);
+    session::start(world, node);
 }
 
 /// Starts the managers whose time has come.
 fn bring_back(world: &World) {
-    let now = runtime::now();
-    let mut inside = world.borrow_mut();
-    let due: Vec<u64> = inside
-        .managers
-        .iter()
-        .filter(|(_, m)| m.up.is_none() && m.back_at <= now)
-        .map(|(id, _)| *id)
-        .collect();
-    for id in due {
-        if let Some(manager) = inside.managers.get_mut(&id) {
-            // Not again before this attempt is through.
-            manager.back_at = u64::MAX;
-        }
-        let world = world.clone();
-        runtime::spawn_for(0, async move { world::start(&world, id).await });
-    }
+    let is_due = |(id, manager): (&u64, &world::Manager)| (manager.back_at <= runtime::now()).then_some(*id);
+    let due: Vec<u64> = world.borrow().managers.iter().filter_map(is_due).collect();
+    due.into_iter().for_each(|id| world::restart(world, id));
 }
 
 fn crash(inside: &mut Inside, id: u64) {
@@ -104,7 +93,7 @@ fn partition(world: &World) {
     let mut inside = world.borrow_mut();
     let inside = &mut *inside;
     let managers = inside.managers.keys().copied();
-    let hosts = inside.agents.values().map(|a| a.number);
+    let hosts = inside.hosts.values().map(|a| a.number);
     let everybody: Vec<u64> = managers.chain(hosts).collect();
     let side: Vec<bool> = everybody.iter().map(|_| inside.rng.random_bool(0.4)).collect();
     let one_way = inside.rng.random_bool(0.3);
@@ -133,63 +122,36 @@ fn weather(world: &World) {
     inside.count("weather changes");
 }
 
-fn lose_host(world: &World) {
-    let mut inside = world.borrow_mut();
-    let inside = &mut *inside;
-    let ids: Vec<NodeId> = inside.agents.keys().cloned().collect();
-    let Some(agent) = ids
-        .choose(&mut inside.rng)
-        .and_then(|id| inside.agents.get_mut(id))
-    else {
-        return;
-    };
-    if agent.alive {
-        agent.kill();
-        inside.count("hosts killed");
-    } else {
-        agent.alive = true;
-    }
+fn any_host(world: &World) -> Option<NodeId> {
+    let inside = &mut *world.borrow_mut();
+    let nodes: Vec<&NodeId> = inside.hosts.keys().collect();
+    nodes.choose(&mut inside.rng).map(|node| NodeId::clone(node))
 }
 
-fn freeze_host(world: &World) {
-    let mut inside = world.borrow_mut();
-    let inside = &mut *inside;
-    let ids: Vec<NodeId> = inside.agents.keys().cloned().collect();
-    let time: u64 = inside.rng.random_range(500..10_000);
-    if let Some(agent) = ids
-        .choose(&mut inside.rng)
-        .and_then(|id| inside.agents.get_mut(id))
-    {
-        agent.frozen_until = runtime::now() + time * MILLIS;
-        inside.count("hosts frozen");
+fn lose_host(world: &World) {
+    let Some(node) = any_host(world) else { return };
+    if world.borrow().hosts[&node].agent.is_none() {
+        return boot(world, &node);
     }
+    world.borrow_mut().set_power(&node, false);
+    world.borrow_mut().count("hosts killed");
+}
+
+fn freeze_host(world: &World, calm_in: Duration) {
+    let Some(node) = any_host(world) else { return };
+    let mut inside = world.borrow_mut();
+    let length = Duration::from_millis(inside.rng.random_range(500..10_000));
+    inside.stall(&node, length.min(calm_in));
+    inside.count("hosts frozen");
 }
 
 fn leader(inside: &Inside) -> Option<Consensus> {
     Some(inside.leader()?.up.as_ref()?.consensus.clone())
 }
 
-/// The node that a new manager is written down as; raft id 0 becomes the index of that write.
-pub fn manager_node(id: &str) -> Node {
-    Node {
-        id: id.into(),
-        spec: NodeSpec {
-            name: id.into(),
-            role: Role::Manager,
-            ..Default::default()
-        },
-        role: Role::Manager,
-        manager: Some(ManagerStatus {
-            raft_id: RaftId(0),
-            addr: format!("{id}:2377"),
-        }),
-        ..Default::default()
-    }
-}
-
 /// A new manager joins as it does in earnest: written down, started, a learner, a voter.
 pub async fn join(world: World, consensus: Consensus, name: String) -> Result<(), String> {
-    let node = manager_node(&name);
+    let node = setup::manager_node(&name, RaftId(0));
     let peer = |id| Peer {
         id,
         node: node.id.clone(),

@@ -32,6 +32,12 @@ struct Inside {
     nodes: BTreeMap<u64, Arc<Node<Virtual>>>,
     /// Ordered pairs that cannot hear: (from, to).
     cut: BTreeSet<(u64, u64)>,
+    /// Hosts without power.
+    off: BTreeSet<u64>,
+    /// Until when a host's daemon reads nothing.
+    stalled: BTreeMap<u64, Duration>,
+    /// The loss on single hosts' links, and on all others.
+    lossy: BTreeMap<u64, f64>,
     loss: f64,
     delay_max: Duration,
     rng: rand_chacha::ChaCha8Rng,
@@ -42,6 +48,9 @@ impl Network {
         Network(Arc::new(Mutex::new(Inside {
             nodes: BTreeMap::new(),
             cut: BTreeSet::new(),
+            off: BTreeSet::new(),
+            stalled: BTreeMap::new(),
+            lossy: BTreeMap::new(),
             loss: 0.0,
             delay_max: Duration::from_millis(5),
             rng: runtime::rng(),
@@ -73,26 +82,77 @@ impl Network {
         self.0.lock().cut.insert((from, to));
     }
 
+    pub fn set_loss(&self, host: u64, loss: f64) {
+        self.0.lock().lossy.insert(host, loss);
+    }
+
     pub fn heal(&self) {
-        self.0.lock().cut.clear();
+        let mut inside = self.0.lock();
+        inside.cut.clear();
+        inside.lossy.clear();
+    }
+
+    pub fn set_power(&self, host: u64, on: bool) {
+        match on {
+            true => self.0.lock().off.remove(&host),
+            false => self.0.lock().off.insert(host),
+        };
+    }
+
+    pub fn stall(&self, host: u64, until: Duration) {
+        self.0.lock().stalled.insert(host, until);
+    }
+
+    pub fn is_stalled(&self, host: u64) -> bool {
+        !self.stall_left(host).is_zero()
+    }
+
+    fn stall_left(&self, host: u64) -> Duration {
+        let until = self.0.lock().stalled.get(&host).copied();
+        until.unwrap_or_default().saturating_sub(runtime::uptime())
+    }
+
+    /// The share of packets that do not arrive.
+    fn loss(&self, from: u64, to: u64) -> f64 {
+        let inside = self.0.lock();
+        if from == to {
+            0.0
+        } else if inside.cut.contains(&(from, to)) || inside.off.contains(&from) || inside.off.contains(&to) {
+            1.0
+        } else {
+            *inside
+                .lossy
+                .get(&from)
+                .or(inside.lossy.get(&to))
+                .unwrap_or(&inside.loss)
+        }
     }
 
     pub fn hears(&self, from: u64, to: u64) -> bool {
-        !self.0.lock().cut.contains(&(from, to))
+        self.loss(from, to) < 1.0
     }
 
-    /// One way of one message: lost, or late.
-    async fn carry(&self, from: u64, to: u64) -> Result<(), String> {
+    pub fn is_reliable(&self, a: u64, b: u64) -> bool {
+        self.loss(a, b) + self.loss(b, a) == 0.0
+    }
+
+    /// One way of one message, until the receiving process has it: lost, or late.
+    pub async fn carry(&self, from: u64, to: u64) -> Result<(), String> {
+        let loss = self.loss(from, to);
         let (lost, delay) = {
             let mut inside = self.0.lock();
-            let loss = inside.loss;
             let max = inside.delay_max.as_nanos() as u64;
-            let lost = inside.cut.contains(&(from, to)) || inside.rng.random_bool(loss);
-            (lost, inside.rng.random_range(0..=max.max(1)))
+            (
+                inside.rng.random_bool(loss),
+                inside.rng.random_range(0..=max.max(1)),
+            )
         };
         runtime::sleep(Duration::from_nanos(delay)).await;
         if lost || !self.hears(from, to) {
             return Err(format!("message from {from} to {to} is lost"));
+        }
+        while self.is_stalled(to) {
+            runtime::sleep(self.stall_left(to)).await;
         }
         Ok(())
     }

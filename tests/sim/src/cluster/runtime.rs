@@ -36,6 +36,8 @@ struct Executor {
     owner: Cell<Owner>,
     running: Cell<u64>,
     dead: RefCell<BTreeSet<Owner>>,
+    /// Until when an owner runs no task.
+    stalled: RefCell<BTreeMap<Owner, u64>>,
     rng: RefCell<Option<ChaCha8Rng>>,
 }
 
@@ -55,6 +57,7 @@ pub fn reset(seed: u64) {
         e.counter.set(0);
         e.owner.set(0);
         e.dead.borrow_mut().clear();
+        e.stalled.borrow_mut().clear();
         *e.rng.borrow_mut() = Some(ChaCha8Rng::seed_from_u64(seed));
     });
 }
@@ -62,6 +65,21 @@ pub fn reset(seed: u64) {
 /// Nanoseconds of virtual time.
 pub fn now() -> u64 {
     EXECUTOR.with(|e| e.now.get())
+}
+
+pub fn uptime() -> Duration {
+    Duration::from_nanos(now())
+}
+
+/// None if `future` takes longer than `limit`.
+pub async fn timeout<F: Future>(limit: Duration, future: F) -> Option<F::Output> {
+    let (future, sleep) = (Box::pin(future), sleep(limit));
+    Timeout { future, sleep }.await.ok()
+}
+
+/// Runs no task of `owner` before `until`, as after SIGSTOP.
+pub fn stall(owner: Owner, until: Duration) {
+    EXECUTOR.with(|e| e.stalled.borrow_mut().insert(owner, nanos(until)));
 }
 
 /// A random generator of its own, drawn from the seed.
@@ -180,11 +198,20 @@ fn poll(id: u64) {
     let Some((owner, mut task)) = EXECUTOR.with(|e| e.tasks.borrow_mut().remove(&id)) else {
         return;
     };
+    let waker = Waker::from(Arc::new(Ready(id)));
+    if let Some(until) = EXECUTOR
+        .with(|e| e.stalled.borrow().get(&owner).copied())
+        .filter(|until| now() < *until)
+    {
+        return EXECUTOR.with(|e| {
+            e.timers.borrow_mut().insert((until, id), waker);
+            e.tasks.borrow_mut().insert(id, (owner, task));
+        });
+    }
     let before = EXECUTOR.with(|e| {
         e.running.set(id);
         e.owner.replace(owner)
     });
-    let waker = Waker::from(Arc::new(Ready(id)));
     let polled = task.as_mut().poll(&mut Context::from_waker(&waker));
     EXECUTOR.with(|e| e.owner.set(before));
     let dead = EXECUTOR.with(|e| e.dead.borrow().contains(&owner));

@@ -1,12 +1,12 @@
 //! A cluster in one thread: managers with disks, hosts with tasks, users, and the network between them.
 
-use crate::cluster::agent::Agent;
 use crate::cluster::control;
+use crate::cluster::dispatcher::Dispatcher;
+use crate::cluster::host::Host;
 use crate::cluster::network::{Network, Port};
 use crate::cluster::oracle::Oracle;
 use crate::cluster::runtime::{self, Virtual};
 use openraft::async_runtime::watch::WatchReceiver;
-use parking_lot::Mutex;
 use rand_chacha::ChaCha8Rng;
 use shoal_raft_consensus::engine::{self, Node};
 use shoal_raft_consensus::{Config, Consensus, Peer};
@@ -26,7 +26,9 @@ pub struct Inside {
     pub network: Network,
     /// By Raft id.
     pub managers: BTreeMap<u64, Manager>,
-    pub agents: BTreeMap<NodeId, Agent>,
+    pub hosts: BTreeMap<NodeId, Host>,
+    /// Hosts can be probed on the data path.
+    pub probes: bool,
     pub oracle: Oracle,
     pub owners: u64,
     /// A change of membership is under way.
@@ -42,14 +44,14 @@ pub struct Manager {
     pub up: Option<Up>,
     /// Comes back by itself at this time, if it is down.
     pub back_at: u64,
+    starting: bool,
 }
 
 pub struct Up {
     pub owner: u64,
     pub node: Arc<Node<Virtual>>,
     pub consensus: Consensus,
-    /// Heartbeats of agents that came in, by node.
-    pub heard: Arc<Mutex<BTreeMap<NodeId, Time>>>,
+    pub dispatcher: Rc<Dispatcher>,
 }
 
 /// Ids drawn from the seed.
@@ -74,7 +76,8 @@ pub fn new() -> World {
         rng: runtime::rng(),
         network: Network::new(),
         managers: BTreeMap::new(),
-        agents: BTreeMap::new(),
+        hosts: BTreeMap::new(),
+        probes: false,
         oracle: Oracle::default(),
         owners: 100,
         changing: false,
@@ -94,6 +97,7 @@ impl Inside {
             disk: Disk::default(),
             up: None,
             back_at: 0,
+            starting: true,
         };
         self.managers.insert(peer.id.0, manager);
     }
@@ -114,6 +118,63 @@ impl Inside {
         self.managers.values().filter_map(|m| Some((m, m.up.as_ref()?)))
     }
 
+    pub fn dispatcher(&self, id: u64) -> Option<Rc<Dispatcher>> {
+        Some(self.managers.get(&id)?.up.as_ref()?.dispatcher.clone())
+    }
+
+    /// Whether the node's host responds to `from` on the data path, as it does while it has a container.
+    pub fn probe(&self, from: u64, node: &NodeId) -> Option<bool> {
+        let host = self.hosts.get(node).filter(|_| self.probes)?;
+        Some(
+            host.running().next().is_some()
+                && self.network.hears(from, host.number)
+                && self.network.hears(host.number, from),
+        )
+    }
+
+    /// A host without power loses its agent and its containers.
+    pub fn set_power(&mut self, node: &NodeId, on: bool) {
+        let Some(host) = self.hosts.get_mut(node) else {
+            return;
+        };
+        self.network.set_power(host.number, on);
+        if !on {
+            host.kill_agent();
+            host.tasks.clear();
+        }
+    }
+
+    /// Stops the node's daemon for `length`. Its containers run on.
+    pub fn stall(&self, node: &NodeId, length: Duration) {
+        let Some(host) = self.hosts.get(node) else { return };
+        let until = runtime::uptime() + length;
+        self.network.stall(host.number, until);
+        let manager = self.dispatcher(host.number).map(|manager| manager.owner);
+        for owner in host.agent.into_iter().chain(manager) {
+            runtime::stall(owner, until);
+        }
+    }
+
+    /// Shows the oracle every entry that some manager has applied by now, and calls `observe` after each.
+    pub fn commit(&mut self, mut observe: impl FnMut(&Self) -> Result<(), String>) -> Result<(), String> {
+        loop {
+            let next = self.oracle.next;
+            let ahead = self
+                .managers
+                .values()
+                .filter(|m| m.up.as_ref().and_then(applied).is_some_and(|at| at >= next));
+            let entries: Vec<_> = ahead.filter_map(|m| m.disk.entry(next)).collect();
+            let Some(entry) = entries.first() else { break };
+            // State machine safety: nobody applies another entry at the same index.
+            if let Some(other) = entries.iter().find(|e| e.log_id != entry.log_id) {
+                return Err(format!("{} and {} were both applied", entry.log_id, other.log_id));
+            }
+            self.oracle.commit(entry)?;
+            observe(self)?;
+        }
+        Ok(())
+    }
+
     /// Power off: everything that was not on disk is gone.
     pub fn crash(&mut self, id: u64) {
         let Some(manager) = self.managers.get_mut(&id) else {
@@ -123,6 +184,17 @@ impl Inside {
         self.network.unplug(RaftId(id));
         runtime::kill(up.owner);
         manager.disk.crash();
+    }
+}
+
+/// Starts a manager in the background, unless it runs or is starting.
+pub fn restart(world: &World, id: u64) {
+    if let Some(manager) = world.borrow_mut().managers.get_mut(&id)
+        && manager.up.is_none()
+        && !std::mem::replace(&mut manager.starting, true)
+    {
+        let world = world.clone();
+        runtime::spawn_for(0, async move { start(&world, id).await });
     }
 }
 
@@ -164,19 +236,16 @@ pub async fn start(world: &World, id: u64) {
     let up = Up {
         owner,
         node: node.clone(),
+        dispatcher: Dispatcher::start(world, owner, consensus.clone()),
         consensus,
-        heard: Arc::default(),
     };
     let ids = Ids(runtime::rng());
-    runtime::spawn_for(
-        owner,
-        control::run(world.clone(), id, up.consensus.clone(), up.heard.clone(), ids),
-    );
+    runtime::spawn_for(owner, control::run(world.clone(), up.dispatcher.clone(), ids));
     let mut inside = world.borrow_mut();
     let network = inside.network.clone();
     if let Some(manager) = inside.managers.get_mut(&id) {
         network.plug(RaftId(id), node);
-        manager.up = Some(up);
+        (manager.up, manager.starting) = (Some(up), false);
     }
 }
 

@@ -64,9 +64,9 @@ pub fn check(inside: &Inside) -> Result<(), String> {
         expected.extend(all.iter().map(|t| t.id.clone()));
     }
     let running: BTreeSet<TaskId> = inside
-        .agents
+        .hosts
         .values()
-        .flat_map(|a| a.running().cloned())
+        .flat_map(|host| host.running().map(|task| task.id.clone()))
         .collect();
     if let Some(id) = running.symmetric_difference(&expected).next() {
         let task = state.task(id);

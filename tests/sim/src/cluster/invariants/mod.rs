@@ -6,4 +6,5 @@ pub mod convergence;
 pub mod election_safety;
 pub mod leader_completeness;
 pub mod log_matching;
+pub mod silence;
 pub mod state_machine;
