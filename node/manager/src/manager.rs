@@ -2,7 +2,7 @@
 
 use crate::authority;
 use crate::autolock::Autolock;
-use crate::dispatch::{Examiner, Heartbeats, Reports, Sessions, Tally, Tickets};
+use crate::dispatch::{Examiner, Heartbeats, Reports, Sessions, Tally, Tickets, Witnesses};
 use crate::error;
 use crate::host::Http;
 use crate::images::Resolver;
@@ -36,6 +36,7 @@ pub struct Manager {
     pub(crate) reports: Reports,
     pub(crate) broker: Broker,
     pub(crate) examiner: Examiner,
+    pub(crate) witnesses: Witnesses,
     pub(crate) images: Arc<Resolver>,
     pub(crate) moves: crate::move_progress::Progress,
     pub(crate) tickets: Tickets,

@@ -7,6 +7,7 @@ pub(crate) mod reports;
 pub(crate) mod sessions;
 pub(crate) mod tally;
 mod tickets;
+mod witnesses;
 
 pub(crate) use examiner::Examiner;
 pub(crate) use heartbeats::Heartbeats;
@@ -14,3 +15,4 @@ pub(crate) use reports::Reports;
 pub(crate) use sessions::Sessions;
 pub(crate) use tally::Tally;
 pub(crate) use tickets::Tickets;
+pub(crate) use witnesses::Witnesses;
