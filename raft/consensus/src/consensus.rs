@@ -69,6 +69,7 @@ impl Consensus {
         let options = config.log();
         let me = config.peer();
         let peers = grpc::Peers::new(dial, config.timing.heartbeat);
+        let reverts = peers.reverts.clone();
         let runtime = tokio::runtime::Handle::current();
         // Opening the log and reading a snapshot back block on the disk; and the compiler cannot tell that openraft's
         // own start is `Send`, which a thread that blocks on it need not know.
@@ -86,6 +87,7 @@ impl Consensus {
             }
         });
         let (node, closed, health) = starting.await.map_err(|e| StartError::Raft(e.to_string()))??;
+        reverts.attach(node.raft.metrics());
         Ok(Consensus {
             me,
             service: Some(grpc::Service::new(node.clone())),

@@ -24,6 +24,7 @@ mod machine;
 mod members;
 mod node;
 mod publish;
+mod reverts;
 mod timeout;
 
 pub use config::{Config, Dial, Peer, Stream, Timing};
@@ -34,6 +35,7 @@ pub use leadership::Leadership;
 pub use members::Member;
 pub use node::Applied;
 pub use publish::{Change, Watcher};
+pub use reverts::LogRepair;
 pub use shoal_raft_log::key::{DataKey, Error as KeyError};
 pub use shoal_raft_log::rocks::Failure;
 pub use shoal_raft_store::{Outcome, State};

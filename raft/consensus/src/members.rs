@@ -7,6 +7,7 @@
 use crate::config::Peer;
 use crate::error::MembershipError;
 use crate::node::Node;
+use crate::reverts::LogRepair;
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
 use openraft::metrics::RaftMetrics;
@@ -29,8 +30,10 @@ pub struct Member {
     /// Its admission as a voter is complete and committed: the cluster can lose another manager for it.
     pub confirmed: bool,
     pub leads: bool,
-    /// Answered within the last two leases. Only the leader knows of others; elsewhere it is `None`.
+    /// Answered within the last two leases, and has the entries that it acknowledged. Only the leader knows of others; elsewhere it is `None`.
     pub reachable: Option<bool>,
+    /// Set on the leader if the member's log was reverted.
+    pub log_repair: Option<LogRepair>,
 }
 
 type Metrics<RT> = RaftMetrics<TypeConfig<RT>>;
@@ -52,6 +55,7 @@ pub fn list<RT: AsyncRuntime>(node: &Node<RT>) -> Vec<Member> {
             confirmed: !committed.is_empty() && committed.iter().all(|voters| voters.contains(id)),
             leads: metrics.current_leader == Some(*id),
             reachable: reachable(node, &metrics, *id),
+            log_repair: node.ask.log_repair(RaftId(*id)),
         })
         .collect()
 }
@@ -62,7 +66,8 @@ fn reachable<RT: AsyncRuntime>(node: &Node<RT>, metrics: &Metrics<RT>, id: u64) 
     }
     let heartbeats = metrics.heartbeat.as_ref()?;
     let heard = heartbeats.get(&id).copied().flatten();
-    Some(heard.is_some_and(|at| at.elapsed() < node.elections.lease() * 2))
+    let is_intact = matches!(node.ask.log_repair(RaftId(id)), None | Some(LogRepair::Done));
+    Some(is_intact && heard.is_some_and(|at| at.elapsed() < node.elections.lease() * 2))
 }
 
 /// Finishes a change that was left half done.

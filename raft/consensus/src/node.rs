@@ -9,6 +9,7 @@ use crate::log_size;
 use crate::machine::Machine;
 use crate::members::{self, Member};
 use crate::publish::{Published, Watcher};
+use crate::reverts::LogRepair;
 use crate::timeout;
 use async_trait::async_trait;
 use openraft::Raft;
@@ -59,6 +60,15 @@ pub trait Ask: Send + Sync + 'static {
     /// The index after the last one that a reader must see.
     async fn read_index(&self, leader: &Peer) -> io::Result<u64>;
     async fn pre_vote(&self, voter: &Peer, request: PreVote) -> io::Result<PreVoteResponse>;
+
+    /// Whether this network withholds the replies of a reverted follower until its repair is safe.
+    fn repairs_logs(&self) -> bool {
+        false
+    }
+
+    fn log_repair(&self, _follower: RaftId) -> Option<LogRepair> {
+        None
+    }
 }
 
 pub type RaftOf<RT> = Raft<TypeConfig<RT>, Machine<RT>>;
@@ -72,7 +82,7 @@ pub struct Node<RT: AsyncRuntime> {
     published: Arc<Published>,
     pub(crate) chunks_saved: Arc<AtomicU64>,
     leadership: watch::Receiver<Leadership>,
-    ask: Arc<dyn Ask>,
+    pub(crate) ask: Arc<dyn Ask>,
     /// Changes of membership go one after the other.
     pub(crate) changing: tokio::sync::Mutex<()>,
 }
@@ -92,7 +102,8 @@ impl<RT: AsyncRuntime> Node<RT> {
         N: RaftNetworkFactory<TypeConfig<RT>>,
         N::Network: NetSnapshot<TypeConfig<RT>, SnapshotData = State>,
     {
-        let raft_config = crate::config::raft(&config).map_err(|e| StartError::Timing(e.to_string()))?;
+        let mut raft_config = crate::config::raft(&config).map_err(|e| StartError::Timing(e.to_string()))?;
+        raft_config.allow_log_reversion = Some(ask.repairs_logs());
         let machine = Machine::open(snapshots.clone()).map_err(StartError::Snapshot)?;
         let (published, size) = (machine.published(), machine.log_size());
         let chunks_saved = machine.chunks_saved();

@@ -78,6 +78,7 @@ mod tests {
                 confirmed: true,
                 leads: false,
                 reachable: Some(reachable),
+                log_repair: None,
             };
             let told = peer_health.look(vec![member]).into_iter();
             told.map(|(_, answers)| answers).collect::<Vec<_>>()

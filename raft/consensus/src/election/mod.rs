@@ -104,15 +104,18 @@ impl<RT: AsyncRuntime> Node<RT> {
         request: AppendEntriesRequest<TypeConfig<RT>>,
     ) -> Response<AppendEntriesResponse<TypeConfig<RT>>, RT> {
         let (vote, is_empty) = (request.vote, request.entries.is_empty());
+        let previous = request.prev_log_id;
         let mut appended = pin!(self.append_entries(request));
         if let Ok(response) = RT::timeout(HEARTBEAT_DISK_WAIT, &mut appended).await {
             return response;
         }
+        // A reverted log must not pass for an intact one.
+        let has_previous = self.raft.data_metrics().borrow_watched().last_log >= previous;
         let follows = self.raft.with_raft_state(move |state| *state.vote_ref() == vote);
         tokio::select! {
             biased;
             response = &mut appended => response,
-            Ok(true) = follows, if is_empty => Ok(AppendEntriesResponse::Success),
+            Ok(true) = follows, if is_empty && has_previous => Ok(AppendEntriesResponse::Success),
         }
     }
 

@@ -4,6 +4,7 @@ use super::heartbeats::Heartbeats;
 use super::pipeline::Pipeline;
 use crate::config::{Dial, Peer};
 use crate::node::{Ask, PreVote, PreVoteResponse};
+use crate::reverts::{LogRepair, Reverts};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
@@ -43,6 +44,7 @@ pub struct Peers {
     heartbeat: Duration,
     /// By Raft id, with the address that it was made for.
     channels: Arc<Mutex<HashMap<u64, (String, Channel)>>>,
+    pub(crate) reverts: Arc<Reverts>,
 }
 
 impl Peers {
@@ -51,6 +53,7 @@ impl Peers {
             dial,
             heartbeat,
             channels: Arc::default(),
+            reverts: Arc::default(),
         }
     }
 
@@ -82,6 +85,7 @@ impl Peers {
             heartbeat: self.heartbeat,
             heartbeats: Heartbeats::default(),
             sequential: false,
+            reverts: self.reverts.clone(),
         }
     }
 }
@@ -116,6 +120,14 @@ impl Ask for Peers {
             vote: response.vote,
         })
     }
+
+    fn repairs_logs(&self) -> bool {
+        true
+    }
+
+    fn log_repair(&self, follower: RaftId) -> Option<LogRepair> {
+        self.reverts.repair_of(follower.0)
+    }
 }
 
 impl RaftNetworkFactory<C> for Peers {
@@ -141,6 +153,7 @@ pub struct Link {
     heartbeats: Heartbeats,
     /// The link carries heartbeats, which come one by one.
     sequential: bool,
+    reverts: Arc<Reverts>,
 }
 
 /// One call, by name, within its time.
@@ -163,6 +176,15 @@ fn unreachable(why: impl ToString) -> RPCError<C> {
 
 fn open<T: DeserializeOwned>(body: &[u8]) -> Result<T, RPCError<C>> {
     codec::decode(body).map_err(|e| RPCError::Network(NetworkError::new(&e)))
+}
+
+/// Decodes a follower's reply to a heartbeat or to entries.
+fn open_append(reverts: &Reverts, from: u64, body: &[u8]) -> Result<StreamAppendResult<C>, RPCError<C>> {
+    let reply: StreamAppendResult<C> = open(body)?;
+    match reverts.admit(from, &reply) {
+        true => Ok(reply),
+        false => Err(unreachable("its log was reverted")),
+    }
 }
 
 impl Link {
@@ -196,7 +218,7 @@ impl RaftNetworkV2<C> for Link {
             .send(self.client()?, self.message(&request)?, self.heartbeat);
         let response = tokio::time::timeout(option.hard_ttl(), sent).await;
         let response = response.map_err(|_| unreachable("heartbeat timed out"))?;
-        let result: StreamAppendResult<C> = open(&response.map_err(unreachable)?.body)?;
+        let result = open_append(&self.reverts, self.to, &response.map_err(unreachable)?.body)?;
         Ok(match result {
             Ok(last) if last == range_last => AppendEntriesResponse::Success,
             Ok(last) => AppendEntriesResponse::PartialSuccess(last),
@@ -235,7 +257,9 @@ impl RaftNetworkV2<C> for Link {
                 .map_err(|_| unreachable("replicate timed out"))?
                 .map_err(unreachable)?
                 .into_inner();
-            let replies = replies.map(|reply| open(&reply.map_err(unreachable)?.body));
+            let reverts = self.reverts.clone();
+            let replies =
+                replies.map(move |reply| open_append(&reverts, to, &reply.map_err(unreachable)?.body));
             Ok(pipeline.run(replies).boxed())
         }
         .boxed()

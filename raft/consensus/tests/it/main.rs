@@ -3,6 +3,7 @@
 mod cluster;
 mod epochs;
 mod members;
+mod reverts;
 mod single;
 mod suite;
 mod world;
