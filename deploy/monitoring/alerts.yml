@@ -17,6 +17,32 @@ groups:
         annotations:
           summary: "Node {{ $labels.name }} is down"
           description: "Restart it. If it is gone for good, run: shoal node rm {{ $labels.name }}"
+      - alert: ShoalNodesFlap
+        expr: sum(increase(shoal_nodes_marked_down_total[30m])) > max(sum without (state) (swarm_manager_nodes)) + 1.5
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes were marked down more often in 30 minutes than a restart of each would explain"
+          description: "Run on a manager: shoal events --since 30m --filter type=node"
+      - alert: ShoalReplacementsHeld
+        expr: max by (reason) (shoal_nodes_held{reason=~"mass-silence|cold-start"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "The tasks of {{ $value }} silent nodes are not being replaced ({{ $labels.reason }})"
+          description: "Check the network between managers and workers. Drain a node to replace its tasks now."
+      - alert: ShoalTasksLost
+        expr: >-
+          sum by (reason) (increase(shoal_tasks_stopped_total{reason=~"node-down|node-condition|lease-expired"}[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Tasks were stopped because of a fault of their node ({{ $labels.reason }})"
+          description: "Run on a manager: shoal events --since 1h --filter type=node"
+      - alert: ShoalNodeCondition
+        expr: max by (name, condition) (shoal_node_condition)
+        for: 30s
+        labels: {severity: warning}
+        annotations:
+          summary: "Node {{ $labels.name }} has the condition {{ $labels.condition }}"
+          description: "Run: shoal node inspect --pretty {{ $labels.name }}"
       - alert: ShoalNoQuorum
         expr: max(shoal_raft_has_quorum) == 0 or max(shoal_node_connected) == 0
         for: 1m

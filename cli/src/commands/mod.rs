@@ -12,6 +12,7 @@ mod node;
 mod options;
 pub mod parse;
 mod plugin;
+mod pretty;
 mod progress;
 mod secret;
 mod service;

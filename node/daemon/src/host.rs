@@ -10,6 +10,7 @@ use shoal_api_types::auth::{AuthConfig, AuthResponse};
 use shoal_api_types::event::EventMessage;
 use shoal_api_types::system::{DiskUsage, Info, Version};
 use shoal_api_wire::pipe::Pipe;
+use shoal_node_conditions::Conditions;
 use shoal_node_membership::{Swarm, host};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -80,6 +81,7 @@ pub struct NodeSystem {
     builds: Arc<dyn Builds>,
     swarm: Swarm,
     warnings: Warnings,
+    conditions: Conditions,
     /// Only reported: the docker CLI refuses `build --squash` without it.
     experimental: bool,
 }
@@ -93,6 +95,7 @@ impl NodeSystem {
         builds: Arc<dyn Builds>,
         swarm: Swarm,
         warnings: Warnings,
+        conditions: Conditions,
         experimental: bool,
     ) -> Self {
         Self {
@@ -100,6 +103,7 @@ impl NodeSystem {
             builds,
             swarm,
             warnings,
+            conditions,
             experimental,
         }
     }
@@ -130,7 +134,8 @@ impl System for NodeSystem {
         for reason in &*self.warnings.lock() {
             info.warnings.push(format!("WARNING: {reason}"));
         }
-        if let Some(reason) = self.swarm.slow_disk_warning() {
+        let conditions = self.conditions.current().into_iter().map(|found| found.message);
+        for reason in conditions.chain(self.swarm.manager_warnings()) {
             info.warnings.push(format!("WARNING: {reason}"));
         }
         Ok(info)

@@ -14,6 +14,7 @@
 pub mod authority;
 pub mod autolock;
 mod clock;
+mod conditions;
 mod control;
 pub mod convert;
 mod dispatch;

@@ -149,7 +149,7 @@ impl api::Monitor for Monitor {
             .map(|text| text.trim_start_matches("WARNING: ").into())
             .collect();
         warnings.extend(own.lock().iter().cloned());
-        warnings.extend(swarm.slow_disk_warning());
+        warnings.extend(swarm.manager_warnings());
         warnings.extend(Some(cluster.error).filter(|error| !error.is_empty()));
         if member.as_ref().is_some_and(|member| !member.connected) {
             warnings.push("this node is not connected to a manager that has a leader".into());

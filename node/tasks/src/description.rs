@@ -3,8 +3,77 @@
 use crate::{TaskRunner, image};
 use shoal_node_core_host::task::run_options;
 use shoal_raft_objects::NodeDescription;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::{Mutex, watch};
 
+/// After this the previous description is used, and the new one is signalled as a change.
+const READ_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// Reading a description takes locks that are held during syncs, so the last one is kept for times of a hung disk.
+#[derive(Default)]
+pub struct LastDescription {
+    value: watch::Sender<Option<NodeDescription>>,
+    /// One read runs at a time, and at most one more waits for it.
+    reading: Mutex<()>,
+    is_queued: AtomicBool,
+}
+
+/// Only a daemon's first call waits for the engine without a bound.
 pub(crate) async fn of(runner: &TaskRunner) -> NodeDescription {
+    if !runner.description.is_queued.swap(true, Ordering::AcqRel) {
+        let _ = tokio::time::timeout(READ_TIMEOUT, tokio::spawn(refresh(runner.clone()))).await;
+    }
+    let mut last = runner.description.value.subscribe();
+    let last = last
+        .wait_for(Option::is_some)
+        .await
+        .ok()
+        .and_then(|last| (*last).clone());
+    let mut conditions = runner.conditions.current();
+    conditions.extend(runner.overlays.condition().borrow().clone());
+    NodeDescription {
+        conditions,
+        ..last.unwrap_or_default()
+    }
+}
+
+/// Changes with the plugins and the conditions, when a volume arrives or leaves, and when a read finds something new.
+pub(crate) fn changes(runner: &TaskRunner) -> watch::Receiver<()> {
+    let (mut plugins, mut volumes) = (
+        runner.inventory.plugins.changes(),
+        runner.inventory.volumes.changes(),
+    );
+    let (mut conditions, mut data_path) = (runner.conditions.changes(), runner.overlays.condition());
+    let mut last = runner.description.value.subscribe();
+    let (any, changes) = watch::channel(());
+    tokio::spawn(async move {
+        loop {
+            tokio::select! {
+                Ok(()) = plugins.changed() => {}
+                Ok(()) = volumes.changed() => {}
+                Ok(()) = conditions.changed() => {}
+                Ok(()) = data_path.changed() => {}
+                Ok(()) = last.changed() => {}
+                () = any.closed() => return,
+            }
+            any.send_replace(());
+        }
+    });
+    changes
+}
+
+async fn refresh(runner: TaskRunner) {
+    let last = &runner.description;
+    let _reading = last.reading.lock().await;
+    last.is_queued.store(false, Ordering::Release);
+    let new = Some(read(&runner).await);
+    if *last.value.borrow() != new {
+        last.value.send_replace(new);
+    }
+}
+
+async fn read(runner: &TaskRunner) -> NodeDescription {
     let info = runner.system.info().await.unwrap_or_default();
     let commit = runner.system.version().await.unwrap_or_default().git_commit;
     // As build metadata, which tools that compare Docker versions ignore.
@@ -29,7 +98,12 @@ pub(crate) async fn of(runner: &TaskRunner) -> NodeDescription {
     plugins.sort();
     plugins.dedup();
     plugins.extend(runner.allowed.as_plugins());
-    let mut held = [image::held(&runner.images), runner.inventory.held_volumes()].concat();
+    let engine = runner.clone();
+    let stored = tokio::task::spawn_blocking(move || {
+        let held = [image::held(&engine.images), engine.inventory.held_volumes()].concat();
+        (held, engine.overlays.key())
+    });
+    let (mut held, data_path_key) = stored.await.unwrap_or_default();
     held.sort_unstable();
     let gpus = run_options::offered_gpus(info.discovered_devices.iter().map(|device| device.id.as_str()));
     NodeDescription {
@@ -44,7 +118,7 @@ pub(crate) async fn of(runner: &TaskRunner) -> NodeDescription {
         lists_volume_drivers: true,
         images: held,
         generic: runner.generic.iter().cloned().chain(gpus).collect(),
-        data_path_key: runner.overlays.key(),
+        data_path_key,
         ..NodeDescription::default()
     }
 }

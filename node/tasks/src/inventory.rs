@@ -19,7 +19,7 @@ const TYPES: [(&str, &str); 3] = [
 
 #[derive(Clone)]
 pub struct Inventory {
-    volumes: Volumes,
+    pub(crate) volumes: Volumes,
     pub(crate) plugins: Plugins,
     found: watch::Sender<Vec<(String, String)>>,
     searching: Arc<AtomicBool>,
@@ -33,22 +33,6 @@ impl Inventory {
             found: watch::Sender::default(),
             searching: Arc::default(),
         }
-    }
-
-    /// Changes with the plugins, and when a volume arrives or leaves.
-    pub(crate) fn changes(&self) -> watch::Receiver<()> {
-        let (mut plugins, mut volumes) = (self.plugins.changes(), self.volumes.changes());
-        let (either, changes) = watch::channel(());
-        tokio::spawn(async move {
-            loop {
-                tokio::select! {
-                    Ok(()) = plugins.changed() => either.send_replace(()),
-                    Ok(()) = volumes.changed() => either.send_replace(()),
-                    () = either.closed() => return,
-                }
-            }
-        });
-        changes
     }
 
     /// The named volumes. Of too many, the external ones come first: one that is left out would hold its replica here.

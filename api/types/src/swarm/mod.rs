@@ -29,8 +29,8 @@ pub use container_spec::{
 };
 pub use explanation::{NodeVerdict, ServiceExplanation, WaitingReplica};
 pub use node::{
-    EngineDescription, ManagerStatus, Node, NodeDescription, NodeResources, NodeSpec, NodeStatus, Platform,
-    PluginDescription,
+    EngineDescription, ManagerStatus, Node, NodeAbsence, NodeCondition, NodeDescription, NodeHold,
+    NodeResources, NodeSpec, NodeStatus, Platform, PluginDescription,
 };
 pub use orchestration::{
     DependencyState, DependencyStatus, JobRun, RebalanceMove, RebalancePlan, RebalanceRequest,

@@ -1,6 +1,7 @@
 //! `/nodes`.
 
 use super::common::{Annotations, GenericResource, Meta, TlsInfo};
+use crate::Timestamp;
 use crate::go::{Dict, Slice, embeds, empty};
 use serde::{Deserialize, Serialize};
 
@@ -96,6 +97,43 @@ pub struct NodeStatus {
     pub message: String,
     #[serde(skip_serializing_if = "empty")]
     pub addr: String,
+    /// Not in Docker.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub conditions: Vec<NodeCondition>,
+    /// Not in Docker.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub absence: Option<NodeAbsence>,
+}
+
+/// A fault of a node whose daemon responds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeCondition {
+    /// `disk-full`, `disk-hung`, `memory-pressure`, `data-path-broken` or `log-reverted`.
+    pub kind: String,
+    pub message: String,
+}
+
+/// The treatment of a node that is down while its containers may still run.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeAbsence {
+    /// Its tasks still get requests.
+    pub in_service: bool,
+    /// Set while its tasks are not replaced.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub hold: Option<NodeHold>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct NodeHold {
+    /// `host-responds`, `daemon-restart`, `mass-silence` or `cold-start`.
+    pub reason: String,
+    /// The reason in words.
+    pub message: String,
+    /// By the wall clock of the manager that responds.
+    pub until: Timestamp,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,13 +1,15 @@
 //! `shoal node …`.
 
 mod drain;
+mod summary;
 
 use crate::app::{Leaf, Session};
 use crate::commands::container_shared::inspect;
 use crate::commands::parse::*;
+use crate::commands::pretty;
 use crate::commands::service::tasks;
 use crate::commands::shared_args;
-use crate::format::{Column, Listing, lower_title};
+use crate::format::{Column, Listing, lower_title, unix_now};
 use crate::json::JsonExt;
 use anyhow::Result;
 use clap::{Arg, ArgMatches};
@@ -28,8 +30,8 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["node", "inspect"],
             also: &[],
             about: "Print the settings and state of nodes as JSON",
-            args: inspect::args,
-            run: |s, m| Box::pin(inspect::print(s, m, &["node"])),
+            args: |c| inspect::args(c).arg(switch("pretty", "Print a summary instead of JSON")),
+            run: |s, m| Box::pin(pretty::print(s, m, "node", summary::ROWS)),
         },
         Leaf {
             path: &["node", "ps"],
@@ -173,11 +175,12 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
                 "Availability": title(&n["Spec"]["Availability"]),
                 "ManagerStatus": if leader { "Leader".to_owned() } else { lower_title(reachability) },
                 "EngineVersion": n["Description"]["Engine"]["EngineVersion"], "TLSStatus": "Ready",
+                "Conditions": summary::conditions(n, unix_now()),
             })
         })
         .collect();
     rows.sort_by_key(|r| r["Hostname"].text().to_owned());
-    let columns = &[
+    let mut columns = vec![
         Column("ID", "Star"),
         Column("HOSTNAME", "Hostname"),
         Column("STATUS", "Status"),
@@ -185,5 +188,8 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("MANAGER STATUS", "ManagerStatus"),
         Column("ENGINE VERSION", "EngineVersion"),
     ];
-    Listing::show(m, columns, "ID", rows)
+    if rows.iter().any(|row| row["Conditions"] != "") {
+        columns.push(Column("CONDITIONS", "Conditions"));
+    }
+    Listing::show(m, &columns, "ID", rows)
 }

@@ -2,35 +2,20 @@
 
 use super::ls::mode_name;
 use crate::app::Session;
-use crate::commands::container_shared::inspect;
-use crate::commands::parse::{on, text};
-use crate::format::{align_to, binary_size};
+use crate::commands::pretty::{self, Row, cpus, plain, size};
 use crate::json::JsonExt;
-use anyhow::{Result, bail};
+use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::Value as Json;
 use shoal_api_types::durations;
 use std::time::Duration;
 
-/// Prints the named services: as summaries with `--pretty`, otherwise like any other object.
 pub async fn print(s: &Session, m: &ArgMatches) -> Result<u8> {
-    if !on(m, "pretty") {
-        return inspect::print(s, m, &["service"]).await;
-    }
-    if text(m, "format").is_some() {
-        bail!("--pretty and --format cannot be used together");
-    }
-    let (services, code) = inspect::find(s, m, &["service"]).await?;
-    let summaries: Vec<String> = services.iter().map(summary).collect();
-    print!("{}", summaries.join("\n"));
-    Ok(code)
+    pretty::print(s, m, "service", ROWS).await
 }
 
-type Show = fn(&Json) -> String;
-
-/// Each row's title, the JSON pointer of its field, and how to show the field or each of its elements.
 #[rustfmt::skip]
-const ROWS: &[(&str, &str, Show)] = &[
+const ROWS: &[Row] = &[
     ("ID", "/ID", plain),
     ("Name", "/Spec/Name", plain),
     ("Labels", "/Spec/Labels", plain),
@@ -58,42 +43,6 @@ const ROWS: &[(&str, &str, Show)] = &[
     ("Update state", "/UpdateStatus/State", plain),
     ("Update message", "/UpdateStatus/Message", plain),
 ];
-
-/// One line for each value. Fields that are missing or empty are left out.
-fn summary(service: &Json) -> String {
-    let mut lines = Vec::new();
-    for (title, pointer, show) in ROWS {
-        let values: Vec<String> = match service.pointer(pointer) {
-            None | Some(Json::Null) => continue,
-            Some(Json::Array(items)) => items.iter().map(show).collect(),
-            Some(value) => vec![show(value)],
-        };
-        let mut title = format!("{title}:");
-        for line in values.iter().flat_map(|value| value.lines()) {
-            lines.push(format!("{}\t{line}", std::mem::take(&mut title)));
-        }
-    }
-    align_to(0, &lines)
-}
-
-fn plain(value: &Json) -> String {
-    match value {
-        Json::String(string) => string.clone(),
-        Json::Object(map) => {
-            let pairs: Vec<String> = map.iter().map(|(k, v)| format!("{k}={}", v.text())).collect();
-            pairs.join("\n")
-        }
-        other => other.to_string(),
-    }
-}
-
-fn cpus(nano_cpus: &Json) -> String {
-    (nano_cpus.number() / 1e9).to_string()
-}
-
-fn size(bytes: &Json) -> String {
-    binary_size(bytes.number())
-}
 
 fn duration(nanos: &Json) -> String {
     durations::format(Duration::from_nanos(nanos.as_u64().unwrap_or(0)))
@@ -155,6 +104,9 @@ mod tests {
             "Ports:          8080->80/tcp (ingress)",
             "Update delay:   2s",
         ];
-        assert_eq!(summary(&service).lines().collect::<Vec<_>>(), expected);
+        assert_eq!(
+            pretty::summary(&service, ROWS).lines().collect::<Vec<_>>(),
+            expected
+        );
     }
 }

@@ -3,7 +3,7 @@
 //! named and described (`names`, `status`, `ps`), how it is reached (`ipam`, `netplan`, `bridgeopts`, `dns`, `resolvconf`, `links`), what a cluster's task
 //! needs next (`taskstep`) and which container it becomes (`task`), where its image is taken from (`imagesource`), which images may go (`image_gc`), what an archive
 //! holds (`tarball`), what of a setting may be shown (`masked`), which labels are Shoal's own (`labels`), how a volume's options differ
-//! (`volume_options`).
+//! (`volume_options`), when its disk or memory is at fault (`conditions`).
 //!
 //! Every function here is pure: time, chance and the contents of files are arguments. Nothing here sees a clock, a
 //! file, a socket, a thread or a random number. `node/engine`, `node/agent` and the drivers' callers use it; it knows
@@ -14,6 +14,7 @@ pub mod bridgeopts;
 pub mod calendar;
 pub mod caps;
 pub mod cdi;
+pub mod conditions;
 pub mod cpuset;
 pub mod devices;
 pub mod dns;

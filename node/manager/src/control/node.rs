@@ -22,9 +22,10 @@ impl Nodes for Control {
         known_values(&filters, "membership", &["accepted", "pending"])?;
         let state = self.manager.ledger.current().await?;
         let members = self.manager.ledger.consensus().members();
+        let now = self.manager.ledger.now();
         let listed = state.nodes().iter().filter(|node| wanted(node, &filters));
         Ok(listed
-            .map(|node| convert::node(node, standing(node, &members)))
+            .map(|node| convert::node(node, standing(node, &members), now))
             .collect())
     }
 
@@ -32,7 +33,11 @@ impl Nodes for Control {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;
         let members = self.manager.ledger.consensus().members();
-        Ok(convert::node(&node, standing(&node, &members)))
+        Ok(convert::node(
+            &node,
+            standing(&node, &members),
+            self.manager.ledger.now(),
+        ))
     }
 
     async fn update_node(&self, id: &str, version: u64, spec: api::NodeSpec) -> Result<()> {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 /// The type, the action and the attributes of an event.
 type Description = (&'static str, &'static str, BTreeMap<String, String>);
 
-/// Describes a change as Docker does, but for the attribute [`STACK`]. None if Docker has no event for it.
+/// Describes a change as Docker does, but for the attribute [`STACK`] and a node's health. None if Docker has no event for it.
 pub(crate) fn describe(event: &Event) -> Option<Description> {
     let mut action = action(event);
     let (kind, mut attributes) = match (event, event.object()) {
@@ -107,6 +107,9 @@ fn named(name: &str) -> BTreeMap<String, String> {
 fn node_change(old: &Node, new: &Node) -> Option<BTreeMap<String, String>> {
     let mut attributes = named(new.display_name());
     let mut changed = old.spec != new.spec;
+    let hold = |node: &Node| node.hold().map_or("none", |hold| hold.reason.name());
+    let in_service = |node: &Node| if node.is_in_service() { "true" } else { "false" };
+    let (had, has) = (conditions(old), conditions(new));
     let pairs = [
         (
             "availability",
@@ -115,6 +118,9 @@ fn node_change(old: &Node, new: &Node) -> Option<BTreeMap<String, String>> {
         ),
         ("role", role(old.spec.role), role(new.spec.role)),
         ("state", state(old.status.state), state(new.status.state)),
+        ("hold", hold(old), hold(new)),
+        ("inservice", in_service(old), in_service(new)),
+        ("conditions", had.as_str(), has.as_str()),
     ];
     for (key, old, new) in pairs {
         if old != new {
@@ -124,6 +130,20 @@ fn node_change(old: &Node, new: &Node) -> Option<BTreeMap<String, String>> {
         }
     }
     changed.then_some(attributes)
+}
+
+fn conditions(node: &Node) -> String {
+    let names: Vec<_> = node
+        .description
+        .conditions
+        .iter()
+        .map(|c| c.kind.name())
+        .collect();
+    if names.is_empty() {
+        "none".to_owned()
+    } else {
+        names.join(",")
+    }
 }
 
 fn service_change(old: &Service, new: &Service) -> Option<BTreeMap<String, String>> {

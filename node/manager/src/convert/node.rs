@@ -1,11 +1,13 @@
 //! `/nodes`.
 
-use super::{cluster, meta};
+use super::{cluster, meta, timestamp};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Dict, Slice};
 use shoal_raft_objects::node::{GenericResource, ManagerStatus};
-use shoal_raft_objects::{Availability, Node, NodeDescription, NodeSpec, NodeState, Role, feature_level};
+use shoal_raft_objects::{
+    Availability, Condition, HoldReason, Node, NodeDescription, NodeSpec, NodeState, Now, Role, feature_level,
+};
 
 /// What of a manager only its peers can tell.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -14,7 +16,7 @@ pub struct Standing {
     pub reachable: bool,
 }
 
-pub fn node(node: &Node, standing: Option<Standing>) -> api::Node {
+pub fn node(node: &Node, standing: Option<Standing>, now: Now) -> api::Node {
     api::Node {
         id: node.id.to_string(),
         meta: meta(&node.meta),
@@ -24,8 +26,37 @@ pub fn node(node: &Node, standing: Option<Standing>) -> api::Node {
             state: state(node.status.state).to_owned(),
             message: node.status.message.clone(),
             addr: node.status.addr.clone(),
+            conditions: node.description.conditions.iter().map(condition).collect(),
+            absence: absence(node, now),
         },
         manager_status: node.manager.as_ref().map(|m| manager(m, standing)),
+    }
+}
+
+fn condition(condition: &Condition) -> api::NodeCondition {
+    api::NodeCondition {
+        kind: condition.kind.name().to_owned(),
+        message: condition.message.clone(),
+    }
+}
+
+fn absence(node: &Node, now: Now) -> Option<api::NodeAbsence> {
+    Some(api::NodeAbsence {
+        in_service: node.status.absence?.in_service,
+        hold: node.hold().map(|hold| api::NodeHold {
+            reason: hold.reason.name().to_owned(),
+            message: hold_text(hold.reason).to_owned(),
+            until: timestamp(now.wall.after(hold.until.since(now.clock))),
+        }),
+    })
+}
+
+pub(crate) fn hold_text(reason: HoldReason) -> &'static str {
+    match reason {
+        HoldReason::HostResponds => "the host still responds",
+        HoldReason::DaemonRestart => "the daemon has announced its return",
+        HoldReason::MassSilence => "most nodes fell silent together",
+        HoldReason::ColdStart => "all managers were restarted",
     }
 }
 

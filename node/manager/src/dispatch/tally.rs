@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{Event, Object, ServiceId, Task, TaskState, Time};
+use shoal_raft_objects::{Event, Object, ServiceId, StopReason, Task, TaskState, Time};
 use std::collections::HashMap;
 
 #[derive(Clone, Copy, Default, Debug, PartialEq, Eq)]
@@ -29,6 +29,15 @@ impl Tally {
                     counted.last_success = counted.last_success.max(success(task));
                 });
             }
+            (
+                Event::Updated {
+                    old: Object::Task(old),
+                    ..
+                },
+                Object::Task(task),
+            ) if is_lost(task) && !is_lost(old) => {
+                self.change(view, task, |counted| counted.restarts += 1);
+            }
             _ => {}
         }
     }
@@ -53,6 +62,11 @@ impl Tally {
 pub(crate) fn success(task: &Task) -> Option<Time> {
     let is_success = task.job_iteration.is_some() && task.status.state == TaskState::Complete;
     is_success.then_some(task.status.timestamp)
+}
+
+/// Whether a fault of its node ended the task. That uses up no attempt, so [`is_restart`] does not count its replacement.
+fn is_lost(task: &Task) -> bool {
+    task.status.node_fault || task.stop_reason.is_some_and(StopReason::is_fault)
 }
 
 /// Whether the restart policy made this task. One that replaces a task of a lost or drained node inherits its count.

@@ -2,7 +2,10 @@
 
 mod addresses;
 mod decide;
+mod decision_log;
 mod peer_health;
+mod probes;
+mod reverted_logs;
 mod roles;
 
 use crate::manager::Manager;
@@ -22,12 +25,17 @@ pub(crate) async fn run(manager: Arc<Manager>) {
         tracing::info!(term, "this manager is now the leader");
         crate::metrics::ELECTIONS_WON.inc();
         let over = manager.stop.child_token();
+        let probes = probes::Probes::default();
         let loops = async {
             tokio::join!(
-                decide::run(&manager, over.clone()),
+                // First, so that it watches before anything is decided.
+                decision_log::run(&manager, over.clone()),
+                decide::run(&manager, &probes, over.clone()),
+                over.run_until_cancelled(probes.run(&manager)),
                 addresses::run(&manager, over.clone()),
                 crate::images::background::run(&manager.images, over.clone()),
                 crate::moves::run(&manager),
+                reverted_logs::run(&manager, over.clone()),
                 roles::run(&manager, over.clone()),
                 peer_health::run(&manager, over.clone())
             );

@@ -149,7 +149,7 @@ fn add_services(out: &mut Scrape, state: &State, tally: &Tally) {
     );
     out.counters(
         "shoal_service_restarts",
-        "Tasks that the restart policy replaced",
+        "Tasks that the restart policy replaced, or that were lost with their node",
         series(|s| Some(s.counted.restarts as f64)),
     );
     out.gauges(

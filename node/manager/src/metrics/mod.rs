@@ -1,6 +1,7 @@
 //! A manager's metrics: its own place in Raft, and on the leader the cluster's figures.
 
 mod cluster;
+pub(crate) mod health;
 mod orchestration;
 
 use crate::manager::Manager;
@@ -78,6 +79,7 @@ impl Manager {
             reachable,
         );
         self.moves.add_metrics(out, &state, self.ledger.now().clock);
+        health::add(out, &state);
         cluster::add(out, &state, &self.tally);
     }
 }

@@ -32,11 +32,13 @@ impl Ca for Service {
             return CaClient::new(channel).issue(request).await;
         }
         let availability = availability_from(&request.availability).map_err(to_status)?;
-        let description: NodeDescription = if request.description.is_empty() {
+        let mut description: NodeDescription = if request.description.is_empty() {
             NodeDescription::default()
         } else {
             codec::decode(&request.description).map_err(|e| Status::invalid_argument(e.to_string()))?
         };
+        // They are stored from the node's session, which bounds them.
+        description.conditions = Vec::new();
         let granted = authority::admit(
             &manager.ledger,
             &request.csr_pem,

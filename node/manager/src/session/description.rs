@@ -1,14 +1,18 @@
 //! Stores the description that a node sends in its session.
 
-use crate::authority;
 use crate::ledger::WriteError;
 use crate::manager::Manager;
+use crate::{authority, conditions};
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_objects::{Node, NodeDescription, Refusal, Write, codec};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
+
+/// The stored conditions are compared with the reported ones this often. The last manager may have been upgraded meanwhile, or
+/// the write of an earlier description may have been committed late.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 
 /// A node's last description. It is written in the background until this is dropped: a retry must not overwrite a newer one.
 pub(super) struct Described {
@@ -23,10 +27,11 @@ impl Described {
         encoded: &[u8],
         addr: &str,
     ) -> Result<Self, Status> {
-        let description: NodeDescription =
+        let mut description: NodeDescription =
             codec::decode(encoded).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        conditions::bound(&mut description.conditions);
         let description = Arc::new(description);
-        let writing = write(
+        let writing = keep_stored(
             manager.clone(),
             caller.clone(),
             description.clone(),
@@ -39,8 +44,30 @@ impl Described {
     }
 }
 
-async fn write(manager: Arc<Manager>, caller: Identity, description: Arc<NodeDescription>, addr: String) {
-    let node = caller.node;
+async fn keep_stored(
+    manager: Arc<Manager>,
+    caller: Identity,
+    description: Arc<NodeDescription>,
+    addr: String,
+) {
+    let is_outdated = || {
+        let state = manager.ledger.state();
+        state.node(&caller.node).is_some_and(|known| {
+            known.description.conditions != conditions::with_reported(&state, known, &description.conditions)
+        })
+    };
+    // Boxed, because this task lasts as long as the session.
+    Box::pin(write(&manager, &caller, &description, &addr)).await;
+    loop {
+        tokio::time::sleep(RECHECK_INTERVAL).await;
+        if is_outdated() {
+            Box::pin(write(&manager, &caller, &description, &addr)).await;
+        }
+    }
+}
+
+async fn write(manager: &Manager, caller: &Identity, description: &NodeDescription, addr: &str) {
+    let node = caller.node.clone();
     // The renewal that led to this session may not have reached this replica yet.
     if manager
         .ledger
@@ -54,12 +81,19 @@ async fn write(manager: Arc<Manager>, caller: Identity, description: Arc<NodeDes
         let state = manager.ledger.state();
         let Some(known) = state.node(&node) else { return };
         let confirms = authority::confirms(known, &caller.serial);
-        if known.description == *description && known.status.addr == addr && !confirms {
+        let mut changed = Node::clone(known);
+        conditions::set(
+            &mut changed,
+            conditions::with_reported(&state, known, &description.conditions),
+        );
+        changed.description = NodeDescription {
+            conditions: std::mem::take(&mut changed.description.conditions),
+            ..description.clone()
+        };
+        if known.description == changed.description && known.status.addr == addr && !confirms {
             return;
         }
-        let mut changed = Node::clone(known);
-        changed.description.clone_from(&description);
-        changed.status.addr = addr.clone();
+        changed.status.addr = addr.to_owned();
         if confirms {
             authority::retire_previous(&mut changed);
         }
@@ -70,7 +104,10 @@ async fn write(manager: Arc<Manager>, caller: Identity, description: Arc<NodeDes
         match manager.ledger.write(vec![write]).await {
             Ok(_) => return,
             Err(WriteError::Refused(Refusal::Stale { .. })) => {
-                // This replica learns of the change that came between.
+                // This replica learns of the change that came between. One that is stuck must not fill the log with retries.
+                while manager.ledger.current().await.is_err() {
+                    tokio::time::sleep(Duration::from_secs(1)).await;
+                }
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
             Err(WriteError::Refused(_)) => return,

@@ -22,7 +22,14 @@ impl Swarm {
     }
 
     /// For the warnings of `docker info`.
-    pub fn slow_disk_warning(&self) -> Option<String> {
+    pub fn manager_warnings(&self) -> Vec<String> {
+        let manager = self.membership().and_then(|membership| membership.manager());
+        let mut warnings = manager.map(|manager| manager.warnings()).unwrap_or_default();
+        warnings.extend(self.slow_disk_warning());
+        warnings
+    }
+
+    fn slow_disk_warning(&self) -> Option<String> {
         let took = self.membership()?.manager()?.ledger.consensus().slow_syncs()?;
         Some(format!(
             "this manager's disk is slow: each of the Raft log's last syncs (fsync) took {} ms or more, which delays changes \

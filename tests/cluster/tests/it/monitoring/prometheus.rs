@@ -140,7 +140,8 @@ fn prometheus_discovers_a_cluster_and_fills_the_dashboard() {
 
     let rules = shipped("alerts.yml");
     let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    for metric in words.filter(|word| word.starts_with("shoal_")) {
+    // No node has a condition here. The tests of conditions scrape that metric.
+    for metric in words.filter(|word| word.starts_with("shoal_") && *word != "shoal_node_condition") {
         number(worker, metric);
     }
     number(worker, r#"ALERTS{alertname="ShoalServiceDown",service="stuck"}"#);

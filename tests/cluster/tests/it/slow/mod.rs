@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// Restarts each daemon with the library that [`delay_syncs`] controls.
-fn with_slow_disks(mut c: Cluster) -> Cluster {
+pub fn with_slow_disks(mut c: Cluster) -> Cluster {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/slow/delay_sync.c");
     let library = c.hosts[0].dir().join("delay_sync.so");
     run_ok(
@@ -32,14 +32,14 @@ fn with_slow_disks(mut c: Cluster) -> Cluster {
     c
 }
 
-fn delay_syncs(host: &Host, delay: Duration) {
+pub fn delay_syncs(host: &Host, delay: Duration) {
     let new = host.dir().join("delay.new");
     std::fs::write(&new, delay.as_millis().to_string()).unwrap();
     std::fs::rename(new, host.dir().join("delay")).unwrap();
 }
 
 /// Returns once a write through `host` has been accepted.
-fn write(host: &Host) {
+pub fn write(host: &Host) {
     eventually("a write is accepted", LIMIT, || {
         let line = format!("node update --label-add n={} host1", rand::random::<u32>());
         host.docker(&words(&line)).status.success().then_some(())
@@ -47,7 +47,7 @@ fn write(host: &Host) {
 }
 
 /// The leader, once all managers follow it.
-fn settled_leader(c: &Cluster) -> usize {
+pub fn settled_leader(c: &Cluster) -> usize {
     eventually("all managers are ready and reachable", LIMIT, || {
         let listed = c.hosts[0].docker(&["node", "ls", "--format", "{{.Status}} {{.ManagerStatus}}"]);
         let listed = String::from_utf8_lossy(&listed.stdout).into_owned();

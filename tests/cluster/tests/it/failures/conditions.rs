@@ -1,0 +1,38 @@
+//! Conditions of managers, and the warning about a mass silence.
+
+use crate::across_nodes::{name, ok};
+use crate::conditions::{await_listed, await_text};
+use crate::slow::{delay_syncs, settled_leader, with_slow_disks};
+use shoal_tests_cluster::Cluster;
+use std::time::Duration;
+
+#[test]
+#[ignore = "takes a minute: tests/long failures"]
+fn a_manager_reports_its_hung_disk() {
+    let c = with_slow_disks(Cluster::form(3, 0));
+    for (service, offset) in [("follower", 1), ("leader", 0)] {
+        let hung = (settled_leader(&c) + offset) % 3;
+        let other = (hung + 1) % 3;
+        println!("the {service}'s disk hangs");
+        delay_syncs(&c.hosts[hung], Duration::from_secs(600));
+        await_listed(&c.hosts[other], "disk-hung", true);
+        c.sleepers(other, service, 3, &[]);
+        assert!(!c.spread(other, service).contains_key(&name(&c.hosts[hung])));
+        delay_syncs(&c.hosts[hung], Duration::ZERO);
+        await_listed(&c.hosts[other], "disk-hung", false);
+    }
+}
+
+#[test]
+#[ignore = "needs four nodes: tests/long failures"]
+fn info_warns_during_a_mass_silence() {
+    let c = Cluster::form(1, 3);
+    for is_cut in [true, false] {
+        c.hosts[1..]
+            .iter()
+            .for_each(|host| c.world.set_link(host, !is_cut));
+        await_text("fell silent together", is_cut, || {
+            ok(&c.hosts[0], "info --format {{.Warnings}}")
+        });
+    }
+}
