@@ -170,7 +170,13 @@ export interface SwarmNode extends Stored {
     Resources?: Resources;
     Engine?: { EngineVersion?: string };
   };
-  Status: { State: string; Message?: string; Addr?: string };
+  Status: {
+    State: string;
+    Message?: string;
+    Addr?: string;
+    Conditions?: { Kind: string; Message: string }[];
+    Absence?: { InService: boolean; Hold?: { Reason: string; Message: string; Until: string } };
+  };
   ManagerStatus?: { Leader?: boolean; Reachability?: string };
 }
 

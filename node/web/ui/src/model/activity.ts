@@ -43,6 +43,7 @@ function toneOf({ Action }: EngineEvent, attributes: Record<string, string>): To
   const updateState = attributes["updatestate.new"] ?? "";
   if (/oom|unhealthy|unreachable/.test(Action) || attributes["state.new"] === "down") return "bad";
   if (updateState.endsWith("paused")) return "bad";
+  if ((attributes["conditions.new"] ?? "none") !== "none") return "warn";
   if (Action === "die" && attributes.exitCode !== "0") return "warn";
   return /start|healthy/.test(Action) || updateState.endsWith("completed") ? "ok" : "idle";
 }

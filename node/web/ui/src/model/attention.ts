@@ -1,6 +1,7 @@
 // Finds what needs attention, and sums up the cluster's health in one sentence.
 import type { ClusterStatus } from "../api/types";
 import { type Cluster, linkTo, type NodeView } from "./cluster";
+import { conditionsOf } from "./conditions";
 import { bytes, count, duration, nameList } from "./format";
 import { compareTones, type Health, isTrouble } from "./health";
 import { href, to } from "./routes";
@@ -23,12 +24,12 @@ export function hasLostQuorum(status: ClusterStatus | undefined, listError = "")
   return listError.includes("does not have a leader");
 }
 
-/** A node's problems apart from being down: its disk, certificate, Raft log and the daemon's warnings. */
-export function nodeWarnings({ status }: NodeView, now: number): Health[] {
-  if (!status) return [];
-  const found: Health[] = [];
+/** A node's problems apart from its state: further conditions, disk, certificate, Raft log and the daemon's warnings. */
+export function nodeWarnings({ status, node, health }: NodeView, now: number): Health[] {
+  const found = conditionsOf(node).filter(({ label }) => label !== health.label);
+  if (!status) return found;
   const free = status.DiskFreeBytes / status.DiskTotalBytes;
-  if (free < 0.1) {
+  if (free < 0.1 && !node?.Status.Conditions?.some(({ Kind }) => Kind === "disk-full")) {
     const reason = `${bytes(status.DiskFreeBytes)} of ${bytes(status.DiskTotalBytes)} free; remove unused images and volumes`;
     found.push({ tone: free < 0.03 ? "bad" : "warn", label: "Disk almost full", reason });
   }

@@ -190,3 +190,17 @@ test("series are summed from their common end", () => {
   const series = (CPU: (number | null)[]) => ({ ID: "", Name: "", Node: "", CPU, Memory: [], Rx: [], Tx: [] });
   assert.deepEqual(total([series([null, 1, null, 2]), series([4, 5])], "CPU"), [null, 1, 4, 7]);
 });
+
+test("each condition is one problem, and a hold explains a node that is down", () => {
+  const Conditions = ["disk-full", "memory-pressure"].map((Kind) => ({ Kind, Message: "why" }));
+  const problems = (Status: SwarmNode["Status"]) =>
+    findProblems(build({ nodes: [{ ...node("a"), Status }] }), NOW)
+      .map(({ health }) => `${health.label}: ${health.reason}`)
+      .join();
+  assert.equal(problems({ State: "ready", Conditions }), "Disk full: why,Memory pressure: why");
+  const Absence = { InService: true, Hold: { Reason: "host-responds", Message: "it responds", Until: at(-60) } };
+  assert.match(
+    problems({ State: "down", Conditions, Absence }),
+    /^Down: its tasks still get requests; no task is replaced before [\d:]+, because it responds$/,
+  );
+});

@@ -1,5 +1,6 @@
 // Joins the API's lists into what the screens show. It runs once per change, so that drawing only reads.
 import type { ClusterStatus, Container, Info, NodeStatus, Service, SwarmNode, Task } from "../api/types";
+import { conditionsOf, downReason } from "./conditions";
 import { buildContainer, type ContainerView, exitCode } from "./containers";
 import { count, shortId } from "./format";
 import { groupBy, type Health, isTrouble, sum, troubleFirst } from "./health";
@@ -68,11 +69,13 @@ export const linkTo = (workload: Workload) =>
 
 function nodeHealth(node: SwarmNode, silent: boolean): Health {
   const since = Date.parse(node.UpdatedAt);
-  if (node.Status.State === "down") return { tone: "bad", label: "Down", reason: node.Status.Message, since };
+  if (node.Status.State === "down") return { tone: "bad", label: "Down", reason: downReason(node), since };
   if (node.Status.State !== "ready") return { tone: "warn", label: "Not ready", reason: node.Status.Message, since };
   if (node.ManagerStatus?.Reachability === "unreachable") {
     return { tone: "bad", label: "Unreachable", reason: "the leader cannot reach this manager" };
   }
+  const [condition] = conditionsOf(node);
+  if (condition) return condition;
   if (silent) return { tone: "warn", label: "Not responding", reason: "it did not report its status" };
   if (node.Spec.Availability === "drain") return { tone: "idle", label: "Drained" };
   return node.Spec.Availability === "pause" ? { tone: "idle", label: "Paused" } : { tone: "ok", label: "Ready" };
