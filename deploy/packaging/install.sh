@@ -37,7 +37,7 @@ add() {
   find share -type f | while read -r file; do put 644 "$file" "$prefix/$file"; done
   put 755 install.sh "$own/install.sh"
   if with_systemd; then
-    for file in systemd/*; do put 644 "$file" "$units/${file#*/}"; done
+    find systemd -type f | while read -r file; do put 644 "$file" "$units/${file#*/}"; done
   fi
   # What the older version had and this one has not.
   if [ $first = no ]; then grep -vxFf "$own/files.new" "$own/files" | xargs -r rm -f; fi
@@ -70,6 +70,7 @@ remove() {
   remove_stand_in "$prefix"
   xargs rm -f <"$own/files"
   rm -rf "$own" "$prefix/share/doc/shoal"
+  rmdir "$units/system.slice.d" 2>/dev/null || true
   if with_systemd; then systemctl daemon-reload; fi
   echo "Images, containers, volumes and the cluster's state stay in /var/lib/shoal, settings in /etc/shoal."
   if grep -qsx shoal-shim /proc/[0-9]*/comm; then

@@ -4,6 +4,9 @@ is "systemd is PID 1" systemd "$(cat /proc/1/comm)"
 info=$(docker info --format '{{.CgroupVersion}} {{.MemoryLimit}} {{.PidsLimit}} {{.SecurityOptions}}')
 has "cgroup v2 with its controllers" "2 true true" "$info"
 has "AppArmor is in use" name=apparmor "$info"
+for group in system.slice system.slice/shoald.service; do
+  is "the memory of $group is protected" $((128 << 20)) "$(cat "/sys/fs/cgroup/$group/memory.min")"
+done
 is "the socket belongs to the group docker" "root docker 660" "$(stat -c '%U %G %a' /run/docker.sock)"
 
 is "input, output and exit status" $'hi\n7' "$(echo hi | docker run --rm -i busybox sh -c 'cat; exit 7'; echo $?)"
