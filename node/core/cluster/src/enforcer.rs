@@ -1,6 +1,7 @@
 //! Tasks that may not stay on their node, and tasks whose end the managers record because their node cannot.
 
 use crate::draft::Draft;
+use crate::node_loss::Policy;
 use crate::scheduler::filter::disk;
 use crate::step::earliest;
 use crate::task::{is_assigned, is_desired, is_over, is_wanted, occupies};
@@ -17,8 +18,9 @@ const ORPHANED_AFTER: Duration = Duration::from_secs(24 * 60 * 60);
 pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Option<StopReason> {
     let node = state
         .node(&task.node_id)
-        .filter(|_| is_desired(task) && occupies(task))?;
-    let is_unstarted = task.status.state < TaskState::Running && task.status.container.is_none();
+        .filter(|_| is_desired(task) && !is_over(task))?;
+    let is_unstarted =
+        occupies(task) && task.status.state < TaskState::Running && task.status.container.is_none();
     if node.spec.availability == Availability::Drain {
         Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template) {
@@ -29,6 +31,13 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         && disk::fault(node).is_some()
     {
         Some(StopReason::NodeCondition)
+    } else if !is_assigned(task)
+        && task.slot != 0
+        && node.status.state == NodeState::Down
+        && Policy::of(&service.spec) != Policy::Wait
+    {
+        // It was bound to the node by a policy that no longer applies.
+        Some(StopReason::NodeDown)
     } else {
         None
     }

@@ -2,7 +2,7 @@
 //!
 //! The answer comes from the scheduler's own filters, asked over the present state. Nothing of it is stored.
 
-use crate::orchestrator::{self, Slot, cron, depends, growth, rebalance, runs};
+use crate::orchestrator::{self, Slot, cron, depends, growth, is_dirty, rebalance, runs, update};
 use crate::scheduler::filter::Pipeline;
 use crate::scheduler::load_of;
 use crate::scheduler::volumes::{self, Affinity, Binding};
@@ -23,6 +23,12 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     let slots: Vec<Slot> = slots.into_iter().filter(|slot| slot.counts(service)).collect();
     let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
     notes.extend(node_notes(state, service));
+    notes.extend(
+        slots
+            .iter()
+            .filter_map(|slot| update_note(state, service, slot))
+            .take(NODE_NOTES_MAX),
+    );
     notes.extend(version_notes::<Secret>(state, service));
     notes.extend(version_notes::<Config>(state, service));
     notes.extend(growth_note(state, service, slots.len() as u64));
@@ -70,7 +76,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
 fn waiting(state: &State, slot: &Slot) -> Option<WaitingReplica> {
     let task = slot.wanted().last().or(slot.newest())?;
     let reason = match task.status.state {
-        TaskState::Running if !node_loss::is_serving(state, task) => node_loss::note(state, task)?,
+        TaskState::Running if !node_loss::is_serving(state, task) => "its node is down".into(),
         TaskState::Running | TaskState::Complete => return None,
         _ if task::is_wanted(task) => task::waits_for(state, task),
         _ => "the restart policy allows no further attempt".into(),
@@ -159,6 +165,17 @@ fn node_notes(state: &State, service: &Service) -> Vec<String> {
     notes.sort();
     notes.extend(conditions.take(NODE_NOTES_MAX));
     notes
+}
+
+fn update_note(state: &State, service: &Service, slot: &Slot) -> Option<String> {
+    let task = slot
+        .wanted()
+        .find(|task| is_dirty(service, task, state.node(&task.node_id).map(|node| &**node)))?;
+    let reason = update::postponement(state, service, slot)?;
+    Some(format!(
+        "The update of {} waits: {reason}.",
+        replica_name(state, task)
+    ))
 }
 
 fn growth_note(state: &State, service: &Service, slots: u64) -> Option<String> {

@@ -5,7 +5,7 @@
 //! one lease after that moment the task is dead. A new leader counts from zero.
 
 use crate::draft::Draft;
-use crate::orchestrator::replica_tasks;
+use crate::node_loss::relatives;
 use crate::task::{is_on_lost_node, occupies};
 use shoal_raft_objects::{NodeId, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
@@ -51,16 +51,7 @@ impl Refusals {
 
 /// A task that must have ended before `task` starts, however long that takes, because one of the two has a lease.
 pub(crate) fn rival<'a>(state: &'a State, task: &'a Task) -> Option<&'a Arc<Task>> {
-    // After scaling down and up, or removing and creating the service, the same replica may have another slot or service id.
-    let services = task.lease.into_iter().flat_map(|_| state.services_with_tasks());
-    let removed = services
-        .filter(|id| **id == task.service_id || state.service(id).is_none())
-        .flat_map(|id| state.tasks_of_service(id))
-        .filter(|other| other.service_id != task.service_id || other.desired == TaskState::Remove)
-        .filter(|other| {
-            other.service.name == task.service.name && (task.slot != 0 || other.node_id == task.node_id)
-        });
-    replica_tasks(state, task).chain(removed).find(|other| {
+    relatives(state, task).find(|other| {
         other.id != task.id
             && (task.lease.is_some() || other.lease.is_some())
             && other.desired > TaskState::Ready

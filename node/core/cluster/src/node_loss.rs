@@ -1,10 +1,15 @@
 //! A service's policy for a lost node, and its effect on a task whose node is down.
 
-use crate::task::{is_desired, is_over};
+use crate::orchestrator::replica_tasks;
+use crate::scheduler::volumes::is_ruled_out;
+use crate::task::{by_age, is_desired, is_over, occupies};
 use crate::validate::{Invalid, invalid};
 use shoal_api_types::durations;
-use shoal_raft_objects::{Availability, HoldReason, NodeState, ServiceSpec, Task, TaskState};
+use shoal_raft_objects::{
+    Availability, HoldReason, NodeId, NodeState, ServiceSpec, StopReason, Task, TaskState,
+};
 use shoal_raft_store::State;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub const LABEL: &str = "shoal.node-loss";
@@ -18,7 +23,7 @@ const LEASE_MAX: Duration = Duration::from_secs(60 * 60);
 pub enum Policy {
     /// Start a replacement, and stop the original once that runs.
     Replace,
-    /// Start no replacement until the node is drained or removed.
+    /// Keep each replica on its node until that is drained or removed.
     Wait,
     /// Start a replacement once the original's lease of this length has expired.
     AtMostOnce(Duration),
@@ -78,6 +83,36 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
     }
 }
 
+/// The tasks of a replica. Unless its service may run twice, these include removed ones: after scaling down and up, or
+/// removing and creating the service, the same replica may have another slot or service id.
+pub(crate) fn relatives<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Arc<Task>> {
+    let is_exclusive = task.lease.is_some() || Policy::of_task(state, task) != Policy::Replace;
+    let services = is_exclusive
+        .then(|| state.services_with_tasks())
+        .into_iter()
+        .flatten();
+    let removed = services
+        .filter(|id| **id == task.service_id || state.service(id).is_none())
+        .flat_map(|id| state.tasks_of_service(id))
+        .filter(|other| other.service_id != task.service_id || other.desired == TaskState::Remove)
+        .filter(|other| other.service.name == task.service.name)
+        .filter(|other| task.slot != 0 || other.slot != 0 || other.node_id == task.node_id);
+    replica_tasks(state, task).chain(removed)
+}
+
+/// The node that the policy `wait` keeps a new task on: where its replica last ran, or may have run.
+pub(crate) fn home(state: &State, task: &Task) -> Option<NodeId> {
+    if !task.node_id.is_empty() || Policy::of_task(state, task) != Policy::Wait {
+        return None;
+    }
+    let earlier = relatives(state, task).filter(|other| {
+        let may_run = occupies(other) && other.stop_reason != Some(StopReason::NodeCondition);
+        other.slot == task.slot && (may_run || other.status.container.is_some())
+    });
+    let node = state.node(&earlier.max_by(|a, b| by_age(a, b))?.node_id)?;
+    (!is_ruled_out(node, task)).then(|| node.id.clone())
+}
+
 /// The reason why no task takes the place of one on a node that is down.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Delay {
@@ -131,7 +166,12 @@ pub fn note(state: &State, task: &Task) -> Option<String> {
                 HoldReason::MassSilence => "most nodes fell silent together",
                 HoldReason::ColdStart => "the cluster has just been restarted",
             };
-            format!("replacement is delayed because {because}; drain the node to replace the task now")
+            match task.slot {
+                0 => format!("the task is kept because {because}"),
+                _ => format!(
+                    "replacement is delayed because {because}; drain the node to replace the task now"
+                ),
+            }
         }
     };
     Some(format!("node {} is down: {why}", node.display_name()))

@@ -229,13 +229,13 @@ mod tests {
         };
         assert_eq!(
             leader.write(vec![
-                            Write::Desired {
-                                task,
-                                desired: TaskState::Remove
-            reason: None,
-                            },
-                            ended
-                        ]),
+                Write::Desired {
+                    task,
+                    desired: TaskState::Remove,
+                    reason: None,
+                },
+                ended
+            ]),
             0
         );
         assert_eq!(leader.write(Vec::new()), 0, "the node has not heard of it");

@@ -41,9 +41,11 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
     let slots: Vec<_> = slot::group(scene.tasks(&service.id))
         .into_iter()
         .filter(|slot| {
-            // A paused node keeps what it has, outdated or not.
+            // A paused node keeps what it has, outdated or not. A wanted task on a down node keeps the update open.
+            let is_awaited = |node: &Node| is_lost(Some(node)) && slot.wanted().next().is_some();
             nodes.get(&slot.node).is_some_and(|node| {
-                node.spec.availability == Availability::Active && qualifies(service, node)
+                node.spec.availability == Availability::Active
+                    && (qualifies(service, node) || is_awaited(node))
             }) && slot.counts(service)
         })
         .collect();

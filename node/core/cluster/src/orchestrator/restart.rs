@@ -3,6 +3,7 @@
 use super::slot::Slot;
 use super::{Scene, nanos, stranded, succession, update};
 use crate::enforcer;
+use crate::node_loss::Policy;
 use crate::step::earliest;
 use crate::task::{self, is_on_lost_node, is_over, shut_down};
 use shoal_node_core_schedule::cron;
@@ -15,7 +16,7 @@ use std::time::Duration;
 const DELAY: Duration = Duration::from_secs(5);
 /// Replaces that delay after a fault of the node. Such attempts are unlimited, so they must not follow at once.
 const NODE_FAULT_DELAY: Duration = Duration::from_secs(1);
-/// The end of a task of a removed service wakes no other service, so a successor with a lease polls for it.
+/// The end of a task of a removed service wakes no other service, so its successor polls for it.
 const RIVAL_POLL: Duration = Duration::from_secs(1);
 
 /// Whether the policy lets this task be followed by another. Depends on the task alone, so the answer for a task that
@@ -125,14 +126,15 @@ pub(crate) fn promote(scene: &mut Scene<'_, '_>, tasks: &[Arc<Task>]) -> Option<
         .iter()
         .filter(|t| t.desired == TaskState::Ready && !is_over(t))
     {
-        let poll = task.lease.map(|_| now.after(RIVAL_POLL));
+        let polls = task.lease.is_some() || Policy::of_task(scene.draft.state(), task) != Policy::Replace;
+        let poll = polls.then(|| now.after(RIVAL_POLL));
         let Some(at) = succession::start_time(scene.draft.state(), task).or(poll) else {
             continue;
         };
         if at <= scene.now() {
             scene.draft.desire(task, after_waiting(task), None);
         } else {
-            wake_at = earliest(wake_at, Some(at));
+            wake_at = earliest(wake_at, earliest(Some(at), poll));
         }
     }
     wake_at

@@ -1,8 +1,9 @@
 //! When a task may start after the earlier tasks of its replica.
 
-use super::{nanos, replica_tasks};
+use super::nanos;
+use crate::lease;
+use crate::node_loss::{self, relatives};
 use crate::task::{is_on_lost_node, is_wanted, occupies};
-use crate::{lease, node_loss};
 use shoal_raft_objects::{FeatureLevel, Node, StopReason, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ fn in_the_way<'a>(state: &'a State, new: &'a Task) -> impl Iterator<Item = &'a A
         // It has not started, and a node with a hung disk may never report its end.
         false => old.stop_reason != Some(StopReason::NodeCondition),
     };
-    replica_tasks(state, new).filter(move |old| {
+    relatives(state, new).filter(move |old| {
         !is_wanted(old) && occupies(old) && (old.node_id == new.node_id || is_awaited(old))
     })
 }
@@ -60,7 +61,7 @@ pub(crate) fn obstacle(state: &State, task: &Task, node: &Node) -> Option<String
     }
     // A node that was cut off returns with the old task still running, and two databases must not open the same files.
     let on_node = || {
-        let mut tasks = replica_tasks(state, task);
+        let mut tasks = relatives(state, task);
         tasks.find(|old| old.node_id == node.id && !is_wanted(old) && occupies(old))
     };
     let old = lease::rival(state, task).or_else(on_node)?;

@@ -22,6 +22,7 @@ pub(crate) use fleet::{load_of, load_without};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
+use crate::node_loss;
 use crate::orchestrator::succession;
 use crate::task::{PENDING, is_wanted};
 use filter::Pipeline;
@@ -62,6 +63,7 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
     }
     for ((service, _), tasks) in groups {
         draft.begin_batch(&service);
+        let tasks: Vec<_> = tasks.into_iter().map(|task| bind_home(draft, task)).collect();
         let (bound, free): (Vec<_>, Vec<_>) = tasks.into_iter().partition(|t| !t.node_id.is_empty());
         place_bound(draft, memory, &bound);
         let mut by_retry: BTreeMap<_, Vec<_>> = BTreeMap::new();
@@ -75,6 +77,15 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
             place_free(draft, memory, &service, &tasks, retry.as_ref());
         }
     }
+}
+
+/// Stores the node of a `wait` replica in its new task, since the earlier task may be deleted before that node returns.
+fn bind_home(draft: &mut Draft<'_>, mut task: Arc<Task>) -> Arc<Task> {
+    if let Some(node) = node_loss::home(draft.state(), &task) {
+        Arc::make_mut(&mut task).node_id = node;
+        draft.update_task(Task::clone(&task));
+    }
+    task
 }
 
 /// A task that has been told why it waits can wait for the next step. A new one always gets a node or a reason.
@@ -115,7 +126,7 @@ fn waiting(draft: &Draft<'_>, memory: &mut Memory, changed: &BTreeSet<ServiceId>
     groups
 }
 
-/// Tasks of global services have their node already; it only has to let them in.
+/// These tasks, such as those of global services, have their node already; it only has to let them in.
 fn place_bound(draft: &mut Draft<'_>, memory: &mut Memory, tasks: &[Arc<Task>]) {
     for task in tasks {
         if is_postponed(draft, task) {

@@ -22,7 +22,7 @@ pub(crate) fn obstacle(state: &State, service: &Service) -> Option<String> {
     }
     if Policy::of(&service.spec) != Policy::Replace {
         return Some(format!(
-            "its label {} rules out two tasks of a replica",
+            "its label {} allows no replica to run on two nodes",
             node_loss::LABEL
         ));
     }

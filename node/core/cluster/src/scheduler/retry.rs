@@ -1,7 +1,6 @@
 //! The effect of a replica's last failure on the placement of its next task.
 
 use super::spread::Candidate;
-use crate::node_loss::Policy;
 use crate::task::{by_age, ended_by_itself};
 use shoal_raft_objects::{NodeId, Task, TaskState};
 use shoal_raft_store::State;
@@ -12,8 +11,6 @@ pub(super) enum Retry {
     Avoid(NodeId),
     /// The program failed there: another node is better if it spreads the service equally well.
     Vary(NodeId),
-    /// The service waits for lost nodes, so a reboot must not move it.
-    Stay(NodeId),
 }
 
 impl Retry {
@@ -34,10 +31,8 @@ impl Retry {
         match last.status.state {
             _ if last.spec_version != task.spec_version => None,
             TaskState::Rejected => Some(Self::Avoid(node)),
-            _ if Policy::of_task(state, task) == Policy::Wait => Some(Self::Stay(node)),
-            _ if has_mounts => None,
-            TaskState::Failed if last.status.node_fault => Some(Self::Avoid(node)),
-            TaskState::Failed => Some(Self::Vary(node)),
+            TaskState::Failed if last.status.container.is_none() => Some(Self::Avoid(node)),
+            TaskState::Failed if !has_mounts && !last.status.node_fault => Some(Self::Vary(node)),
             _ => None,
         }
     }
@@ -46,7 +41,6 @@ impl Retry {
         match self {
             Self::Avoid(last) => candidate.failures += usize::from(last == node),
             Self::Vary(last) => candidate.failed_last = last == node,
-            Self::Stay(last) => candidate.failures = usize::from(last != node),
         }
     }
 }

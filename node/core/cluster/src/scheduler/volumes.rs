@@ -84,8 +84,8 @@ impl std::fmt::Display for Binding {
 
 pub(crate) fn binding(state: &State, task: &Task) -> Option<Binding> {
     sources(&task.spec).next()?;
-    // A move's task has its node from the beginning.
-    if !task.move_id.is_empty() && !is_assigned(task) {
+    // A move or the policy `wait` has chosen its node.
+    if !task.node_id.is_empty() && !is_assigned(task) {
         return None;
     }
     if let Some(node) = moves::pinned_node(state, task) {
@@ -135,7 +135,7 @@ fn by_reports(state: &State, names: &[VolumeName], binds: impl Fn(&Node) -> bool
     Some(Binding::new(volume, nodes))
 }
 
-fn is_ruled_out(node: &Node, task: &Task) -> bool {
+pub(crate) fn is_ruled_out(node: &Node, task: &Task) -> bool {
     node.spec.availability == Availability::Drain
         || !constraint::satisfies(node, &task.spec)
         || !platform::supports(node, &task.spec)

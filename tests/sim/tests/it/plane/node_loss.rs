@@ -334,3 +334,83 @@ fn a_retry_prefers_another_node() {
         assert_eq!(nodes.len(), 2, "{image}");
     }
 }
+
+#[test]
+fn the_wait_policy_holds_through_changes_of_the_service() {
+    const CREATE: &str = "create db replicas=1 image=lingering shoal.node-loss=wait";
+    let recreate = format!("rm db; {CREATE}");
+    for change in [
+        "update db env=A=1",
+        "update db replicas=0; update db replicas=1",
+        &recreate,
+    ] {
+        for (end, expected) in [
+            ("mend n2", [0, 1, 0]),
+            ("kill n2; drain n2", [1, 0, 0]),
+            ("kill n2; update db shoal.node-loss=replace", [1, 0, 0]),
+        ] {
+            let mut world = cluster(
+                3,
+                &format!("pause n1; {CREATE}; run 2s; activate n1; cut n2; run 6s; {change}"),
+            );
+            never_two(&mut world, 90);
+            play(&mut world, end);
+            never_two(&mut world, 10);
+            assert_eq!(spread(&world), expected, "{change}; {end}");
+        }
+    }
+}
+
+#[test]
+fn at_most_once_holds_across_a_change_of_mode() {
+    const CREATE: &str = "create db shoal.node-loss=at-most-once";
+    let mut world = cluster(
+        3,
+        &format!("{CREATE}; run 2s; cut n1; rm db; {CREATE} mode=global constraint=node.hostname==n3"),
+    );
+    never_two(&mut world, 40);
+    assert_eq!(spread(&world), [0, 0, 1]);
+}
+
+#[test]
+fn an_update_stops_no_task_that_a_full_disk_would_block() {
+    for options in [
+        "mode=global",
+        "volume=data",
+        "constraint=node.hostname==n1",
+        "shoal.node-loss=wait",
+    ] {
+        let mut world = cluster(3, &format!("create db {options}; run 2s"));
+        let before = containers(&world);
+        report(&mut world, "n1", ConditionKind::DiskFull);
+        play(&mut world, "update db env=A=1; run 30s");
+        assert_eq!(containers(&world).intersection(&before).count(), 1, "{options}");
+        world.redescribe("n1", |node| node.description.conditions.clear());
+        play(&mut world, "run 10s");
+        assert_eq!(
+            containers(&world).difference(&before).count(),
+            before.len(),
+            "{options}"
+        );
+    }
+}
+
+#[test]
+fn a_global_update_stays_open_for_a_held_node() {
+    let is_complete = |world: &World| {
+        world
+            .service("g")
+            .unwrap()
+            .update_status
+            .unwrap()
+            .completed_at
+            .is_some()
+    };
+    let mut world = cluster(
+        3,
+        "create g mode=global; run 2s; silence n2; run 6s; update g env=A=1; run 30s",
+    );
+    assert!(!is_complete(&world));
+    play(&mut world, "mend n2; run 10s");
+    assert!(is_complete(&world));
+}

@@ -8,15 +8,16 @@ mod blocked;
 mod deadline;
 mod failures;
 mod policy;
+mod postponed;
 mod status;
 
 pub(crate) use deadline::progress_deadline;
 pub(crate) use failures::stops_on_failures;
+pub(crate) use postponed::postponement;
 pub(crate) use status::{is_paused, is_under_way};
 
 use super::slot::Slot;
 use super::{Scene, current, rebalance, succession};
-use crate::node_loss;
 use crate::step::earliest;
 use crate::task::{self, is_over, shut_down};
 use policy::UpdatePolicy;
@@ -85,11 +86,7 @@ pub(crate) fn advance(scene: &mut Scene<'_, '_>, service: &Service, slots: &[Slo
         replace(scene, service, slot, false);
         shut_down(scene.draft, &new, TaskState::Remove, StopReason::Updated);
     }
-    // A node that is down cannot stop its task, so that replica has its turn when the node returns or is given up.
-    dirty.retain(|slot| {
-        slot.wanted()
-            .all(|task| node_loss::delay(scene.draft.state(), task).is_none())
-    });
+    dirty.retain(|slot| postponement(scene.draft.state(), service, slot).is_none());
     // What does not run loses nothing by being replaced first.
     dirty.sort_by_key(|slot| (slot.is_running(), slot.number));
     for slot in dirty
