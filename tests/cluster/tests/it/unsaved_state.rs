@@ -11,7 +11,10 @@ pub struct SmallDisk(PathBuf);
 
 impl SmallDisk {
     pub fn mount(host: &Host) -> Self {
-        let path = host.data_root().join("containers");
+        Self::mount_at(host.data_root().join("containers"))
+    }
+
+    pub fn mount_at(path: PathBuf) -> Self {
         run_ok(
             Command::new("mount")
                 .args(["-t", "tmpfs", "-o", "size=1m", "tmpfs"])

@@ -1,6 +1,7 @@
 //! An at-most-once service that writes to a directory which all nodes share.
 
 use crate::across_nodes::ok;
+use crate::conditions::await_text;
 use shoal_tests_cluster::{Cluster, IMAGE, rounds};
 use shoal_tests_harness::eventually;
 use std::collections::BTreeSet;
@@ -154,4 +155,56 @@ fn commands_on_containers_cause_no_second_writer() {
     assert!(error.contains("at-most-once"), "{error}");
     worker.docker_err(&["restart", &prepared]);
     assert_eq!(ok(worker, "ps -q"), "");
+}
+
+#[test]
+#[ignore = "needs runc"]
+fn a_lease_holds_with_an_external_runtime() {
+    let config = r#"{"runtimes": {"other": {"path": "runc"}}, "service-allow": ["runtime"]}"#;
+    let mut c = Cluster::form_with(1, 2, config);
+    create_writer(
+        &c,
+        "--label shoal.node-loss.lease=5s --container-label shoal.run.runtime=other",
+    );
+    let (host, task) = await_writer(&c);
+    let runtime = ok(
+        &c.hosts[host],
+        &format!("inspect -f {{{{.HostConfig.Runtime}}}} db.1.{task}"),
+    );
+    assert_eq!(runtime, "other");
+    c.world.set_link(&c.hosts[host], false);
+    c.hosts[host].kill();
+    eventually("a successor", LIMIT, || {
+        (await_writer(&c).0 != host).then_some(())
+    });
+}
+
+#[test]
+fn a_change_of_role_interrupts_neither_heartbeats_nor_leases() {
+    let c = Cluster::form(3, 0);
+    let options = [
+        "--label=shoal.node-loss=at-most-once",
+        "--label=shoal.node-loss.lease=5s",
+        "--replicas-max-per-node=1",
+    ];
+    c.sleepers(2, "db", 3, &options);
+    let pids = || [0, 1, 2].map(|host| c.pids(host));
+    let before = pids();
+    // A follower, then the leader.
+    for host in [&c.hosts[1], &c.hosts[0]] {
+        for (verb, is_manager) in [("demote", "false"), ("promote", "true")] {
+            ok(&c.hosts[2], &format!("node {verb} host{}", host.number));
+            await_text(is_manager, true, || {
+                ok(host, "info -f {{.Swarm.ControlAvailable}}")
+            });
+        }
+        eventually("three managers", LIMIT, || {
+            (ok(&c.hosts[2], "node ls").matches("Reachable").count() == 2).then_some(())
+        });
+    }
+    sleep(Duration::from_secs(5));
+    for log in c.hosts.iter().map(|host| host.log()) {
+        assert!(!log.contains("node is marked down"), "{log}");
+    }
+    assert_eq!(pids(), before);
 }
