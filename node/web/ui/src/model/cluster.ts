@@ -1,6 +1,6 @@
 // Joins the API's lists into what the screens show. It runs once per change, so that drawing only reads.
 import type { ClusterStatus, Container, Info, NodeStatus, Service, SwarmNode, Task } from "../api/types";
-import { conditionsOf, downReason } from "./conditions";
+import { conditionsOf, downReason, isOutOfService } from "./conditions";
 import { buildContainer, type ContainerView, exitCode } from "./containers";
 import { count, shortId } from "./format";
 import { groupBy, type Health, isTrouble, sum, troubleFirst } from "./health";
@@ -161,7 +161,7 @@ function cachedInstances(workload: Workload, context: Context): Instance[] {
 
 /** The nodes' names and states are all that a service's view takes from them. */
 const nodeStates = (nodes: NodeView[]) =>
-  nodes.map(({ id, name, node }) => `${id} ${name} ${node?.Status.State}`).join();
+  nodes.map(({ id, name, node }) => `${id} ${name} ${isOutOfService(node)}`).join();
 
 /** `previous` is the last result. Most services are as they were then, and keep their views. */
 export function buildCluster(lists: Lists, previous?: Cluster): Cluster {
@@ -171,7 +171,7 @@ export function buildCluster(lists: Lists, previous?: Cluster): Cluster {
     now: lists.now,
     oomKilled: lists.oomKilled,
     nodeName: (id) => (id ? (nodeById.get(id)?.name ?? shortId(id)) : ""),
-    isDown: (id) => nodeById.get(id ?? "")?.node?.Status.State === "down",
+    isDown: (id) => isOutOfService(nodeById.get(id ?? "")?.node),
   };
   const tasks = groupBy(lists.tasks, (task) => task.ServiceID);
   const reusable = previous && nodeStates(previous.nodes) === nodeStates(nodes) ? previous.services : [];

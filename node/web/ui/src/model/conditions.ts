@@ -13,6 +13,17 @@ export function conditionsOf(node: SwarmNode | undefined): Health[] {
   }));
 }
 
+/** Whether a condition is the worst that is known of the node, which is then up. */
+export const isCondition = (node: SwarmNode, health: Health) => conditionsOf(node)[0]?.label === health.label;
+
+export const takesTasks = ({ Spec, Status }: SwarmNode) =>
+  Status.State === "ready" &&
+  Spec.Availability === "active" &&
+  !Status.Conditions?.some(({ Kind }) => Kind.startsWith("disk-"));
+
+export const isOutOfService = (node: SwarmNode | undefined) =>
+  node?.Status.State === "down" && !node.Status.Absence?.InService;
+
 export function downReason({ Status: { Message, Absence } }: SwarmNode): string {
   const hold = Absence?.Hold;
   return [

@@ -1,6 +1,7 @@
 // Predicts what draining a node does to each of its replicas. It follows docs/services.md, "Volumes".
 import type { MountSpec } from "../api/types";
 import type { NodeView } from "./cluster";
+import { takesTasks } from "./conditions";
 import { compareTones, type Health } from "./health";
 import { hasEnded, type ServiceView } from "./services";
 
@@ -41,7 +42,7 @@ function outcome({ service, mode }: ServiceView, hasVolumes: boolean, others: No
 }
 
 export function planDrain(node: NodeView, nodes: NodeView[]): Consequence[] {
-  const others = nodes.filter((other) => other.id !== node.id && other.health.tone === "ok");
+  const others = nodes.filter((other) => other.id !== node.id && other.node && takesTasks(other.node));
   const plan = node.instances.flatMap(({ name, task, workload }): Consequence[] => {
     if (workload.kind !== "service" || !task || hasEnded(task)) return [];
     const volumes = (task.Spec.ContainerSpec?.Mounts ?? [])

@@ -7,8 +7,9 @@ import { Icon, ToneIcon } from "../components/Icon";
 import { Card, isUnavailable, useTitle } from "../components/layout";
 import { type Problem, summarize } from "../model/attention";
 import { linkTo } from "../model/cluster";
+import { isCondition } from "../model/conditions";
 import { bytes, capitalize, count, cpuPercent, rate } from "../model/format";
-import { type Health, sum } from "../model/health";
+import { type Health, isTrouble, sum } from "../model/health";
 import { latest, type Metric, span, total } from "../model/history";
 import { href, to } from "../model/routes";
 import { isCurrent, type ServiceView } from "../model/services";
@@ -60,7 +61,7 @@ function Headline({ history }: { history?: History }) {
   const { stacks, nodes, services } = cluster.value;
   const { tone, label } = headline();
   const ready = nodes.filter(
-    ({ node, health }) => node?.Status.State === "ready" && (health.tone === "ok" || health.tone === "idle"),
+    ({ node, health }) => node?.Status.State === "ready" && (!isTrouble(health) || isCondition(node, health)),
   );
   const facts = [
     inSwarm.value ? `${ready.length} of ${count(nodes.length, "node")} up` : "A single host",
