@@ -43,7 +43,7 @@ pub struct Exit {
     pub code: i32,
     /// Docker's words where there are any, for example that it was killed for using too much memory.
     pub error: Option<String>,
-    /// Its lease expired.
+    /// Its lease expired, or its node shut down or crashed.
     pub node_fault: bool,
     pub container: ContainerStatus,
 }

@@ -227,9 +227,10 @@ impl Runner {
             Act::Wait => {
                 let exit = self.unless_changed(act, executor.wait(&task)).await??;
                 self.node_fault = exit.node_fault;
-                let outcome = Outcome::Ended {
-                    exit_code: exit.code,
-                    error: exit.error,
+                let outcome = match (exit.code, exit.error) {
+                    // It handled the stop signal, but has not completed its work.
+                    (0, Some(error)) if exit.node_fault => Outcome::Failed { error },
+                    (exit_code, error) => Outcome::Ended { exit_code, error },
                 };
                 return Ok((outcome, Some(exit.container), None));
             }

@@ -50,7 +50,10 @@ pub async fn await_healthy(
             .state;
         match state.health.as_ref().map(|h| h.status.as_str()) {
             Some("healthy") | None | Some("none") => return Ok(()),
-            Some("unhealthy") => return Err(TaskError::Fatal(UNHEALTHY.into())),
+            // The engine shows every container that has exited as unhealthy.
+            Some("unhealthy") if state.running || state.exit_code == 0 => {
+                return Err(TaskError::Fatal(UNHEALTHY.into()));
+            }
             _ => {}
         }
         if !state.running {
@@ -71,7 +74,9 @@ pub async fn await_unhealthy(system: &dyn System, containers: &dyn Containers, n
     };
     loop {
         match containers.inspect(name, false).await {
-            Ok(c) if c.state.health.as_ref().is_some_and(|h| h.status == "unhealthy") => return,
+            Ok(c) if c.state.running && c.state.health.as_ref().is_some_and(|h| h.status == "unhealthy") => {
+                return;
+            }
             Ok(_) => {}
             Err(_) => return std::future::pending().await,
         }

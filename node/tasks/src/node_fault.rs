@@ -1,6 +1,7 @@
 //! Attribution of a task's failure to its node. Such failures are retried without limit, so a doubtful one is the task's.
 
 use crate::TaskRunner;
+use shoal_api_types::container::ContainerInspect;
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::task::storage_error;
 use shoal_node_engine::LEASE_EXPIRED;
@@ -9,6 +10,24 @@ use std::time::Duration;
 
 /// A disk that takes longer for the probe counts as failing.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(10);
+
+const INTERRUPTED: &str = "interrupted by a shutdown or crash of its node";
+
+/// Describes the fault of this node that ended a started task, if any.
+pub async fn of_exit(runner: &TaskRunner, task: &Task, container: &ContainerInspect) -> Option<String> {
+    if is_lease_expiry(task, &container.state.error) {
+        return Some(container.state.error.clone());
+    }
+    // A power cut can take the record of the start.
+    let is_lost = container.state.status == "created";
+    let is_interrupted = is_lost
+        || runner
+            .engine
+            .was_interrupted(&container.id)
+            .await
+            .unwrap_or(false);
+    is_interrupted.then(|| INTERRUPTED.to_owned())
+}
 
 pub fn is_lease_expiry(task: &Task, error: &str) -> bool {
     task.lease.is_some() && error.contains(LEASE_EXPIRED)

@@ -358,10 +358,11 @@ impl Executor for TaskRunner {
             // With code 0 the error only says that a full disk did not take the record of the exit.
             false => Some(container.state.error.clone()).filter(|e| !e.is_empty() && status.exit_code != 0),
         };
+        let fault = node_fault::of_exit(self, task, &container).await;
         Ok(Exit {
             code: status.exit_code,
-            node_fault: node_fault::is_lease_expiry(task, &container.state.error),
-            error,
+            node_fault: fault.is_some(),
+            error: fault.or(error),
             container: status,
         })
     }

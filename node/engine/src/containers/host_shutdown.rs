@@ -1,7 +1,8 @@
 //! Stopping containers because the host shuts down, by a running daemon or without one.
 
 use super::stop::timeout_ms;
-use super::{Containers, signal_readiness};
+use super::{Containers, interruption, signal_readiness};
+use crate::blocking::blocking;
 use crate::error::{Result, internal, io, system};
 use crate::home::Home;
 use crate::state::{EXIT, Input, Record};
@@ -23,6 +24,12 @@ fn stop_timeout(record: &Record) -> Duration {
 }
 
 impl Containers {
+    /// Whether a task's container was lost in a crash, or stopped by a shutdown of the host or the daemon.
+    pub async fn was_interrupted(&self, reference: &str) -> Result<bool> {
+        let handle = self.registry.get(reference)?;
+        blocking(move || Ok(interruption::is_marked(handle.dir()))).await
+    }
+
     /// The longest that [`Self::stop_for_host_shutdown`] can take.
     pub fn host_shutdown_timeout(&self) -> Duration {
         let views = self.registry.all().into_iter().map(|handle| handle.view());
@@ -85,6 +92,7 @@ async fn stop_by_shim(dir: &Path, run_dir: &Path) -> Result<()> {
         let Found::Running { shim, running, .. } = found.map_err(internal)? else {
             return Ok(());
         };
+        interruption::mark(&record, dir);
         // The calls below fail if the process has just exited, which `exited` then reports.
         let cgroup = cgroup_of(running.pid, &record.id);
         if let Some(cgroup) = &cgroup {

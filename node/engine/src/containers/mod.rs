@@ -19,6 +19,7 @@ mod export;
 mod host_shutdown;
 mod image_config;
 mod inspect;
+mod interruption;
 mod kill;
 mod leases;
 mod limits;

@@ -3,6 +3,7 @@
 use super::Actor;
 use crate::blocking::blocking;
 use crate::clock;
+use crate::containers::interruption;
 use crate::error::{Error, Result, conflict};
 use crate::state::{Input, Reply, Verdict};
 use shoal_api_types::Slice;
@@ -24,6 +25,10 @@ impl Actor {
                 then,
                 reply,
             } => {
+                let state = &self.run.state;
+                if then == lifecycle::Then::Shutdown && state.phase.is_live() && !state.is_stopping() {
+                    interruption::mark(&self.record, &self.dir);
+                }
                 let was_stopped = matches!(
                     self.run.state.phase,
                     lifecycle::Phase::Created | lifecycle::Phase::Exited

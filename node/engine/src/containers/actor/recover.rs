@@ -3,6 +3,7 @@
 
 use super::{Actor, stored_fds};
 use crate::clock;
+use crate::containers::interruption;
 use crate::state::EXIT;
 use shoal_node_core_host::lifecycle::Input;
 use shoal_node_drivers_shim::{Found, Shim};
@@ -17,11 +18,18 @@ impl Actor {
         }
     }
 
+    async fn found_nothing(&mut self) {
+        if self.run.state.phase.is_live() {
+            interruption::mark(&self.record, &self.dir);
+        }
+        let _ = self.step(Input::FoundNothing).await;
+    }
+
     async fn find(&mut self) {
         let exit_file = self.dir.join(EXIT);
         let live = self.run.state.phase.is_live();
         if !live && !self.run_dir.exists() {
-            let _ = self.step(Input::FoundNothing).await;
+            self.found_nothing().await;
             return;
         }
         if live {
@@ -35,7 +43,7 @@ impl Actor {
             }) => {
                 let _ = shim.signal(9).await;
                 let _ = shim.exited().await;
-                let _ = self.step(Input::FoundNothing).await;
+                self.found_nothing().await;
                 self.release();
             }
             Ok(Found::Running {
@@ -60,12 +68,12 @@ impl Actor {
             Ok(Found::Lost(_)) => {
                 let groups = &self.services.groups;
                 groups.clear(&self.record.host.resources.cgroup_parent, &self.record.id);
-                let _ = self.step(Input::FoundNothing).await;
+                self.found_nothing().await;
             }
-            Ok(Found::Exited(_) | Found::Nothing) => drop(self.step(Input::FoundNothing).await),
+            Ok(Found::Exited(_) | Found::Nothing) => self.found_nothing().await,
             Err(error) => {
                 tracing::error!(id = %self.record.id, %error, "could not determine a container's state at daemon startup");
-                let _ = self.step(Input::FoundNothing).await;
+                self.found_nothing().await;
             }
         }
     }

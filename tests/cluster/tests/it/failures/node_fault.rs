@@ -4,7 +4,7 @@ use crate::across_nodes::{LIMIT, has, ok, sh};
 use crate::conditions::await_text;
 use crate::unsaved_state::SmallDisk;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, eventually};
+use shoal_tests_harness::{Host, binary, eventually, run_ok};
 
 #[test]
 fn only_a_tasks_own_disk_errors_use_up_attempts() {
@@ -63,7 +63,17 @@ fn a_crash_or_shutdown_of_the_host_uses_no_attempt() {
     };
     await_container(&c);
     let shut_down: fn(&mut Host) = |host| assert_eq!(host.shut_down(), Some(0));
-    for end in [Host::crash, Host::crash, shut_down] {
+    let shut_down_without_daemon: fn(&mut Host) = |host| {
+        host.stop();
+        run_ok(
+            host.command(binary("shoald"))
+                .args(["--stop-containers", "--config-file"])
+                .arg(host.dir().join("daemon.json"))
+                .arg("--exec-root")
+                .arg(host.dir().join("run")),
+        );
+    };
+    for end in [Host::crash, Host::crash, shut_down, shut_down_without_daemon] {
         end(&mut c.hosts[1]);
         c.hosts[1].start();
         await_container(&c);
