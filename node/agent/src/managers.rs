@@ -2,7 +2,6 @@
 
 use crate::agent::OnCluster;
 use crate::worker::SAVE_RETRY;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shoal_node_os::file;
 use shoal_raft_objects::{Cluster, NodeId};
@@ -60,8 +59,8 @@ pub(crate) struct Managers {
     known: watch::Sender<Known>,
     /// The address at which a manager was found last while this node had no session.
     found: watch::Sender<Option<String>>,
-    /// The manager that last refused this node's certificate.
-    refuser: Mutex<Option<String>>,
+    /// The other manager that last refused this node's certificate.
+    refuser: watch::Sender<Option<String>>,
 }
 
 impl Managers {
@@ -82,7 +81,7 @@ impl Managers {
             path,
             known: watch::Sender::new(known),
             found: watch::Sender::new(None),
-            refuser: Mutex::new(None),
+            refuser: watch::Sender::new(None),
         }
     }
 
@@ -173,14 +172,19 @@ impl Managers {
     }
 
     pub fn note_refusal(&self, addr: &str) {
-        *self.refuser.lock() = Some(addr.to_owned());
+        self.refuser.send_replace(Some(addr.to_owned()));
+    }
+
+    /// Waits for a refusal that [`Self::candidates_for_renewal`] has not seen.
+    pub async fn await_refusal(&self) {
+        let _ = self.refuser.subscribe().wait_for(Option::is_some).await;
     }
 
     /// As `candidates`, but a manager that has just refused the certificate comes first. A demoted node's own manager waits
     /// for a leader until the request times out, and by then the node is marked down and has lost its tasks.
     pub fn candidates_for_renewal(&self, own: Option<String>) -> Vec<String> {
         let mut candidates = self.candidates(own);
-        let refuser = self.refuser.lock().take();
+        let refuser = self.refuser.send_replace(None);
         candidates.sort_by_key(|addr| refuser.as_ref() != Some(addr));
         candidates
     }

@@ -66,8 +66,7 @@ impl Renewal {
                     }
                 }
             }
-            let candidates = self.managers.candidates_for_renewal(self.own.borrow().clone());
-            match renew(&self.credentials, &self.files, &candidates).await {
+            match self.renew().await {
                 Ok(()) => {
                     due = self.credentials.identity().renew_at(rand::random());
                     earliest = Instant::now() + PAUSE_MIN;
@@ -86,26 +85,40 @@ impl Renewal {
             }
         }
     }
-}
 
-async fn renew(credentials: &Credentials, files: &Files, managers: &[String]) -> Result<(), RenewError> {
-    let request = Request::new()?;
-    let mut last = RenewError::NoManager;
-    for addr in managers {
-        match ask(credentials, addr, &request.csr_pem).await {
-            Ok(answer) => return install(credentials, files, answer, request.key_pem).await,
-            Err(status) if removed::is(&status) => {
-                return Err(RenewError::Removed(status.message().to_owned()));
-            }
-            Err(status) => {
-                last = RenewError::Manager {
-                    addr: addr.clone(),
-                    why: status.message().to_owned(),
+    async fn renew(&self) -> Result<(), RenewError> {
+        let request = Request::new()?;
+        let own = self.own.borrow().clone();
+        'candidates: loop {
+            let mut last = RenewError::NoManager;
+            for (index, addr) in self
+                .managers
+                .candidates_for_renewal(own.clone())
+                .into_iter()
+                .enumerate()
+            {
+                let is_own_first = index == 0 && own.as_ref() == Some(&addr);
+                let response = tokio::select! {
+                    biased;
+                    response = ask(&self.credentials, &addr, &request.csr_pem) => response,
+                    // After a demotion, this node's manager would wait for a leader for longer than the grace period.
+                    () = self.managers.await_refusal(), if is_own_first => continue 'candidates,
+                };
+                let status = match response {
+                    Ok(answer) => {
+                        return install(&self.credentials, &self.files, answer, request.key_pem).await;
+                    }
+                    Err(status) => status,
+                };
+                let why = status.message().to_owned();
+                if removed::is(&status) {
+                    return Err(RenewError::Removed(why));
                 }
+                last = RenewError::Manager { addr, why };
             }
+            return Err(last);
         }
     }
-    Err(last)
 }
 
 /// Saves the new certificate and puts it in force.

@@ -147,7 +147,9 @@ impl Session {
             }
             // The certificate is void: of another role than the node's by now, perhaps.
             if status.code() == tonic::Code::PermissionDenied {
-                self.managers.note_refusal(addr);
+                if self.own.borrow().as_deref() != Some(addr) {
+                    self.managers.note_refusal(addr);
+                }
                 self.renew.notify_one();
             }
         }
