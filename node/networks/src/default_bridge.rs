@@ -104,17 +104,23 @@ pub(crate) fn make(table: &NetworkTable, config: &Bridge) -> Result<()> {
             .check_unshared(&record)
             .map_err(|e| e.context("create the default bridge beside Docker's (set another bip)"))?;
     }
-    if !link_of_user && let Some(before) = before.filter(|before| before.link == record.link) {
+    if !link_of_user && let Some(before) = before.as_ref().filter(|before| before.link == record.link) {
         // The old subnet may now belong to another network.
         let addresses = |record: &Record| record.plan().map(|plan| plan.addresses).unwrap_or_default();
         let now = addresses(&record);
-        let mut left = addresses(&before);
+        let mut left = addresses(before);
         left.retain(|address| !now.contains(address));
         links
             .drop_addresses(&record.link, &left)
             .map_err(Error::internal)?;
     }
-    store::save(&table.inner.dir, &record)?;
+    match store::save(&table.inner.dir, &record) {
+        // The daemon must start on a full disk. The ID is stored already, and each start derives the rest again.
+        Err(error) if before.is_some() => {
+            tracing::warn!(%error, "could not save the default bridge's configuration")
+        }
+        saved => saved?,
+    }
     insert(table, record)
 }
 

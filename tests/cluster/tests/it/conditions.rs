@@ -36,7 +36,7 @@ pub fn await_listed(manager: &Host, part: &str, is_wanted: bool) {
     await_text(part, is_wanted, || shoal(manager, "node ls"));
 }
 
-struct Mounted(PathBuf);
+pub struct Mounted(pub PathBuf);
 
 impl Drop for Mounted {
     fn drop(&mut self) {

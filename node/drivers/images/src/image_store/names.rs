@@ -105,7 +105,14 @@ impl ImageStore {
         if after != before {
             let bytes = encode(&after, &self.references_path)?;
             self.step("before-references");
-            self.write_file(&self.references_path, &bytes)?;
+            match self.write_file(&self.references_path, &bytes) {
+                // Removing images is how users free space. The next change of names saves this one too, and a start drops
+                // the names of images that are gone.
+                Err(error) if is_disk_full(&error) && only_removes(&before, &after) => {
+                    tracing::warn!(%error, "could not save the removal of an image's name");
+                }
+                written => written?,
+            }
             self.step("references-written");
             self.view().references = after;
         }
@@ -273,4 +280,19 @@ impl ImageStore {
         sync_directory(&self.records_directory)?;
         Ok(true)
     }
+}
+
+fn is_disk_full(error: &Error) -> bool {
+    matches!(error, Error::Storage { source, .. } if matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
+}
+
+fn only_removes(before: &References, after: &References) -> bool {
+    after
+        .tags
+        .iter()
+        .all(|(name, tagged)| before.tags.get(name) == Some(tagged))
+        && after
+            .digests
+            .iter()
+            .all(|(name, id)| before.digests.get(name) == Some(id))
 }
