@@ -1,6 +1,7 @@
 //! Making an actor.
 
 use super::{Actor, Services};
+use crate::blocking::may_block;
 use crate::state::{Handle, Inner, Input, Record, Run, View};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -57,7 +58,7 @@ pub fn spawn(services: &Arc<Services>, stored: Stored) -> Handle {
         retry_save_at: None,
         unsaved,
     };
-    tokio::spawn(actor.serve(receiver));
+    tokio::spawn(may_block(actor.serve(receiver)));
     Handle {
         inner: Arc::new(inner),
     }

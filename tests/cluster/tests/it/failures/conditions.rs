@@ -1,10 +1,29 @@
-//! Conditions of managers, and the warning about a mass silence.
+//! Hung disks, and the warning about a mass silence.
 
 use crate::across_nodes::{name, ok};
 use crate::conditions::{await_listed, await_text};
 use crate::slow::{delay_syncs, settled_leader, with_slow_disks};
 use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::run_ok;
+use std::process::Command;
 use std::time::Duration;
+
+#[test]
+fn hung_writes_of_containers_do_not_stop_heartbeats() {
+    let mut c = Cluster::form(1, 1);
+    let threads = std::thread::available_parallelism().unwrap().get();
+    c.sleepers(0, "app", threads, &["--constraint=node.role==worker"]);
+    for id in ok(&c.hosts[1], "ps -q --no-trunc").lines() {
+        // Opening it for the next state blocks.
+        let draft = format!("containers/{id}/.state.json.tmp");
+        run_ok(Command::new("mkfifo").arg(c.hosts[1].data_root().join(draft)));
+    }
+    ok(&c.hosts[0], "service scale -d app=0");
+    std::thread::sleep(Duration::from_secs(8));
+    let nodes = ok(&c.hosts[0], "node ls");
+    c.hosts[1].crash();
+    assert!(!nodes.contains("Down"), "{nodes}");
+}
 
 #[test]
 #[ignore = "takes a minute: tests/long failures"]
