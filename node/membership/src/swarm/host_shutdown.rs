@@ -8,8 +8,8 @@ use std::time::Duration;
 /// Without a quorum the announcement cannot be stored, and the host must not wait for one.
 const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(2);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Time for the other nodes to stop sending new connections to this node's tasks.
-const REROUTE_DELAY: Duration = Duration::from_millis(300);
+/// Time for a busy leader to store the announcement, and for the other nodes to stop sending new connections here.
+const REROUTE_DELAY: Duration = Duration::from_secs(1);
 const HAND_OVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 impl Swarm {
