@@ -82,13 +82,6 @@ fn run(options: Options) -> Result<()> {
     let (worker, newcomer) = (daemon(), daemon());
     let invitation = managers::form(&managers, Duration::from_secs(options.heartbeat))?;
     managers::join(&worker, &managers[0], "Worker")?;
-    // Its threads inherit the host's network.
-    let agents = worker.within(|| {
-        tokio::runtime::Builder::new_multi_thread()
-            .worker_threads(1)
-            .enable_all()
-            .build()
-    })?;
     let mut bench = Bench {
         options,
         managers,
@@ -100,6 +93,14 @@ fn run(options: Options) -> Result<()> {
         bench.tasks()
     );
     tally::log("the agents begin to join");
+    // Dropped before the managers, whose end would be printed as lost sessions.
+    // Its threads inherit the host's network.
+    let agents = worker.within(|| {
+        tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+    })?;
     bench.join(&agents, invitation)?;
     bench.assign()?;
     bench.idle()?;

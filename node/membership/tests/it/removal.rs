@@ -46,6 +46,7 @@ async fn tell(from: &Node, to: &Node, raft_id: u64, alive: &[&str]) -> Result<He
         alive: alive.iter().map(ToString::to_string).collect(),
         left: Vec::new(),
         raft_id,
+        ..Default::default()
     };
     let answer = MembershipClient::new(dial(from, to)).heard(request).await;
     answer.map(tonic::Response::into_inner)

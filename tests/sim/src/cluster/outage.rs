@@ -181,6 +181,9 @@ fn deploy(world: &World) -> Result<Vec<(NodeId, u64)>, String> {
     };
     runtime::block_on(leader.propose(&proposal)).map_err(|e| e.to_string())?;
     settle(world)?;
+    if leader.state().tasks().iter().all(|task| task.lease.is_none()) {
+        return Err("no task has a lease".into());
+    }
     // Until only heartbeats are sent.
     runtime::advance(Duration::from_secs(1));
     let mut hosts: Vec<_> = world

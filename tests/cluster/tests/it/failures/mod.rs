@@ -1,8 +1,10 @@
 //! Partial failures: silent, stalled and half-broken nodes. `tests/run long failures` also runs the ignored tests.
 
+mod announced_restart;
 mod at_most_once;
 mod conditions;
 mod data_path;
+mod full_disk;
 mod lookups;
 mod node_fault;
 mod returning;
