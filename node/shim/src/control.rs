@@ -33,7 +33,7 @@ impl EventLoop {
         match rustix::net::accept_with(&self.listener, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK) {
             Ok(socket) => drop(self.add_control(socket, false)),
             Err(Errno::AGAIN | Errno::INTR | Errno::CONNABORTED) => {}
-            Err(e) => eprintln!("shoal-shim: could not accept a connection: {e}"),
+            Err(e) => log_error!("shoal-shim: could not accept a connection: {e}"),
         }
     }
 
@@ -92,7 +92,7 @@ impl EventLoop {
                 }
                 Ok(None) => break,
                 Err(error) => {
-                    eprintln!("shoal-shim: could not decode a request from the daemon: {error}");
+                    log_error!("shoal-shim: could not decode a request from the daemon: {error}");
                     return self.drop_control(id);
                 }
             }
@@ -287,7 +287,7 @@ impl EventLoop {
         };
         match frame::encode(message) {
             Ok(bytes) => control.queue.push(&bytes),
-            Err(error) => eprintln!("shoal-shim: could not encode a message to the daemon: {error}"),
+            Err(error) => log_error!("shoal-shim: could not encode a message to the daemon: {error}"),
         }
         self.flush_control(id);
     }
@@ -317,7 +317,7 @@ impl EventLoop {
             && let Some(process) = self.processes.get(&CONTAINER)
             && let Err(error) = process.signal(libc::SIGKILL)
         {
-            eprintln!("shoal-shim: could not kill the process after the daemon disconnected: {error}");
+            log_error!("shoal-shim: could not kill the process after the daemon disconnected: {error}");
         }
     }
 }

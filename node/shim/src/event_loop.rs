@@ -184,7 +184,7 @@ impl EventLoop {
         };
         let watched = self.poll.add(&process.pidfd, Token::End(key), EventFlags::IN);
         if let Err(error) = watched {
-            eprintln!("shoal-shim: could not watch process {}: {error}", process.pid);
+            log_error!("shoal-shim: could not watch process {}: {error}", process.pid);
         }
         for stream in 0..2u8 {
             self.watch_output(key, stream);

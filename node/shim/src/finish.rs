@@ -53,7 +53,7 @@ impl EventLoop {
             && let Some(group) = &self.container.cgroup
             && let Err(error) = group.kill()
         {
-            eprintln!("shoal-shim: could not kill the container's remaining processes: {error}");
+            log_error!("shoal-shim: could not kill the container's remaining processes: {error}");
         }
         // Execs have died with it; whoever waits for one hears of it first.
         let execs: Vec<u32> = self
@@ -93,7 +93,7 @@ impl EventLoop {
                 self.notify(&Notice::OutOfMemory);
             }
             if let Err(error) = group.delete() {
-                eprintln!("shoal-shim: could not remove the container's cgroup: {error}");
+                log_error!("shoal-shim: could not remove the container's cgroup: {error}");
             }
         }
         if let Err(error) = write_exit(&self.container.exit_file, &exit) {
@@ -103,7 +103,7 @@ impl EventLoop {
                 "could not save the exit status in {}: {error}",
                 self.container.exit_file.display()
             );
-            eprintln!("shoal-shim: {error}");
+            log_error!("shoal-shim: {error}");
             exit.error.get_or_insert(error);
             // For a daemon that is down now. The run directory is usually in memory.
             let _ = write_exit(&self.container.run_dir.join(FALLBACK_EXIT_NAME), &exit);

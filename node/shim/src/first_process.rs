@@ -247,7 +247,7 @@ impl Spawned {
             }
         };
         let oom = group.oom_watch().unwrap_or_else(|error| {
-            eprintln!("shoal-shim: could not watch for OOM kills: {error}");
+            log_error!("shoal-shim: could not watch for OOM kills: {error}");
             None
         });
         let namespace = format!("/proc/{}/ns/mnt", self.running.pid);

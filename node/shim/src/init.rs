@@ -27,7 +27,7 @@ pub fn run() -> i32 {
         .filter_map(|a| CString::new(a.into_vec()).ok())
         .collect();
     let Some(program) = args.first() else {
-        eprintln!("docker-init: no command");
+        log_error!("docker-init: no command");
         return 1;
     };
     // SAFETY: a signal set is plain data, filled right here.
@@ -48,7 +48,7 @@ pub fn run() -> i32 {
     // SAFETY: this process has one thread.
     let child = unsafe { libc::fork() };
     if child < 0 {
-        eprintln!("docker-init: fork: {}", std::io::Error::last_os_error());
+        log_error!("docker-init: fork: {}", std::io::Error::last_os_error());
         return 1;
     }
     if child == 0 {
@@ -92,7 +92,7 @@ fn exec(program: &CString, args: &[CString], mask: &libc::sigset_t) -> ! {
         libc::execvp(program.as_ptr(), argv.as_ptr());
     }
     let error = std::io::Error::last_os_error();
-    eprintln!(
+    log_error!(
         "[FATAL docker-init] exec {} failed: {error}",
         program.to_string_lossy()
     );

@@ -104,7 +104,7 @@ impl Watch {
         let killed = group.kill().map_err(io::Error::other);
         // Only now, because this write may block.
         if let Err(error) = killed.and(waited) {
-            let _ = writeln!(io::stderr(), "shoal-shim: could not enforce the lease: {error}");
+            log_error!("shoal-shim: could not enforce the lease: {error}");
         }
         // SAFETY: exits without running the shim's destructors.
         unsafe { libc::_exit(0) }
@@ -154,7 +154,7 @@ impl EventLoop {
             let _ = process.signal(libc::SIGKILL);
         }
         if let Some(Err(error)) = self.container.cgroup.as_ref().map(Cgroup::kill) {
-            eprintln!("shoal-shim: could not kill the container at the end of its lease: {error}");
+            log_error!("shoal-shim: could not kill the container at the end of its lease: {error}");
         }
     }
 

@@ -66,7 +66,7 @@ impl Log {
                 self.state.lost_bytes += lost.bytes;
                 // A full disk must not stop the container; said once until it works again.
                 if !std::mem::replace(&mut self.failed, true) {
-                    eprintln!("shoal-shim: could not write the container's log: {error}");
+                    log_error!("shoal-shim: could not write the container's log: {error}");
                 }
             }
         }

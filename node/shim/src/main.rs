@@ -12,6 +12,14 @@
 //! ```
 //! Called as `docker-init` it is instead the init of `--init` containers ([`init`]), and as `/pause` that of a pod.
 
+/// As `eprintln!`, which would panic when the disk of shim.log is full.
+macro_rules! log_error {
+    ($($argument:tt)*) => {{
+        let line = format!($($argument)*) + "\n";
+        let _ = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
+    }};
+}
+
 mod attach;
 mod control;
 mod event_loop;
@@ -41,7 +49,7 @@ fn main() {
             Ok(()) => 0,
             Err(error) => {
                 // Standard error is shim.log in the container's run directory.
-                eprintln!("shoal-shim: {error}");
+                log_error!("shoal-shim: {error}");
                 1
             }
         }

@@ -48,7 +48,7 @@ pub fn run() -> Result<(), Error> {
     let (mut event_loop, lock) = match lock.and_then(|lock| Ok((start(launch, netns)?, lock))) {
         Ok(started) => started,
         Err(error) => {
-            eprintln!("shoal-shim: could not start the container: {error}");
+            log_error!("shoal-shim: could not start the container: {error}");
             let reply = frame::encode(&Message::Reply(Reply::NotStarted(error)))?;
             std::io::Write::write_all(&mut control, &reply)?;
             return Ok(());
@@ -197,7 +197,7 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
                 error.message = failure.into();
             }
             if let Err(e) = group.delete() {
-                eprintln!("shoal-shim: could not remove the container's cgroup: {e}");
+                log_error!("shoal-shim: could not remove the container's cgroup: {e}");
             }
             Err(error)
         }

@@ -88,7 +88,7 @@ impl External {
     /// Whatever is left of it.
     pub fn delete(&self) {
         if let Err(error) = self.run(&["delete", "--force", &self.id], None) {
-            eprintln!(
+            log_error!(
                 "shoal-shim: could not delete the container in its OCI runtime: {}",
                 error.message
             );
