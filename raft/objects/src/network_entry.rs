@@ -38,6 +38,9 @@ pub struct EndpointEntry {
     /// It would be live, but its node is out of service. It gets requests only while its service has no better task.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub fallback: bool,
+    /// It may call other services, but its node's daemon is away: its lookups may wait, and its routes age.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unattended: bool,
     /// Its container is starting and not healthy yet: the task's own names resolve, those of its service leave it out.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub starting: bool,

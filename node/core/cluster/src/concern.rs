@@ -136,13 +136,15 @@ fn same_peer(old: &Node, new: &Node) -> bool {
         && old.description.hostname == new.description.hostname
         && old.description.data_path_key == new.description.data_path_key
         && old.images_peer() == new.images_peer()
+        && old.status.state == new.status.state
         && health(old) == health(new)
 }
 
 /// Other nodes know the task as they did.
 fn same_entry(old: &Task, new: &Task) -> bool {
+    let entry = |task| endpoint(task, Some(&Node::default()), |_| true);
     (old.networks.is_empty() && new.networks.is_empty())
-        || (occupies(old) == occupies(new) && endpoint(old, true, |_| true) == endpoint(new, true, |_| true))
+        || (occupies(old) == occupies(new) && entry(old) == entry(new))
 }
 
 fn networks(task: &Task) -> impl Iterator<Item = Topic> + '_ {

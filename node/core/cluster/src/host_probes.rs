@@ -22,7 +22,7 @@ pub struct Round {
 
 impl Round {
     /// Plans the leader's round with this `number`. The witnesses are the leader; another node, preferably a worker, for a host
-    /// that is cut only from managers; and a node that can ping a host's tasks.
+    /// that is cut only from managers; and a node that can ping a host's tasks even if the leader's data path is broken.
     pub fn of_suspects(state: &State, leader: &NodeId, suspects: &[NodeId], number: usize) -> Self {
         let hosts = due_hosts(state, suspects, number);
         let Some(sample) = in_turn(&hosts, number) else {
@@ -39,26 +39,17 @@ impl Round {
             .filter(|node| node.id != *leader);
         let (managers, workers): (Vec<&Node>, Vec<&Node>) = others.partition(|node| node.manager.is_some());
         let other = in_turn(&workers, number).or(in_turn(&managers, number));
-        let mut networks = Vec::from_iter(task_networks(state, sample));
-        networks.sort_by_key(|network| !is_encrypted(state, network));
+        let mut networks = task_networks(state, sample);
+        // A tunnel may end with the daemon, while the tasks keep running.
+        networks.retain(|network| !is_encrypted(state, network));
         let neighbours = networks
             .iter()
             .flat_map(|network| state.tasks_of_network(network));
         let neighbour = neighbours
-            .filter(|task| runs(task))
+            .filter(|task| runs(task) && task.node_id != *leader)
             .find_map(|task| usable(&task.node_id));
         let witnesses: Vec<&Node> = [usable(leader), other, neighbour].into_iter().flatten().collect();
 
-        let mut encrypted = BTreeSet::new();
-        for witness in &witnesses {
-            encrypted.extend(task_networks(state, witness));
-            encrypted.extend(witness.attachments.iter().map(|ingress| ingress.network.clone()));
-        }
-        encrypted.retain(|network| is_encrypted(state, network));
-        let evidence = |host: &Node| match task_networks(state, host).is_disjoint(&encrypted) {
-            true => plain_evidence(host),
-            false => Evidence::EncryptedTasks,
-        };
         Self {
             witnesses: witnesses.iter().map(|node| node.id.clone()).collect(),
             hosts: hosts
@@ -82,7 +73,7 @@ impl Round {
                 .collect(),
             hosts: nodes
                 .iter()
-                .map(|node| (node.id.clone(), plain_evidence(node)))
+                .map(|node| (node.id.clone(), evidence(node)))
                 .collect(),
         }
     }
@@ -123,7 +114,7 @@ fn can_witness(node: &Node) -> bool {
         && !node.has_condition(ConditionKind::DataPathBroken)
 }
 
-fn plain_evidence(node: &Node) -> Evidence {
+fn evidence(node: &Node) -> Evidence {
     let address = node.data_path().parse().ok().filter(|_| has_beacon(node));
     address.map_or(Evidence::Tasks, Evidence::Beacon)
 }

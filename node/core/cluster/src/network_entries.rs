@@ -5,7 +5,7 @@
 //! of them may pass it a client.
 
 use crate::concern::{Topic, Touched};
-use crate::task::{is_desired, occupies};
+use crate::task::{is_desired, is_lost, occupies};
 use crate::{mesh, port_options};
 use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry, ServiceEntry};
 use shoal_raft_objects::{
@@ -141,9 +141,9 @@ impl Visible {
     }
 
     fn task(&self, view: &State, task: &Task) -> Option<NetworkEntry> {
-        let in_service = || view.node(&task.node_id).is_some_and(|node| node.is_in_service());
+        let node = || view.node(&task.node_id).map(|node| &**node);
         self.shows(task)
-            .then(|| NetworkEntry::Endpoint(endpoint(task, in_service(), |id| self.networks.contains(id))))
+            .then(|| NetworkEntry::Endpoint(endpoint(task, node(), |id| self.networks.contains(id))))
     }
 
     fn peer(&self, view: &State, id: &NodeId) -> Option<NetworkEntry> {
@@ -188,8 +188,9 @@ fn port(view: &State) -> u16 {
 }
 
 /// As nodes see it that are `on` some of its networks. `in_service` is that of its node.
-pub(crate) fn endpoint(task: &Task, in_service: bool, on: impl Fn(&NetworkId) -> bool) -> EndpointEntry {
+pub(crate) fn endpoint(task: &Task, node: Option<&Node>, on: impl Fn(&NetworkId) -> bool) -> EndpointEntry {
     let container = task.status.container.as_ref();
+    let in_service = node.is_some_and(Node::is_in_service);
     let is_in = |state| task.status.state == state && is_desired(task);
     EndpointEntry {
         task: task.id.clone(),
@@ -206,6 +207,7 @@ pub(crate) fn endpoint(task: &Task, in_service: bool, on: impl Fn(&NetworkId) ->
             .collect(),
         live: is_in(TaskState::Running) && in_service,
         fallback: is_in(TaskState::Running) && !in_service,
+        unattended: in_service && is_lost(node) && !task.spec.networks.is_empty(),
         starting: is_in(TaskState::Starting) && in_service && container.is_some(),
     }
 }

@@ -1,6 +1,7 @@
 //! A service's policy for a lost node, and its effect on a task whose node is down.
 
-use crate::orchestrator::replica_tasks;
+use crate::orchestrator::{replica_tasks, restart};
+use shoal_node_core_schedule::cron;
 use crate::scheduler::volumes::is_ruled_out;
 use crate::task::{by_age, is_desired, is_over, occupies};
 use crate::validate::{Invalid, invalid};
@@ -118,6 +119,8 @@ pub(crate) fn home(state: &State, task: &Task) -> Option<NodeId> {
 pub(crate) enum Delay {
     Lease(Duration),
     Policy,
+    /// A job that may not be repeated has neither failed nor completed.
+    UnknownOutcome,
     Hold(HoldReason),
 }
 
@@ -132,6 +135,7 @@ pub(crate) fn delay(state: &State, task: &Task) -> Option<Delay> {
     }
     match (task.lease, Policy::of_task(state, task)) {
         (Some(lease), _) => (!is_over(task)).then_some(Delay::Lease(lease)),
+        (None, Policy::Replace) if node.status.absence.is_some() && is_last_attempt(task) => Some(Delay::UnknownOutcome),
         // A task that has not started serves no requests, so a hold would only delay its replica.
         (None, Policy::Replace) => node
             .hold()
@@ -140,6 +144,16 @@ pub(crate) fn delay(state: &State, task: &Task) -> Option<Delay> {
         // That includes a task from before at-most-once was set: nothing would stop it.
         (None, _) => Some(Delay::Policy),
     }
+}
+
+/// A scheduled job is left out: a dead host must not block its later runs.
+fn is_last_attempt(task: &Task) -> bool {
+    task.job_iteration.is_some()
+        && task.slot != 0
+        && is_desired(task)
+        && !is_over(task)
+        && !restart::allowed(task)
+        && !task.service.labels.contains_key(cron::LABEL)
 }
 
 /// Explains a task that is kept although its node is down.
@@ -159,6 +173,7 @@ pub fn note(state: &State, task: &Task) -> Option<String> {
         Some(Delay::Policy) => {
             format!("the label {LABEL} keeps the task until the node is drained or removed")
         }
+        Some(Delay::UnknownOutcome) => "the job may still be running; drain the node to count it as failed".into(),
         Some(Delay::Hold(reason)) => {
             let because = match reason {
                 HoldReason::HostResponds => "its host still responds",

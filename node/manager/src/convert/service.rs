@@ -132,6 +132,10 @@ pub fn carry_over(old: &ServiceSpec, new: &mut ServiceSpec) {
     new.unknown.clone_from(&old.unknown);
     if let (Some(old), Some(new)) = (&old.container_spec, &mut new.container_spec) {
         new.unknown.clone_from(&old.unknown);
+        // The docker CLI adds the default tag in every update, also in `service scale`.
+        if new.image.strip_suffix(":latest") == Some(&old.image) {
+            new.image.clone_from(&old.image);
+        }
         // Clients send back the word that they were shown. Another spelling of the default would replace the tasks.
         if [old, &*new]
             .iter()
@@ -234,6 +238,16 @@ mod tests {
 
     fn given(json: Value) -> ServiceSpec {
         serde_json::from_value(json).unwrap()
+    }
+
+    #[test]
+    fn adding_the_default_tag_is_no_change() {
+        let spec = |image| given(json!({"TaskTemplate": {"ContainerSpec": {"Image": image}}}));
+        for (sent, stored) in [("web:latest", "web"), ("web:2", "web:2"), ("db:latest", "db:latest")] {
+            let mut new = spec(sent);
+            carry_over(&spec("web"), &mut new);
+            assert_eq!(new, spec(stored));
+        }
     }
 
     #[test]

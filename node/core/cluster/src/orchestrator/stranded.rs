@@ -42,7 +42,7 @@ pub(super) fn settle(draft: &mut Draft<'_>, service: &Service) {
         let state = draft.state();
         let others: Vec<_> = replacements(state, &task).cloned().collect();
         let is_replaced = others.iter().any(|other| has_taken_over(state, other));
-        let is_final = ended_by_itself(&task) && !restart::allowed(&task);
+        let is_final = ended_by_itself(&task) && !task.status.node_fault && !restart::allowed(&task);
         if let Some(reason) = enforcer::must_leave(state, service, &task) {
             shut_down(draft, &task, TaskState::Shutdown, reason);
         } else if is_replaced || (is_over(&task) && !is_final) {

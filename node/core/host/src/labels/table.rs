@@ -36,7 +36,7 @@ pub(super) const ALL: &[Label] = &[
     label("shoal.update.progress-deadline", &[Place::Service], Values::Duration),
     label("shoal.volumes.affinity", &[Place::Service], Values::OneOf(&["sticky", "strict", "none"])),
     label("shoal.node-loss", &[Place::Service], Values::OneOf(&["replace", "wait", "at-most-once"])),
-    label("shoal.node-loss.lease", &[Place::Service], Values::Duration),
+    label("shoal.node-loss.lease", &[Place::Service], Values::Parsed),
     label("shoal.depends-on", &[Place::Service], Values::Parsed),
     label("shoal.depends-on.settle", &[Place::Service], Values::Parsed),
     label("shoal.cron", &[Place::Service], Values::Parsed),

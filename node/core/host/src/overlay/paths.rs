@@ -52,8 +52,6 @@ pub enum Evidence {
     /// From the beacon at this address, or from a task: shims of earlier builds hold no beacon.
     Beacon(Ipv4Addr),
     Tasks,
-    /// From a task on an encrypted network, whose tunnel may have ended with the daemon.
-    EncryptedTasks,
 }
 
 impl Evidence {
@@ -61,7 +59,6 @@ impl Evidence {
     pub fn parse(text: &str) -> Option<Self> {
         match text {
             "tasks" => Some(Self::Tasks),
-            "encrypted-tasks" => Some(Self::EncryptedTasks),
             address => address.parse().ok().map(Self::Beacon),
         }
     }
@@ -72,7 +69,6 @@ impl fmt::Display for Evidence {
         match self {
             Self::Beacon(address) => write!(f, "{address}"),
             Self::Tasks => f.write_str("tasks"),
-            Self::EncryptedTasks => f.write_str("encrypted-tasks"),
         }
     }
 }
@@ -188,12 +184,12 @@ impl Paths {
     pub fn liveness_probe(&self, node: &NodeId, evidence: Evidence) -> HostProbe {
         let path = Path {
             node: node.clone(),
-            encrypted: evidence == Evidence::EncryptedTasks,
+            encrypted: false,
         };
         HostProbe {
             beacon: match evidence {
                 Evidence::Beacon(address) => Some((beacon_mac(node), address)),
-                Evidence::Tasks | Evidence::EncryptedTasks => None,
+                Evidence::Tasks => None,
             },
             pings: self
                 .remotes

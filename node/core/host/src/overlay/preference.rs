@@ -50,8 +50,13 @@ impl Preference<'_> {
             .map(|task| (rank(task), *task))
             .collect();
         let best = ranked.iter().map(|(rank, _)| *rank).min();
-        let selected = ranked.into_iter().filter(|(rank, _)| Some(*rank) == best);
-        selected.map(|(_, task)| task).collect()
+        let equals = ranked.into_iter().filter(|(rank, _)| Some(*rank) == best);
+        let mut selected: Vec<_> = equals.map(|(_, task)| task).collect();
+        // Unattended tasks usually work, so avoiding them must not more than double the load of the others.
+        if selected.iter().filter(|task| task.unattended).count() * 2 <= selected.len() {
+            selected.retain(|task| !task.unattended);
+        }
+        selected
     }
 }
 

@@ -343,6 +343,7 @@ fn layout_with(states: [&str; 3]) -> Layout {
         );
         if let (NetworkEntry::Peer(peer), NetworkEntry::Endpoint(task)) = (&mut peer, &mut task) {
             (peer.degraded, peer.isolated) = (state == "degraded", state == "isolated");
+            task.unattended = state == "silent";
             (peer.lost, task.fallback) = (state == "lost", state == "lost");
         }
         if state.starts_with("cut") {
@@ -367,6 +368,9 @@ fn addresses_ports_and_names_use_the_best_tasks() {
         (["stopped", "cut", "lost"], vec![13]),
         (["stopped", "cut", "stopped"], vec![12]),
         (["degraded", "cut", "isolated"], vec![11]),
+        (["ok", "ok", "silent"], vec![11, 12]),
+        (["ok", "silent", "silent"], vec![11, 12, 13]),
+        (["stopped", "silent", "lost"], vec![12]),
         (["isolated", "ok", "ok"], vec![11]),
         (["ok", "cut tunnel", "cut"], vec![11, 12]),
     ] {

@@ -200,6 +200,15 @@ fn a_host_cut_from_all_managers_responds_to_a_worker() {
     });
 }
 
+#[test]
+#[ignore = "takes 10 s"]
+fn a_host_responds_although_the_leaders_data_path_is_blocked() {
+    let (cluster, _client) = serving(3);
+    filter(&cluster.hosts[0], "input", BLOCK);
+    cluster.hosts[1].freeze(true);
+    assert_eq!(await_hold(&cluster, 1), "host-responds");
+}
+
 /// As with a daemon or shims of an earlier release.
 #[test]
 #[ignore = "takes 25 s"]
@@ -279,4 +288,28 @@ fn a_daemon_that_ends_and_starts_interrupts_no_request() {
             std::thread::sleep(Duration::from_millis(5));
         }
     });
+}
+
+#[test]
+#[ignore = "takes 20 s"]
+fn replicas_on_an_overlay_are_held_and_avoided_without_their_daemon() {
+    let mut cluster = Cluster::form(1, 1);
+    for (name, option) in [("plain", "--attachable"), ("sealed", "--opt=encrypted")] {
+        cluster.hosts[0].docker_ok(&["network", "create", "-d", "overlay", option, &format!("{name}-net")]);
+        cluster.sleepers(0, name, 2, &[&format!("--network={name}-net"), SPREAD]);
+    }
+    let await_tasks = |host: &Host, count: usize| {
+        for name in ["plain", "sealed"] {
+            eventually(&format!("{count} tasks of {name} resolve"), LIMIT, || {
+                (crate::mesh::resolve(host, name, &format!("tasks.{name}")).len() == count).then_some(())
+            });
+        }
+    };
+    let before = cluster.pids(1);
+    cluster.hosts[1].stop();
+    assert_eq!(await_hold(&cluster, 1), "daemon-restart");
+    await_tasks(&cluster.hosts[0], 1);
+    cluster.hosts[1].start();
+    await_tasks(&cluster.hosts[0], 2);
+    assert_eq!(cluster.pids(1), before);
 }
