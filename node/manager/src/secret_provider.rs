@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use shoal_node_core_cluster::{is_over, is_desired};
+use shoal_node_core_cluster::{is_desired, is_over};
 use shoal_node_drivers_plugins::{Call, Error, Plugins, kind};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{EndpointSpec, NodeId, Secret, SecretId, Task, TaskId, image_of};

@@ -1,11 +1,11 @@
 //! A service's policy for a lost node, and its effect on a task whose node is down.
 
 use crate::orchestrator::{replica_tasks, restart};
-use shoal_node_core_schedule::cron;
 use crate::scheduler::volumes::is_ruled_out;
 use crate::task::{by_age, is_desired, is_over, occupies};
 use crate::validate::{Invalid, invalid};
 use shoal_api_types::durations;
+use shoal_node_core_schedule::cron;
 use shoal_raft_objects::{
     Availability, HoldReason, NodeId, NodeState, ServiceSpec, StopReason, Task, TaskState,
 };
@@ -135,7 +135,9 @@ pub(crate) fn delay(state: &State, task: &Task) -> Option<Delay> {
     }
     match (task.lease, Policy::of_task(state, task)) {
         (Some(lease), _) => (!is_over(task)).then_some(Delay::Lease(lease)),
-        (None, Policy::Replace) if node.status.absence.is_some() && is_last_attempt(task) => Some(Delay::UnknownOutcome),
+        (None, Policy::Replace) if node.status.absence.is_some() && is_last_attempt(task) => {
+            Some(Delay::UnknownOutcome)
+        }
         // A task that has not started serves no requests, so a hold would only delay its replica.
         (None, Policy::Replace) => node
             .hold()
@@ -173,7 +175,9 @@ pub fn note(state: &State, task: &Task) -> Option<String> {
         Some(Delay::Policy) => {
             format!("the label {LABEL} keeps the task until the node is drained or removed")
         }
-        Some(Delay::UnknownOutcome) => "the job may still be running; drain the node to count it as failed".into(),
+        Some(Delay::UnknownOutcome) => {
+            "the job may still be running; drain the node to count it as failed".into()
+        }
         Some(Delay::Hold(reason)) => {
             let because = match reason {
                 HoldReason::HostResponds => "its host still responds",

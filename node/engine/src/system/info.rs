@@ -204,7 +204,11 @@ impl System {
         if let Some(chain) = self.networks.foreign_drop() {
             out.push(format!("WARNING: chain {chain} of the host's firewall drops forwarded traffic: containers may be unable to reach other hosts"));
         }
-        out.extend(self.networks.data_path_warning().map(|text| format!("WARNING: {text}")));
+        out.extend(
+            self.networks
+                .data_path_warning()
+                .map(|text| format!("WARNING: {text}")),
+        );
         let conflicts = self.networks.conflicts();
         out.extend(conflicts.iter().map(|conflict| format!("WARNING: {conflict}")));
         if out.is_empty() { Slice::nil() } else { out.into() }

@@ -243,7 +243,11 @@ mod tests {
     #[test]
     fn adding_the_default_tag_is_no_change() {
         let spec = |image| given(json!({"TaskTemplate": {"ContainerSpec": {"Image": image}}}));
-        for (sent, stored) in [("web:latest", "web"), ("web:2", "web:2"), ("db:latest", "db:latest")] {
+        for (sent, stored) in [
+            ("web:latest", "web"),
+            ("web:2", "web:2"),
+            ("db:latest", "db:latest"),
+        ] {
             let mut new = spec(sent);
             carry_over(&spec("web"), &mut new);
             assert_eq!(new, spec(stored));

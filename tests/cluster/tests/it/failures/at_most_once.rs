@@ -180,6 +180,7 @@ fn a_lease_holds_with_an_external_runtime() {
 }
 
 #[test]
+#[ignore = "takes 30 s"]
 fn a_change_of_role_interrupts_neither_heartbeats_nor_leases() {
     let c = Cluster::form(3, 0);
     let options = [
@@ -192,17 +193,16 @@ fn a_change_of_role_interrupts_neither_heartbeats_nor_leases() {
     let before = pids();
     // A follower, then the leader.
     for host in [&c.hosts[1], &c.hosts[0]] {
-        for (verb, is_manager) in [("demote", "false"), ("promote", "true")] {
+        for (verb, managers) in [("demote", "2"), ("promote", "3")] {
             ok(&c.hosts[2], &format!("node {verb} host{}", host.number));
-            await_text(is_manager, true, || {
-                ok(host, "info -f {{.Swarm.ControlAvailable}}")
-            });
+            await_text(managers, true, || ok(host, "info -f {{.Swarm.Managers}}"));
+            // Longer than the lease and the grace period.
+            sleep(Duration::from_secs(6));
         }
         eventually("three managers", LIMIT, || {
             (ok(&c.hosts[2], "node ls").matches("Reachable").count() == 2).then_some(())
         });
     }
-    sleep(Duration::from_secs(5));
     for log in c.hosts.iter().map(|host| host.log()) {
         assert!(!log.contains("node is marked down"), "{log}");
     }

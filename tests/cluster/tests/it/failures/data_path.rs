@@ -295,7 +295,14 @@ fn a_daemon_that_ends_and_starts_interrupts_no_request() {
 fn replicas_on_an_overlay_are_held_and_avoided_without_their_daemon() {
     let mut cluster = Cluster::form(1, 1);
     for (name, option) in [("plain", "--attachable"), ("sealed", "--opt=encrypted")] {
-        cluster.hosts[0].docker_ok(&["network", "create", "-d", "overlay", option, &format!("{name}-net")]);
+        cluster.hosts[0].docker_ok(&[
+            "network",
+            "create",
+            "-d",
+            "overlay",
+            option,
+            &format!("{name}-net"),
+        ]);
         cluster.sleepers(0, name, 2, &[&format!("--network={name}-net"), SPREAD]);
     }
     let await_tasks = |host: &Host, count: usize| {

@@ -417,9 +417,17 @@ fn a_global_update_stays_open_for_a_held_node() {
 
 #[test]
 fn a_job_without_retries_has_no_outcome_while_its_node_is_down() {
-    let outcome = |world: &World| runs::current(&world.state, &world.service("job").unwrap()).unwrap().state.name();
+    let outcome = |world: &World| {
+        runs::current(&world.state, &world.service("job").unwrap())
+            .unwrap()
+            .state
+            .name()
+    };
     for (end, expected) in [("mend n1", "completed"), ("drain n1", "failed")] {
-        let mut world = cluster(3, "create job job=1 restart=none image=once:12; run 1s; cut n1; run 20s");
+        let mut world = cluster(
+            3,
+            "create job job=1 restart=none image=once:12; run 1s; cut n1; run 20s",
+        );
         assert_eq!(outcome(&world), "running");
         play(&mut world, &format!("{end}; run 2s"));
         assert_eq!(outcome(&world), expected);
