@@ -121,6 +121,10 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "a large archive that a user may look for: FILE.part until it is whole",
             ),
             (
+                "node/conditions/src/disk.rs",
+                "a test write, whose duration shows whether the disk hangs",
+            ),
+            (
                 "node/drivers/archive/src/exact/mirror.rs",
                 "a sync that write-protects mapped pages",
             ),
