@@ -165,7 +165,7 @@ impl Link {
             // On a slow network, responses wait behind a large set.
             Some(Assignments(part)) if part.complete || !part.last => self.pulse.record_response(uptime()),
             Some(Welcome(welcome)) => self.pulse.set_timing(timing(welcome), uptime(), rand::random()),
-            _ => {}
+            _ => self.pulse.record_activity(),
         }
         Ok(message)
     }

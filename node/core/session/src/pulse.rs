@@ -17,6 +17,8 @@ pub struct Pulse {
     last_response: Duration,
     /// When the first heartbeat after that response was sent.
     waiting_since: Option<Duration>,
+    /// Since that response, the manager has sent something else or this agent's timer was late.
+    overloaded: bool,
 }
 
 impl Pulse {
@@ -27,6 +29,7 @@ impl Pulse {
             next: now + timing.heartbeat.mul_f64(random),
             last_response: now,
             waiting_since: None,
+            overloaded: false,
         }
     }
 
@@ -43,13 +46,21 @@ impl Pulse {
 
     /// Records a response to a message of this agent. Other messages do not show that the manager receives anything.
     pub fn record_response(&mut self, now: Duration) {
-        (self.last_response, self.waiting_since) = (now, None);
+        (self.last_response, self.waiting_since, self.overloaded) = (now, None, false);
+    }
+
+    /// Records a message that is no response: the manager lives, and the response may be queued behind it.
+    pub fn record_activity(&mut self) {
+        self.overloaded = true;
     }
 
     pub fn poll(&mut self, now: Duration) -> Beat {
+        self.overloaded |= now > self.next + self.timing.slack();
+        let allowance = self.timing.overload_allowance() * u32::from(self.overloaded);
         // An agent that was stalled itself has sent nothing to respond to.
         let leave_at = self.waiting_since.map_or(Duration::MAX, |sent| {
             (self.last_response + self.timing.leave_after()).max(sent + self.timing.response_min())
+                + allowance
         });
         if now >= leave_at {
             return Beat::Leave;
@@ -81,5 +92,20 @@ mod tests {
         pulse.record_response(ms(3300));
         assert_eq!(pulse.poll(ms(4200)), Beat::Send);
         assert_eq!(pulse.poll(ms(6300)), Beat::Leave);
+    }
+
+    #[test]
+    fn a_large_cluster_leaves_a_silent_manager_before_a_busy_one() {
+        let secs = Duration::from_secs;
+        let leaves_at = |busy| {
+            let mut pulse = Pulse::new(Timing::new(secs(5), secs(16), 10_000), secs(0), 1.0);
+            (0..60).find(|now| {
+                if busy {
+                    pulse.record_activity();
+                }
+                pulse.poll(secs(*now)) == Beat::Leave
+            })
+        };
+        assert_eq!((leaves_at(false), leaves_at(true)), (Some(12), Some(27)));
     }
 }

@@ -27,6 +27,9 @@ pub struct Search<A> {
     timing: Timing,
     attempts: BTreeMap<A, Attempts>,
     not_before: Duration,
+    /// The number of attempts, and the time before which even a failure permits no further one.
+    started: u32,
+    paced_until: Duration,
 }
 
 impl<A: Ord + Clone> Search<A> {
@@ -35,6 +38,8 @@ impl<A: Ord + Clone> Search<A> {
             timing,
             attempts: BTreeMap::new(),
             not_before: Duration::ZERO,
+            started: 0,
+            paced_until: Duration::ZERO,
         }
     }
 
@@ -57,7 +62,10 @@ impl<A: Ord + Clone> Search<A> {
     pub fn poll(&mut self, managers: &[A], now: Duration) -> Next<A> {
         self.attempts
             .retain(|addr, a| a.running_since.is_some() || managers.contains(addr));
-        let (earliest, untried) = (now.max(self.not_before), Attempts::default());
+        let (earliest, untried) = (
+            now.max(self.not_before).max(self.paced_until),
+            Attempts::default(),
+        );
         let first = managers
             .iter()
             .map(|addr| (addr, self.attempts.get(addr).unwrap_or(&untried)))
@@ -70,6 +78,9 @@ impl<A: Ord + Clone> Search<A> {
             Some((addr, _)) => {
                 self.attempts.entry(addr.clone()).or_default().running_since = Some(now);
                 self.not_before = now + self.timing.next_manager_after();
+                // Thousands of agents must not offer more handshakes than the managers can complete.
+                self.paced_until = now + self.timing.overload_allowance() * self.started.min(4) / 4;
+                self.started = self.started.saturating_add(1);
                 Next::Try(addr.clone())
             }
         }
@@ -102,5 +113,19 @@ mod tests {
         assert_eq!(search.poll(&managers, ms(450)), Next::Try("failed"));
         search.record_failure(&"failed", 1.0);
         assert_eq!(search.poll(&managers, ms(460)), Next::Wait(ms(90)));
+    }
+
+    #[test]
+    fn a_large_cluster_slows_down_while_attempts_fail() {
+        let secs = Duration::from_secs;
+        let mut search = Search::new(Timing::new(secs(5), secs(15), 10_000));
+        let mut attempts = Vec::new();
+        for now in 0..60 {
+            if let Next::Try(addr) = search.poll(&["a", "b", "c"], secs(now)) {
+                search.record_failure(&addr, 1.0);
+                attempts.push(now);
+            }
+        }
+        assert_eq!(attempts, [0, 1, 5, 13, 25, 40, 55]);
     }
 }

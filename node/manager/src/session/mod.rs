@@ -145,6 +145,7 @@ impl Session {
         // What is recomputed for each change takes its time when there is much of it; changes meanwhile are taken together.
         let mut rest = None;
         loop {
+            let timeout = self.grace + self.manager.heartbeats.timing().overload_allowance();
             tokio::select! {
                 // What has arrived counts before the silence does: it may be this manager that was slow.
                 biased;
@@ -167,7 +168,7 @@ impl Session {
                     }
                     self.handle(message, addr).await?;
                 }
-                () = tokio::time::sleep_until(heard + self.grace) => {
+                () = tokio::time::sleep_until(heard + timeout) => {
                     return Err(Status::deadline_exceeded("the agent's heartbeats timed out"));
                 }
             }

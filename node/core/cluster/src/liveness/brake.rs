@@ -8,6 +8,8 @@ use std::time::Duration;
 
 /// After the hold, one node is released in each grace period, or more if that would take longer than this many periods.
 const RELEASE_PERIODS_MAX: u32 = 20;
+/// So many silent nodes engage the brake in a cluster of any size. If overload is the cause, replacements would add to it.
+const MASS: u32 = 100;
 
 pub(super) struct Brake {
     next_release: Time,
@@ -33,7 +35,7 @@ impl Share {
 }
 
 impl Brake {
-    /// Returns a brake if more than half of the workers, or of all nodes, have just fallen silent.
+    /// Returns a brake if more than half of the workers or of all nodes, or [`MASS`] nodes, have just fallen silent.
     pub fn engage(state: &State, memory: &Memory, now: Time, timing: Timing) -> Option<Self> {
         let (mut nodes, mut workers, mut held) = (Share::default(), Share::default(), 0);
         let mut observed = 0;
@@ -58,7 +60,7 @@ impl Brake {
             }
         }
         let pace = timing.grace * RELEASE_PERIODS_MAX / nodes.silent.max(RELEASE_PERIODS_MAX);
-        (observed > 1 && (nodes.is_most() || workers.is_most())).then(|| Self {
+        (observed >= MASS || (observed > 1 && (nodes.is_most() || workers.is_most()))).then(|| Self {
             next_release: now.after(timing.short_hold() + pace * held),
             pace,
         })
