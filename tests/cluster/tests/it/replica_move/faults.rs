@@ -123,10 +123,11 @@ fn a_full_target_disk_loses_nothing() {
     refused(target, &go, "bind mount");
     let go = format!("{go} --force");
 
-    on_volumes(&["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs"]);
+    // A node reports a full disk when less than 1/32 of its inodes is free, and then no move begins. With 31 it never does.
+    on_volumes(&["mount", "-t", "tmpfs", "-o", "size=1m,nr_inodes=31", "tmpfs"]);
     refused(target, &go, "MiB are free");
     // Inodes run out only during the copy.
-    on_volumes(&["mount", "-o", "remount,size=64m,nr_inodes=32"]);
+    on_volumes(&["mount", "-o", "remount,size=64m"]);
     for file in 0..64 {
         std::fs::write(files(&c.hosts[source], "data").join(file.to_string()), "").unwrap();
     }
