@@ -17,8 +17,10 @@ pub struct Pulse {
     last_response: Duration,
     /// When the first heartbeat after that response was sent.
     waiting_since: Option<Duration>,
-    /// Since that response, the manager has sent something else or this agent's timer was late.
-    overloaded: bool,
+    /// The manager has sent something else since that response.
+    active: bool,
+    /// When a response or this agent's timer was last late.
+    delayed: Option<Duration>,
 }
 
 impl Pulse {
@@ -29,7 +31,8 @@ impl Pulse {
             next: now + timing.heartbeat.mul_f64(random),
             last_response: now,
             waiting_since: None,
-            overloaded: false,
+            active: false,
+            delayed: None,
         }
     }
 
@@ -46,17 +49,26 @@ impl Pulse {
 
     /// Records a response to a message of this agent. Other messages do not show that the manager receives anything.
     pub fn record_response(&mut self, now: Duration) {
-        (self.last_response, self.waiting_since, self.overloaded) = (now, None, false);
+        self.record_delay(self.waiting_since.unwrap_or(now), now);
+        (self.last_response, self.waiting_since, self.active) = (now, None, false);
+    }
+
+    fn record_delay(&mut self, due: Duration, now: Duration) {
+        if now > due + self.timing.slack() {
+            self.delayed = Some(now);
+        }
     }
 
     /// Records a message that is no response: the manager lives, and the response may be queued behind it.
     pub fn record_activity(&mut self) {
-        self.overloaded = true;
+        self.active = true;
     }
 
     pub fn poll(&mut self, now: Duration) -> Beat {
-        self.overloaded |= now > self.next + self.timing.slack();
-        let allowance = self.timing.overload_allowance() * u32::from(self.overloaded);
+        self.record_delay(self.next, now);
+        let is_recent = |at| at + self.timing.grace > self.last_response;
+        let overloaded = self.active || self.delayed.is_some_and(is_recent);
+        let allowance = self.timing.overload_allowance() * u32::from(overloaded);
         // An agent that was stalled itself has sent nothing to respond to.
         let leave_at = self.waiting_since.map_or(Duration::MAX, |sent| {
             (self.last_response + self.timing.leave_after()).max(sent + self.timing.response_min())

@@ -61,9 +61,9 @@ impl Timing {
     }
 
     /// How much longer both ends keep a slow session, and the longest pause in a search that keeps failing: 15 s with 10,000
-    /// nodes, and next to nothing with few. A new session costs far more than a heartbeat, so reconnecting would prolong an overload.
+    /// nodes, and nothing below 100. A new session costs far more than a heartbeat, so reconnecting would prolong an overload.
     pub fn overload_allowance(self) -> Duration {
-        Duration::from_micros(self.nodes.min(10_000) * 1_500)
+        Duration::from_millis(self.nodes.min(10_000) / 100 * 150)
     }
 }
 

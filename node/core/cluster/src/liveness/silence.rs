@@ -4,6 +4,7 @@
 //! |---|---|
 //! | the leader is stalled or has no quorum | is paused, and begins again if that was long enough to end sessions |
 //! | a follower stops reporting | is extended for its agents, but not for its own node |
+//! | many heartbeats of a large cluster arrive late | begins again, extended, since more are likely on their way |
 //! | the leader changes | begins again, extended; the former leader's node counts from its last response |
 //!
 //! The extensions of one leader are bounded, so a flapping manager cannot keep a dead node up.
@@ -12,6 +13,9 @@ use super::Timing;
 use shoal_raft_objects::{Node, NodeId, NodeState, Time};
 use std::collections::BTreeMap;
 use std::time::Duration;
+
+/// So many late heartbeats within one grace period show congestion.
+const LATE_MIN: u32 = 20;
 
 /// The swarm's clock, less the time in which the leader could not listen.
 #[derive(Clone, Copy, Default, Debug)]
@@ -44,8 +48,8 @@ struct Heard {
 pub struct Silence {
     clock: ObservedClock,
     since: Time,
-    /// The grace at the last look.
-    grace: Duration,
+    /// As of the last look.
+    timing: Option<Timing>,
     heard: BTreeMap<NodeId, Heard>,
     /// This leader began at `since`, without knowing which managers hold the agents' sessions.
     elected: bool,
@@ -54,6 +58,9 @@ pub struct Silence {
     /// The end of the last pause, and of the last one that may have ended sessions.
     unpaused: Time,
     resumed: Time,
+    /// The number of late heartbeats since that time.
+    late: (u32, Time),
+    congested_until: Time,
 }
 
 impl Silence {
@@ -90,7 +97,24 @@ impl Silence {
     pub(super) fn heard(&mut self, node: &NodeId, at: Time) {
         let heard = self.heard.entry(node.clone()).or_default();
         heard.at = at.max(heard.at);
-        heard.observed = self.clock.at(at).max(heard.observed);
+        let (before, at) = (heard.observed.max(self.since), self.clock.at(at));
+        heard.observed = at.max(heard.observed);
+        if let Some(timing) = self.timing
+            && at.since(before) >= timing.suspect_after()
+        {
+            self.count_late(at, timing);
+        }
+    }
+
+    fn count_late(&mut self, at: Time, timing: Timing) {
+        let (count, since) = &mut self.late;
+        if at.since(*since) > timing.grace {
+            (*count, *since) = (0, at);
+        }
+        *count += 1;
+        if *count >= LATE_MIN && !timing.overload_allowance().is_zero() {
+            self.congested_until = at.after(timing.overload_allowance());
+        }
     }
 
     pub(super) fn set_unreported(&mut self, node: &NodeId, since: Time) {
@@ -110,7 +134,11 @@ impl Silence {
     /// Begins a judgement.
     pub(super) fn look(&mut self, now: Time, timing: Timing) {
         // Nodes have not heard of a shorter grace yet.
-        if timing.grace < std::mem::replace(&mut self.grace, timing.grace) {
+        if self
+            .timing
+            .replace(timing)
+            .is_some_and(|old| timing.grace < old.grace)
+        {
             (self.since, self.elected, self.former) = (self.clock.at(now), false, None);
         }
     }
@@ -133,7 +161,9 @@ impl Silence {
         let failover = unreported
             .max(unlocated)
             .map_or(Time::ZERO, |since| since.after(timing.failover_allowance()));
-        let extended = failover.max(self.resumed.after(timing.reconnect_allowance()));
+        let extended = failover
+            .max(self.resumed.after(timing.reconnect_allowance()))
+            .max(self.congested_until);
         let begins = extended.clamp(silent, silent.after(timing.allowance_max()));
         let ends = begins
             .after(timing.grace)
@@ -144,5 +174,31 @@ impl Silence {
             _ => node.meta.entered.max(node.status.since),
         };
         ends.after(self.clock.paused).max(written.after(timing.grace))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_heartbeats_of_others_extend_the_grace_within_a_bound() {
+        let secs = Duration::from_secs;
+        let start = Time::ZERO.after(secs(1_000));
+        // The observed silence after which a dead node is down, while `others` send a heartbeat every `gap` seconds.
+        let grace = |nodes, others: u32, gap: u64| {
+            let (timing, mut silence) = (Timing::new(secs(5), secs(15), nodes), Silence::new(start));
+            silence.look(start, timing);
+            for round in 1..20 {
+                for other in 0..others {
+                    silence.heard(&format!("n{other}").into(), start.after(secs(round * gap)));
+                }
+            }
+            silence.deadline(&Node::default(), timing).since(start).as_secs()
+        };
+        assert_eq!(grace(10_000, 50, 5), 15);
+        assert_eq!(grace(10_000, 5, 9), 15);
+        assert_eq!(grace(60, 50, 9), 15);
+        assert_eq!(grace(10_000, 50, 9), 75);
     }
 }
