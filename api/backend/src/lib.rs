@@ -26,6 +26,7 @@ mod system;
 mod trust;
 mod user_agent;
 mod users;
+mod volume_records;
 mod volumes;
 
 pub use audit::{Audit, ReadAudit};
@@ -51,6 +52,7 @@ pub use system::*;
 pub use trust::Trust;
 pub use user_agent::{user_agent, with_user_agent};
 pub use users::Users;
+pub use volume_records::VolumeRecords;
 pub use volumes::*;
 
 pub use bytes::Bytes;

@@ -120,6 +120,9 @@ pub trait Services: Send + Sync {
     fn moves(&self) -> Result<&dyn crate::ReplicaMoves> {
         Err(crate::Error::not_implemented("moving a replica"))
     }
+    fn records(&self) -> Result<&dyn crate::VolumeRecords> {
+        Err(crate::Error::not_implemented("recording volumes"))
+    }
     async fn remove_service(&self, id: &str) -> Result<()>;
 }
 

@@ -18,6 +18,7 @@ pub mod filters;
 pub mod glob;
 pub mod go;
 pub mod image;
+pub mod labels;
 pub mod limits;
 pub mod message;
 pub mod monitor;

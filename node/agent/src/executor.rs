@@ -8,7 +8,9 @@ use shoal_api_wire::dispatcher::ImageQuery;
 use shoal_node_core_host::overlay::{Evidence, NetworkUpdate};
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{Config, ImageReport, NodeDescription, NodeId, Secret, Task, TaskId, Time};
+use shoal_raft_objects::{
+    Config, FoundVolume, ImageReport, NodeDescription, NodeId, Secret, Task, TaskId, Time, VolumeQuery,
+};
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 
@@ -149,6 +151,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Responds to a manager that resolves the image name of a service.
     async fn query_image(&self, _query: &ImageQuery) -> ImageReport {
         ImageReport::default()
+    }
+
+    /// Responds to a manager that looks for volumes. An error counts as no response, never as their absence.
+    async fn query_volumes(&self, _query: &VolumeQuery) -> Result<Vec<FoundVolume>, TaskError> {
+        Ok(Vec::new())
     }
 
     /// Checks that the task can run here, waits for its cluster networks and fetches its image. Returns the image's ID if the

@@ -41,6 +41,7 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
                 Err(error) => report.error = error,
             }
         }
+        ImageQueryKind::Volumes => {}
         ImageQueryKind::Fetch => {
             let (images, id) = (runner.images.clone(), query.name.clone());
             let others = Arc::new(PeerNodes::new(runner.peers()));

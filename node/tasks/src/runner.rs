@@ -146,6 +146,7 @@ fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
             .mounts
             .iter()
             .any(|mount| mount.rw && mount.kind == MountType::Volume),
+        generated_volumes: Vec::new(),
         container_id: container.id.clone(),
         pid: i32::try_from(container.state.pid).unwrap_or(0),
         exit_code: i32::try_from(container.state.exit_code).unwrap_or(-1),

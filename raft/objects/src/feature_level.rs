@@ -18,8 +18,9 @@ impl FeatureLevel {
     pub const V2: FeatureLevel = FeatureLevel(2);
     pub const V3: FeatureLevel = FeatureLevel(3);
     pub const V4: FeatureLevel = FeatureLevel(4);
+    pub const V5: FeatureLevel = FeatureLevel(5);
     /// The level of this build.
-    pub const CURRENT: FeatureLevel = FeatureLevel::V4;
+    pub const CURRENT: FeatureLevel = FeatureLevel::V5;
 }
 
 /// The levels that a cluster has made use of. They only rise, and a build below them is not admitted.

@@ -30,6 +30,7 @@ mod stop_reason;
 pub mod task;
 pub mod users;
 pub mod volume;
+pub mod volume_record;
 
 pub use cluster::{CaState, Cluster, ClusterSpec, JoinTokens, RootCa};
 pub use feature_level::{FeatureLevel, RequiredLevels};
@@ -55,3 +56,4 @@ pub use stop_reason::StopReason;
 pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
 pub use users::{User, Users};
 pub use volume::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};
+pub use volume_record::{CopyState, FoundVolume, Volume, VolumeQuery, VolumeUser, generated_prefix};

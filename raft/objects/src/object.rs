@@ -1,6 +1,7 @@
 //! Any object of the cluster, for the places that treat all kinds alike: the log, events, the wire.
 
 use crate::meta::Meta;
+use crate::volume_record::Volume;
 use crate::{Cluster, Config, Network, Node, Secret, Service, Task};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -14,6 +15,7 @@ pub enum Kind {
     Network,
     Secret,
     Config,
+    Volume,
 }
 
 /// Shared with the table that holds it: an event copies nothing.
@@ -26,6 +28,7 @@ pub enum Object {
     Network(Arc<Network>),
     Secret(Arc<Secret>),
     Config(Arc<Config>),
+    Volume(Arc<Volume>),
 }
 
 macro_rules! each {
@@ -38,6 +41,7 @@ macro_rules! each {
             Object::Network($o) => $body,
             Object::Secret($o) => $body,
             Object::Config($o) => $body,
+            Object::Volume($o) => $body,
         }
     };
 }
@@ -52,6 +56,7 @@ impl Object {
             Object::Network(_) => Kind::Network,
             Object::Secret(_) => Kind::Secret,
             Object::Config(_) => Kind::Config,
+            Object::Volume(_) => Kind::Volume,
         }
     }
 
@@ -73,6 +78,7 @@ impl Object {
             Object::Network(o) => o.spec.annotations.name.clone(),
             Object::Secret(o) => o.spec.annotations.name.clone(),
             Object::Config(o) => o.spec.annotations.name.clone(),
+            Object::Volume(o) => o.name.clone(),
         }
     }
 }
@@ -86,4 +92,4 @@ macro_rules! from {
         }
     )*};
 }
-from!(Cluster, Node, Service, Task, Network, Secret, Config);
+from!(Cluster, Node, Service, Task, Network, Secret, Config, Volume);

@@ -102,6 +102,9 @@ pub struct ContainerStatus {
     /// It has a writable volume, perhaps one that only its image declares. Nodes before `FeatureLevel::V3` do not report it.
     #[serde(skip_serializing_if = "is_default")]
     pub writes_volume: bool,
+    /// The [generated names](crate::generated_prefix) of its volumes that the spec does not name.
+    #[serde(skip_serializing_if = "is_default")]
+    pub generated_volumes: Vec<String>,
 }
 
 /// A container of a user's own that is on a network of the cluster. It is a task without a service: its address is given
@@ -192,6 +195,9 @@ pub struct Task {
     /// The move that created the task on its target.
     #[serde(skip_serializing_if = "is_default")]
     pub move_id: String,
+    /// Volumes and host paths that its node has, by the records. The node refuses the task rather than create one of them.
+    #[serde(skip_serializing_if = "is_default")]
+    pub existing_volumes: Vec<String>,
     /// For jobs: the iteration of the service that it belongs to.
     #[serde(skip_serializing_if = "is_default")]
     pub job_iteration: Option<u64>,

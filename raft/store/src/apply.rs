@@ -9,7 +9,7 @@ use crate::state::{Holds, State};
 use crate::table::Row;
 use shoal_raft_objects::{
     Cluster, Config, Event, Kind, Meta, Network, Node, Object, Proposal, RaftId, Refusal, Secret, Service,
-    Task, Time, Write,
+    Task, Time, Volume, Write,
 };
 use std::sync::Arc;
 
@@ -94,6 +94,7 @@ impl State {
                 }
                 Object::Secret(o) => create::<Secret>(self, at, o).map(Some),
                 Object::Config(o) => create::<Config>(self, at, o).map(Some),
+                Object::Volume(o) => create::<Volume>(self, at, o).map(Some),
             },
             Write::Update { object, touched } => match object {
                 Object::Cluster(o) => update::<Cluster>(self, at, o, *touched, |_, _| Ok(())),
@@ -109,6 +110,7 @@ impl State {
                 }
                 Object::Secret(o) => update::<Secret>(self, at, o, *touched, |_, _| Ok(())),
                 Object::Config(o) => update::<Config>(self, at, o, *touched, |_, _| Ok(())),
+                Object::Volume(o) => update::<Volume>(self, at, o, *touched, |_, _| Ok(())),
             },
             Write::Spec { object, version } => match object {
                 Object::Cluster(o) => {
@@ -122,6 +124,7 @@ impl State {
                     "task {} cannot be changed by a user: tasks are one-shot",
                     o.id
                 ))),
+                Object::Volume(o) => Err(Refusal::Invalid(format!("volume record {} has no spec", o.id))),
                 Object::Network(o) => {
                     respec::<Network>(self, at, o, *version, |row, o| row.spec = o.spec.clone())
                 }
@@ -147,6 +150,7 @@ impl State {
                 Kind::Network => delete::<Network>(self, id, *touched),
                 Kind::Secret => delete::<Secret>(self, id, *touched),
                 Kind::Config => delete::<Config>(self, id, *touched),
+                Kind::Volume => delete::<Volume>(self, id, *touched),
             },
         }
     }

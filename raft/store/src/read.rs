@@ -4,7 +4,7 @@ use crate::state::State;
 use crate::table::Table;
 use shoal_raft_objects::{
     Cluster, Config, ConfigId, FeatureLevel, Network, NetworkId, Node, NodeId, RaftId, Secret, SecretId,
-    Service, ServiceId, Task, TaskId, Time,
+    Service, ServiceId, Task, TaskId, Time, Volume, VolumeId,
 };
 use std::sync::Arc;
 
@@ -33,6 +33,7 @@ impl State {
         network, networks: Network by NetworkId;
         secret, secrets: Secret by SecretId;
         config, configs: Config by ConfigId;
+        volume, volumes: Volume by VolumeId;
     }
 
     /// Index of the last log entry that this state has seen.

@@ -5,7 +5,7 @@ use crate::table::{Index, Row, Table, TaskIndex};
 use imbl::{OrdMap, OrdSet};
 use shoal_raft_objects::{
     Cluster, Config, Kind, Network, NetworkId, Node, NodeId, Object, RaftId, Secret, Service, ServiceId,
-    Task, TaskSpec, Time,
+    Task, TaskSpec, Time, Volume,
 };
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ pub struct State {
     pub(crate) networks: Table<Network>,
     pub(crate) secrets: Table<Secret>,
     pub(crate) configs: Table<Config>,
+    pub(crate) volumes: Table<Volume>,
     pub(crate) task_index: TaskIndex,
     pub(crate) services_by_network: Index<NetworkId, ServiceId>,
     pub(crate) raft_ids: OrdMap<RaftId, NodeId>,
@@ -53,7 +54,7 @@ macro_rules! plain {
         }
     )*};
 }
-plain!(Cluster in clusters, Network in networks, Secret in secrets, Config in configs);
+plain!(Cluster in clusters, Network in networks, Secret in secrets, Config in configs, Volume in volumes);
 
 impl Holds<Service> for State {
     fn table(&self) -> &Table<Service> {
@@ -146,6 +147,7 @@ impl State {
             Object::Network(o) => self.restore_row::<Network>(o),
             Object::Secret(o) => self.restore_row::<Secret>(o),
             Object::Config(o) => self.restore_row::<Config>(o),
+            Object::Volume(o) => self.restore_row::<Volume>(o),
         }
     }
 
@@ -175,6 +177,7 @@ impl State {
             .chain(all(&self.networks))
             .chain(all(&self.secrets))
             .chain(all(&self.configs))
+            .chain(all(&self.volumes))
     }
 
     /// One object of any kind.
@@ -190,6 +193,7 @@ impl State {
             Kind::Network => one(&self.networks, id),
             Kind::Secret => one(&self.secrets, id),
             Kind::Config => one(&self.configs, id),
+            Kind::Volume => one(&self.volumes, id),
         }
     }
 }
@@ -208,5 +212,6 @@ impl PartialEq for State {
             && same(&self.networks, &other.networks)
             && same(&self.secrets, &other.secrets)
             && same(&self.configs, &other.configs)
+            && same(&self.volumes, &other.volumes)
     }
 }

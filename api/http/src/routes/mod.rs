@@ -22,6 +22,7 @@ mod system;
 mod trust;
 mod users;
 mod volume_data;
+mod volume_records;
 mod volumes;
 
 use crate::backends::Backends;
@@ -50,6 +51,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(networks::routes())
         .merge(volumes::routes())
         .merge(volume_data::routes())
+        .merge(volume_records::routes())
         .merge(swarm::routes())
         .merge(trust::routes())
         .merge(users::routes())

@@ -15,6 +15,7 @@ mod service;
 pub mod stored;
 mod task;
 mod task_spec;
+mod volume_record;
 
 pub use allow_list::AllowList;
 pub use cluster::{
@@ -51,4 +52,7 @@ pub use task::{
 pub use task_spec::{
     Limit, NetworkAttachmentConfig, NetworkAttachmentSpec, Placement, PlacementPreference,
     ResourceRequirements, Resources, RestartCondition, RestartPolicy, SpreadOver, TaskSpec,
+};
+pub use volume_record::{
+    CopyState, PlannedVolume, VolumeFinding, VolumePlan, VolumePlanRequest, VolumeRecord,
 };

@@ -107,6 +107,7 @@ impl Memory {
                 self.services
                     .extend(new.moves.iter().map(|moving| moving.service.clone()));
             }
+            Object::Volume(_) => self.room_changed = true,
             // Services may have waited for it, or lose what they had on it.
             Object::Network(_) => self.rescan(),
             object @ (Object::Secret(_) | Object::Config(_)) => {

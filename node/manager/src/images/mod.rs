@@ -7,7 +7,7 @@ mod adopt;
 pub(crate) mod background;
 pub(crate) mod deploy;
 mod lookup;
-mod queries;
+pub(crate) mod queries;
 mod slow_registries;
 mod trust;
 

@@ -34,7 +34,7 @@ impl Drop for Open<'_> {
     }
 }
 
-pub(super) fn request(
+pub(crate) fn request(
     kind: ImageQueryKind,
     name: &str,
     nodes: Vec<String>,
@@ -46,6 +46,7 @@ pub(super) fn request(
         nodes,
         auth: String::new(),
         image_id: String::new(),
+        volumes: Default::default(),
         timeout_ms: u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX),
     }
 }
@@ -75,6 +76,7 @@ impl Resolver {
                 auth: request.auth.clone(),
                 image_id: request.image_id.clone(),
                 timeout_ms: request.timeout_ms,
+                volumes: request.volumes.clone(),
             }));
             self.queries.lock().insert(key.clone(), respond);
             let _open = Open(self, key);
@@ -102,6 +104,18 @@ impl Resolver {
 /// The reports of the requested nodes that respond in time, wherever their sessions are.
 pub(super) async fn query(resolver: &Resolver, request: &QueryImageRequest) -> Reports {
     let sent = crate::ids::now();
+    gather(resolver, request, |encoded| {
+        decode(encoded, sent, crate::ids::now())
+    })
+    .await
+}
+
+/// Like [`query`], for any kind of report. Each is decoded when it arrives.
+pub(crate) async fn gather<T>(
+    resolver: &Resolver,
+    request: &QueryImageRequest,
+    decode: impl Fn(&[u8]) -> T,
+) -> BTreeMap<NodeId, T> {
     let mut elsewhere = request.clone();
     elsewhere
         .nodes
@@ -125,12 +139,12 @@ pub(super) async fn query(resolver: &Resolver, request: &QueryImageRequest) -> R
             }
         });
     }
-    let mut reports = Reports::new();
+    let mut reports = BTreeMap::new();
     while reports.len() < request.nodes.len()
         && let Some(response) = responses.next().await
     {
         for (node, encoded) in response {
-            reports.insert(node.into(), decode(&encoded, sent, crate::ids::now()));
+            reports.insert(node.into(), decode(&encoded));
         }
     }
     reports

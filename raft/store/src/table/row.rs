@@ -2,7 +2,7 @@
 
 use shoal_raft_objects::{
     Cluster, ClusterId, Config, ConfigId, Kind, Meta, Network, NetworkId, Node, NodeId, Object, Secret,
-    SecretId, Service, ServiceId, Task, TaskId,
+    SecretId, Service, ServiceId, Task, TaskId, Volume, VolumeId,
 };
 use std::sync::Arc;
 
@@ -75,5 +75,6 @@ row!(Service, ServiceId, unique: true, name: spec.name, spec: spec);
 row!(Network, NetworkId, unique: true, name: spec.annotations.name, spec: spec);
 row!(Secret, SecretId, unique: true, name: spec.annotations.name, spec: spec);
 row!(Config, ConfigId, unique: true, name: spec.annotations.name, spec: spec);
+row!(Volume, VolumeId, unique: false, name: name, spec: state);
 // A task's own name is derived from its service, slot and id; the annotations are empty unless a user set them.
 row!(Task, TaskId, unique: false, name: annotations.name, spec: spec, state: status.state);

@@ -1,0 +1,5 @@
+//! Shoal's own labels.
+
+mod keys;
+
+pub use keys::*;

@@ -1,0 +1,90 @@
+//! The record of one node's copy of a local volume or a writable host path, and the survey that finds such copies.
+//!
+//! A record outlives tasks, services, stacks and its node. It needs [`FeatureLevel::V5`](crate::FeatureLevel::V5) on all managers.
+
+use crate::{Meta, NodeId, Time, VolumeId};
+use serde::{Deserialize, Serialize};
+
+pub use shoal_api_types::swarm::CopyState;
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Volume {
+    pub id: VolumeId,
+    pub meta: Meta,
+    /// A volume's name, or an absolute path.
+    pub name: String,
+    pub node: NodeId,
+    pub state: CopyState,
+    /// Exceeds the epochs of the name's other copies at the time when this one becomes current.
+    pub epoch: u64,
+    pub last_user: Option<VolumeUser>,
+    /// See [`FoundVolume::identity`].
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub identity: String,
+}
+
+/// A replica, by name: it is the same after its service was removed and created again.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeUser {
+    pub service: String,
+    pub slot: u64,
+    pub stack: String,
+    /// The service had `shoal.volumes.affinity=strict`.
+    pub strict: bool,
+    /// The log index and the wall time at which its task was created.
+    pub index: u64,
+    pub at: Time,
+}
+
+impl Volume {
+    pub fn new(name: &str, node: &NodeId, state: CopyState) -> Self {
+        Self {
+            id: Self::id_of(name, node),
+            name: name.to_owned(),
+            node: node.clone(),
+            state,
+            ..Self::default()
+        }
+    }
+
+    /// The name comes first, so that a table lists the copies of a volume together.
+    pub fn id_of(name: &str, node: &NodeId) -> VolumeId {
+        format!("{name}@{node}").into()
+    }
+}
+
+/// The beginning of the names that a replica's anonymous volumes get. A service's name has no dots.
+pub fn generated_prefix(service: &str, slot: u64) -> String {
+    format!("{service}.{slot}.")
+}
+
+/// A manager's request to a node for the volumes that it has.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct VolumeQuery {
+    /// Volumes and absolute paths.
+    pub names: Vec<String>,
+    /// Services whose volumes with a [generated name](generated_prefix) are reported too.
+    pub services: Vec<String>,
+    /// The anonymous volumes of these services' newest containers get their generated names first.
+    pub adopt: bool,
+}
+
+/// A volume or path that exists on the node. The incomplete copy of a move is left out.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct FoundVolume {
+    pub name: String,
+    /// It belongs to a plugin, mounts a network file system or a device, or is a path on a network file system.
+    pub external: bool,
+    /// It is the locked original of a move.
+    pub outgoing: bool,
+    /// It is a path, and an empty directory or neither a directory nor a regular file.
+    pub empty: bool,
+    /// For a path: equal on two nodes of one host if both see the same files.
+    pub identity: String,
+    /// Running containers that can write to it and are no tasks.
+    pub writers: Vec<String>,
+}
