@@ -8,7 +8,7 @@ use crate::runner::Runner;
 use std::sync::Arc;
 
 /// The label of images that are a failed step's files.
-pub(crate) const FAILED: &str = "io.shoal.failed-step";
+pub(crate) const FAILED: &str = shoal_api_types::labels::FAILED_STEP;
 const KEPT: Duration = Duration::from_secs(3600);
 
 pub(crate) struct FailedSteps {

@@ -45,13 +45,14 @@ pub use network_entry::NetworkEntry;
 pub use node::{Availability, Membership, Node, NodeDescription, NodeSpec, NodeState, NodeStatus, Role};
 pub use object::{Kind, Object};
 pub use proposal::{Event, Proposal, Refusal, Write};
-pub use replica_move::{MoveOutcome, MovePhase, MovedVolume, ReplicaMove};
+pub use replica_move::{Companion, MoveOutcome, MovePhase, MovedVolume, ReplicaMove};
 pub use secret::{Config, ConfigSpec, Secret, SecretSpec, Templating};
 pub use service::{
     ContainerSpec, Endpoint, EndpointSpec, PortConfig, RestartPolicy, Service, ServiceMode, ServiceSpec,
     TaskSpec, UpdateConfig, UpdateStatus, VirtualIp,
 };
 pub use service_image::{ImageReport, PlatformImage, ResolvedImage, ServiceImage, TagOrigin, image_of};
+pub use shoal_api_types::labels;
 pub use stop_reason::StopReason;
 pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
 pub use users::{User, Users};

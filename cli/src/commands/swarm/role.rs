@@ -8,7 +8,7 @@ use clap::{Arg, ArgMatches};
 use serde_json::{Value as Json, json};
 
 const FORWARDING_FLAG: &str = "worker-forwarding";
-const FORWARDING_LABEL: &str = "io.shoal.worker-forwarding";
+const FORWARDING_LABEL: &str = shoal_api_types::labels::WORKER_FORWARDING;
 
 pub fn forwarding_arg() -> Arg {
     switch(

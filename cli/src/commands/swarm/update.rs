@@ -10,8 +10,8 @@ use clap::parser::ValueSource;
 use serde_json::{Value as Json, json};
 use shoal_api_client::query;
 
-const MANAGERS_LABEL: &str = "io.shoal.managers";
-const FULL_MESH_LABEL: &str = "io.shoal.full-mesh-nodes";
+const MANAGERS_LABEL: &str = shoal_api_types::labels::MANAGERS;
+const FULL_MESH_LABEL: &str = shoal_api_types::labels::FULL_MESH_NODES;
 
 pub fn leaf() -> Leaf {
     Leaf {

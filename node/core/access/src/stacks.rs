@@ -6,7 +6,7 @@ use shoal_api_types::glob;
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 const PROJECT_LABEL: &str = "com.docker.compose.project";
 /// On a network, secret or config: the other stacks that may use it, with commas between them, or `*`.
-pub(crate) const SHARED_LABEL: &str = "shoal.shared-with";
+pub(crate) const SHARED_LABEL: &str = shoal_api_types::labels::SHARED_WITH;
 
 /// Returns an object's stack, or else its Compose project. `label` looks up one of its labels.
 pub fn stack_of<'a>(label: impl Fn(&str) -> Option<&'a str>) -> Option<&'a str> {

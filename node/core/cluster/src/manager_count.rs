@@ -7,9 +7,9 @@ use shoal_raft_store::State;
 use std::time::Duration;
 
 /// The cluster's label that holds the number.
-pub const COUNT_LABEL: &str = "io.shoal.managers";
+pub const COUNT_LABEL: &str = shoal_api_types::labels::MANAGERS;
 /// A node whose label of this name is anything but `true` is promoted by users only.
-pub const PROMOTE_LABEL: &str = "io.shoal.promote";
+pub const PROMOTE_LABEL: &str = shoal_api_types::labels::PROMOTE;
 /// Longer than a reboot takes.
 const REPLACE_AFTER: Duration = Duration::from_secs(600);
 

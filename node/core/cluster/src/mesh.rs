@@ -8,7 +8,7 @@ use shoal_raft_store::State;
 use std::sync::Arc;
 
 /// The cluster's label that holds the number of nodes up to which it is a full mesh.
-pub const LIMIT_LABEL: &str = "io.shoal.full-mesh-nodes";
+pub const LIMIT_LABEL: &str = shoal_api_types::labels::FULL_MESH_NODES;
 const LIMIT: usize = 256;
 /// On either side of a node in the order of ids.
 const RING_PEERS: usize = 8;

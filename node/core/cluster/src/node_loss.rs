@@ -13,8 +13,8 @@ use shoal_raft_store::State;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub const LABEL: &str = "shoal.node-loss";
-const LEASE_LABEL: &str = "shoal.node-loss.lease";
+pub const LABEL: &str = shoal_api_types::labels::NODE_LOSS;
+const LEASE_LABEL: &str = shoal_api_types::labels::NODE_LOSS_LEASE;
 const LEASE_DEFAULT: Duration = Duration::from_secs(30);
 /// A shorter lease would expire in an ordinary election.
 const LEASE_MIN: Duration = Duration::from_secs(5);

@@ -11,8 +11,8 @@ use crate::validate::{Invalid, invalid};
 use shoal_raft_objects::PortConfig;
 use std::collections::BTreeMap;
 
-pub const LOCAL_FIRST: &str = "shoal.publish.local-first";
-pub const PROXY_PROTOCOL: &str = "shoal.publish.proxy-protocol";
+pub const LOCAL_FIRST: &str = shoal_api_types::labels::LOCAL_FIRST;
+pub const PROXY_PROTOCOL: &str = shoal_api_types::labels::PROXY_PROTOCOL;
 
 /// Which published ports a label names.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use crate::{Cluster, revision};
 use serde_json::{Value as Json, json};
+use shoal_api_types::labels::SHARED_WITH;
 use shoal_api_types::swarm::ServiceSpec;
 use shoal_api_types::{durations, sizes};
 use std::collections::{BTreeMap, BTreeSet};
@@ -77,7 +78,7 @@ fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
             .networks
             .iter()
             .find(|network| network.id == attachment.target);
-        if network.is_some_and(|network| network.labels.get("shoal.shared-with").is_some()) {
+        if network.is_some_and(|network| network.labels.get(SHARED_WITH).is_some()) {
             attachment.aliases.retain(|alias| *alias != short_name);
         }
         let name = network.map_or(&attachment.target, |network| &network.name);

@@ -97,7 +97,7 @@ fn changes_needs(step: &Step<'_>) -> bool {
         "Reservations.",
         "Ports.",
         "LogDriver.",
-        "shoal.run.",
+        shoal_api_types::swarm::run_options::LABEL_PREFIX,
     ];
     step.deployed.is_none()
         || step

@@ -7,7 +7,7 @@ use crate::stack::sort_by_dependencies;
 use crate::{Action, Finding, Step};
 use shoal_api_types::swarm::{Service, ServiceSpec, Task};
 
-pub(crate) const LABEL: &str = "shoal.stack.revision";
+pub(crate) const LABEL: &str = shoal_api_types::labels::STACK_REVISION;
 
 /// Ends the label of a job whose previous spec failed.
 const AFTER_FAILURE: &str = ",after-failure";

@@ -5,7 +5,7 @@ use shoal_api_types::swarm::{SecretSpec, ServiceSpec};
 use shoal_node_core_schedule::depends::{self, Cycle};
 
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
-pub(crate) const AFFINITY: &str = "shoal.volumes.affinity";
+pub(crate) const AFFINITY: &str = shoal_api_types::labels::VOLUME_AFFINITY;
 /// The image as the file names it.
 pub(crate) const IMAGE_LABEL: &str = "com.docker.stack.image";
 

@@ -8,11 +8,11 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 use shoal_api_types::swarm::ServiceSpec;
 use std::time::Duration;
 
-pub const LABEL: &str = "shoal.cron";
-pub const TIMEZONE: &str = "shoal.cron.timezone";
-pub const OVERLAP: &str = "shoal.cron.overlap";
-pub const CATCH_UP: &str = "shoal.cron.catch-up";
-pub const TIMEOUT: &str = "shoal.cron.timeout";
+pub const LABEL: &str = shoal_api_types::labels::CRON;
+pub const TIMEZONE: &str = shoal_api_types::labels::CRON_TIMEZONE;
+pub const OVERLAP: &str = shoal_api_types::labels::CRON_OVERLAP;
+pub const CATCH_UP: &str = shoal_api_types::labels::CRON_CATCH_UP;
+pub const TIMEOUT: &str = shoal_api_types::labels::CRON_TIMEOUT;
 
 const EXPRESSION_MAX: usize = 512;
 /// Covers an election or a restart of the only manager.

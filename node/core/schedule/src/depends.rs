@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-pub const LABEL: &str = "shoal.depends-on";
-pub const SETTLE: &str = "shoal.depends-on.settle";
+pub const LABEL: &str = shoal_api_types::labels::DEPENDS_ON;
+pub const SETTLE: &str = shoal_api_types::labels::DEPENDS_ON_SETTLE;
 
 const SETTLE_DEFAULT: Duration = Duration::from_secs(10);
 const DEPENDENCIES_MAX: usize = 128;

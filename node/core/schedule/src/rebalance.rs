@@ -4,8 +4,8 @@ use crate::{duration, invalid};
 use shoal_api_types::swarm::{ModeKind, ServiceSpec};
 use std::time::Duration;
 
-pub const LABEL: &str = "shoal.rebalance";
-pub const DELAY: &str = "shoal.rebalance.delay";
+pub const LABEL: &str = shoal_api_types::labels::REBALANCE;
+pub const DELAY: &str = shoal_api_types::labels::REBALANCE_DELAY;
 
 const DELAY_DEFAULT: Duration = Duration::from_secs(5 * 60);
 

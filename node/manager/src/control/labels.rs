@@ -1,12 +1,15 @@
 //! Checks of Shoal's own labels on the cluster's objects, with the API's errors.
 
 use crate::convert::service::invalid_argument;
+use crate::feature_level::{self, Scope};
+use crate::ledger::Ledger;
 use shoal_api_backend::Result;
 use shoal_api_types::Slice;
+use shoal_api_types::labels::Level;
 use shoal_node_core_cluster::port_options::{self, LOCAL_FIRST, PROXY_PROTOCOL};
 pub(super) use shoal_node_core_host::labels::Place;
 use shoal_node_core_host::{labels, volume_options};
-use shoal_raft_objects::ServiceSpec;
+use shoal_raft_objects::{FeatureLevel, ServiceSpec};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -36,6 +39,22 @@ pub(super) fn check_service<'a>(
         rest.to_mut().labels.retain(|key, value| !is_stored(key, value));
     }
     Ok(rest)
+}
+
+/// Refuses a new label while a node that has to know it runs an earlier build.
+pub(super) async fn require_levels(
+    ledger: &Ledger,
+    spec: &ServiceSpec,
+    old: Option<&ServiceSpec>,
+) -> Result<()> {
+    for (key, level) in labels::required_levels(spec, old) {
+        let (scope, level) = match level {
+            Level::Managers(level) => (Scope::Managers, level),
+            Level::Nodes(level) => (Scope::Nodes, level),
+        };
+        feature_level::require(ledger, scope, FeatureLevel(level), &format!("the label {key}")).await?;
+    }
+    Ok(())
 }
 
 /// Describes what was accepted in a service's spec and has no effect, or may have none.

@@ -251,17 +251,9 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
     let new_labels = labels::check_service(spec, old)?;
     validate::service(&new_labels).map_err(|e| invalid_argument(&e.to_string()))?;
     require_ingress(state, spec, old)?;
-    service_actions::check_labels(ledger, state, spec, old).await?;
+    service_actions::check_labels(state, spec, old)?;
     node_loss::check(spec).map_err(|e| invalid_argument(&e.to_string()))?;
-    let scope = match node_loss::Policy::of(spec) {
-        node_loss::Policy::Replace => None,
-        node_loss::Policy::Wait => Some(Scope::Managers),
-        node_loss::Policy::AtMostOnce(_) => Some(Scope::Nodes),
-    };
-    if let Some(scope) = scope {
-        let feature = format!("the label {}", node_loss::LABEL);
-        feature_level::require(ledger, scope, FeatureLevel::V4, &feature).await?;
-    }
+    labels::require_levels(ledger, spec, old).await?;
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
         old.task_template == spec.task_template && old.endpoint_spec == spec.endpoint_spec

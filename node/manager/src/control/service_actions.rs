@@ -74,27 +74,13 @@ async fn try_store(ledger: &Ledger, service: Service, feature: &str) -> Result<b
 }
 
 /// Labels that are stored already never block an update.
-pub(super) async fn check_labels(
-    ledger: &Ledger,
-    state: &State,
-    spec: &ServiceSpec,
-    old: Option<&ServiceSpec>,
-) -> Result<()> {
-    let is_new =
-        |(key, value): &(&String, &String)| old.is_none_or(|old| old.labels.get(*key) != Some(*value));
-    let Some(feature) = schedule::labels(spec)
-        .find(is_new)
-        .map(|(key, _)| format!("the label {key}"))
-    else {
+pub(super) fn check_labels(state: &State, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
+    let is_new = |(key, value): (&String, &String)| old.is_none_or(|old| old.labels.get(key) != Some(value));
+    if !schedule::labels(spec).any(is_new) {
         return Ok(());
-    };
+    }
     schedule::check(spec).map_err(|why| invalid_argument(&why))?;
-    depends::check_cycles(state, spec).map_err(|why| invalid_argument(&why.0))?;
-    let scope = match schedule::rebalance::automatic_after(spec) {
-        Ok(Some(_)) => Scope::Nodes,
-        _ => Scope::Managers,
-    };
-    feature_level::require(ledger, scope, FeatureLevel::V3, &feature).await
+    depends::check_cycles(state, spec).map_err(|why| invalid_argument(&why.0))
 }
 
 /// Keeps a rollback of `service` to `previous` from bypassing its start order or its schedule.

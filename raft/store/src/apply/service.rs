@@ -1,8 +1,8 @@
 //! What follows from a service's spec alone.
 
 use super::At;
-use shoal_raft_objects::Service;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
+use shoal_raft_objects::{Service, labels};
 
 fn is_job(service: &Service) -> bool {
     matches!(
@@ -15,7 +15,7 @@ fn is_job(service: &Service) -> bool {
 fn is_held(service: &Service) -> bool {
     let status = service.update_status.as_ref();
     status.is_some_and(|s| s.slots == 0 && matches!(s.state, UpdateState::Updating | UpdateState::Paused))
-        && service.spec.labels.contains_key("shoal.depends-on")
+        && service.spec.labels.contains_key(labels::DEPENDS_ON)
 }
 
 /// A service as it is first stored.

@@ -9,27 +9,8 @@ pub use container::{check_container, check_exec, check_process};
 pub(crate) use service::host_access;
 
 use crate::stacks::STACK_LABEL;
-
-/// The labels of Shoal that affect only the service that has them.
-const HARMLESS_LABELS: &[&str] = &[
-    "shoal.depends-on",
-    "shoal.depends-on.settle",
-    "shoal.cron",
-    "shoal.cron.timezone",
-    "shoal.cron.overlap",
-    "shoal.cron.catch-up",
-    "shoal.cron.timeout",
-    "shoal.rebalance",
-    "shoal.rebalance.delay",
-    "shoal.stack.revision",
-    "shoal.update.progress-deadline",
-    "shoal.node-loss",
-    "shoal.node-loss.lease",
-    "shoal.volumes.affinity",
-    "shoal.publish.local-first",
-    "shoal.publish.proxy-protocol",
-    "shoal.restart-unhealthy",
-];
+use shoal_api_types::access::Role;
+use shoal_api_types::labels::Label;
 
 /// Those that every container has. Hardened stacks drop all capabilities, and add some of these again.
 const DEFAULT_CAPABILITIES: [&str; 14] = [
@@ -60,7 +41,8 @@ pub(crate) fn is_reserved_label(key: &str) -> bool {
     let is_reserved = ["shoal.", "io.shoal.", "com.docker."]
         .iter()
         .any(|prefix| lower.starts_with(prefix));
-    is_reserved && !HARMLESS_LABELS.contains(&key) && ![STACK_LABEL, "com.docker.stack.image"].contains(&key)
+    let is_for_deployers = Label::named(key).is_some_and(|label| label.role <= Role::Deployer);
+    is_reserved && !is_for_deployers && ![STACK_LABEL, "com.docker.stack.image"].contains(&key)
 }
 
 /// Descriptions of the settings that only an admin may use. They hold no value that is hidden from a viewer.

@@ -13,7 +13,7 @@ use shoal_raft_objects::{Availability, Node, ServiceSpec, Task, TaskSpec, Volume
 use shoal_raft_store::State;
 use std::sync::Arc;
 
-pub(crate) const LABEL: &str = "shoal.volumes.affinity";
+pub(crate) const LABEL: &str = shoal_api_types::labels::VOLUME_AFFINITY;
 
 /// What moves a replica away from its volumes.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

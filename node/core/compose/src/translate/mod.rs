@@ -11,6 +11,7 @@ mod mounts;
 mod networks;
 mod run_options;
 mod service;
+mod settings;
 
 use crate::cluster::scheduler_node;
 use crate::reader::{Entry, Reader};
@@ -90,7 +91,8 @@ fn translate_with(
     ties: BTreeMap<String, String>,
 ) -> (Stack, Findings, BTreeSet<String>) {
     let reader = Reader::default();
-    let root = reader.root(&document.root);
+    let expanded = settings::expand(&reader.root(&document.root));
+    let root = reader.root(&expanded);
     root.set_keys("name version").for_each(|entry| entry.accept());
     root.refuse_keys("models", service::NO_MODELS);
     root.refuse_keys("include", service::UNRESOLVED);

@@ -2,6 +2,7 @@
 
 mod plan;
 mod progress;
+mod settings;
 mod translate;
 
 use serde_json::{from_value, json};

@@ -1,22 +1,17 @@
 //! Validation of Shoal's own labels, those that begin with `shoal.` or `io.shoal.`. A wrong value, an unknown key or a key on
 //! the wrong kind of object is refused or warned of. A label that is already stored never blocks an update.
 
-mod table;
 #[cfg(test)]
 mod tests;
 
-use crate::durations;
 use shoal_api_types::container::{Config, HostConfig};
+use shoal_api_types::labels::{ALL, Label, Level, Values};
 use shoal_api_types::mount::Mount;
 use shoal_api_types::swarm::run_options::{self, RunOption};
 use shoal_raft_objects::ServiceSpec;
 use std::collections::BTreeMap;
-use table::{ALL, Values};
 
-/// On the swarm: whether workers may pass their clients' requests on to managers.
-pub const WORKER_FORWARDING: &str = "io.shoal.worker-forwarding";
-/// As a container's label or annotation: restart the container when its health check fails.
-pub const RESTART_UNHEALTHY: &str = "shoal.restart-unhealthy";
+pub use shoal_api_types::labels::{Place, RESTART_UNHEALTHY, WORKER_FORWARDING};
 
 /// An unknown key within this many edits of a known one is taken for a typo.
 const TYPO_EDITS: usize = 3;
@@ -26,23 +21,6 @@ const TYPO_LENGTH_MAX: usize = 64;
 const PROBLEMS_MAX: usize = 20;
 
 type Labels = BTreeMap<String, String>;
-
-/// The kind of object that carries a label.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
-    Swarm,
-    Node,
-    /// The daemon's `--label`.
-    Engine,
-    Service,
-    /// A service's container labels.
-    ContainerSpec,
-    Container,
-    Network,
-    Volume,
-    Secret,
-    Config,
-}
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
@@ -83,12 +61,19 @@ pub fn check(place: Place, given: &Labels, stored: &Labels) -> Result<(), String
 
 /// Like [`check`] for all labels in a service's spec. Keys that resemble none of ours are left to [`service_warnings`].
 pub fn check_service(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<(), String> {
-    let stored: std::collections::BTreeSet<_> = old.into_iter().flat_map(of_service).collect();
-    let new = of_service(spec).filter(|label| !stored.contains(label));
-    let mut problems = new.filter_map(|(place, key, value)| problem(place, key, value));
+    let mut problems = new_labels(spec, old).filter_map(|(place, key, value)| problem(place, key, value));
     problems
         .find(|problem| !problem.unrelated)
         .map_or(Ok(()), |problem| Err(problem.message))
+}
+
+/// The feature levels that a service's new or changed labels need, each with the label's key.
+pub fn required_levels(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Vec<(&'static str, Level)> {
+    let levels = new_labels(spec, old).filter_map(|(place, key, value)| {
+        let label = Label::named(key).filter(|label| label.places.contains(&place))?;
+        Some((label.key, label.level(value)?))
+    });
+    levels.collect()
 }
 
 pub fn service_warnings(spec: &ServiceSpec) -> Vec<String> {
@@ -128,6 +113,11 @@ fn of_service(spec: &ServiceSpec) -> impl Iterator<Item = Placed<'_>> {
     at(Place::Service, spec.labels.iter()).chain(container)
 }
 
+fn new_labels<'a>(spec: &'a ServiceSpec, old: Option<&'a ServiceSpec>) -> impl Iterator<Item = Placed<'a>> {
+    let stored: std::collections::BTreeSet<_> = old.into_iter().flat_map(of_service).collect();
+    of_service(spec).filter(move |label| !stored.contains(label))
+}
+
 fn warnings<'a>(labels: impl Iterator<Item = Placed<'a>>) -> Vec<String> {
     let problems = labels.filter_map(|(place, key, value)| problem(place, key, value));
     problems
@@ -141,7 +131,7 @@ fn problem(place: Place, key: &str, value: &str) -> Option<Problem> {
         return None;
     }
     let run_option = key.strip_prefix(run_options::LABEL_PREFIX).map(RunOption::named);
-    let (places, values) = match (ALL.iter().find(|label| label.key == key), run_option) {
+    let (places, values) = match (Label::named(key), run_option) {
         (Some(label), _) => (label.places, label.values),
         (None, Some(Ok(_))) => (&[Place::ContainerSpec][..], Values::Parsed),
         (None, run_option) => {
@@ -200,41 +190,4 @@ fn nearest(key: &str) -> Option<String> {
         (edits <= TYPO_EDITS.min(name.len() / 2)).then_some((edits, known))
     });
     scored.min().map(|(_, known)| known)
-}
-
-impl Values {
-    /// What is expected instead of `value`; `None` if it is valid.
-    fn expected(self, value: &str) -> Option<String> {
-        match self {
-            Values::OneOf(all @ [others @ .., last]) if !all.contains(&value) => {
-                Some(format!("{} or {last}", others.join(", ")))
-            }
-            Values::Count if value.parse::<usize>().is_err() => Some("a whole number".into()),
-            Values::Duration if durations::parse(value).is_none() => {
-                Some("a duration such as 90s or 15m, or 0 for none".into())
-            }
-            _ => None,
-        }
-    }
-}
-
-impl Place {
-    fn describe(self) -> &'static str {
-        match self {
-            Place::Swarm => "a label of the swarm: set it in the swarm's spec",
-            Place::Node => "a node label: use `docker node update --label-add`",
-            Place::Engine => "an engine label: use `labels` in daemon.json",
-            Place::Service => {
-                "a service label: use the service's --label, or `deploy.labels` in a stack file"
-            }
-            Place::ContainerSpec => {
-                "a container label of a service: use --container-label, or `labels` outside of `deploy` in a stack file"
-            }
-            Place::Container => "a container label",
-            Place::Network => "a network label",
-            Place::Volume => "a volume label",
-            Place::Secret => "a label of a secret",
-            Place::Config => "a label of a config",
-        }
-    }
 }

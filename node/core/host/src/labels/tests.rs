@@ -29,6 +29,8 @@ fn wrong_labels_are_refused_unless_already_stored() {
         (Node, "io.shoal.worker-forwarding=false", "a label of the swarm"),
         (Service, "shoal.run.pid=host", "is a container label"),
         (Service, "shoal.update.progress-deadline=5", "a duration"),
+        (Service, "shoal.volumes.shared-paths=/mnt,nfs", "absolute paths"),
+        (Service, "shoal.volumes.group=", "a name"),
         (ContainerSpec, "shoal.volumes.affinity=strict", "a service label"),
         (ContainerSpec, "shoal.run.pids=host", "mean shoal.run.pid?"),
         (
@@ -79,13 +81,23 @@ fn services_refuse_typos_and_warn_of_unrelated_keys() {
 }
 
 #[test]
-fn the_manual_lists_every_label() {
-    let page = include_str!("../../../../../docs/labels.md");
-    for label in ALL {
-        assert!(
-            page.contains(&format!("`{}`", label.key)),
-            "{} is not in docs/labels.md",
-            label.key
-        );
+fn only_new_labels_need_their_feature_level() {
+    let spec = |own: &str, of_containers: &str| {
+        let spec = json!({"Labels": labels(own), "TaskTemplate": {"ContainerSpec": {"Labels": labels(of_containers)}}});
+        serde_json::from_value::<ServiceSpec>(spec).expect("a spec")
+    };
+    for (own, of_containers, expected) in [
+        ("shoal.volumes.affinity=strict", "a=b", None),
+        ("shoal.node-loss=replace", "a=b", None),
+        ("shoal.node-loss=at-most-once", "a=b", Some(Level::Nodes(4))),
+        ("shoal.rebalance=off", "a=b", Some(Level::Managers(3))),
+        ("shoal.rebalance=auto", "a=b", Some(Level::Nodes(3))),
+        ("shoal.volumes.group=g", "a=b", Some(Level::Managers(5))),
+        ("a=b", "shoal.network-of=db", Some(Level::Nodes(5))),
+    ] {
+        let spec = spec(own, of_containers);
+        let level = required_levels(&spec, None).pop().map(|(_, level)| level);
+        assert_eq!(level, expected, "{own} {of_containers}");
+        assert_eq!(required_levels(&spec, Some(&spec)), []);
     }
 }

@@ -12,7 +12,7 @@ use std::net::Ipv6Addr;
 
 pub const TASK_ID: &str = "com.docker.swarm.task.id";
 /// Networks that this host has made for the container's task and others: they go with the last of them.
-pub const OWN_NETWORKS: &str = "shoal.node-networks";
+pub const OWN_NETWORKS: &str = shoal_api_types::labels::NODE_NETWORKS;
 
 /// Docker's default grace of a service's task.
 const GRACE_SECONDS: i64 = 10;

@@ -8,7 +8,7 @@ use shoal_raft_objects::{Service, ServiceSpec, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::time::Duration;
 
-const LABEL: &str = "shoal.update.progress-deadline";
+const LABEL: &str = shoal_api_types::labels::PROGRESS_DEADLINE;
 /// The start period of the service's health check is added.
 const DEFAULT: Duration = Duration::from_secs(10 * 60);
 

@@ -1,0 +1,103 @@
+//! Every label of Shoal's own. A key without a row is refused as unknown. The `shoal.run.*` labels are in
+//! [`run_options::ALL`](crate::swarm::run_options::ALL).
+
+use super::Level::{Managers, Nodes};
+use super::Values::{Count, Duration, Internal, Name, OneOf, Parsed, Paths, StackState};
+use super::keys::*;
+use super::{Label, Level, Place, Values};
+use crate::access::Role::{self, Admin, Deployer};
+
+type Levels = &'static [(Option<&'static str>, Level)];
+
+const fn row(
+    key: &'static str,
+    places: &'static [Place],
+    values: Values,
+    role: Role,
+    levels: Levels,
+    description: &'static str,
+) -> Label {
+    Label {
+        key,
+        places,
+        values,
+        role,
+        levels,
+        description,
+    }
+}
+
+const SWARM: &[Place] = &[Place::Swarm];
+const SERVICE: &[Place] = &[Place::Service];
+const SWITCH: Values = OneOf(&["true", "false"]);
+const ANY_BUILD: Levels = &[];
+const MANAGERS_3: Levels = &[(None, Managers(3))];
+const MANAGERS_5: Levels = &[(None, Managers(5))];
+const NODES_5: Levels = &[(None, Nodes(5))];
+
+/// A deployer may set a label that affects only its own service. If the value names another object, `core/access` must check that.
+#[rustfmt::skip]
+pub const ALL: &[Label] = &[
+    row(WORKER_FORWARDING, SWARM, OneOf(&["true", "false", "on", "off", "1", "0"]), Admin, ANY_BUILD,
+        "[whether workers serve the cluster's API](across-nodes.md#whom-this-trusts); default `true`"),
+    row(MANAGERS, SWARM, OneOf(&["3", "5", "7"]), Admin, ANY_BUILD,
+        "[the number of managers to keep](cluster-security.md)"),
+    row(FULL_MESH_NODES, SWARM, Count, Admin, ANY_BUILD,
+        "[up to how many nodes all know each other](large-clusters.md); default 256"),
+    row(PROMOTE, &[Place::Node], SWITCH, Admin, ANY_BUILD,
+        "whether the leader may promote the node to keep that number of managers; default `true`. A join token can set it"),
+    row(PROGRESS_DEADLINE, SERVICE, Duration, Deployer, ANY_BUILD,
+        "[when a stuck update stops](services.md#the-progress-deadline)"),
+    row(VOLUME_AFFINITY, SERVICE, OneOf(&["sticky", "strict", "none"]), Deployer, ANY_BUILD,
+        "[whether a replica stays with its volumes](services.md#volumes); default `sticky`, and `strict` with `shoal stack deploy`"),
+    row(VOLUME_GROUP, SERVICE, Name, Deployer, MANAGERS_5,
+        "its [volumes](services.md#volumes) and writable host paths have one copy, to which services with the same name may write too"),
+    row(VOLUME_FOLLOW, SERVICE, Name, Deployer, MANAGERS_5,
+        "runs on the node of this volume or host path, without mounting it"),
+    row(VOLUME_SHARED, SERVICE, OneOf(&["replicas", "true", "false"]), Deployer, MANAGERS_5,
+        "its own replicas, or with `true` any tasks, may write to its volumes at the same time; default `false`"),
+    row(SHARED_PATHS, SERVICE, Paths, Deployer, MANAGERS_5,
+        "host paths that show the same files on all nodes"),
+    row(COMPOSE, SERVICE, SWITCH, Deployer, MANAGERS_5,
+        "its tasks [behave like Compose's containers](stacks.md); default `false`, and `true` with `shoal stack deploy`"),
+    row(NODE_LOSS, SERVICE, OneOf(&["replace", "wait", "at-most-once"]), Deployer, &[(Some("wait"), Managers(4)), (Some("at-most-once"), Nodes(4))],
+        "[what happens to a task whose node is down](failures.md#choosing-a-policy-for-a-service); default `replace`"),
+    row(NODE_LOSS_LEASE, SERVICE, Parsed, Deployer, ANY_BUILD,
+        "[how long an at-most-once task runs without the managers](failures.md#at-most-once): `5s` to `1h`; default `30s`"),
+    row(DEPENDS_ON, SERVICE, Parsed, Deployer, MANAGERS_3,
+        "[start order](start-order.md): `NAME:started`, `NAME:healthy` or `NAME:completed`, with commas between them"),
+    row(DEPENDS_ON_SETTLE, SERVICE, Parsed, Deployer, MANAGERS_3,
+        "[the wait for the rest of a deploy](start-order.md#with-docker-stack-deploy); default `10s`"),
+    row(CRON, SERVICE, Parsed, Deployer, MANAGERS_3,
+        "[runs a job on a schedule](schedules.md) such as `0 3 * * *`"),
+    row(CRON_TIMEZONE, SERVICE, Parsed, Deployer, MANAGERS_3,
+        "[the schedule's time zone](schedules.md#labels)"),
+    row(CRON_OVERLAP, SERVICE, Parsed, Deployer, MANAGERS_3,
+        "[what happens if the previous run has not ended](schedules.md#labels)"),
+    row(CRON_CATCH_UP, SERVICE, Parsed, Deployer, MANAGERS_3,
+        "[whether a missed run starts late](schedules.md#labels)"),
+    row(CRON_TIMEOUT, SERVICE, Parsed, Deployer, MANAGERS_3,
+        "[how long a run may take](schedules.md#labels)"),
+    row(REBALANCE, SERVICE, Parsed, Deployer, &[(Some("auto"), Nodes(3)), (None, Managers(3))],
+        "`auto` [moves replicas to a node that has returned](rebalancing.md#automatic-rebalancing); default `off`"),
+    row(REBALANCE_DELAY, SERVICE, Parsed, Deployer, MANAGERS_3,
+        "how long that node must have been ready; default `5m`"),
+    row(LOCAL_FIRST, SERVICE, Parsed, Deployer, ANY_BUILD,
+        "[a node prefers its own tasks](networks.md#published-ports-of-services): `all`, or ports such as `8080,53/udp`"),
+    row(PROXY_PROTOCOL, SERVICE, Parsed, Deployer, ANY_BUILD,
+        "[tasks get the client's address](networks.md#published-ports-of-services): `all`, or TCP ports"),
+    row(SHARED_WITH, &[Place::Network, Place::Secret, Place::Config], Parsed, Admin, ANY_BUILD,
+        "[deployers of these stacks may use it](roles.md#sharing-with-a-stack): names with commas between them, or `*`"),
+    row(NETWORK_OF, &[Place::ContainerSpec], Name, Deployer, NODES_5,
+        "uses the network namespace of this service's task, and runs on its node"),
+    row(RESTART_UNHEALTHY, &[Place::ContainerSpec, Place::Container], OneOf(&["true", "false", "1", "0"]), Deployer, ANY_BUILD,
+        "restarts the container when it turns unhealthy; default `false`. An annotation has the same effect"),
+    row(STACK_REVISION, SERVICE, StackState, Deployer, ANY_BUILD,
+        "the deploy that last changed it, for [`stack rollback`](stacks.md#what-a-deploy-does)"),
+    row(STACK_DATA_NODE, SERVICE, StackState, Deployer, ANY_BUILD,
+        "the stack's `--data-node`, for later deploys"),
+    row(NODE_NETWORKS, &[Place::Container], Internal, Admin, ANY_BUILD,
+        "the networks that the node created for a task"),
+    row(FAILED_STEP, &[Place::Container], Internal, Admin, ANY_BUILD,
+        "marks the image of a failed build step, and thereby its containers"),
+];

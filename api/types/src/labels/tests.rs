@@ -1,0 +1,91 @@
+use super::*;
+use std::collections::{BTreeMap, BTreeSet};
+
+const HEADER: &str = "| label | on | values | role | effect |\n|---|---|---|---|---|\n";
+const RUN_OPTIONS: &str = "| `shoal.run.OPTION` | a service's containers | | by option | [options of `docker run` for services](service-options.md) |\n";
+
+fn manual_row(label: &Label) -> String {
+    let places = label.places.iter().map(|place| match place {
+        Place::Swarm => "the swarm".into(),
+        Place::ContainerSpec => "a service's containers".into(),
+        other => format!("a {other:?}").to_lowercase(),
+    });
+    let values = match label.values {
+        Values::OneOf(all) => format!("`{}`", all.join("`, `")),
+        Values::Count => "a number".into(),
+        Values::Duration => "a duration such as `90s`, or `0`".into(),
+        Values::Name => "a name".into(),
+        Values::Paths => "absolute paths with commas between them".into(),
+        Values::Parsed => String::new(),
+        Values::StackState => "set by `shoal stack deploy`".into(),
+        Values::Internal => "set by Shoal".into(),
+    };
+    let places = places.collect::<Vec<String>>().join(", ");
+    let role = format!("{:?}", label.role).to_lowercase();
+    format!(
+        "| `{}` | {places} | {values} | {role} | {} |\n",
+        label.key, label.description
+    )
+    .replace("|  |", "| |")
+}
+
+#[test]
+fn the_manual_is_current() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/labels.md");
+    let stored = std::fs::read_to_string(path).unwrap();
+    let start = stored.find("| label |").unwrap();
+    let end = start + stored[start..].find("\n\n").unwrap() + 1;
+    let rows: String = ALL.iter().map(manual_row).collect();
+    let page = [&stored[..start], HEADER, &rows, RUN_OPTIONS, &stored[end..]].concat();
+    match std::env::var_os("UPDATE_DOCS") {
+        Some(_) => std::fs::write(path, page).unwrap(),
+        None => assert!(
+            stored == page,
+            "docs/labels.md is outdated: run this test with UPDATE_DOCS=1"
+        ),
+    }
+}
+
+#[test]
+fn each_key_has_one_row() {
+    let constants = include_str!("keys.rs")
+        .lines()
+        .filter(|line| line.starts_with("pub const"));
+    let keys: BTreeSet<_> = constants.filter_map(|line| line.split('"').nth(1)).collect();
+    assert_eq!(keys, ALL.iter().map(|label| label.key).collect());
+    assert_eq!(keys.len(), ALL.len());
+}
+
+#[test]
+fn options_read_wrong_values_as_defaults_and_paths_by_component() {
+    let labels = |pairs: &[(&str, &str)]| -> BTreeMap<String, String> {
+        pairs
+            .iter()
+            .map(|(key, value)| (key.to_string(), value.to_string()))
+            .collect()
+    };
+    let wrong = labels(&[
+        (VOLUME_AFFINITY, "Strict"),
+        (VOLUME_GROUP, ""),
+        (VOLUME_SHARED, "yes"),
+    ]);
+    assert_eq!(ServiceOptions::of(&wrong), ServiceOptions::default());
+    assert!(!ServiceOptions::default().is_shared_path("/mnt"));
+
+    let given = labels(&[
+        (VOLUME_AFFINITY, "strict"),
+        (VOLUME_SHARED, "true"),
+        (SHARED_PATHS, "/a, /mnt/nfs/"),
+    ]);
+    let options = ServiceOptions::of(&given);
+    assert_eq!(
+        (options.affinity, options.shared),
+        (Affinity::Strict, Shared::All)
+    );
+    for path in ["/a", "/mnt/nfs", "/mnt/nfs/db"] {
+        assert!(options.is_shared_path(path), "{path}");
+    }
+    for path in ["/mnt", "/mnt/nfs2", "/mnt/nfs/../db", "a"] {
+        assert!(!options.is_shared_path(path), "{path}");
+    }
+}

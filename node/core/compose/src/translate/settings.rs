@@ -1,0 +1,102 @@
+//! `x-shoal`: a service's nested settings. They become labels before anything else reads the file.
+
+use crate::reader::Entry;
+use serde_json::Value as Json;
+use shoal_api_types::labels::{self, Label, Place, Values};
+use shoal_api_types::swarm::run_options::{self, RunOption};
+
+const KEY: &str = "x-shoal";
+/// The names of these labels' own values in the mapping that holds their options.
+const OWN_VALUES: &[(&str, &str)] = &[
+    (labels::CRON, "schedule"),
+    (labels::NODE_LOSS, "policy"),
+    (labels::REBALANCE, "mode"),
+    (labels::DEPENDS_ON, "services"),
+];
+
+/// Returns the document with each setting added to `deploy.labels` or `labels` of its service.
+pub(super) fn expand(root: &Entry<'_>) -> Json {
+    let mut expanded = root.value.clone();
+    for (name, service) in root.get("services").entries() {
+        if service.value["deploy"].get(KEY).is_some() {
+            service
+                .get("deploy")
+                .get(KEY)
+                .refuse("belongs to the service: move it out of deploy");
+        }
+        if service.value.get(KEY).is_some() {
+            add_mapping(&service.get(KEY), "shoal", &mut expanded["services"][name]);
+        }
+    }
+    expanded
+}
+
+fn add_mapping(mapping: &Entry<'_>, prefix: &str, service: &mut Json) {
+    for (name, entry) in mapping.entries() {
+        let key = match OWN_VALUES.contains(&(prefix, name)) {
+            true => prefix.to_owned(),
+            false => format!("{prefix}.{}", name.replace('_', "-")),
+        };
+        let below = format!("{key}.");
+        let is_section = below == run_options::LABEL_PREFIX
+            || labels::ALL.iter().any(|label| label.key.starts_with(&below));
+        match definition(&key) {
+            _ if name.starts_with("x-") => entry.accept(),
+            Err(_) if is_section => add_mapping(&entry, &key, service),
+            Ok(_) if is_section && entry.value.is_object() => add_mapping(&entry, &key, service),
+            Ok((place, values)) => {
+                add_label(&entry, &key, place, values, service).unwrap_or_else(|why| entry.refuse(why));
+            }
+            Err(why) => entry.refuse(why),
+        }
+    }
+}
+
+fn definition(key: &str) -> Result<(Place, Values), String> {
+    if let Some(name) = key.strip_prefix(run_options::LABEL_PREFIX) {
+        return RunOption::named(name).map(|_| (Place::ContainerSpec, Values::Parsed));
+    }
+    match Label::named(key).map(|label| (label.places[0], label.values)) {
+        Some((_, Values::StackState)) => Err("`shoal stack deploy` sets it: remove it".into()),
+        Some(found @ (Place::Service | Place::ContainerSpec, _)) => Ok(found),
+        _ => Err(format!(
+            "unknown setting, as services have no label {key}: correct or remove it"
+        )),
+    }
+}
+
+fn add_label(
+    entry: &Entry<'_>,
+    key: &str,
+    place: Place,
+    values: Values,
+    service: &mut Json,
+) -> Result<(), String> {
+    let value = match entry.value {
+        Json::String(text) => text.clone(),
+        Json::Array(_) => entry.texts().join(","),
+        _ => return Err("should be a value or a list".into()),
+    };
+    if let Some(expected) = values.expected(&value) {
+        return Err(format!("should be {expected}"));
+    }
+    let path: &[&str] = match place {
+        Place::Service => &["deploy", "labels", key],
+        _ => &["labels", key],
+    };
+    let mut label = service;
+    for name in path {
+        if !label.is_object() && !label.is_null() {
+            return Err(format!(
+                "cannot become a label: {} should be a mapping",
+                path[..path.len() - 1].join(".")
+            ));
+        }
+        label = &mut label[name];
+    }
+    if let Some(given) = label.as_str().filter(|given| *given != value) {
+        return Err(format!("contradicts the label {key}={given}: remove one"));
+    }
+    *label = value.into();
+    Ok(())
+}

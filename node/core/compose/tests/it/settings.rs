@@ -1,0 +1,60 @@
+//! Nested settings under `x-shoal`.
+
+use super::{stack, text, translated};
+
+#[test]
+fn settings_give_the_same_spec_as_labels() {
+    let nested = stack(
+        "a: {image: i, x-shoal: {cron: {schedule: '0 3 * * *', catch_up: 1h}, restart-unhealthy: true, \
+         volumes: {shared-paths: [/a, /b]}, run: {cpu-shares: 2}}}",
+    );
+    let flat = stack(
+        "a: {image: i, labels: {shoal.restart-unhealthy: true, shoal.run.cpu-shares: 2}, deploy: {labels: \
+         {shoal.cron: '0 3 * * *', shoal.cron.catch-up: 1h, shoal.volumes.shared-paths: '/a,/b'}}}",
+    );
+    assert!(nested.services[0].spec.mode.is_job());
+    assert_eq!(nested.services[0].spec, flat.services[0].spec);
+}
+
+#[test]
+fn wrong_settings_are_refused_by_their_path() {
+    for (keys, expected) in [
+        (
+            "x-shoal: {volumes: {afinity: none}}",
+            "x-shoal.volumes.afinity: unknown setting",
+        ),
+        (
+            "x-shoal: {volumes: {affinity: 1}}",
+            "x-shoal.volumes.affinity: should be sticky",
+        ),
+        (
+            "x-shoal: {volumes: {affinity: null}}",
+            "x-shoal.volumes.affinity: should be a value",
+        ),
+        (
+            "x-shoal: {volumes: strict}",
+            "x-shoal.volumes: should be a mapping",
+        ),
+        (
+            "x-shoal: {shared-with: b}",
+            "x-shoal.shared-with: unknown setting",
+        ),
+        ("x-shoal: {run: {pids: host}}", "x-shoal.run.pids: "),
+        (
+            "x-shoal: {stack: {revision: 1}}",
+            "x-shoal.stack.revision: `shoal stack deploy` sets it",
+        ),
+        ("x-shoal: [a]", "x-shoal: should be a mapping"),
+        ("deploy: {x-shoal: {}}", "deploy.x-shoal: belongs to the service"),
+        (
+            "x-shoal: {node-loss: wait}, deploy: {labels: {shoal.node-loss: replace}}",
+            "x-shoal.node-loss: contradicts the label",
+        ),
+    ] {
+        let refusals = text(&translated(&format!("a: {{image: i, {keys}}}")).1.refusals);
+        assert!(
+            refusals.starts_with(&format!("services.a.{expected}")),
+            "{keys}: {refusals}"
+        );
+    }
+}
