@@ -314,7 +314,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         actors,
     };
     let images = ImagesService::new(images, trust, registry.clone(), events.clone(), &config.data_root);
-    let volumes = Volumes::new(volumes, registry.clone());
+    let volumes = Volumes::new(volumes);
     let system = System {
         config: config.clone(),
         settings,

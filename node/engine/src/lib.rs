@@ -44,7 +44,6 @@ mod metrics;
 #[cfg(test)]
 mod mutated;
 mod networks;
-mod pipe;
 pub mod pods;
 mod processes;
 mod rootfs;

@@ -36,6 +36,7 @@ pub mod netplan;
 pub mod ocispec;
 pub mod orphans;
 pub mod overlay;
+pub mod patterns;
 pub mod ports;
 pub mod ps;
 pub mod resolvconf;

@@ -4,13 +4,13 @@ use super::Containers;
 use crate::blocking::blocking;
 use crate::error::{Result, invalid};
 use crate::launch::{self, Source};
-use crate::pipe;
 use crate::rootfs::{OpenRoot, Show, error};
 use crate::state::attributes;
 use shoal_api_backend::{BoxStream, Bytes, PutArchive};
 use shoal_api_types::Timestamp;
 use shoal_api_types::container::PathStat;
 use shoal_node_drivers_archive::{self as driver, ClientPath, Options};
+use shoal_node_volumes::pipe;
 
 impl Containers {
     pub async fn archive_stat(&self, reference: &str, path: &str) -> Result<PathStat> {

@@ -297,7 +297,7 @@ impl Creator {
         crate::rootfs::make_working_dir(&self.roots, record).await;
         if !fill.is_empty() {
             let tmp = self.actors.directories.tmp.clone();
-            self.volumes.fill(&self.roots.of(record)?, fill, tmp).await?;
+            crate::volumes::fill(&self.volumes, &self.roots.of(record)?, fill, tmp).await?;
         }
         Ok(())
     }

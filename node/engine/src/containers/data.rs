@@ -4,7 +4,6 @@
 use super::Containers;
 use super::changes::{layers, open};
 use crate::error::{Result, conflict, internal, invalid, io};
-use crate::pipe;
 use crate::rootfs::{Files, Show, overlay};
 use crate::state::Record;
 use crate::volumes::LOCAL;
@@ -12,6 +11,7 @@ use futures_util::{StreamExt, stream};
 use shoal_api_backend::{BoxStream, Bytes};
 use shoal_api_types::mount::MountType;
 use shoal_node_drivers_archive::{self as driver, ClientPath, Content, Options, View};
+use shoal_node_volumes::pipe;
 use std::os::fd::AsFd;
 use std::path::PathBuf;
 

@@ -2,11 +2,11 @@
 
 use super::Containers;
 use crate::error::Result;
-use crate::pipe;
 use crate::rootfs::{Show, error};
 use crate::state::attributes;
 use shoal_api_backend::{BoxStream, Bytes};
 use shoal_node_drivers_archive as driver;
+use shoal_node_volumes::pipe;
 
 impl Containers {
     pub async fn export(&self, reference: &str) -> Result<BoxStream<Result<Bytes>>> {

@@ -24,7 +24,8 @@ impl Containers {
         };
         let mut handles = Vec::new();
         for mut stored in all {
-            actors.volumes().relocate(&mut stored.record);
+            let points = stored.record.mounts.iter_mut().map(|mount| &mut mount.point);
+            actors.volumes().relocate(points);
             stored.record.inherit(&self.creator.checks.defaults);
             let (id, name) = (stored.record.id.clone(), stored.record.name.clone());
             if let Err(error) = registry.reserve(&name, &id) {

@@ -1,7 +1,6 @@
 //! Filters that several lists share.
 
-mod patterns;
 mod until;
 
-pub(crate) use patterns::Patterns;
+pub(crate) use shoal_node_core_host::patterns::Patterns;
 pub(crate) use until::until;

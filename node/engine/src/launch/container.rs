@@ -57,7 +57,7 @@ impl Starter {
         let mut noted = run.clone();
         noted.state.phase = Phase::Running;
         noted.state.started_at = clock::now();
-        let places = self.volumes.mount_all(record).await?;
+        let places = self.volumes.mount_all(&record.mount_points()).await?;
         let mapped = self.preparer.confinement.ids(record)?.is_some();
         let netns = network::netns(&self.networks, &network, mapped);
         let prepared = {
@@ -90,7 +90,7 @@ impl Starter {
         }
         waiting.connect(&started.shim).await;
         start::open_gate(&started.shim).await?;
-        self.volumes.told(true, record);
+        self.volumes.told(true, &record.mount_points());
         for endpoint in run.endpoints.iter().filter(|e| record.is_shown_on(&e.network)) {
             self.events.endpoint("connect", endpoint, &record.id);
         }

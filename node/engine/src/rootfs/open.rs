@@ -48,7 +48,7 @@ impl Files {
             return Err(no_such_container(handle.id()));
         }
         let lease = match show == Show::All && !seen.phase().is_live() {
-            true => self.volumes.lease(&seen.record).await?,
+            true => self.volumes.lease(&seen.record.mount_points()).await?,
             false => None,
         };
         blocking(move || {
@@ -102,7 +102,7 @@ impl Files {
         let mut trees = Vec::new();
         // Held until each is opened below.
         let mut held = Vec::new();
-        let places = self.volumes.places(record);
+        let places = self.volumes.places(&record.mount_points());
         let mut mounts = launch::mounts(
             &self.roots,
             &self.confinement,

@@ -1,19 +1,12 @@
-//! Volumes of this node.
+//! The containers' side of `node/volumes`: filling a volume from an image, subpaths, and the traits that it calls.
 
-mod api;
-mod data;
-mod locks;
-mod mounted;
-mod plugin;
+mod fill;
 mod subpath;
-mod table;
-mod task_options;
-mod transfer;
+mod users;
 mod view;
 
-pub use api::Volumes;
-pub(crate) use mounted::Lease;
-pub(crate) use plugin::Foreign;
+pub(crate) use fill::{Fill, fill};
+pub use shoal_node_volumes::Volumes;
+pub(crate) use shoal_node_volumes::{Foreign, LOCAL, Lease, VolumeRequest, VolumeTable};
 pub(crate) use subpath::subpath;
-pub use table::{Fill, LOCAL, VolumeRequest, VolumeTable};
 pub(crate) use view::with_layers;

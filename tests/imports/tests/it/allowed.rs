@@ -137,6 +137,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         &[
             "node-trust",
             "node-networks",
+            "node-volumes",
             "node-core-pod",
             "node-os",
             "api-types",
@@ -153,6 +154,19 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-drivers-plugins",
             "node-drivers-archive",
             "raft-objects",
+        ],
+    ),
+    (
+        "node-volumes",
+        &[
+            "node-os",
+            "api-types",
+            "api-backend",
+            "raft-objects",
+            "node-core-host",
+            "node-drivers-archive",
+            "node-drivers-plugins",
+            "node-drivers-volumes",
         ],
     ),
     (

@@ -142,7 +142,7 @@ impl Actor {
     }
 
     pub(super) fn release(&mut self) {
-        self.services.volumes().release(&self.record);
+        self.services.volumes().release(&self.record.mount_points());
         let endpoints = std::mem::take(&mut self.run.endpoints);
         if !endpoints.is_empty() {
             self.services.networks().release(&self.record.id, &endpoints);
@@ -164,7 +164,7 @@ impl Actor {
             }
             Action::Die { exit_code, ran_ms } => {
                 // Only what ran dies, and only what ran had mounted.
-                self.services.volumes().told(false, &self.record);
+                self.services.volumes().told(false, &self.record.mount_points());
                 attributes.insert("exitCode".into(), exit_code.to_string());
                 attributes.insert("execDuration".into(), (ran_ms / 1000).to_string());
                 "die"

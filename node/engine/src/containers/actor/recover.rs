@@ -34,7 +34,7 @@ impl Actor {
         }
         if live {
             // It used them when this was written; what has ended since lets go of them like any other.
-            self.services.volumes().readopt(&self.record).await;
+            self.services.volumes().readopt(&self.record.mount_points()).await;
         }
         match Shim::adopt(&self.run_dir, &exit_file).await {
             // Held before its exec: the daemon died while it started this one, and nobody was told that it ran.

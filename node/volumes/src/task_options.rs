@@ -2,13 +2,13 @@
 //! on other storage than its service describes.
 
 use super::table::{LOCAL, VolumeTable};
-use crate::error::{Result, invalid};
+use crate::error::{Error, Result};
 use shoal_api_types::mount::Mount;
 use shoal_node_core_host::volume_options::{declared, difference};
 
 impl VolumeTable {
     /// Refuses the mounts of a task if one asks for other options than its existing volume has.
-    pub(crate) async fn check_task_mounts(&self, mounts: &[Mount]) -> Result<()> {
+    pub async fn check_task_mounts(&self, mounts: &[Mount]) -> Result<()> {
         for mount in mounts {
             let Some(wanted) = declared(mount).filter(|wanted| !wanted.options.is_empty()) else {
                 continue;
@@ -30,7 +30,7 @@ impl VolumeTable {
             // Another host may have recreated a shared volume; and services have run on older volumes regardless of options.
             let is_known = volume.driver == LOCAL || self.foreign().scope(&volume.driver).await == LOCAL;
             if volume.checks_options && is_known {
-                return Err(invalid(format!(
+                return Err(Error::invalid(format!(
                     "volume {name} exists on this node with other options than the service specifies: {difference}; \
                      use a new volume name, or remove the volume first"
                 )));

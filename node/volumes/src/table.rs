@@ -4,21 +4,12 @@ use super::locks::Locks;
 use super::mounted::Users;
 use super::plugin::{Foreign, Known};
 use super::transfer::Sessions;
-use super::view::View;
-use crate::blocking::blocking;
-use crate::error::{Result, conflict, failed, internal, invalid, not_found, rejected};
-use crate::events::Events;
-use crate::state::{Handle, MountRecord, Registry};
-use rustix::fs::OFlags;
+use crate::containers::{Containers, Events, Mounts};
+use crate::error::{Error, Result, blocking, rejected};
 use shoal_api_types::Dict;
-use shoal_api_types::mount::MountType;
 use shoal_node_core_host::binds;
-use shoal_node_drivers_shim::Rootfs;
 use shoal_node_drivers_volumes::{Sent, Volumes as Driver};
-use shoal_node_os::layers::Layers;
-use shoal_node_os::root;
 use std::collections::BTreeMap;
-use std::os::fd::AsFd;
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -31,8 +22,8 @@ pub struct VolumeTable {
     driver: Driver,
     foreign: Foreign,
     users: Users,
-    pub(super) registry: Registry,
-    events: Events,
+    pub(super) containers: Arc<dyn Containers>,
+    events: Arc<dyn Events>,
     /// Volumes that a container being made is about to use: (volume, container).
     pub(super) pending: Arc<parking_lot::Mutex<Vec<(String, String)>>>,
     pub(super) changing: Arc<Mutex<()>>,
@@ -98,24 +89,14 @@ impl VolumeRequest {
     }
 }
 
-/// A volume that gets what the image has at its place, if it is empty.
-#[derive(Clone, Debug)]
-pub struct Fill {
-    pub volume: String,
-    /// The directory in it that is mounted; empty is all of it.
-    pub subpath: String,
-    /// In the image.
-    pub path: String,
-}
-
 impl VolumeTable {
-    pub(crate) fn new(driver: Driver, foreign: Foreign, registry: Registry, events: Events) -> Self {
+    pub fn new(driver: Driver, foreign: Foreign, containers: impl Containers, events: impl Events) -> Self {
         VolumeTable {
             driver,
             foreign,
             users: Users::default(),
-            registry,
-            events,
+            containers: Arc::new(containers),
+            events: Arc::new(events),
             pending: Arc::default(),
             changing: Arc::default(),
             locks: Arc::default(),
@@ -174,7 +155,7 @@ impl VolumeTable {
     pub async fn create(&self, name: &str, mut request: VolumeRequest) -> Result<(Volume, bool)> {
         let local = matches!(request.driver.as_str(), "" | LOCAL);
         if local {
-            binds::volume_name(name).map_err(|e| invalid(format!("create {name}: {e}")))?;
+            binds::volume_name(name).map_err(|e| Error::invalid(format!("create {name}: {e}")))?;
         } else {
             let found = self.foreign.find(&request.driver).await;
             request.driver = found.map_err(|e| e.context(format!("create {name}")))?;
@@ -191,7 +172,7 @@ impl VolumeTable {
         let _turn = self.changing.lock().await;
         if let Ok(volume) = self.get(name) {
             if !request.driver.is_empty() && request.driver != volume.driver {
-                return Err(conflict(format!(
+                return Err(Error::conflict(format!(
                     "create {name}: driver '{}' already has volume '{name}': volume name must be unique",
                     volume.driver
                 )));
@@ -228,7 +209,7 @@ impl VolumeTable {
     }
 
     /// For a container that is being made: there when this returns, and not removed before the container is known.
-    pub(crate) async fn ensure(
+    pub async fn ensure(
         &self,
         name: &str,
         mut request: VolumeRequest,
@@ -243,19 +224,17 @@ impl VolumeTable {
     }
 
     /// The container is known, or will never be.
-    pub(crate) fn forget_pending(&self, container: &str) {
+    pub fn forget_pending(&self, container: &str) {
         self.pending.lock().retain(|(_, c)| c != container);
     }
 
     /// Who uses it: known containers, and those being made.
     pub fn users_of(&self, name: &str, except: &str) -> Vec<String> {
-        let is_volume = |m: &MountRecord| m.point.kind == MountType::Volume && m.point.name == name;
-        let uses = |handle: &Handle| {
-            let view = handle.view();
-            handle.id() != except && !view.gone && view.record.mounts.iter().any(is_volume)
-        };
-        let users = self.registry.all().into_iter().filter(uses);
-        let mut users: Vec<String> = users.map(|handle| handle.id().to_owned()).collect();
+        let users = self.containers_with(name).into_iter();
+        let mut users: Vec<String> = users
+            .map(|user| user.mounts.container)
+            .filter(|id| id != except)
+            .collect();
         let pending = self.pending.lock();
         let pending = pending.iter().filter(|(v, c)| v == name && c != except);
         for (_, container) in pending {
@@ -270,7 +249,7 @@ impl VolumeTable {
     pub async fn remove_unused(&self, name: &str, except: &str) -> Result<()> {
         let unused = || match self.users_of(name, except) {
             users if users.is_empty() => Ok(()),
-            users => Err(conflict(format!(
+            users => Err(Error::conflict(format!(
                 "remove {name}: volume is in use - [{}]",
                 users.join(", ")
             ))),
@@ -292,118 +271,31 @@ impl VolumeTable {
         Ok(())
     }
 
-    /// Gives empty volumes what the image has at their place.
-    pub(crate) async fn fill(&self, rootfs: &Rootfs, wanted: &[Fill], tmp: PathBuf) -> Result<()> {
-        let (driver, rootfs) = (self.driver.clone(), rootfs.clone());
-        let mut wanted = self.only_filled(&rootfs, wanted).await?;
-        wanted.retain(|fill| !self.is_locked(&fill.volume));
-        if wanted.is_empty() {
-            return Ok(());
-        }
-        // Each by where its files are; one that is only there while it is used is mounted for this.
-        let user = format!("fill-{}", crate::ids::short(&crate::ids::new()));
-        let mut places = Vec::new();
-        for fill in &wanted {
-            let name = &fill.volume;
-            match self.mount(name, &user).await {
-                Ok(place) => places.push((place.unwrap_or_else(|| self.path(name)), fill.clone())),
-                // The container's start says why, as in Docker.
-                Err(error) => {
-                    tracing::debug!(
-                        volume = name,
-                        error = error.message,
-                        "could not copy the image's files into a volume"
-                    );
-                }
-            }
-        }
-        let filled = blocking(move || {
-            let view = View::open(&rootfs, &tmp)?;
-            for (
-                place,
-                Fill {
-                    volume,
-                    subpath,
-                    path,
-                },
-            ) in places
-            {
-                let mut held = Vec::new();
-                // One that is not there, or leads outside, is refused when the container starts.
-                let Ok(place) = crate::volumes::subpath(&place, &subpath, &mut held) else {
-                    continue;
-                };
-                if !place.is_dir() {
-                    continue;
-                }
-                let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-                let from = root::open(&view.root, &path, flags)
-                    .map_err(|e| failed(format!("open {path} of the image"), e))?;
-                driver
-                    // The directory itself, where the place is named by a descriptor.
-                    .copy_up_to(from.as_fd(), &place.join("."))
-                    .map_err(|e| failed(format!("fill volume {volume} from {path}"), e))?;
-            }
-            Ok(())
-        })
-        .await;
-        for fill in &wanted {
-            self.unmount(&fill.volume, &user).await;
-        }
-        filled
-    }
-
-    /// Those that the image has a directory for.
-    async fn only_filled(&self, rootfs: &Rootfs, wanted: &[Fill]) -> Result<Vec<Fill>> {
-        let (rootfs, wanted) = (rootfs.clone(), wanted.to_vec());
-        blocking(move || {
-            let layers = match &rootfs {
-                Rootfs::Overlay { lower, upper, .. } => {
-                    Layers::open(std::iter::once(upper.as_path()).chain(lower.iter().map(PathBuf::as_path)))
-                }
-                Rootfs::Directory(dir) => Layers::open([dir.as_path()]),
-            };
-            let layers = layers.map_err(|e| failed("open the image's layers", e))?;
-            // A subpath may name a file.
-            let mut whole = wanted.iter().filter(|fill| fill.subpath.is_empty());
-            if let Some(fill) = whole.find(|fill| matches!(layers.read(&fill.path, 0), Ok(Some(_)))) {
-                return Err(invalid(format!(
-                    "cannot mount volume over existing file, file exists {}",
-                    fill.path
-                )));
-            }
-            let there = |path: &str| layers.is_dir(path).unwrap_or(false);
-            Ok(wanted.into_iter().filter(|fill| there(&fill.path)).collect())
-        })
-        .await
-    }
-
-    pub(crate) fn emit(&self, action: &str, name: &str, driver: &str) {
+    pub(super) fn emit(&self, action: &str, name: &str, driver: &str) {
         let attributes = BTreeMap::from([("driver".to_string(), driver.to_string())]);
-        self.events.publish("volume", action, name, attributes);
+        self.events.publish(action, name, attributes);
     }
 }
 
 impl VolumeTable {
     pub(super) fn pruned(&self, bytes: u64) {
-        self.events.pruned("volume", bytes);
+        self.events.pruned(bytes);
     }
 
     /// A container's process begins to use, or no longer uses, its volumes.
-    pub(crate) fn told(&self, mounted: bool, record: &crate::state::Record) {
-        for mount in record.mounts.iter().filter(|m| m.point.kind == MountType::Volume) {
+    pub fn told(&self, mounted: bool, mounts: &Mounts) {
+        for point in mounts.volume_points() {
             let mut attributes = BTreeMap::from([
-                ("container".to_owned(), record.id.clone()),
-                ("driver".to_owned(), mount.point.driver.clone()),
+                ("container".to_owned(), mounts.container.clone()),
+                ("driver".to_owned(), point.driver.clone()),
             ]);
             if mounted {
-                attributes.insert("destination".into(), mount.point.destination.clone());
-                attributes.insert("propagation".into(), mount.point.propagation.clone());
-                attributes.insert("read/write".into(), mount.point.rw.to_string());
+                attributes.insert("destination".into(), point.destination.clone());
+                attributes.insert("propagation".into(), point.propagation.clone());
+                attributes.insert("read/write".into(), point.rw.to_string());
             }
             let action = if mounted { "mount" } else { "unmount" };
-            self.events
-                .publish("volume", action, &mount.point.name, attributes);
+            self.events.publish(action, &point.name, attributes);
         }
     }
 }
@@ -422,11 +314,11 @@ fn foreign(name: &str, known: Known) -> Volume {
 }
 
 /// The driver's error in the API's classes.
-pub(super) fn error(e: shoal_node_drivers_volumes::Error) -> crate::error::Error {
+pub(super) fn error(e: shoal_node_drivers_volumes::Error) -> Error {
     use shoal_node_drivers_volumes::Error as E;
     match &e {
-        E::NotFound(_) => not_found(e.to_string()).with_source(e),
+        E::NotFound(_) => Error::not_found(e.to_string()).with_source(e),
         E::InvalidParameter(_) => rejected(e),
-        E::Storage { .. } | E::Mount { .. } => internal(e),
+        E::Storage { .. } | E::Mount { .. } => Error::internal(e),
     }
 }

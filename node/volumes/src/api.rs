@@ -2,29 +2,24 @@
 
 use super::plugin::Seen;
 use super::table::{self, ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
-use crate::blocking::blocking;
-use crate::error::{Result, conflict, invalid};
-use crate::filters::Patterns;
-use crate::ids;
-use crate::state::Registry;
+use crate::error::{Error, Result, blocking};
 use async_trait::async_trait;
 use shoal_api_backend as api;
-use shoal_api_types::mount::MountType;
 use shoal_api_types::volume::*;
 use shoal_api_types::{Dict, Filters, Slice};
 use shoal_node_core_host::labels::{self, Place};
+use shoal_node_core_host::patterns::Patterns;
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeMap;
 
 #[derive(Clone)]
 pub struct Volumes {
-    table: VolumeTable,
-    registry: Registry,
+    pub(super) table: VolumeTable,
 }
 
 impl Volumes {
-    pub(crate) fn new(table: VolumeTable, registry: Registry) -> Self {
-        Volumes { table, registry }
+    pub fn new(table: VolumeTable) -> Self {
+        Volumes { table }
     }
 
     /// The volumes that are neither anonymous nor locked by a move, as far as they are known without asking a plugin.
@@ -79,18 +74,11 @@ impl Volumes {
 
     /// How many containers use it.
     fn users(&self, name: &str) -> usize {
-        let uses = |h: &crate::state::Handle| {
-            h.view()
-                .record
-                .mounts
-                .iter()
-                .any(|m| m.point.kind == MountType::Volume && m.point.name == name)
-        };
-        self.registry.all().iter().filter(|h| uses(h)).count()
+        self.table.containers_with(name).len()
     }
 
     /// With sizes, for `docker system df`. Blocks.
-    pub(crate) fn measured(&self) -> Vec<Volume> {
+    pub fn measured(&self) -> Vec<Volume> {
         let signed = |n: u64| i64::try_from(n).unwrap_or(i64::MAX);
         let mut out = Vec::new();
         for volume in self.table.driver().list() {
@@ -165,7 +153,7 @@ impl api::Volumes for Volumes {
     async fn list(&self, filters: Filters) -> Result<VolumeListResponse> {
         let dangling = filters
             .get_bool("dangling")
-            .map_err(|v| invalid(format!("invalid filter 'dangling=[{v}]'")))?;
+            .map_err(|v| Error::invalid(format!("invalid filter 'dangling=[{v}]'")))?;
         let names = Patterns::of(&filters, "name");
         let passes = |volume: &Volume| {
             let label = |key: &str| volume.labels.get(key).map(String::as_str);
@@ -195,7 +183,7 @@ impl api::Volumes for Volumes {
         let name = match request.name.as_str() {
             "" => {
                 wanted.labels.insert(ANONYMOUS.into(), String::new());
-                ids::new()
+                crate::new_id()
             }
             name => name.to_string(),
         };
@@ -204,7 +192,7 @@ impl api::Volumes for Volumes {
             .get(&name)
             .map(|volume| volume.labels)
             .unwrap_or_default();
-        labels::check(Place::Volume, &wanted.labels, &stored).map_err(invalid)?;
+        labels::check(Place::Volume, &wanted.labels, &stored).map_err(Error::invalid)?;
         let (volume, _) = self.table.create(&name, wanted).await?;
         let mut shown = self.show(&volume);
         if volume.driver != LOCAL {
@@ -216,7 +204,7 @@ impl api::Volumes for Volumes {
     async fn remove(&self, name: &str, force: bool) -> Result<()> {
         if self.table.is_locked(name) {
             if !force || self.table.sessions.is_active(name) {
-                return Err(conflict(format!(
+                return Err(Error::conflict(format!(
                     "remove {name}: volume is locked by a move; --force removes it from a minute after the move's last step"
                 )));
             }
@@ -248,7 +236,7 @@ impl api::Volumes for Volumes {
         let all = filters
             .get_bool("all")
             .map_err(|v| {
-                invalid(format!(
+                Error::invalid(format!(
                     "invalid filter 'all': strconv.ParseBool: parsing {v:?}: invalid syntax"
                 ))
             })?

@@ -3,13 +3,11 @@
 
 use super::data::{Reading, Tar, archive_error, open, produce};
 use super::table::{ANONYMOUS, LOCAL, VolumeTable, error};
-use crate::blocking::blocking;
-use crate::error::{Error, Result, conflict, failed};
+use crate::error::{Error, Result, blocking, failed};
 use crate::pipe;
 use shoal_api_backend::Class;
 use shoal_api_types::Timestamp;
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
-use shoal_node_core_host::task::TASK_ID;
 use shoal_node_drivers_archive::{self as archive, Mirror};
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeMap;
@@ -213,7 +211,7 @@ impl VolumeTable {
         let since = created.map_or(0, |at| at.seconds.saturating_mul(1_000_000_000));
         self.containers_with(name)
             .iter()
-            .any(|view| view.state.started_at.0 > since)
+            .any(|user| user.state.started_at.0 > since)
     }
 
     fn survey(&self, transfer: &Transfer) -> Result<TransferReport> {
@@ -231,32 +229,31 @@ impl VolumeTable {
         let name = &transfer.volume;
         self.stored(name)?;
         if self.is_locked(name) && self.mark(name) != Some(Mark::Outgoing(transfer.move_id.clone())) {
-            return Err(conflict(format!("volume {name} is locked by another move")));
+            return Err(Error::conflict(format!(
+                "volume {name} is locked by another move"
+            )));
         }
         // The leader checks the tasks.
         let users = self.containers_with(name);
-        match users
-            .iter()
-            .find(|view| !view.record.config.labels.contains_key(TASK_ID))
-        {
-            Some(view) => Err(conflict(format!(
+        match users.iter().find(|user| !user.is_task) {
+            Some(user) => Err(Error::conflict(format!(
                 "volume {name} is also used by container {}",
-                view.record.name
+                user.name
             ))),
             None => Ok(()),
         }
     }
 
     fn check_anonymous_volumes(&self, container: &str) -> Result<()> {
-        let Ok(handle) = self.registry.get(container) else {
+        let Some(container) = self.containers.get(container) else {
             return Ok(());
         };
-        for point in handle.view().record.mounts.iter().map(|mount| &mount.point) {
+        for point in container.mounts.volume_points() {
             let is_anonymous = self
                 .stored(&point.name)
                 .is_ok_and(|volume| volume.labels.contains_key(ANONYMOUS));
             if is_anonymous && self.has_files(&point.name)? {
-                return Err(conflict(format!(
+                return Err(Error::conflict(format!(
                     "the files at {} are in an anonymous volume, which no new task gets: use --force to move without them",
                     point.destination
                 )));
@@ -267,13 +264,13 @@ impl VolumeTable {
 
     fn reserve(&self, name: &str, original: TransferReport, mark: Option<Mark>) -> Result<()> {
         if let Some(Mark::Outgoing(_)) = self.mark(name) {
-            return Err(conflict(format!(
+            return Err(Error::conflict(format!(
                 "volume {name} is the original that an earlier move has kept: run `shoal volume backup -o FILE NODE/{name}` \
                  and `shoal volume rm --force NODE/{name}`, then repeat this move"
             )));
         }
         if self.get(name).is_ok() {
-            return Err(conflict(format!(
+            return Err(Error::conflict(format!(
                 "volume {name} already exists, and a move never overwrites one: remove it or choose another node"
             )));
         }
@@ -282,7 +279,7 @@ impl VolumeTable {
         let free = disk.f_bavail.saturating_mul(disk.f_frsize);
         if free < original.bytes {
             let (needed, free) = (original.bytes.div_ceil(1 << 20), free >> 20);
-            return Err(conflict(format!(
+            return Err(Error::conflict(format!(
                 "no space left for volume {name}: it needs {needed} MiB, and {free} MiB are free"
             )));
         }
@@ -311,5 +308,5 @@ impl VolumeTable {
 }
 
 fn copy_is_gone(name: &str) -> Error {
-    conflict(format!("the copy of volume {name} was removed or replaced"))
+    Error::conflict(format!("the copy of volume {name} was removed or replaced"))
 }

@@ -7,7 +7,7 @@ use shoal_api_types::Filters;
 const BYTES_MAX: usize = 1 << 20;
 
 /// What one key of the filters looks for; nothing in particular when it was not given.
-pub(crate) struct Patterns(Option<Vec<Pattern>>);
+pub struct Patterns(Option<Vec<Pattern>>);
 
 enum Pattern {
     /// Most filters are no expressions.

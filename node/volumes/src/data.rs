@@ -1,14 +1,14 @@
 //! The contents of local volumes as streams: backup and restore. A move's requests are handled in `transfer`.
 
 use super::table::{ANONYMOUS, LOCAL, Volume, VolumeTable, error};
-use crate::blocking::blocking;
-use crate::error::{Error, Result, conflict, internal, invalid, io, rejected};
+use crate::error::{Error, Result, blocking, io, rejected};
 use crate::pipe;
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use shoal_api_backend::{BoxStream, Bytes, Class, VolumeData};
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
 use shoal_node_core_host::lifecycle::Phase;
+use shoal_node_core_host::names::short_id;
 use shoal_node_drivers_archive as archive;
 use shoal_node_drivers_volumes::{Mark, Staged};
 use std::collections::BTreeMap;
@@ -33,7 +33,7 @@ impl VolumeData for VolumeTable {
         produce(CancellationToken::new(), move |out| {
             let _reading = reading;
             let check = || match starts {
-                Some(before) if table.writer_starts(&name)? > before => Err(conflict(format!(
+                Some(before) if table.writer_starts(&name)? > before => Err(Error::conflict(format!(
                     "a container was started with volume {name} during its backup"
                 ))),
                 _ => Ok(()),
@@ -89,7 +89,7 @@ impl VolumeTable {
     pub(super) fn stored(&self, name: &str) -> Result<Volume> {
         let volume = self.get(name)?;
         match volume.driver != LOCAL || self.driver().is_mount(name) {
-            true => Err(invalid(format!(
+            true => Err(Error::invalid(format!(
                 "volume {name} belongs to a plugin or mounts a device: the engine does not store its data"
             ))),
             false => Ok(volume),
@@ -103,7 +103,7 @@ impl VolumeTable {
 
     fn check_complete(&self, name: &str) -> Result<()> {
         match self.mark(name) {
-            Some(Mark::Incoming(_)) => Err(conflict(format!(
+            Some(Mark::Incoming(_)) => Err(Error::conflict(format!(
                 "volume {name} is being copied from another node"
             ))),
             _ => Ok(()),
@@ -113,21 +113,16 @@ impl VolumeTable {
     /// Counts the starts of the containers that can write to the volume. Refuses if one is running and not paused.
     fn writer_starts(&self, name: &str) -> Result<u64> {
         let mut writers = self.containers_with(name);
-        writers.retain(|view| {
-            view.record
-                .mounts
-                .iter()
-                .any(|m| m.point.name == name && m.point.rw)
-        });
+        writers.retain(|user| user.mounts.writes(name));
         match writers
             .iter()
-            .find(|view| self.is_running(view) && view.phase() != Phase::Paused)
+            .find(|user| self.is_running(user) && user.state.phase != Phase::Paused)
         {
-            Some(view) => Err(conflict(format!(
+            Some(user) => Err(Error::conflict(format!(
                 "volume {name} is in use by the running container {}, so a backup could be inconsistent: stop or pause it, or use --live",
-                view.record.name
+                user.name
             ))),
-            None => Ok(writers.iter().map(|view| view.state.starts).sum()),
+            None => Ok(writers.iter().map(|user| user.state.starts).sum()),
         }
     }
 
@@ -140,7 +135,9 @@ impl VolumeTable {
         self.check_complete(name)?;
         self.check_idle(name)?;
         match !with_files && self.has_files(name)? {
-            true => Err(conflict("it is not empty: use --force to replace its contents")),
+            true => Err(Error::conflict(
+                "it is not empty: use --force to replace its contents",
+            )),
             false => Ok(Some(volume)),
         }
     }
@@ -167,7 +164,7 @@ impl VolumeTable {
 
     pub(super) fn check_not_pending(&self, name: &str) -> Result<()> {
         match self.pending.lock().iter().find(|(volume, _)| volume == name) {
-            Some((_, user)) => Err(conflict(format!("volume {name} is in use by {user}"))),
+            Some((_, user)) => Err(Error::conflict(format!("volume {name} is in use by {user}"))),
             None => Ok(()),
         }
     }
@@ -192,7 +189,7 @@ pub(super) struct Reading(VolumeTable, String);
 
 impl Reading {
     pub fn new(table: &VolumeTable, name: &str) -> Self {
-        let user = format!("copy-{}", crate::ids::short(&crate::ids::new()));
+        let user = format!("copy-{}", short_id(&crate::new_id()));
         table.pending.lock().push((name.to_owned(), user.clone()));
         Self(table.clone(), user)
     }
@@ -226,6 +223,6 @@ pub(super) fn archive_error(error: archive::Error) -> Error {
     match error {
         archive::Error::Stream(_) => Error::from_source(Class::Unavailable, error),
         archive::Error::Refused(_) => rejected(error),
-        _ => internal(error),
+        _ => Error::internal(error),
     }
 }

@@ -1,11 +1,11 @@
 //! Volumes that a plugin keeps. The plugin knows what is in them; which there are of ours, with their labels, is written
 //! down here, as Docker does.
 
-use crate::error::{Error, Result, failed, internal, io, system};
-use crate::files::{self, Durability};
+use crate::error::{Error, Result, blocking, failed, io};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shoal_node_drivers_plugins::{self as plugins, Call, Hold, Plugin, Plugins};
+use shoal_node_os::file;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use std::time::Duration;
 const INTERFACE: &str = "VolumeDriver";
 /// In the directory of all volumes; no volume's name begins with a dot.
 const FILE: &str = ".plugin-volumes.json";
+const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Making and mounting may take a plugin long: Docker's limits.
 const LONG: Call = Call {
     limit: Duration::from_secs(120),
@@ -84,8 +85,7 @@ pub struct Foreign {
 
 impl Foreign {
     pub fn open(root: &Path, plugins: Plugins) -> Result<Foreign> {
-        let known = files::read_json(&root.join(FILE)).map_err(io("read", root.join(FILE).display()))?;
-        let known = known.unwrap_or_default();
+        let known = read(&root.join(FILE)).map_err(io("read", root.join(FILE).display()))?;
         Ok(Foreign {
             holds: Arc::new(Mutex::new(holds(&plugins, &known))),
             plugins,
@@ -177,10 +177,11 @@ impl Foreign {
         let plugin = self.plugin_within(driver, BOOT).await?;
         let which = serde_json::json!({"Name": name, "ID": id});
         let answer = ask(&plugin, "Mount", &which, LONG).await;
-        let answer = answer.map_err(|e| system(format!("error while mounting volume '': {}", e.message)))?;
+        let answer =
+            answer.map_err(|e| Error::system(format!("error while mounting volume '': {}", e.message)))?;
         let place = match answer.mountpoint {
             Some(path) if path.starts_with('/') => host_path(plugin.clone(), path).await,
-            other => Err(system(format!(
+            other => Err(Error::system(format!(
                 "error while mounting volume '': plugin {driver:?} has mounted it at {other:?}, which is not a valid path"
             ))),
         };
@@ -272,8 +273,8 @@ impl Foreign {
         found.map_err(|e| {
             let text = format!("error looking up volume plugin {driver}: {e}");
             match e {
-                plugins::Error::NotFound(_) | plugins::Error::Disabled(_) => crate::error::not_found(text),
-                _ => system(text),
+                plugins::Error::NotFound(_) | plugins::Error::Disabled(_) => Error::not_found(text),
+                _ => Error::system(text),
             }
         })
     }
@@ -282,11 +283,20 @@ impl Foreign {
         let mut known = self.known.lock();
         let mut next = known.clone();
         act(&mut next);
-        files::replace_json(&self.root, FILE, &next, Durability::Synced)
-            .map_err(io("write", self.root.join(FILE).display()))?;
+        let path = self.root.join(FILE);
+        let text = serde_json::to_vec(&next).map_err(std::io::Error::from);
+        text.and_then(|text| file::replace(&path, &text, 0o600))
+            .map_err(io("write", path.display()))?;
         *self.holds.lock() = holds(&self.plugins, &next);
         *known = next;
         Ok(())
+    }
+}
+
+fn read(path: &Path) -> std::io::Result<BTreeMap<String, Known>> {
+    match file::read(path, FILE_BYTES_MAX)? {
+        Some(text) => Ok(serde_json::from_slice(&text)?),
+        None => Ok(BTreeMap::new()),
     }
 }
 
@@ -303,7 +313,7 @@ async fn host_path(plugin: Plugin, path: String) -> Result<PathBuf> {
             .host_path(&path)
             .map_err(io("resolve the plugin's path", &path))
     };
-    crate::blocking::blocking(resolve).await
+    blocking(resolve).await
 }
 
 /// `None` if the plugin says that it has no such volume. The protocol has no code for that: any `Err` counts, and so does a
@@ -323,7 +333,10 @@ async fn get(plugin: &Plugin, name: &str) -> plugins::Result<Option<Seen>> {
 /// A call whose answer carries no `Err`.
 async fn ask(plugin: &Plugin, method: &str, request: &serde_json::Value, call: Call) -> Result<Answer> {
     let method = format!("{INTERFACE}.{method}");
-    let answer: Answer = plugin.call(&method, request, call).await.map_err(internal)?;
+    let answer: Answer = plugin
+        .call(&method, request, call)
+        .await
+        .map_err(Error::internal)?;
     match answer.err.as_deref() {
         None | Some("") => Ok(answer),
         Some(why) => Err(Error::new(shoal_api_backend::Class::System, why)),

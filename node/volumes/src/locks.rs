@@ -4,13 +4,12 @@
 //! the two sees the other.
 
 use super::table::VolumeTable;
-use crate::error::{Result, conflict};
-use crate::state::{Record, View};
+use crate::containers::{Container, Mounts};
+use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use shoal_api_types::mount::MountType;
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use tokio::sync::watch;
 
 #[derive(Default)]
@@ -28,45 +27,41 @@ impl VolumeTable {
         self.driver().get(name).ok()?.mark
     }
 
-    pub(super) fn is_locked(&self, name: &str) -> bool {
+    pub fn is_locked(&self, name: &str) -> bool {
         self.mark(name).is_some_and(|mark| mark.locks())
     }
 
-    pub(super) fn check_unlocked(&self, record: &Record) -> Result<()> {
-        for name in super::mounted::volumes(record) {
+    pub(super) fn check_unlocked(&self, mounts: &Mounts) -> Result<()> {
+        for name in mounts.volumes() {
             let why = match self.mark(&name) {
                 Some(Mark::Incoming(_)) => "it is being copied from another node",
                 Some(Mark::Outgoing(_)) => "its data has moved to another node, or is moving",
                 _ if self.locks.replacing.lock().as_ref() == Some(&name) => "it is being restored",
                 _ => continue,
             };
-            return Err(conflict(format!("volume {name} is locked: {why}")));
+            return Err(Error::conflict(format!("volume {name} is locked: {why}")));
         }
         Ok(())
     }
 
-    pub(super) fn containers_with(&self, name: &str) -> Vec<Arc<View>> {
-        let views = self.registry.all().into_iter().map(|handle| handle.view());
-        let mounts = |view: &Arc<View>| {
-            let mut points = view.record.mounts.iter().map(|mount| &mount.point);
-            !view.gone && points.any(|point| point.kind == MountType::Volume && point.name == name)
-        };
-        views.filter(mounts).collect()
+    pub(super) fn containers_with(&self, name: &str) -> Vec<Container> {
+        self.containers
+            .with_mount(&|point| point.kind == MountType::Volume && point.name == name)
     }
 
-    pub(super) fn is_running(&self, view: &View) -> bool {
-        view.phase().is_live() || self.locks.launched.lock().contains(&view.record.id)
+    pub(super) fn is_running(&self, container: &Container) -> bool {
+        container.state.phase.is_live() || self.locks.launched.lock().contains(&container.mounts.container)
     }
 
     pub(super) fn check_idle(&self, name: &str) -> Result<()> {
         match self
             .containers_with(name)
             .iter()
-            .find(|view| self.is_running(view))
+            .find(|user| self.is_running(user))
         {
-            Some(view) => Err(conflict(format!(
+            Some(user) => Err(Error::conflict(format!(
                 "volume {name} is in use by the running container {}",
-                view.record.name
+                user.name
             ))),
             None => Ok(()),
         }

@@ -1,10 +1,9 @@
 //! Volumes that are mounted while somebody uses them: at the first container's start, until after the last one's end.
 
 use super::table::{LOCAL, VolumeTable, error};
-use crate::blocking::blocking;
-use crate::error::Result;
-use crate::state::Record;
-use shoal_api_types::mount::MountType;
+use crate::containers::Mounts;
+use crate::error::{Result, blocking};
+use shoal_api_types::mount::{MountPoint, MountType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -52,9 +51,9 @@ impl Drop for Lease {
 
 impl VolumeTable {
     /// Mounts the volumes of a stopped container. `None` if all are plain directories.
-    pub(crate) async fn lease(&self, record: &Record) -> Result<Option<Lease>> {
+    pub async fn lease(&self, mounts: &Mounts) -> Result<Option<Lease>> {
         self.check_unlocked(record)?;
-        let mut names = volumes(record);
+        let mut names = mounts.volumes();
         names.retain(|name| self.needs_mount(name));
         if names.is_empty() {
             return Ok(None);
@@ -62,7 +61,7 @@ impl VolumeTable {
         let lease = Lease {
             table: self.clone(),
             names: names.into_iter().collect(),
-            user: crate::ids::new(),
+            user: crate::new_id(),
             runtime: tokio::runtime::Handle::current(),
         };
         for name in &lease.names {
@@ -77,12 +76,12 @@ impl VolumeTable {
 
     /// Makes the volumes of a container that starts usable. Where each is that is not where the record says. What was
     /// mounted before a failure is released by whoever releases the container.
-    pub(crate) async fn mount_all(&self, record: &Record) -> Result<BTreeMap<String, PathBuf>> {
-        self.locks.launched.lock().insert(record.id.clone());
+    pub async fn mount_all(&self, mounts: &Mounts) -> Result<BTreeMap<String, PathBuf>> {
+        self.locks.launched.lock().insert(mounts.container.clone());
         self.check_unlocked(record)?;
         let mut places = BTreeMap::new();
-        for name in volumes(record) {
-            if let Some(place) = self.mount(&name, &record.id).await? {
+        for name in mounts.volumes() {
+            if let Some(place) = self.mount(&name, &mounts.container).await? {
                 places.insert(name, place);
             }
         }
@@ -90,8 +89,7 @@ impl VolumeTable {
     }
 
     /// A record says where the container's volumes were when it was made. The data root may have been moved since.
-    pub(crate) fn relocate(&self, record: &mut Record) {
-        let points = record.mounts.iter_mut().map(|mount| &mut mount.point);
+    pub fn relocate<'a>(&self, points: impl Iterator<Item = &'a mut MountPoint>) {
         for point in points.filter(|p| p.kind == MountType::Volume && matches!(p.driver.as_str(), "" | LOCAL))
         {
             if let Ok(path) = self.driver().path(&point.name) {
@@ -101,14 +99,14 @@ impl VolumeTable {
     }
 
     /// Where those of a container's volumes are that are mounted now and not where its record says.
-    pub(crate) fn places(&self, record: &Record) -> BTreeMap<String, PathBuf> {
+    pub fn places(&self, mounts: &Mounts) -> BTreeMap<String, PathBuf> {
         let places = self.users().places.lock();
         let of = |name: String| places.get(&name).map(|place| (name, place.clone()));
-        volumes(record).into_iter().filter_map(of).collect()
+        mounts.volumes().into_iter().filter_map(of).collect()
     }
 
     /// For one user. `None` for a plain volume.
-    pub(crate) async fn mount(&self, name: &str, user: &str) -> Result<Option<PathBuf>> {
+    pub async fn mount(&self, name: &str, user: &str) -> Result<Option<PathBuf>> {
         let foreign = self.foreign().get(name);
         if foreign.is_none() && !self.driver().is_mount(name) {
             return Ok(None);
@@ -129,7 +127,7 @@ impl VolumeTable {
     }
 
     /// `user` is over. Unmounts what nobody uses any more; a failure is only logged, there is nobody to tell.
-    pub(crate) async fn unmount(&self, name: &str, user: &str) {
+    pub async fn unmount(&self, name: &str, user: &str) {
         let foreign = self.foreign().get(name);
         if foreign.is_none() && !self.driver().is_mount(name) {
             return;
@@ -161,22 +159,22 @@ impl VolumeTable {
     }
 
     /// A container's process has ended: its volumes are released in the background.
-    pub(crate) fn release(&self, record: &Arc<Record>) {
-        self.locks.launched.lock().remove(&record.id);
-        let wanted = volumes(record);
+    pub fn release(&self, mounts: &Mounts) {
+        self.locks.launched.lock().remove(&mounts.container);
+        let wanted = mounts.volumes();
         if !wanted.iter().any(|name| self.needs_mount(name)) {
             return;
         }
-        let (table, record) = (self.clone(), record.clone());
+        let (table, user) = (self.clone(), mounts.container.clone());
         tokio::spawn(async move {
             for name in wanted {
-                table.unmount(&name, &record.id).await;
+                table.unmount(&name, &user).await;
             }
         });
     }
 
     /// Waits until the background releases of stopped containers are done.
-    pub(crate) async fn wait_for_unmounts(&self) {
+    pub async fn wait_for_unmounts(&self) {
         let volumes: Vec<_> = self.users().by_volume.lock().values().cloned().collect();
         let unmounted = async {
             for users in volumes {
@@ -191,8 +189,8 @@ impl VolumeTable {
     }
 
     /// A container that ran on while there was no daemon uses its volumes.
-    pub(crate) async fn readopt(&self, record: &Record) {
-        for name in volumes(record) {
+    pub async fn readopt(&self, mounts: &Mounts) {
+        for name in mounts.volumes() {
             let place = match self.foreign().get(&name) {
                 Some(known) => {
                     let place = self.foreign().mountpoint(&name, &known.driver);
@@ -201,7 +199,11 @@ impl VolumeTable {
                 None if self.driver().is_mount(&name) => Some(self.path(&name)),
                 None => continue,
             };
-            self.users().of(&name).lock().await.insert(record.id.clone());
+            self.users()
+                .of(&name)
+                .lock()
+                .await
+                .insert(mounts.container.clone());
             if let Some(place) = place {
                 self.users().places.lock().insert(name, place);
             }
@@ -209,7 +211,7 @@ impl VolumeTable {
     }
 
     /// After every container is known: what is mounted and used by nobody was left by a daemon that was killed.
-    pub(crate) async fn sweep(&self) {
+    pub async fn sweep(&self) {
         for volume in self.driver().list() {
             if self.driver().is_mount(&volume.name) && self.users().of(&volume.name).lock().await.is_empty() {
                 let (driver, owned) = (self.driver().clone(), volume.name.clone());
@@ -223,10 +225,4 @@ impl VolumeTable {
             }
         }
     }
-}
-
-/// Each once.
-pub(super) fn volumes(record: &Record) -> BTreeSet<String> {
-    let mounts = record.mounts.iter().filter(|m| m.point.kind == MountType::Volume);
-    mounts.map(|m| m.point.name.clone()).collect()
 }

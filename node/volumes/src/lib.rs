@@ -1,0 +1,29 @@
+//! The volumes of one node: which exist, who uses them, their mounts, and their contents as streams for backups and moves.
+//!
+//! [`VolumeTable`] holds the state; `drivers/volumes` stores local volumes, and plugins store the others. The crate knows
+//! containers only through [`Containers`], and never decides where a cluster's data belongs.
+//!
+//! Called by `node/engine`, and through [`Volumes`] by `api/http` and `node/tasks`.
+
+mod api;
+mod containers;
+mod data;
+mod error;
+mod locks;
+mod mounted;
+pub mod pipe;
+mod plugin;
+mod table;
+mod task_options;
+mod transfer;
+
+pub use api::Volumes;
+pub use containers::{Container, Containers, Events, Mounts};
+pub use mounted::Lease;
+pub use plugin::Foreign;
+pub use table::{ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
+
+/// 64 hex digits: the name of an anonymous volume, or of a user that is no container.
+fn new_id() -> String {
+    hex::encode(rand::random::<[u8; 32]>())
+}
