@@ -38,6 +38,7 @@ mod secret_provider;
 pub mod serve;
 mod session;
 mod start;
+mod volumes;
 
 pub use control::Control;
 pub use engines::{DIAL_TIMEOUT, DOWN, known_nodes};

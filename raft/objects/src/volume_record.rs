@@ -15,10 +15,15 @@ pub struct Volume {
     /// A volume's name, or an absolute path.
     pub name: String,
     pub node: NodeId,
+    /// For the time after the node was removed, or its host has joined again.
+    pub hostname: String,
     pub state: CopyState,
     /// Exceeds the epochs of the name's other copies at the time when this one becomes current.
     pub epoch: u64,
     pub last_user: Option<VolumeUser>,
+    /// Only while it is `Found`: it had no files when it was last surveyed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub empty: bool,
     /// See [`FoundVolume::identity`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub identity: String,
@@ -81,7 +86,7 @@ pub struct FoundVolume {
     pub external: bool,
     /// It is the locked original of a move.
     pub outgoing: bool,
-    /// It is a path, and an empty directory or neither a directory nor a regular file.
+    /// It is an empty directory, or a path that is neither a directory nor a regular file.
     pub empty: bool,
     /// For a path: equal on two nodes of one host if both see the same files.
     pub identity: String,

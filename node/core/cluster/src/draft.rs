@@ -8,7 +8,7 @@ use crate::decision::Packer;
 use crate::task::spec_bytes;
 use shoal_raft_objects::{
     Kind, NetworkId, Node, NodeId, Now, Object, Proposal, Refusal, Service, ServiceId, StopReason, Task,
-    TaskId, TaskState, Time, Write,
+    TaskId, TaskState, Time, Volume, Write,
 };
 use shoal_raft_store::{Outcome, State};
 use std::cell::OnceCell;
@@ -21,10 +21,11 @@ const BATCH_MIN: usize = 4;
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 
 /// Writes of one key go into one proposal: a slot's old and new task change together or not at all. The order is that
-/// of the proposals: nodes, then each service with its slots, then networks.
+/// of the proposals: nodes, volume records, then each service with its slots, then networks.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Group {
     Node(NodeId),
+    Volume(String),
     Slot(ServiceId, u64, NodeId),
     Network(NetworkId),
 }
@@ -37,7 +38,7 @@ pub(crate) struct Draft<'a> {
     /// For people.
     pub wall: Time,
     changed: BTreeSet<(Group, Kind, String)>,
-    appended: Vec<Write>,
+    appended: Vec<Vec<Write>>,
     batch: Batch,
 }
 
@@ -185,7 +186,24 @@ impl<'a> Draft<'a> {
 
     /// Writes that are based on the view and proposed as they are, after all others. The draft's state does not show them.
     pub fn append(&mut self, writes: Vec<Write>) {
-        self.appended.extend(writes);
+        self.appended.extend(writes.into_iter().map(|write| vec![write]));
+    }
+
+    /// Like [`Self::append`], for writes that take effect together or not at all.
+    pub fn append_together(&mut self, writes: Vec<Write>) {
+        self.appended.extend((!writes.is_empty()).then_some(writes));
+    }
+
+    /// Creates or replaces a volume's record.
+    pub fn put_volume(&mut self, record: Volume) {
+        let key = (
+            Group::Volume(record.name.clone()),
+            Kind::Volume,
+            record.id.to_string(),
+        );
+        if let Some(write) = crate::volumes::records::store(&self.state, record) {
+            self.write(key, write);
+        }
     }
 
     /// Rises with every write.
@@ -235,8 +253,8 @@ impl<'a> Draft<'a> {
         if !group.is_empty() {
             packer.add(group);
         }
-        for write in self.appended {
-            packer.add(vec![write]);
+        for writes in self.appended {
+            packer.add(writes);
         }
         packer.finish()
     }

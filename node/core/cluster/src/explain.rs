@@ -5,8 +5,8 @@
 use crate::orchestrator::{self, Slot, cron, depends, growth, is_dirty, rebalance, runs, update};
 use crate::scheduler::filter::Pipeline;
 use crate::scheduler::load_of;
-use crate::scheduler::volumes::{self, Affinity, Binding};
 use crate::secret_versions::{Versioned, successor};
+use crate::volumes::{self, Affinity, Binding};
 use crate::{node_loss, task};
 use shoal_api_types::swarm::{NodeVerdict, ServiceExplanation, WaitingReplica};
 use shoal_raft_objects::service::ModeKind;
@@ -67,7 +67,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
         resolved_image: crate::images::describe(&service.spec.task_template, service.image.as_deref()),
         waiting: not_running(wanted),
         failed: not_running(ended),
-        moves: crate::moves::statuses(state, &service.id, state.clock()),
+        moves: crate::moves::statuses(state, Some(&service.id), state.clock()),
         nodes: verdicts(state, service, &bindings(state, &slots)),
         notes,
     }
@@ -129,9 +129,9 @@ fn verdicts(state: &State, service: &Service, bindings: &[Binding]) -> Vec<NodeV
 
 fn volume_note(state: &State, slot: &Slot) -> Option<String> {
     let task = slot.wanted().last()?;
-    let binding = volumes::binding(state, task)?;
+    let binding = volumes::binding(state, task).filter(Binding::is_for_data)?;
     let note = format!("{} stays with its data: {binding}.", replica_name(state, task));
-    let drain = match Affinity::of(state, task) {
+    let drain = match volumes::affinity(state, task) {
         _ if task::is_assigned(task) => return Some(note),
         // Neither a drain nor the label releases a replica that moves.
         _ if crate::moves::pinned_node(state, task).is_some() => return Some(note),
@@ -140,7 +140,7 @@ fn volume_note(state: &State, slot: &Slot) -> Option<String> {
     };
     Some(format!(
         "{note} To start it elsewhere without the data, {drain}label the service {}=none.",
-        volumes::LABEL
+        shoal_api_types::labels::VOLUME_AFFINITY
     ))
 }
 

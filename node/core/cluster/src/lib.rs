@@ -39,9 +39,11 @@ pub mod roles;
 pub mod scheduler;
 pub mod secret_versions;
 pub mod server_names;
+pub mod stack_locks;
 mod step;
 mod task;
 pub mod validate;
+pub mod volumes;
 
 pub use decision::{Decision, PROPOSAL_BYTES_MAX, PROPOSAL_WRITES_MAX};
 pub use explain::explain;

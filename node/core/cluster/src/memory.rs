@@ -7,7 +7,7 @@ use crate::orchestrator::{depends, rebalance};
 use crate::scheduler::{Failures, Fleet};
 use crate::task::{is_assigned, is_over};
 use crate::{lease, liveness, secret_versions};
-use shoal_raft_objects::{Event, NodeId, Object, ServiceId, Task, TaskId, TaskState, Time};
+use shoal_raft_objects::{CopyState, Event, NodeId, Object, ServiceId, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -95,6 +95,8 @@ impl Memory {
             Object::Task(task) => self.observe_task(task, event, now),
             Object::Service(service) => {
                 self.services.insert(service.id.clone());
+                // Another service's task may wait for this one to share a volume, or to give it up.
+                self.room_changed |= matches!(event.old(), Some(Object::Service(old)) if old.spec.labels != service.spec.labels);
                 self.unallocated.remove(&service.id);
                 self.balanced.remove(&service.id);
             }
@@ -103,11 +105,21 @@ impl Memory {
             }
             // The history limit, the grace: settings of the cluster concern everything.
             Object::Cluster(new) => {
-                self.all |= !matches!(event.old(), Some(Object::Cluster(old)) if old.spec == new.spec);
-                self.services
-                    .extend(new.moves.iter().map(|moving| moving.service.clone()));
+                self.all |= !matches!(event.old(), Some(Object::Cluster(old)) if old.spec == new.spec && old.required_levels == new.required_levels);
+                for moving in &new.moves {
+                    let companions = moving.companions.iter().map(|companion| &companion.service);
+                    self.services.extend(companions.chain([&moving.service]).cloned());
+                }
+                // A move may have held tasks of any service.
+                self.room_changed |= crate::moves::is_progress(event);
             }
-            Object::Volume(_) => self.room_changed = true,
+            Object::Volume(record) => {
+                self.room_changed = true;
+                // A task on that node may have to leave, or be the copy's user.
+                if !matches!(record.state, CopyState::Current | CopyState::Reserved) {
+                    self.nodes.insert(record.node.clone());
+                }
+            }
             // Services may have waited for it, or lose what they had on it.
             Object::Network(_) => self.rescan(),
             object @ (Object::Secret(_) | Object::Config(_)) => {

@@ -4,9 +4,11 @@
 //! Every node is on the ingress network. Outside a full [`mesh`], only a node that has a task there is told of all others: any
 //! of them may pass it a client.
 
+use crate::allocator::fixed;
 use crate::concern::{Topic, Touched};
 use crate::task::{is_desired, is_lost, occupies};
 use crate::{mesh, port_options};
+use shoal_node_core_host::task::addresses::has_fixed;
 use shoal_raft_objects::network_entry::{EndpointEntry, PeerEntry, ServiceEntry};
 use shoal_raft_objects::{
     Attachment, ConditionKind, NetworkEntry, NetworkId, Node, NodeId, Service, Task, TaskState,
@@ -66,7 +68,10 @@ pub fn renew(
     // A task's entry depends on whether its node is in service.
     let of_nodes = touched.nodes.iter().flat_map(|id| view.tasks_of_node(id));
     let of_nodes = of_nodes.filter(|task| visible.shows(task)).map(|task| &task.id);
-    for id in touched.tasks.iter().chain(of_nodes) {
+    // Tasks that share a fixed address decide each other's entries.
+    let sharing = touched.tasks.iter().filter_map(|id| view.task(id)).filter(|task| has_fixed(&task.spec));
+    let sharing = sharing.flat_map(|task| view.tasks_of_service(&task.service_id)).map(|task| &task.id);
+    for id in touched.tasks.iter().chain(of_nodes).chain(sharing) {
         let key = format!("e/{id}");
         let entry = view.task(id).and_then(|task| visible.task(view, task));
         for either in [network_entries.get(&key).map(Arc::as_ref), entry.as_ref()] {
@@ -142,8 +147,8 @@ impl Visible {
 
     fn task(&self, view: &State, task: &Task) -> Option<NetworkEntry> {
         let node = || view.node(&task.node_id).map(|node| &**node);
-        self.shows(task)
-            .then(|| NetworkEntry::Endpoint(endpoint(task, node(), |id| self.networks.contains(id))))
+        let is_on = |id: &NetworkId| self.networks.contains(id) && !fixed::yields(view, task, id);
+        self.shows(task).then(|| NetworkEntry::Endpoint(endpoint(task, node(), is_on)))
     }
 
     fn peer(&self, view: &State, id: &NodeId) -> Option<NetworkEntry> {

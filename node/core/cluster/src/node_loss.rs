@@ -1,9 +1,9 @@
 //! A service's policy for a lost node, and its effect on a task whose node is down.
 
 use crate::orchestrator::{replica_tasks, restart};
-use crate::scheduler::volumes::is_ruled_out;
 use crate::task::{by_age, is_desired, is_over, occupies};
 use crate::validate::{Invalid, invalid};
+use crate::volumes::is_ruled_out;
 use shoal_api_types::durations;
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::{

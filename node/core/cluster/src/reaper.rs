@@ -2,8 +2,8 @@
 
 use crate::draft::Draft;
 use crate::orchestrator;
-use crate::scheduler::volumes;
 use crate::task::{is_assigned, is_over, is_wanted};
+use crate::volumes;
 use shoal_raft_objects::{ServiceId, Task, TaskState};
 use std::sync::Arc;
 

@@ -4,7 +4,7 @@ use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::task::is_lost;
-use crate::{allocator, liveness, moves, orchestrator, scheduler, secret_versions};
+use crate::{allocator, liveness, moves, orchestrator, scheduler, secret_versions, volumes};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{IdSource, NodeId, NodeState, Now, Task, Time};
 use shoal_raft_store::State;
@@ -126,6 +126,7 @@ fn mark_services(draft: &Draft<'_>, memory: &mut Memory, nodes: &BTreeSet<NodeId
 fn is_awaited(state: &State, task: &Task) -> bool {
     let service = state.service(&task.service_id);
     task.by_update
+        || (volumes::may_have_data(task) && volumes::records::enabled(state))
         || service.is_none_or(|service| service.spec_version != task.spec_version)
         || orchestrator::replica_tasks(state, task).nth(1).is_some()
 }

@@ -15,6 +15,7 @@ mod service_actions;
 mod task;
 mod users;
 mod volume_options;
+mod volume_records;
 
 use crate::manager::Manager;
 use shoal_api_backend::{ControlPlane, Error, Result};

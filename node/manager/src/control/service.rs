@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use shoal_api_backend::{Error, ReplicaMoves, Result, Services, UpdateService};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
-use shoal_node_core_cluster::{allocator, defaults, explain, node_loss, secret_versions, validate};
+use shoal_node_core_cluster::{allocator, defaults, explain, node_loss, secret_versions, validate, volumes};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
@@ -58,11 +58,12 @@ impl Services for Control {
             spec.name = self.free_name().await?;
         }
         let id = ServiceId::draw(&mut Ids);
+        let about_data = crate::volumes::before_write(&self.manager, &spec).await?;
         let decide = |state| self.creation(state, &id, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
-            warnings: with_warning(labels::service_warnings(&spec, None), warning),
+            warnings: with_warnings(labels::service_warnings(&spec, None), warning, about_data),
         })
     }
 
@@ -73,15 +74,24 @@ impl Services for Control {
         spec: api::ServiceSpec,
     ) -> Result<api::ServiceUpdateResponse> {
         let old = find_service(&self.manager.ledger.state(), id).ok();
+        let next = match options.rollback.as_str() {
+            "previous" => old.as_ref().and_then(|old| old.previous_spec.as_ref()),
+            _ => Some(&spec).filter(|spec| within_limits(spec, None).is_ok()),
+        };
+        let about_data = match next {
+            Some(next) => crate::volumes::before_write(&self.manager, next).await?,
+            None => Vec::new(),
+        };
         let decide = |state| self.change(state, id, &options, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
         Ok(api::ServiceUpdateResponse {
-            warnings: with_warning(
+            warnings: with_warnings(
                 match options.rollback.as_str() {
                     "previous" => Slice::nil(),
                     _ => labels::service_warnings(&spec, old.as_ref().map(|old| &old.spec)),
                 },
                 warning,
+                about_data,
             ),
         })
     }
@@ -90,16 +100,31 @@ impl Services for Control {
         let state = self.manager.ledger.current().await?;
         let (service, now) = (find_service(&state, id)?, self.manager.ledger.now());
         Ok(api::ServiceExplanation {
-            moves: self.manager.moves.of_service(&state, &service.id, now.clock),
+            moves: self.manager.moves.statuses(&state, Some(&service.id), now.clock),
             ..explain(&state, &service)
         })
+    }
+
+    fn project_files(&self) -> Result<&dyn shoal_api_backend::ProjectFiles> {
+        Ok(self)
     }
 
     fn moves(&self) -> Result<&dyn ReplicaMoves> {
         Ok(self)
     }
 
+    fn records(&self) -> Result<&dyn shoal_api_backend::VolumeRecords> {
+        Ok(self)
+    }
+
     async fn remove_service(&self, id: &str) -> Result<()> {
+        // The tasks of a service from before the records are the last to know where its data is.
+        let state = self.manager.ledger.state();
+        if find_service(&state, id)
+            .is_ok_and(|old| volumes::survey::of_services(&state, [&old.spec]).is_some())
+        {
+            crate::volumes::enable(&self.manager).await?;
+        }
         let decide = |state| async move {
             Ok(Write::Delete {
                 kind: Kind::Service,
@@ -161,7 +186,7 @@ impl Control {
                 changed.spec = spec;
                 if options.keep_previous
                     && options.version == service.meta.version
-                    && differs_only_in_credentials(&service.spec, &changed.spec)
+                    && differs_only_in_credentials_or_replicas(&service.spec, &changed.spec)
                 {
                     return Ok(Write::Update {
                         touched: service.meta.touched,
@@ -217,15 +242,16 @@ impl Control {
     }
 }
 
-fn with_warning(mut warnings: Slice<String>, warning: Option<String>) -> Slice<String> {
-    if let Some(warning) = warning {
+fn with_warnings(mut warnings: Slice<String>, trust: Option<String>, data: Vec<String>) -> Slice<String> {
+    for warning in trust.into_iter().chain(data) {
         warnings.0.get_or_insert_default().push(warning);
     }
     warnings
 }
 
-fn differs_only_in_credentials(old: &ServiceSpec, new: &ServiceSpec) -> bool {
+fn differs_only_in_credentials_or_replicas(old: &ServiceSpec, new: &ServiceSpec) -> bool {
     let mut old = old.clone();
+    old.mode.replicated.clone_from(&new.mode.replicated);
     old.task_template
         .set_pull_auth(new.task_template.pull_auth().cloned());
     old == *new
@@ -254,6 +280,7 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
     service_actions::check_labels(state, spec, old)?;
     node_loss::check(spec).map_err(|e| invalid_argument(&e.to_string()))?;
     labels::require_levels(ledger, spec, old).await?;
+    crate::images::project_files::check(ledger, spec).await?;
     // A service that an earlier build accepted can still be scaled.
     let same_tasks = old.is_some_and(|old| {
         old.task_template == spec.task_template && old.endpoint_spec == spec.endpoint_spec
@@ -265,6 +292,7 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
         }
         shoal_node_core_host::task::check(spec).map_err(|why| invalid_argument(&why))?;
         validate::references(state, &spec.task_template).map_err(|e| invalid_argument(&e.to_string()))?;
+        allocator::fixed::check(state, spec).map_err(|e| invalid_argument(&e.to_string()))?;
         if api::run_options::settings(&spec.task_template).is_ok_and(|all| !all.is_empty()) {
             feature_level::require(ledger, Scope::Managers, FeatureLevel::V1, "a shoal.run label").await?;
         }

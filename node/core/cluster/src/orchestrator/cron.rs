@@ -88,6 +88,8 @@ fn follow(job: &mut Service, cursor: &mut ScheduleCursor, schedule: &Schedule<'_
         )
     } else if job.runs.iter().any(|run| run.scheduled_for == Some(due)) {
         "it had run before the clock was set back".into()
+    } else if runs::has_no_tasks(job) {
+        runs::NO_TASKS.into()
     } else if runs::is_running(job) && schedule.overlap == Overlap::Skip {
         format!("run {} had not ended", job.job_iteration)
     } else {

@@ -80,6 +80,7 @@ pub(crate) fn reconcile(
     if id.is_empty() {
         return attachments(draft, id, memory);
     }
+    crate::volumes::records::observe(draft, id);
     draft.begin_batch(id);
     let Some(service) = draft.state().service(id).cloned() else {
         orphaned_service(draft, id);

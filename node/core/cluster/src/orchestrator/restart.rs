@@ -6,6 +6,7 @@ use crate::enforcer;
 use crate::node_loss::Policy;
 use crate::step::earliest;
 use crate::task::{self, is_on_lost_node, is_over, shut_down};
+use shoal_node_core_host::task::shared_network;
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::service::{RestartCondition, UpdateState};
 use shoal_raft_objects::{Service, StopReason, Task, TaskState, Time};
@@ -22,9 +23,10 @@ const RIVAL_POLL: Duration = Duration::from_secs(1);
 /// Whether the policy lets this task be followed by another. Depends on the task alone, so the answer for a task that
 /// has ended never changes.
 pub(crate) fn allowed(task: &Task) -> bool {
-    // The program never ran, or a service's task was lost with its node.
-    let is_expired = task.lease.is_some() && task.job_iteration.is_none();
-    if task.status.node_fault && (task.status.state == TaskState::Rejected || is_expired) {
+    // The program never ran, or a service's task was lost with its node or with the owner of its network.
+    let is_lost =
+        (task.lease.is_some() || shared_network::owner(&task.spec).is_some()) && task.job_iteration.is_none();
+    if task.status.node_fault && (task.status.state == TaskState::Rejected || is_lost) {
         return true;
     }
     // Docker's default would retry a scheduled run for ever, and so skip all later ones.

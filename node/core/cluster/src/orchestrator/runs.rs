@@ -12,6 +12,7 @@ use shoal_raft_store::State;
 const RUNS_MAX: usize = 20;
 /// In characters. Every write of the service carries all of its runs.
 const ERROR_MAX: usize = 200;
+pub(super) const NO_TASKS: &str = "the job has 0 replicas, so a run has no task";
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Refusal {
@@ -19,12 +20,17 @@ pub enum Refusal {
     NotAJob,
     #[error("run {0} has not ended; wait for it, or use --replace")]
     Running(u64),
+    #[error("{NO_TASKS}: scale it to 1")]
+    NoTasks,
 }
 
 /// The job with a new run that a user has requested.
 pub fn request(state: &State, job: &Service, replace: bool, now: Now) -> Result<Service, Refusal> {
     if !job.spec.mode.is_job() {
         return Err(Refusal::NotAJob);
+    }
+    if has_no_tasks(job) {
+        return Err(Refusal::NoTasks);
     }
     let schedule = Schedule::of(&job.spec).ok().flatten();
     let replaces = replace || schedule.is_some_and(|schedule| schedule.overlap == Overlap::Replace);
@@ -106,6 +112,10 @@ pub(super) fn slots(state: &State, job: &Service, iteration: u64) -> Vec<Slot> {
     slot::group(tasks.cloned().collect())
 }
 
+pub(super) fn has_no_tasks(job: &Service) -> bool {
+    matches!(job.spec.mode.kind(), ModeKind::ReplicatedJob { total: 0, .. })
+}
+
 /// Whether the last recorded run has not ended.
 pub(super) fn is_running(job: &Service) -> bool {
     job.runs.last().is_some_and(|run| run.state == RunState::Running)
@@ -165,6 +175,10 @@ fn with_outcome(mut run: Run, job: &Service, slots: &[Slot]) -> Run {
         .chain([run.started_at])
         .max();
     match last_tasks().find(|task| task.status.state != TaskState::Complete) {
+        // A forced update starts a run whatever the count is. A job without a schedule is scaled to 0 to skip it.
+        None if slots.is_empty() && cron::is_scheduled(&job.spec) => {
+            (run.state, run.error) = (RunState::Failed, NO_TASKS.into());
+        }
         None => (run.state, run.exit_code, run.error) = (RunState::Completed, Some(0), String::new()),
         Some(task) => {
             run.state = RunState::Failed;

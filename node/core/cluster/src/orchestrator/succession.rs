@@ -41,6 +41,10 @@ pub(super) fn start_time(state: &State, task: &Task) -> Option<Time> {
         let node = state
             .node(&old.node_id)
             .filter(|_| !is_on_lost_node(state, old))?;
+        // However long it takes: the old task may still write.
+        if crate::volumes::is_exclusive(state, old) {
+            return None;
+        }
         let grace = old.spec.container_spec.as_ref().and_then(|c| c.stop_grace_period);
         // A node that was down learns of the stop when it returns.
         let ordered = old.meta.changed.max(node.status.since);

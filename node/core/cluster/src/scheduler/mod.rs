@@ -13,8 +13,6 @@ mod fleet;
 pub(crate) mod rebalance;
 mod retry;
 mod spread;
-pub(crate) mod volume_names;
-pub(crate) mod volumes;
 
 pub use failures::Failures;
 pub use fleet::{Fleet, Load};
@@ -22,16 +20,16 @@ pub(crate) use fleet::{load_of, load_without};
 
 use crate::draft::Draft;
 use crate::memory::Memory;
-use crate::node_loss;
 use crate::orchestrator::succession;
 use crate::task::{PENDING, is_wanted};
+use crate::volumes;
+use crate::{moves, node_loss};
 use filter::Pipeline;
 use retry::Retry;
-use shoal_raft_objects::{ConditionKind, Node, ServiceId, Task, TaskId, TaskState};
+use shoal_raft_objects::{ConditionKind, Node, NodeId, ServiceId, Task, TaskId, TaskState};
 use spread::{Candidate, Tree};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use volume_names::VolumeName;
 
 /// So many more nodes than tasks are compared, for one that has the image.
 const SPARE_CANDIDATES: usize = 128;
@@ -56,8 +54,12 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
         with_volumes.sort_by_key(|(_, binding)| binding.nodes.len());
         draft.begin_batch(service);
         for (task, binding) in &with_volumes {
-            if !is_postponed(draft, task) {
-                place_with_volume(draft, memory, task, binding);
+            if is_postponed(draft, task) {
+                continue;
+            }
+            match volumes::depends_on_others(draft.state(), task) {
+                true => place_alone(draft, memory, task),
+                false => place_with_volume(draft, memory, task, binding),
             }
         }
     }
@@ -68,6 +70,12 @@ pub(crate) fn place(draft: &mut Draft<'_>, memory: &mut Memory, changed: &BTreeS
         place_bound(draft, memory, &bound);
         let mut by_retry: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for task in free {
+            if volumes::depends_on_others(draft.state(), &task) {
+                if !is_postponed(draft, &task) {
+                    place_alone(draft, memory, &task);
+                }
+                continue;
+            }
             by_retry
                 .entry(Retry::of(draft.state(), &task))
                 .or_default()
@@ -145,6 +153,23 @@ fn place_bound(draft: &mut Draft<'_>, memory: &mut Memory, tasks: &[Arc<Task>]) 
     }
 }
 
+/// Places a task by what was decided before it in this step.
+fn place_alone(draft: &mut Draft<'_>, memory: &mut Memory, task: &Arc<Task>) {
+    match volumes::binding(draft.state(), task) {
+        Some(binding) => place_with_volume(draft, memory, task, &binding),
+        None => {
+            let retry = Retry::of(draft.state(), task);
+            place_free(
+                draft,
+                memory,
+                &task.service_id,
+                std::slice::from_ref(task),
+                retry.as_ref(),
+            );
+        }
+    }
+}
+
 fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, binding: &volumes::Binding) {
     if binding.nodes.is_empty() {
         return refuse(draft, task, &Reasons::new(&binding.to_string(), ""));
@@ -178,6 +203,7 @@ fn place_free(
     let mut pipeline = Pipeline::new(first);
     let mut tree = Tree::new(first);
     let volumes = volumes::preferred(draft.state(), first);
+    let excluded = volumes::excluded(draft.state(), first);
     let (mut admitted, mut ideal) = (Vec::new(), 0);
     for node in memory
         .fleet
@@ -186,7 +212,7 @@ fn place_free(
     {
         let load = memory.fleet.load(&node.id);
         tree.count(node, load.of_service(service));
-        if pipeline.admits(node, load) {
+        if !excluded.contains_key(&node.id) && pipeline.admits(node, load) {
             let candidate = candidate(memory, first, &volumes, retry, node);
             ideal += usize::from(candidate.is_ideal());
             admitted.push((node, candidate));
@@ -218,7 +244,11 @@ fn place_free(
                 assign(draft, memory, task, &node);
                 tree.replace_best(candidate(memory, task, &volumes, retry, &node));
             }
-            None => refuse(draft, task, reasons.get_or_insert_with(|| Reasons::of(&pipeline))),
+            None => refuse(
+                draft,
+                task,
+                reasons.get_or_insert_with(|| Reasons::with(&pipeline, excluded.values().next())),
+            ),
         }
     }
 }
@@ -226,7 +256,7 @@ fn place_free(
 fn candidate(
     memory: &Memory,
     task: &Task,
-    volumes: &[VolumeName],
+    volumes: &[Vec<NodeId>],
     retry: Option<&Retry>,
     node: &Node,
 ) -> Candidate {
@@ -236,7 +266,10 @@ fn candidate(
         failed_last: false,
         failures: memory.failures.penalty(&node.id, service, task.spec_version),
         of_service: load.of_service(service),
-        missing_volumes: volumes.iter().filter(|name| !name.is_on(node)).count(),
+        missing_volumes: volumes
+            .iter()
+            .filter(|holders| holders.binary_search(&node.id).is_err())
+            .count(),
         total: load.total(),
         lacks_image: !crate::images::is_held(task, node),
     };
@@ -252,7 +285,11 @@ fn is_impaired(node: &Node) -> bool {
 }
 
 fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) {
-    if let Some(reason) = succession::obstacle(draft.state(), task, node) {
+    let state = draft.state();
+    let obstacle = succession::obstacle(state, task, node)
+        .or_else(|| moves::hold(state, task))
+        .or_else(|| volumes::obstacle(state, task, &node.id));
+    if let Some(reason) = obstacle {
         return refuse(draft, task, &Reasons::new(&reason, &reason));
     }
     let mut task = task.clone();
@@ -266,6 +303,7 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) 
     task.status.message = "scheduler assigned task to node".into();
     task.status.err.clear();
     task.generic = filter::resources::given(&task, node, memory.fleet.load(&node.id));
+    task.existing_volumes = volumes::records::claim(draft, &task);
     memory.fleet.occupy(&task);
     draft.update_task(task);
 }
@@ -290,7 +328,17 @@ impl Reasons {
     }
 
     fn of(pipeline: &Pipeline) -> Self {
-        Self::new(&pipeline.explain(), &pipeline.explain_nodes())
+        Self::with(pipeline, None)
+    }
+
+    /// `other` is a reason that no filter knows.
+    fn with(pipeline: &Pipeline, other: Option<&String>) -> Self {
+        let add = |text: String| match other {
+            Some(other) if text.is_empty() => other.clone(),
+            Some(other) => format!("{other}; {text}"),
+            None => text,
+        };
+        Self::new(&add(pipeline.explain()), &add(pipeline.explain_nodes()))
     }
 }
 

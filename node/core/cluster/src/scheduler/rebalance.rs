@@ -6,11 +6,11 @@
 
 use super::filter::Pipeline;
 use super::spread::Tree;
-use super::{Load, load_of, volume_names};
+use super::{Load, load_of};
 use crate::node_loss::{self, Policy};
 use crate::task::{is_wanted, occupies};
 use shoal_api_types::mount::MountType;
-use shoal_api_types::swarm::{ModeKind, RebalanceMove};
+use shoal_api_types::swarm::{ModeKind, RebalanceMove, run_options};
 use shoal_raft_objects::{Node, Service, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
@@ -27,10 +27,32 @@ pub(crate) fn obstacle(state: &State, service: &Service) -> Option<String> {
         ));
     }
     let spec = &service.spec.task_template;
-    if let Some(volume) = volume_names::sources(spec).next() {
+    if let Some(volume) = crate::volumes::sources(spec).next() {
         return Some(format!(
             "its replicas stay with their volume {volume}; see `shoal service move`"
         ));
+    }
+    if let Some(owner) = crate::volumes::network_owner(spec) {
+        return Some(format!("it uses the network of {owner}"));
+    }
+    if shoal_node_core_host::task::addresses::has_fixed(spec) {
+        return Some("its fixed address fits one task only; see `shoal service move`".into());
+    }
+    let mut others = state.services().iter();
+    if let Some(user) = others
+        .find(|other| crate::volumes::network_owner(&other.spec.task_template) == Some(&service.spec.name))
+    {
+        return Some(format!("{} uses its network", user.spec.name));
+    }
+    if let Some(volume) = shoal_api_types::labels::ServiceOptions::of(&service.spec.labels).follow {
+        return Some(format!("it follows the volume {volume}"));
+    }
+    let settings = run_options::settings(spec).unwrap_or_default();
+    if let Some(bound) = settings
+        .iter()
+        .find(|setting| setting.option.kind == run_options::Kind::PublishAddress)
+    {
+        return Some(format!("it publishes a port on {} of its node", bound.value));
     }
     let tasks = state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
     if tasks

@@ -4,7 +4,7 @@ use super::{Invalid, container, invalid, service_name};
 use crate::constraint;
 use crate::orchestrator::update::progress_deadline;
 use crate::port_options;
-use crate::scheduler::volumes::Affinity;
+use shoal_node_core_host::task::{exposed_ports, shared_network};
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::{ModeKind, PluginSpec, ResourceRequirements, run_options};
 use shoal_raft_objects::{EndpointSpec, RestartPolicy, Service, ServiceSpec, TaskSpec, UpdateConfig};
@@ -27,8 +27,10 @@ pub fn service(spec: &ServiceSpec) -> Result<(), Invalid> {
         ));
     }
     progress_deadline(spec)?;
-    Affinity::parse(spec)?;
     mode(spec)?;
+    crate::allocator::fixed::check_spec(spec)?;
+    exposed_ports(&spec.labels).map_err(Invalid)?;
+    shared_network::check(spec).map_err(Invalid)?;
     for config in [&spec.update_config, &spec.rollback_config].into_iter().flatten() {
         update(config)?;
     }

@@ -5,8 +5,9 @@
 
 use crate::orchestrator::Slot;
 use crate::scheduler::filter::Pipeline;
-use crate::scheduler::{load_of, load_without, volumes};
+use crate::scheduler::{load_of, load_without};
 use crate::task::{is_lost, is_wanted, occupies};
+use crate::volumes;
 use shoal_raft_objects::{Node, NodeId, Task, TaskId, TaskState};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};

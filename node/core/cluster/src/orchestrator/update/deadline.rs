@@ -1,32 +1,17 @@
 //! The progress deadline: how long a new task may stay in one state before its update stops.
 
-use crate::orchestrator::{Slot, nanos};
+use crate::orchestrator::Slot;
 use crate::task::{is_over, waits_for};
-use crate::validate::{Invalid, invalid};
+use crate::validate::Invalid;
 use shoal_api_types::durations;
+use shoal_node_core_host::task::start;
 use shoal_raft_objects::{Service, ServiceSpec, Task, TaskState, Time};
 use shoal_raft_store::State;
 use std::time::Duration;
 
-const LABEL: &str = shoal_api_types::labels::PROGRESS_DEADLINE;
-/// The start period of the service's health check is added.
-const DEFAULT: Duration = Duration::from_secs(10 * 60);
-
 /// The service's deadline; zero if it has none.
 pub(crate) fn progress_deadline(spec: &ServiceSpec) -> Result<Duration, Invalid> {
-    match spec.labels.get(LABEL).map(String::as_str) {
-        None => {
-            let container = spec.task_template.container_spec.as_ref();
-            let check = container.and_then(|container| container.healthcheck.as_ref());
-            Ok(DEFAULT + nanos(check.map_or(0, |check| check.start_period)))
-        }
-        Some(value) => match durations::parse(value) {
-            Some(limit) => Ok(limit),
-            None => invalid(format!(
-                "invalid label {LABEL}={value}: it should be a duration such as 90s or 15m, or 0 for no deadline"
-            )),
-        },
-    }
+    start::progress_deadline(&spec.labels, &spec.task_template).map_err(Invalid)
 }
 
 /// When `new`, which does not run yet, is overdue. All times come from the state, so a new leader finds the same.
@@ -54,5 +39,5 @@ pub(super) fn explain(state: &State, service: &Service, overdue: &Task) -> Strin
 
 /// An earlier build may have stored any value under the label.
 fn limit(service: &Service) -> Duration {
-    progress_deadline(&service.spec).unwrap_or(DEFAULT)
+    progress_deadline(&service.spec).unwrap_or(start::DEADLINE_DEFAULT)
 }

@@ -21,6 +21,7 @@ use super::{Scene, current, rebalance, succession};
 use crate::step::earliest;
 use crate::task::{self, is_over, shut_down};
 use policy::UpdatePolicy;
+use shoal_node_core_host::task::addresses::has_fixed;
 use shoal_raft_objects::{NodeId, Service, StopReason, Task, TaskState, Time};
 use status::Cause;
 use std::sync::Arc;
@@ -200,7 +201,14 @@ fn replace(scene: &mut Scene<'_, '_>, service: &Service, slot: &Slot, start_firs
     new.by_update = true;
     // Only what runs can be left running meanwhile.
     let running = slot.wanted().find(|task| task.status.state == TaskState::Running);
-    if let Some(running) = running.filter(|old| start_first && old.lease.is_none() && new.lease.is_none()) {
+    let may_overlap = |old: &Task| {
+        !has_fixed(&old.spec)
+            && !has_fixed(&new.spec)
+            && old.lease.is_none()
+            && new.lease.is_none()
+            && !crate::volumes::is_exclusive(scene.draft.state(), old)
+    };
+    if let Some(running) = running.filter(|old| start_first && may_overlap(old)) {
         // What an update before this one had begun is not waited for: two at a time, never three.
         for old in slot.wanted().filter(|old| old.id != running.id) {
             shut_down(scene.draft, old, TaskState::Shutdown, StopReason::Updated);

@@ -3,8 +3,9 @@
 use crate::node_loss;
 use crate::orchestrator::Slot;
 use crate::scheduler::filter::{Pipeline, disk};
-use crate::scheduler::{load_of, volumes};
+use crate::scheduler::load_of;
 use crate::task::prototype;
+use crate::volumes;
 use shoal_raft_objects::{Service, Task, TaskState};
 use shoal_raft_store::State;
 

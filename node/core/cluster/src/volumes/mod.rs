@@ -1,0 +1,159 @@
+//! Where the data of replicas is, and the two rules that protect it.
+//!
+//! Each node's copy of a local volume has a record. A strict replica starts only on the current copy of data that exists
+//! ([`placement`]), and only beside writers with which it declares to share it ([`writers`]). Other replicas find their data by the
+//! same records, but do not always wait for it.
+//!
+//! The leader's step keeps the [`records`] in line with the tasks. The manager adds what the nodes report in a [`survey`], and
+//! answers a deploy with a [`plan()`].
+
+mod copies;
+mod names;
+mod placement;
+mod plan;
+pub mod records;
+pub mod survey;
+#[cfg(test)]
+mod tests;
+mod writers;
+
+pub(crate) use copies::is_external;
+pub(crate) use names::{VolumeName, sources};
+pub use names::{is_local, is_system_path};
+pub(crate) use placement::{
+    Binding, binding, describe, excluded, is_outdated, is_ruled_out, last_user, preferred,
+};
+pub use plan::{note_silent_nodes, plan, warnings, warnings_of_unused};
+pub(crate) use shoal_api_types::labels::Affinity;
+pub(crate) use writers::{is_exclusive, obstacle};
+
+use shoal_api_types::event::STACK;
+use shoal_api_types::labels::{NETWORK_OF, ServiceOptions};
+use shoal_api_types::swarm::ModeKind;
+use shoal_raft_objects::{Annotations, NodeId, ServiceSpec, Task, TaskSpec};
+use shoal_raft_store::State;
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A task with its service's settings as they are now, so that a new label releases a task that waits.
+struct Replica<'a> {
+    state: &'a State,
+    task: &'a Task,
+    /// None if the service was removed.
+    spec: Option<&'a ServiceSpec>,
+    options: ServiceOptions<'a>,
+    /// By volume, the node on which the slot last ran with it.
+    history: OnceCell<BTreeMap<String, &'a NodeId>>,
+}
+
+impl<'a> Replica<'a> {
+    fn of(state: &'a State, task: &'a Task) -> Self {
+        Self::with(
+            state,
+            task,
+            state.service(&task.service_id).map(|service| &service.spec),
+        )
+    }
+
+    fn with(state: &'a State, task: &'a Task, spec: Option<&'a ServiceSpec>) -> Self {
+        let labels = spec.map_or(&task.service.labels, |spec| &spec.labels);
+        Self {
+            state,
+            task,
+            spec,
+            options: ServiceOptions::of(labels),
+            history: OnceCell::new(),
+        }
+    }
+
+    fn is_strict(&self) -> bool {
+        self.options.affinity == Affinity::Strict
+    }
+
+    fn is_job(&self) -> bool {
+        self.spec
+            .map_or(self.task.job_iteration.is_some(), |spec| spec.mode.is_job())
+    }
+
+    /// Whether the service has one copy of a volume, rather than one for each replica.
+    fn has_one_copy(&self) -> bool {
+        let is_scaled =
+            |spec: &ServiceSpec| matches!(spec.mode.kind(), ModeKind::Replicated { replicas: 2.. });
+        self.options.group.is_some() || !self.spec.is_some_and(is_scaled)
+    }
+
+    fn stack(&self) -> &str {
+        self.task.service.labels.get(STACK).map_or("", String::as_str)
+    }
+}
+
+pub(crate) fn affinity(state: &State, task: &Task) -> Affinity {
+    Replica::of(state, task).options.affinity
+}
+
+/// The volumes and host paths whose place concerns the task.
+pub(crate) fn names(state: &State, task: &Task) -> Vec<VolumeName> {
+    Replica::of(state, task).names()
+}
+
+/// The nodes that have the replica's data under `name`, or may have it.
+pub(crate) fn holders(state: &State, task: &Task, name: &VolumeName) -> Vec<NodeId> {
+    Replica::of(state, task).place(name).nodes()
+}
+
+/// Whether the task's node depends on the nodes that other tasks get in the same step.
+pub(crate) fn depends_on_others(state: &State, task: &Task) -> bool {
+    let replica = Replica::of(state, task);
+    network_owner(&task.spec).is_some()
+        || ((replica.is_strict() || replica.options.group.is_some()) && !replica.names().is_empty())
+}
+
+/// The service whose network namespace the task joins.
+pub(crate) fn network_owner(spec: &TaskSpec) -> Option<&str> {
+    spec.container_spec
+        .as_ref()?
+        .labels
+        .get(NETWORK_OF)
+        .map(String::as_str)
+}
+
+/// A cheap test that is false for most tasks without data.
+pub(crate) fn may_have_data(task: &Task) -> bool {
+    let container = task.status.container.as_ref();
+    task.spec.mounts().next().is_some() || container.is_some_and(|container| container.writes_volume)
+}
+
+/// A task for each replica that `spec` has or would get, up to a bound. A service at 0 replicas still has its data.
+fn prototypes(state: &State, spec: &ServiceSpec) -> Vec<Task> {
+    const REPLICAS_MAX: u64 = 256;
+    const MOUNTS_MAX: u64 = 4_096;
+    let max = (MOUNTS_MAX / spec.task_template.mounts().count().max(1) as u64).clamp(1, REPLICAS_MAX);
+    let count = match spec.mode.kind() {
+        ModeKind::Replicated { replicas } => replicas,
+        ModeKind::ReplicatedJob { total, .. } => total,
+        ModeKind::Global | ModeKind::GlobalJob => return Vec::new(),
+    };
+    let id = state.service_named(&spec.name).map(|service| service.id.clone());
+    let wanted = id.iter().flat_map(|id| state.tasks_of_service(id));
+    let wanted = wanted.filter(|task| crate::is_wanted(task));
+    let taken: BTreeSet<u64> = wanted.map(|task| task.slot).collect();
+    let free = (1..).filter(|slot| !taken.contains(slot));
+    let first = Task {
+        // Attached containers have the empty id.
+        service_id: id.unwrap_or_else(|| "new".into()),
+        service: Annotations {
+            name: spec.name.clone(),
+            labels: spec.labels.clone(),
+        },
+        spec: spec.task_template.clone().into(),
+        ..Task::default()
+    };
+    let slots = taken.iter().copied().chain(free);
+    let slots = slots.take(count.clamp(1, max) as usize);
+    slots
+        .map(|slot| Task {
+            slot,
+            ..first.clone()
+        })
+        .collect()
+}

@@ -1,0 +1,314 @@
+//! Changes of the records: by what tasks do, by moves and by users.
+//!
+//! The step derives its changes from the tasks each time, so a proposal that is refused loses nothing.
+
+use super::copies::is_external;
+use super::{Replica, VolumeName, may_have_data};
+use crate::draft::Draft;
+use crate::task::{by_age, is_assigned, is_on_lost_node, occupies};
+use shoal_api_types::swarm::VolumeRecord;
+use shoal_raft_objects::{
+    CopyState, FeatureLevel, NodeId, ServiceId, Task, TaskState, Volume, VolumeUser, Write,
+};
+use shoal_raft_store::State;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Whether all managers can store records, and no older one can join.
+pub fn enabled(state: &State) -> bool {
+    let level = state
+        .cluster()
+        .map(|cluster| cluster.required_levels.of(shoal_raft_objects::Role::Manager));
+    level >= Some(FeatureLevel::V5)
+}
+
+pub fn get<'a>(state: &'a State, name: &str, node: &NodeId) -> Option<&'a Arc<Volume>> {
+    state.volume(&Volume::id_of(name, node))
+}
+
+pub fn named<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Arc<Volume>> {
+    state
+        .volumes()
+        .named(name)
+        .filter(move |record| record.name == name)
+}
+
+/// The tasks that have the copy mounted, or had.
+pub(super) fn users<'a>(state: &'a State, copy: &'a Volume) -> impl Iterator<Item = &'a Arc<Task>> {
+    let tasks = state.tasks_of_node(&copy.node);
+    tasks
+        .filter(|task| is_assigned(task) && may_have_data(task))
+        .filter(|task| {
+            let replica = Replica::of(state, task);
+            let mut names = replica.names().into_iter().chain(replica.paths(&task.spec));
+            names.any(|name| name.mounted && name.at(state, &copy.node) == copy.name)
+        })
+}
+
+pub(super) fn is_moving(state: &State, name: &str) -> bool {
+    let moves = crate::moves::all(state)
+        .iter()
+        .filter(|moving| !moving.phase.is_over());
+    moves
+        .flat_map(|moving| moving.volumes.iter().chain(&moving.uncopied))
+        .any(|volume| volume.source == name || volume.target == name)
+}
+
+/// The write that stores `record`, unless it is stored already.
+pub(crate) fn store(state: &State, record: Volume) -> Option<Write> {
+    match state.volume(&record.id) {
+        None => Some(Write::Create(record.into())),
+        Some(old) => (**old != record).then(|| Write::Update {
+            touched: old.meta.touched,
+            object: record.into(),
+        }),
+    }
+}
+
+/// The record of a copy in the state `to`.
+pub(super) fn changed(state: &State, name: &str, node: &NodeId, to: CopyState) -> Volume {
+    let mut record = get(state, name, node).map_or_else(
+        || Volume::new(name, node, CopyState::Removed),
+        |old| Volume::clone(old),
+    );
+    if to == CopyState::Current && record.state != to {
+        record.epoch = named(state, name).map(|other| other.epoch).max().unwrap_or(0) + 1;
+    }
+    if matches!(to, CopyState::Removed | CopyState::Released) {
+        record.last_user = None;
+    }
+    if let Some(node) = state.node(node) {
+        record.hostname.clone_from(&node.description.hostname);
+    }
+    record.empty &= to == CopyState::Found;
+    record.state = to;
+    record
+}
+
+/// None if that changes nothing, or if the cluster keeps no records.
+pub fn mark(state: &State, name: &str, node: &NodeId, to: CopyState) -> Option<Write> {
+    store(state, changed(state, name, node, to)).filter(|_| enabled(state))
+}
+
+/// The data of the copy `from` continues in the copy `to`.
+pub fn hand_over(state: &State, from: (&str, &NodeId), to: (&str, &NodeId)) -> Vec<Write> {
+    let old = changed(state, from.0, from.1, CopyState::Outdated);
+    let mut new = changed(state, to.0, to.1, CopyState::Current);
+    new.epoch = new.epoch.max(old.epoch + 1);
+    new.last_user.clone_from(&old.last_user);
+    let both = [old, new].into_iter().filter(|_| enabled(state));
+    both.filter_map(|record| store(state, record)).collect()
+}
+
+/// Records the copies that the service's tasks have run with.
+pub(crate) fn observe(draft: &mut Draft<'_>, service: &ServiceId) {
+    if !enabled(draft.state()) {
+        return;
+    }
+    let tasks = draft.state().tasks_of_service(service);
+    let tasks = tasks.filter(|task| task.slot != 0 && is_assigned(task) && may_have_data(task));
+    let mut tasks: Vec<Arc<Task>> = tasks.cloned().collect();
+    tasks.sort_by(|a, b| by_age(b, a));
+    let mut superseded = BTreeSet::new();
+    for task in &tasks {
+        for name in super::names(draft.state(), task)
+            .iter()
+            .filter(|name| name.mounted)
+        {
+            let key = (task.slot, name.shown(None));
+            if superseded.contains(&key) {
+                continue;
+            }
+            if let Some(record) = Replica::of(draft.state(), task).observed(name) {
+                draft.put_volume(record);
+            }
+            if task.status.container.is_some() {
+                superseded.insert(key);
+            }
+        }
+    }
+}
+
+/// Records that `task` gets its copies on its node. Returns those that have to exist there, if it is strict.
+pub(crate) fn claim(draft: &mut Draft<'_>, task: &Task) -> Vec<String> {
+    let mut existing = Vec::new();
+    if !enabled(draft.state()) || task.slot == 0 {
+        return existing;
+    }
+    for name in super::names(draft.state(), task)
+        .iter()
+        .filter(|name| name.mounted)
+    {
+        let (state, node) = (draft.state(), &task.node_id);
+        let (replica, text) = (Replica::of(state, task), name.at(state, node));
+        // The move records its target when the copy is complete.
+        if is_external(state, name, node) || (!task.move_id.is_empty() && is_moving(state, &text)) {
+            continue;
+        }
+        let to = match get(state, &text, node).map(|record| record.state) {
+            Some(CopyState::Current | CopyState::Found) if replica.is_strict() => {
+                existing.push(text.clone());
+                CopyState::Current
+            }
+            Some(CopyState::Current | CopyState::Found) => continue,
+            None if !replica.is_strict() => continue,
+            _ if name.generated => continue,
+            _ => CopyState::Reserved,
+        };
+        let record = replica.used(changed(state, &text, node, to));
+        let one_copy = replica.has_one_copy();
+        draft.put_volume(record);
+        if one_copy {
+            cancel_reservations(draft, &text, node);
+        }
+    }
+    existing
+}
+
+/// Ends the reservations of `name` on other nodes than `kept` that no task has.
+pub(super) fn cancel_reservations(draft: &mut Draft<'_>, name: &str, kept: &NodeId) {
+    let state = draft.state();
+    let unused = named(state, name).filter(|record| {
+        record.state == CopyState::Reserved
+            && record.node != *kept
+            && !users(state, record).any(|task| occupies(task))
+    });
+    let ended: Vec<_> = unused
+        .map(|record| changed(state, name, &record.node, CopyState::Removed))
+        .collect();
+    ended.into_iter().for_each(|record| draft.put_volume(record));
+}
+
+impl Replica<'_> {
+    fn observed(&self, name: &VolumeName) -> Option<Volume> {
+        use CopyState::*;
+        let (state, task) = (self.state, self.task);
+        let text = name.at(state, &task.node_id);
+        let container = task.status.container.as_ref();
+        let has_run = container.is_some();
+        let may_have_run = has_run || matches!(task.status.state, TaskState::Failed | TaskState::Orphaned);
+        let is_sure =
+            !name.generated || container.is_some_and(|status| status.generated_volumes.contains(&text));
+        let to = match get(state, &text, &task.node_id).map(|record| record.state) {
+            _ if is_external(state, name, &task.node_id) => return None,
+            Some(Current | Found) if has_run => Current,
+            Some(Reserved) if may_have_run => Current,
+            None if has_run && is_sure => Current,
+            Some(Removed) if has_run && is_sure && occupies(task) => Current,
+            None if is_sure && self.is_strict() && occupies(task) && task.move_id.is_empty() => Reserved,
+            _ => return None,
+        };
+        Some(self.used(changed(state, &text, &task.node_id, to)))
+    }
+
+    /// Makes the task the copy's last user. A service that may leave its data does not displace one that may not.
+    fn used(&self, mut record: Volume) -> Volume {
+        let task = self.task;
+        let displaces = record.last_user.as_ref().is_none_or(|last| {
+            last.index < task.meta.version
+                && (self.is_strict() || !last.strict || last.service == task.service.name)
+        });
+        if displaces {
+            record.last_user = Some(VolumeUser {
+                service: task.service.name.clone(),
+                slot: task.slot,
+                stack: self.stack().to_owned(),
+                strict: self.is_strict(),
+                index: task.meta.version,
+                at: task.meta.created_at,
+            });
+        }
+        record
+    }
+}
+
+/// Makes the copy on `node` the current one, and all others outdated.
+pub fn choose(state: &State, name: &str, node: &NodeId) -> Result<Vec<Write>, String> {
+    let records = chosen(state, name, node)?.into_iter();
+    Ok(records.filter_map(|record| store(state, record)).collect())
+}
+
+pub(super) fn chosen(state: &State, name: &str, node: &NodeId) -> Result<Vec<Volume>, String> {
+    let record = get(state, name, node).filter(|record| record.state != CopyState::Removed);
+    if record.ok_or("the node has no such volume")?.state == CopyState::External {
+        return Ok(Vec::new());
+    }
+    let is_live = |other: &&Arc<Volume>| matches!(other.state, CopyState::Current | CopyState::Reserved);
+    let others: Vec<_> = named(state, name)
+        .filter(|other| other.node != *node)
+        .filter(is_live)
+        .collect();
+    check_idle(state, name, others.iter().copied())?;
+    let ended = others.iter().map(|other| match other.state {
+        CopyState::Current => changed(state, name, &other.node, CopyState::Outdated),
+        _ => changed(state, name, &other.node, CopyState::Released),
+    });
+    let mut own = changed(state, name, node, CopyState::Current);
+    let last = others
+        .iter()
+        .filter_map(|other| other.last_user.as_ref())
+        .max_by_key(|user| user.index);
+    own.last_user = own.last_user.or(last.cloned());
+    Ok(ended.chain([own]).collect())
+}
+
+/// Gives up the copy on `node`, or all copies.
+pub fn release(state: &State, name: &str, node: Option<&NodeId>) -> Result<Vec<Write>, String> {
+    let all = named(state, name).filter(|record| node.is_none_or(|node| record.node == *node));
+    let all: Vec<_> = all
+        .filter(|record| !matches!(record.state, CopyState::Removed | CopyState::External))
+        .collect();
+    all.first().ok_or("no such local volume is recorded")?;
+    check_idle(state, name, all.iter().copied())?;
+    Ok(all
+        .iter()
+        .filter_map(|record| mark(state, name, &record.node, CopyState::Released))
+        .collect())
+}
+
+fn check_idle<'a>(
+    state: &'a State,
+    name: &str,
+    copies: impl Iterator<Item = &'a Arc<Volume>>,
+) -> Result<(), String> {
+    if is_moving(state, name) {
+        return Err("it is being moved: wait for that, or cancel the move".into());
+    }
+    let mut tasks = copies.flat_map(|copy| users(state, copy));
+    // One that is about to be refused for a missing volume must not block the remedy.
+    let has_started = |task: &Task| task.status.state >= TaskState::Ready;
+    match tasks.find(|task| occupies(task) && has_started(task) && !is_on_lost_node(state, task)) {
+        Some(task) => Err(format!(
+            "task {} uses the copy on {}: scale its service to 0 first",
+            task.name(),
+            state.node(&task.node_id).map_or("", |node| node.display_name())
+        )),
+        None => Ok(()),
+    }
+}
+
+/// The records as users see them.
+pub fn list(state: &State, name: Option<&str>) -> Vec<VolumeRecord> {
+    let all = state.volumes().iter();
+    let all = all
+        .filter(|record| record.state != CopyState::Removed && name.is_none_or(|name| name == record.name));
+    let show = |record: &Arc<Volume>| {
+        let user = record.last_user.as_ref();
+        VolumeRecord {
+            name: record.name.clone(),
+            node_id: record.node.to_string(),
+            node: state
+                .node(&record.node)
+                .map_or("", |node| node.display_name())
+                .to_owned(),
+            state: record.state,
+            epoch: record.epoch,
+            last_user: user
+                .map(|user| format!("{}.{}", user.service, user.slot))
+                .unwrap_or_default(),
+            last_used_at: user.map(|user| shoal_api_types::Timestamp::from_unix_nanos(user.at.0.into())),
+            stack: user.map(|user| user.stack.clone()).unwrap_or_default(),
+        }
+    };
+    all.map(show).collect()
+}

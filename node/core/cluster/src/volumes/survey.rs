@@ -1,0 +1,229 @@
+//! What to ask the nodes about their volumes, and the records that follow from their reports.
+
+use super::records::{self, changed, users};
+use super::{Affinity, Replica, prototypes};
+use crate::task::{is_wanted, occupies};
+use shoal_raft_objects::{
+    CopyState, FoundVolume, Kind, NodeId, NodeState, ServiceSpec, TaskState, Volume, VolumeQuery,
+    VolumeStorage, Write,
+};
+use shoal_raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A reservation that no task has taken up ends after this.
+const RESERVATION: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// By node. A node that has not responded is absent.
+pub type Reports = BTreeMap<NodeId, Vec<FoundVolume>>;
+
+/// The query for the data of these services; None if they can have none.
+pub fn of_services<'a>(
+    state: &State,
+    specs: impl IntoIterator<Item = &'a ServiceSpec>,
+) -> Option<VolumeQuery> {
+    let (mut names, mut services) = (BTreeSet::new(), BTreeSet::new());
+    for spec in specs {
+        for task in prototypes(state, spec) {
+            let replica = Replica::with(state, &task, Some(spec));
+            if replica.options.affinity == Affinity::None {
+                break;
+            }
+            services.extend(replica.generates_names().then(|| spec.name.clone()));
+            // A name with the node in it is found by the nodes' regular reports.
+            names.extend(
+                replica
+                    .names()
+                    .iter()
+                    .filter_map(|name| name.fixed().map(str::to_owned)),
+            );
+        }
+    }
+    (!names.is_empty() || !services.is_empty()).then(|| VolumeQuery {
+        names: names.into_iter().collect(),
+        services: services.into_iter().collect(),
+        adopt: false,
+    })
+}
+
+/// The query for the services whose tasks wait for their data, or were refused for its absence.
+pub fn of_waiting(state: &State) -> Option<VolumeQuery> {
+    let services = state.services().iter().filter(|service| {
+        let options = shoal_api_types::labels::ServiceOptions::of(&service.spec.labels);
+        let may_wait = options.compose || service.spec.task_template.mounts().next().is_some();
+        may_wait
+            && state
+                .tasks_of_service(&service.id)
+                .any(|task| match task.status.state {
+                    TaskState::Pending => is_wanted(task) && task.status.err.contains("volume "),
+                    TaskState::Rejected => {
+                        !task.existing_volumes.is_empty()
+                            && state.clock().since(task.meta.entered) < Duration::from_secs(60)
+                    }
+                    _ => false,
+                })
+    });
+    of_services(state, services.map(|service| &service.spec))
+}
+
+/// The records that their nodes' regular reports do not confirm, as a query for each of these nodes.
+pub fn of_unconfirmed(state: &State) -> BTreeMap<NodeId, VolumeQuery> {
+    let mut queries: BTreeMap<NodeId, VolumeQuery> = BTreeMap::new();
+    for record in state.volumes().iter() {
+        let node = state.node(&record.node);
+        if let Some(node) = node.filter(|node| node.status.state == NodeState::Ready)
+            && (record.state == CopyState::Reserved || !is_reported(state, &record.name, &node.id))
+        {
+            queries
+                .entry(node.id.clone())
+                .or_default()
+                .names
+                .push(record.name.clone());
+        }
+    }
+    queries
+}
+
+/// Deletes the records of removed nodes, except those of data that was in use: only a user gives that up.
+pub fn forget_removed_nodes(state: &State) -> Vec<Write> {
+    let gone = state.volumes().iter().filter(|record| {
+        state.node(&record.node).is_none()
+            && record.state != CopyState::Current
+            && users(state, record).next().is_none()
+    });
+    gone.map(|record| delete(record)).collect()
+}
+
+/// `state` must be from before the query was sent. A record that has changed since then refuses its write.
+pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write> {
+    let prefixes: Vec<String> = query
+        .services
+        .iter()
+        .map(|service| format!("{service}."))
+        .collect();
+    let recorded = prefixes
+        .iter()
+        .flat_map(|prefix| state.volumes().with_prefix(prefix));
+    let known: BTreeSet<&str> = query
+        .names
+        .iter()
+        .chain(recorded.map(|record| &record.name))
+        .map(String::as_str)
+        .collect();
+    let services: BTreeSet<&str> = query.services.iter().map(String::as_str).collect();
+    let is_generated = |name: &&str| {
+        name.split_once('.')
+            .is_some_and(|(service, _)| services.contains(service))
+    };
+    let mut writes = Vec::new();
+    for (node, found) in reports.iter().filter(|_| records::enabled(state)) {
+        let found: BTreeMap<&str, &FoundVolume> =
+            found.iter().map(|found| (found.name.as_str(), found)).collect();
+        let new = found
+            .keys()
+            .copied()
+            .filter(|name| is_generated(name) && !known.contains(name));
+        for name in known
+            .iter()
+            .copied()
+            .chain(new)
+            .filter(|name| !records::is_moving(state, name))
+        {
+            match found.get(name) {
+                Some(found) => match before_rejoining(state, node, found) {
+                    Some(old) => writes.extend(records::hand_over(state, (name, &old.node), (name, node))),
+                    None => writes.extend(present(state, node, found)),
+                },
+                None => writes.extend(absent(state, name, node)),
+            }
+        }
+    }
+    writes
+}
+
+/// The record of the same copy from before its host left the cluster and joined again, or before a restore of the cluster.
+fn before_rejoining<'a>(state: &'a State, id: &NodeId, found: &'a FoundVolume) -> Option<&'a Arc<Volume>> {
+    let is_new =
+        !(found.empty || found.external || found.outgoing) && records::get(state, &found.name, id).is_none();
+    let node = state.node(id).filter(|_| is_new)?;
+    let mut namesakes = state
+        .nodes()
+        .iter()
+        .filter(|other| other.description.hostname == node.description.hostname);
+    if namesakes.any(|other| other.id != *id && other.status.state != NodeState::Down) {
+        return None;
+    }
+    records::named(state, &found.name).find(|old| {
+        old.state == CopyState::Current
+            && old.hostname == node.description.hostname
+            && old.meta.updated_at < node.meta.created_at
+    })
+}
+
+fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
+    use CopyState::*;
+    let old = records::get(state, &found.name, node);
+    let to = match old.map(|old| old.state) {
+        _ if found.external => External,
+        Some(Released) => Released,
+        // After `volume use`, a restore with --force is all that the original needs.
+        Some(Current) => Current,
+        _ if found.outgoing => Outdated,
+        Some(Outdated) => Outdated,
+        Some(Reserved) if found.empty => Reserved,
+        Some(Reserved) if old.is_some_and(|old| old.last_user.is_some()) => Current,
+        // An empty folder is no reason to choose a node.
+        _ if found.empty && found.name.starts_with('/') => return absent(state, &found.name, node),
+        _ => Found,
+    };
+    let mut record = changed(state, &found.name, node, to);
+    if to == Found {
+        record.empty = found.empty;
+        record.identity = found.identity.chars().take(128).collect();
+    }
+    records::store(state, record)
+}
+
+fn absent(state: &State, name: &str, node: &NodeId) -> Option<Write> {
+    let removed = || records::mark(state, name, node, CopyState::Removed);
+    let is_reported = is_reported(state, name, node);
+    let Some(record) = records::get(state, name, node) else {
+        return is_reported.then(removed).flatten();
+    };
+    let tasks: Vec<_> = users(state, record).collect();
+    let is_kept = match record.state {
+        CopyState::Reserved => {
+            tasks.iter().any(|task| occupies(task)) || state.clock().since(record.meta.changed) < RESERVATION
+        }
+        // A folder is also missing while its disk is not mounted.
+        CopyState::Current if name.starts_with('/') => {
+            tasks.iter().any(|task| task.desired < TaskState::Remove)
+        }
+        _ => tasks
+            .iter()
+            .any(|task| occupies(task) && task.status.state >= TaskState::Ready),
+    };
+    match is_kept {
+        true => None,
+        false if is_reported || !tasks.is_empty() => removed(),
+        false => Some(delete(record)),
+    }
+}
+
+fn is_reported(state: &State, name: &str, node: &NodeId) -> bool {
+    let storages = [VolumeStorage::Local, VolumeStorage::External];
+    state.node(node).is_some_and(|node| {
+        storages
+            .into_iter()
+            .any(|storage| node.holds_volume(name, storage))
+    })
+}
+
+fn delete(record: &Volume) -> Write {
+    Write::Delete {
+        kind: Kind::Volume,
+        id: record.id.to_string(),
+        touched: Some(record.meta.touched),
+    }
+}

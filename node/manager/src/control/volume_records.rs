@@ -1,0 +1,130 @@
+//! `/shoal/volume-records`.
+
+use super::Control;
+use crate::ledger::WriteError;
+use async_trait::async_trait;
+use shoal_api_backend::{Class, Error, Result, VolumeRecords};
+use shoal_api_types::swarm::{VolumePlan, VolumePlanRequest, VolumeRecord};
+use shoal_node_core_cluster::validate;
+use shoal_node_core_cluster::volumes::{self, records, survey};
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{NodeId, VolumeQuery, Write};
+
+/// Twice the services of the largest stack.
+const SERVICES_MAX: usize = 2_000;
+const NAME_BYTES_MAX: usize = 4_096;
+
+#[async_trait]
+impl VolumeRecords for Control {
+    async fn volume_records(&self, name: Option<&str>) -> Result<Vec<VolumeRecord>> {
+        match name {
+            Some(name) => self.look_for(name).await?,
+            None => self.require_records().await?,
+        }
+        Ok(records::list(&self.manager.ledger.current().await?, name))
+    }
+
+    async fn plan_volumes(&self, request: VolumePlanRequest) -> Result<VolumePlan> {
+        if request.services.len() > SERVICES_MAX {
+            return Err(Error::invalid(format!(
+                "a plan has at most {SERVICES_MAX} services"
+            )));
+        }
+        for spec in &request.services {
+            let checked = validate::service_name(&spec.name).map_err(|why| why.to_string());
+            checked
+                .and_then(|()| validate::service_limits(spec, None).map_err(|why| why.to_string()))
+                .map_err(Error::invalid)?;
+        }
+        self.require_records().await?;
+        let ledger = &self.manager.ledger;
+        let state = ledger.current().await?;
+        let mut nodes = state.nodes().iter();
+        if !request.data_node.is_empty() && !nodes.any(|node| node.description.hostname == request.data_node)
+        {
+            self.find_node(&state, &request.data_node)?;
+        }
+        let reports = match survey::of_services(&state, &request.services) {
+            Some(mut query) => {
+                query.adopt = request.reserve;
+                crate::volumes::survey(&self.manager, &query, None).await?
+            }
+            None => survey::Reports::new(),
+        };
+        'plans: loop {
+            let state = ledger.current().await?;
+            let (mut plan, proposals) = volumes::plan(&state, ledger.now(), &request, &reports);
+            volumes::note_silent_nodes(&state, &reports, &mut plan);
+            for proposal in proposals {
+                match ledger.write(proposal.writes).await {
+                    Ok(_) => {}
+                    Err(WriteError::Refused(_)) => continue 'plans,
+                    Err(other) => return Err(other.into()),
+                }
+            }
+            return Ok(plan);
+        }
+    }
+
+    async fn use_volume(&self, name: &str, node: &str) -> Result<()> {
+        self.change_records(name, |state| {
+            let chosen = records::choose(state, name, &self.find_node(state, node)?.id);
+            chosen.map_err(|why| Error::conflict(format!("could not use volume {name} on {node}: {why}")))
+        })
+        .await
+    }
+
+    async fn release_volume(&self, name: &str, node: Option<&str>) -> Result<()> {
+        self.change_records(name, |state| {
+            // A removed node is known only by the id in its records.
+            let id = |node: &str| match records::get(state, name, &NodeId::from(node)) {
+                Some(record) => Ok(record.node.clone()),
+                None => self.find_node(state, node).map(|node| node.id.clone()),
+            };
+            let released = records::release(state, name, node.map(id).transpose()?.as_ref());
+            released.map_err(|why| Error::conflict(format!("could not release volume {name}: {why}")))
+        })
+        .await
+    }
+}
+
+impl Control {
+    async fn require_records(&self) -> Result<()> {
+        match crate::volumes::enable(&self.manager).await? {
+            true => Ok(()),
+            false => Err(Error::new(
+                Class::NotImplemented,
+                "volume records need a newer version of Shoal on every manager: finish the upgrade",
+            )),
+        }
+    }
+
+    async fn look_for(&self, name: &str) -> Result<()> {
+        if name.len() > NAME_BYTES_MAX {
+            return Err(Error::invalid(format!(
+                "a volume's name has at most {NAME_BYTES_MAX} bytes"
+            )));
+        }
+        self.require_records().await?;
+        let query = VolumeQuery {
+            names: vec![name.to_owned()],
+            ..VolumeQuery::default()
+        };
+        crate::volumes::survey(&self.manager, &query, None)
+            .await
+            .map(drop)
+    }
+
+    async fn change_records(&self, name: &str, change: impl Fn(&State) -> Result<Vec<Write>>) -> Result<()> {
+        self.look_for(name).await?;
+        let ledger = &self.manager.ledger;
+        loop {
+            let writes = change(&ledger.current().await?)?;
+            match ledger.write(writes).await {
+                Ok(_) => return Ok(()),
+                Err(WriteError::Refused(_)) => {}
+                Err(other) => return Err(other.into()),
+            }
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! Surveys of the nodes' volumes. `core/cluster::volumes` decides what to ask and what to record.
+
+pub(crate) mod background;
+
+use crate::feature_level::{self, Scope};
+use crate::images::queries;
+use crate::ledger::WriteError;
+use crate::manager::Manager;
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::labels::ServiceOptions;
+use shoal_api_wire::dispatcher::ImageQueryKind;
+use shoal_api_wire::membership::QueryImageRequest;
+use shoal_node_core_cluster::PROPOSAL_WRITES_MAX;
+use shoal_node_core_cluster::volumes::{self, survey::Reports};
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{FeatureLevel, FoundVolume, NodeId, NodeState, ServiceSpec, VolumeQuery, codec};
+use std::time::Duration;
+
+/// A node that takes longer is judged by its last regular report.
+const TIMEOUT: Duration = Duration::from_secs(3);
+/// A survey is repeated if a record changes meanwhile.
+const ATTEMPTS_MAX: usize = 5;
+
+/// Turns the records on, unless a manager is too old for them. From then on no such manager can join.
+pub(crate) async fn enable(manager: &Manager) -> Result<bool> {
+    let state = manager.ledger.current().await?;
+    feature_level::enable(&manager.ledger, &state, Scope::Managers, FeatureLevel::V5).await
+}
+
+/// Looks for the data of a service that is about to be written. Returns warnings about it.
+pub(crate) async fn before_write(manager: &Manager, spec: &ServiceSpec) -> Result<Vec<String>> {
+    let state = manager.ledger.state();
+    let Some(query) = volumes::survey::of_services(&state, [spec]) else {
+        return Ok(volumes::warnings_of_unused(&state, spec));
+    };
+    let reports = match enable(manager).await? {
+        true => survey(manager, &query, None).await?,
+        false => Reports::new(),
+    };
+    let state = manager.ledger.current().await?;
+    // `shoal stack deploy` has shown its plan, and its other services may not be written yet.
+    let is_redeployed = |old: &ServiceSpec| old.labels != spec.labels;
+    let old = state.service_named(&spec.name);
+    Ok(
+        match ServiceOptions::of(&spec.labels).compose && old.is_none_or(|old| is_redeployed(&old.spec)) {
+            true => Vec::new(),
+            false => volumes::warnings(&state, spec, &reports),
+        },
+    )
+}
+
+/// Queries all nodes that are up, or `only` one, and stores the records that follow.
+pub(crate) async fn survey(manager: &Manager, query: &VolumeQuery, only: Option<&NodeId>) -> Result<Reports> {
+    'attempts: for _ in 0..ATTEMPTS_MAX {
+        let state = manager.ledger.current().await?;
+        let reports = gather(manager, &state, query, only).await?;
+        for writes in volumes::survey::apply(&state, query, &reports).chunks(PROPOSAL_WRITES_MAX) {
+            match manager.ledger.write(writes.to_vec()).await {
+                Ok(_) => {}
+                Err(WriteError::Refused(_)) => continue 'attempts,
+                Err(other) => return Err(other.into()),
+            }
+        }
+        return Ok(reports);
+    }
+    Err(Error::unavailable(
+        "could not record the nodes' volumes, which keep changing: try again",
+    ))
+}
+
+async fn gather(
+    manager: &Manager,
+    state: &State,
+    query: &VolumeQuery,
+    only: Option<&NodeId>,
+) -> Result<Reports> {
+    // After an election the nodes are `Unknown` for a moment.
+    let nodes = state.nodes().iter().filter(|node| {
+        node.status.state != NodeState::Down
+            && node.description.feature_level() >= FeatureLevel::V5
+            && only.is_none_or(|only| *only == node.id)
+    });
+    let nodes = nodes.map(|node| node.id.to_string()).collect();
+    let request = QueryImageRequest {
+        volumes: codec::encode(query).map_err(Error::internal)?.into(),
+        ..queries::request(ImageQueryKind::Volumes, "", nodes, TIMEOUT)
+    };
+    let decode = |encoded: &[u8]| codec::decode::<Vec<FoundVolume>>(encoded).ok();
+    let reports = queries::gather(&manager.images, &request, decode).await;
+    Ok(reports
+        .into_iter()
+        .filter_map(|(node, found)| Some((node, found?)))
+        .collect())
+}
