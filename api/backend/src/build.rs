@@ -14,6 +14,8 @@ use std::collections::BTreeMap;
 
 /// `POST /build`, as its query, headers and body say it.
 pub struct BuildImage {
+    /// Confines the build to this stack's images, image names and caches.
+    pub stack: Option<String>,
     /// Path in the context.
     pub dockerfile: String,
     /// `name:tag`, any number of them.

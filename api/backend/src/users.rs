@@ -2,7 +2,7 @@
 
 use crate::error::Result;
 use async_trait::async_trait;
-use shoal_api_types::users::{AddUser, User, UserAdded, UserEndpoint, UserRemoved};
+use shoal_api_types::users::{AddUser, UpdateUser, User, UserAdded, UserChanged, UserEndpoint};
 
 #[async_trait]
 pub trait Users: Send + Sync + 'static {
@@ -12,7 +12,9 @@ pub trait Users: Send + Sync + 'static {
     fn list(&self) -> Vec<User>;
     /// Like `remove`, waits briefly for all nodes, and warns about those that have not applied the change.
     async fn add(&self, request: AddUser) -> Result<UserAdded>;
-    async fn remove(&self, name: &str) -> Result<UserRemoved>;
+    /// Ends the user's connections if the grant changes.
+    async fn update(&self, name: &str, request: UpdateUser) -> Result<UserChanged>;
+    async fn remove(&self, name: &str) -> Result<UserChanged>;
     /// Waits briefly until this node has applied `revision`.
     async fn endpoint(&self, revision: u64) -> UserEndpoint;
 }

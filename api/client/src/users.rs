@@ -11,7 +11,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use shoal_api_tls as tls;
 use shoal_api_types::access::Identity;
 use shoal_api_types::go::percent_encode;
-use shoal_api_types::users::{AddUser, ENDPOINT_PATH, User, UserAdded, UserEndpoint, UserRemoved};
+use shoal_api_types::users::{
+    AddUser, ENDPOINT_PATH, UpdateUser, User, UserAdded, UserChanged, UserEndpoint,
+};
 
 /// A user's three PEM files.
 pub struct UserCredentials {
@@ -42,7 +44,12 @@ impl Client {
         Ok((added, credentials))
     }
 
-    pub async fn remove_user(&self, name: &str) -> Result<UserRemoved> {
+    pub async fn update_user(&self, name: &str, request: &UpdateUser) -> Result<UserChanged> {
+        let path = format!("/shoal/users/{}/update", percent_encode(name));
+        self.submit(&path, request).await
+    }
+
+    pub async fn remove_user(&self, name: &str) -> Result<UserChanged> {
         let path = format!("/shoal/users/{}", percent_encode(name));
         self.json(Method::DELETE, &path, Body::Empty).await
     }

@@ -32,6 +32,9 @@ impl Params {
             .find(|(name, _)| name == key)
             .map_or("", |(_, value)| value)
     }
+    pub fn pairs(&self) -> &[(String, String)] {
+        &self.0
+    }
     pub fn has(&self, key: &str) -> bool {
         self.0.iter().any(|(name, _)| name == key)
     }

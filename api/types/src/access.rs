@@ -59,6 +59,9 @@ pub struct Grant {
     pub stacks: Vec<String>,
     /// Whether an operator or deployer may exec and attach, which shows a container's secrets.
     pub exec: bool,
+    /// Whether a deployer may build the images of its stacks. Managers need feature level 5.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub build: bool,
 }
 
 impl Grant {

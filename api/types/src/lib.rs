@@ -27,6 +27,7 @@ pub mod network;
 pub mod os_error;
 pub mod plugin;
 pub mod sizes;
+pub mod stack_images;
 pub mod swarm;
 pub mod system;
 pub mod text;

@@ -57,9 +57,17 @@ pub struct UserAdded {
     pub warnings: Vec<String>,
 }
 
+/// The body of `POST /shoal/users/NAME/update`. An absent field stays as it is.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct UserRemoved {
+pub struct UpdateUser {
+    pub build: Option<bool>,
+}
+
+/// The response to an update or a removal.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct UserChanged {
     pub warnings: Vec<String>,
 }
 
@@ -112,7 +120,14 @@ pub fn check_name(name: &str) -> Result<(), String> {
     }
 }
 
-fn check_grant(Grant { role, stacks, exec }: &Grant) -> Result<(), String> {
+pub fn check_grant(
+    Grant {
+        role,
+        stacks,
+        exec,
+        build,
+    }: &Grant,
+) -> Result<(), String> {
     if let Some(pattern) = stacks.iter().find(|pattern| !is_word(pattern, "_.-*?")) {
         return Err(format!(
             "invalid stack pattern {pattern:?}: use up to {NAME_BYTES_MAX} letters, digits and \"_.-\", with the wildcards * and ?"
@@ -127,6 +142,9 @@ fn check_grant(Grant { role, stacks, exec }: &Grant) -> Result<(), String> {
         Role::Admin | Role::Discovery | Role::Viewer if *exec => Err(format!(
             "--exec is for the roles operator and deployer, not for {role}"
         )),
+        _ if *build && *role != Role::Deployer => {
+            Err(format!("--allow-build is for the role deployer, not for {role}"))
+        }
         _ => Ok(()),
     }
 }
@@ -154,7 +172,12 @@ mod tests {
         let stacks = stacks.iter().map(ToString::to_string).collect();
         AddUser {
             name: name.into(),
-            grant: Grant { role, stacks, exec },
+            grant: Grant {
+                role,
+                stacks,
+                exec,
+                build: false,
+            },
             ..AddUser::default()
         }
     }

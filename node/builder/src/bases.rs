@@ -1,9 +1,11 @@
 //! Base images: those that are here, else those of a registry.
 
+mod scope;
 mod untagged;
 
 use std::time::SystemTime;
 
+use shoal_api_types::stack_images::scoped_name;
 use shoal_node_core_build::{BaseImage, ImageName};
 use shoal_node_drivers_images::{Digest, Image, Images, Platform, Progress as Pulled, Reference, Sink};
 use shoal_node_trust::{Subject, Trust};
@@ -27,16 +29,34 @@ pub(crate) struct Search<'a> {
     pub platforms: &'a [Platform],
     /// None for a name that has to be current, like that of a cache.
     pub untagged: Option<&'a Untagged>,
+    /// The stack to which the build is confined.
+    pub stack: Option<&'a str>,
 }
 
 impl Search<'_> {
     /// Reports a pull below `vertex`.
     pub async fn find(&self, name: &ImageName, vertex: &str) -> Result<Image> {
+        let Some(stack) = self.stack else {
+            return self.find_any(name, vertex).await;
+        };
+        // One service's image may be the base of another's.
+        let own = self
+            .images
+            .get_for(&scoped_name(stack, &name.name), Some(&name.platform));
+        let image = match own {
+            Ok(image) if !self.pull => image,
+            _ => self.find_any(name, vertex).await?,
+        };
+        scope::admit(self.images, stack, &name.name, &image)?;
+        Ok(image)
+    }
+
+    async fn find_any(&self, name: &ImageName, vertex: &str) -> Result<Image> {
         // First, because it is newer than an image that the index of the local tag lists.
         if let Some(image) = self
             .untagged
             .filter(|_| !self.pull)
-            .and_then(|untagged| untagged.find(name))
+            .and_then(|untagged| untagged.find(name, self.stack))
         {
             return Ok(image);
         }
@@ -59,6 +79,7 @@ impl Search<'_> {
             .iter()
             .chain([wanted])
             .all(|platform| platform.normalized() == host.normalized())
+            && self.stack.is_none()
             && local.is_none_or(|image| host.accepts(&image.config.platform()));
         match self.pull(name, tag, vertex).await {
             Err(error) if !self.pull && error.kind != Kind::Canceled => fallback.ok_or(error),
@@ -107,7 +128,7 @@ impl Search<'_> {
         };
         let (pulled, ()) = tokio::join!(pulling, telling);
         if let (Ok(image), Some(untagged), false) = (&pulled, self.untagged, tag) {
-            untagged.save(name, &reference, image);
+            untagged.save(name, self.stack, &reference, image);
         }
         pulled.map_err(|error| {
             of_images(error).context(format_args!(

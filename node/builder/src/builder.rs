@@ -15,7 +15,6 @@ use crate::bases::Untagged;
 use crate::cache::Cache;
 use crate::cache::peers::{Peers, StepOffer};
 use crate::cache_mounts::CacheMounts;
-use crate::client::Client;
 use crate::error::{Error, Result, of_images};
 use crate::failed_steps::FailedSteps;
 use crate::files::{Folders, Hashes};
@@ -151,12 +150,13 @@ impl Builder {
 }
 
 impl Inner {
-    pub fn fetcher(&self, client: &Arc<dyn Client>, no_cache: bool) -> Fetcher {
+    pub fn fetcher(&self, job: &crate::job::Job, no_cache: bool) -> Fetcher {
         Fetcher {
             images: self.images.clone(),
             sources: self.sources.clone(),
             folders: self.folders.clone(),
-            client: client.clone(),
+            client: job.client.clone(),
+            stack: job.stack.clone(),
             no_cache,
         }
     }

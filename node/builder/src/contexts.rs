@@ -47,7 +47,7 @@ pub(crate) struct Contexts {
 impl Contexts {
     pub fn new(inner: Arc<Inner>, job: &Job, vertices: Vertices) -> Contexts {
         Contexts {
-            fetcher: inner.fetcher(&job.client, job.no_cache == NoCache::All),
+            fetcher: inner.fetcher(job, job.no_cache == NoCache::All),
             inner,
             client: job.client.clone(),
             context: job.context.clone(),

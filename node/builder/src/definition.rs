@@ -58,7 +58,7 @@ impl Definition {
         let parsed = parsed.map_err(|error| self.fault(error))?;
         let source = language::epoch_source(&parsed, &self.options).map_err(|error| self.fault(error))?;
         if let Some(source) = source {
-            let fetcher = inner.fetcher(&job.client, false);
+            let fetcher = inner.fetcher(job, false);
             self.options.source_time = fetcher.time(job, source).await?;
         }
         language::stages(&parsed, &self.options).map_err(|error| self.fault(error))

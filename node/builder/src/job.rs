@@ -48,6 +48,8 @@ pub struct Job {
     /// Patterns of the devices that `RUN --device` may get. An empty pattern allows all.
     pub devices_allowed: Vec<String>,
     pub limits: Limits,
+    /// Confines the build: it reads no other stack's images or caches, sets no shared tag, and downloads over HTTPS only.
+    pub stack: Option<String>,
 }
 
 impl Job {
@@ -75,6 +77,7 @@ impl Job {
             insecure_allowed: false,
             devices_allowed: Vec::new(),
             limits: Limits::default(),
+            stack: None,
         }
     }
 }

@@ -112,6 +112,9 @@ impl Builder {
                 }
             }
         };
+        if let Some(stack) = &job.stack {
+            language::confine(&mut graph.steps, stack).map_err(|error| definition.fault(error))?;
+        }
         for step in &graph.steps {
             allowed(job, step).map_err(|error| {
                 error.at(Location {
@@ -174,6 +177,7 @@ impl Builder {
             pull: job.pull,
             platforms: &job.platforms,
             untagged: Some(&self.inner.untagged),
+            stack: job.stack.as_deref(),
         };
         let shown = shoal_node_drivers_images::Reference::parse(&name.name);
         let shown = shown.map_or(name.name.clone(), |reference| reference.or_latest().to_string());

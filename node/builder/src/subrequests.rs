@@ -83,7 +83,7 @@ impl Builder {
         let images = &self.inner.images;
         let is_local = !job.pull
             && (images.get_for(&name.name, Some(&name.platform)).is_ok()
-                || self.inner.untagged.find(name).is_some());
+                || self.inner.untagged.find(name, job.stack.as_deref()).is_some());
         let reference = match Reference::parse(&name.name) {
             Ok(reference) if !is_local => reference.or_latest(),
             _ => return Ok(self.base(job, vertices, name).await?.1),

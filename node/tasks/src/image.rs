@@ -2,6 +2,8 @@
 
 use crate::TaskRunner;
 use shoal_api_types::auth::AuthConfig;
+use shoal_api_types::event::STACK;
+use shoal_api_types::stack_images::check_private;
 use shoal_node_agent::TaskError;
 use shoal_node_core_host::task::image_name;
 use shoal_node_drivers_images::{Digest, Pin, Platform, Reference};
@@ -16,8 +18,8 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a task waits for the node that has its image, while that node is silent but not marked down.
-const SILENT_NODE_TIMEOUT: Duration = Duration::from_secs(15);
-const RETRY_PAUSE: Duration = Duration::from_millis(500);
+pub(crate) const SILENT_NODE_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// Makes sure that the task's image is here. Returns its id if the managers resolved the name; otherwise the name in the spec
 /// now leads to it.
@@ -43,6 +45,13 @@ pub async fn ensure(runner: &TaskRunner, task: &Task) -> Result<Option<String>, 
         tracing::warn!(image = %spec.image, %error, "could not get the image of a task");
         TaskError::Fatal(format!("No such image: {}: {error}", spec.image))
     })?;
+    // Only a node can tell whose image it is: a spec may name it by a part of its id.
+    let image = runner
+        .images
+        .find(id.as_deref().unwrap_or(name))
+        .map_err(crate::runner::fatal)?;
+    let stack = spec.labels.get(STACK).map(String::as_str);
+    check_private(name, &image.config.config.labels, stack).map_err(TaskError::Fatal)?;
     let auth = spec.pull_auth.as_deref().and_then(decode);
     admit(runner, name, id.as_deref(), auth)
         .await

@@ -37,7 +37,11 @@ impl Admission {
         let mut former = std::mem::take(&mut *entries);
         for user in users {
             // An expired user's token is replaced, since the clock may be set back.
-            let kept = (!user.is_expired(now)).then(|| former.remove(&user.fingerprint));
+            // A connection keeps the grant with which it was admitted, so it ends when that changes.
+            let is_same = former
+                .get(&user.fingerprint)
+                .is_some_and(|old| old.user.grant == user.grant);
+            let kept = (is_same && !user.is_expired(now)).then(|| former.remove(&user.fingerprint));
             let entry = Entry {
                 user: user.clone(),
                 revoked: kept.flatten().map(|entry| entry.revoked).unwrap_or_default(),
@@ -88,7 +92,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn removal_and_expiry_revoke_only_their_user() {
+    fn removal_expiry_and_update_revoke_only_their_user() {
         let now = wall_time(SystemTime::now());
         let expiry = now.after(Duration::from_secs(60));
         let user = |name: &str, expires_at| User {
@@ -114,5 +118,10 @@ mod tests {
             [false, true, true]
         );
         assert!(admit("removed").is_err());
+
+        let (caller, mut changed) = (admit("kept").unwrap(), users[1].clone());
+        changed.grant.build = true;
+        admission.update(&[changed], now);
+        assert!(caller.revoked.is_cancelled() && admit("kept").unwrap().identity.grant.build);
     }
 }

@@ -7,7 +7,7 @@ use shoal_api_backend::{Audit, Error, Remote, Result, Swarm as _, Users};
 use shoal_api_http::{Router, Serving};
 use shoal_api_types::Timestamp;
 use shoal_api_types::users::{
-    AddUser, ENDPOINT_PATH, User, UserAdded, UserEndpoint, UserRemoved, canonical_host,
+    AddUser, ENDPOINT_PATH, UpdateUser, User, UserAdded, UserChanged, UserEndpoint, canonical_host,
 };
 use shoal_node_membership::Swarm;
 use shoal_raft_objects::Time;
@@ -60,6 +60,25 @@ impl UserService {
     /// The listener's TLS configuration, whose certificate the dashboard shares. None while there are no users.
     pub fn tls(&self) -> Option<Arc<rustls::ServerConfig>> {
         self.status.borrow().tls.clone()
+    }
+
+    /// `meanwhile` is what a node does that has not applied the change.
+    async fn change(
+        &self,
+        change: impl Fn(&mut shoal_raft_objects::Users) -> Result<()>,
+        meanwhile: &str,
+    ) -> Result<UserChanged> {
+        let ((), revision) = self.config.swarm.change_users(change).await?;
+        let (unconfirmed, _) = self.confirm(revision).await;
+        let warning = (!unconfirmed.is_empty()).then(|| {
+            format!(
+                "no confirmation from {}: a node {meanwhile} until it is connected to a manager",
+                unconfirmed.join(", ")
+            )
+        });
+        Ok(UserChanged {
+            warnings: warning.into_iter().collect(),
+        })
     }
 
     /// Waits for the nodes to apply `revision`. Returns the names of those that did not confirm it, and the others' errors.
@@ -127,22 +146,15 @@ impl Users for UserService {
         })
     }
 
-    async fn remove(&self, name: &str) -> Result<UserRemoved> {
-        let removing = self
-            .config
-            .swarm
-            .change_users(|users| changes::remove(users, name));
-        let ((), revision) = removing.await?;
-        let (unconfirmed, _) = self.confirm(revision).await;
-        let warning = (!unconfirmed.is_empty()).then(|| {
-            format!(
-                "no confirmation from {}: a node accepts {name} until it is connected to a manager",
-                unconfirmed.join(", ")
-            )
-        });
-        Ok(UserRemoved {
-            warnings: warning.into_iter().collect(),
-        })
+    async fn update(&self, name: &str, request: UpdateUser) -> Result<UserChanged> {
+        let update = |users: &mut _| changes::update(users, name, &request);
+        self.change(update, &format!("keeps the previous rights of {name}"))
+            .await
+    }
+
+    async fn remove(&self, name: &str) -> Result<UserChanged> {
+        let remove = |users: &mut _| changes::remove(users, name);
+        self.change(remove, &format!("accepts {name}")).await
     }
 
     async fn endpoint(&self, revision: u64) -> UserEndpoint {

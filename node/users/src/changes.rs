@@ -1,8 +1,8 @@
-//! Adds a user to the list, or removes one.
+//! Adds a user to the list, updates one, or removes one.
 
 use crate::wall_time;
 use shoal_api_backend::{Error, Result};
-use shoal_api_types::users::{AddUser, TTL_MAX, UserAdded};
+use shoal_api_types::users::{AddUser, TTL_MAX, UpdateUser, UserAdded, check_grant};
 use shoal_node_drivers_certs::{self as certs, users::create_ca, users::sign_user};
 use shoal_raft_objects::{User, Users};
 use std::time::{Duration, SystemTime};
@@ -53,18 +53,45 @@ pub fn add(users: &mut Users, request: &AddUser, now: SystemTime) -> Result<User
     })
 }
 
+pub fn update(users: &mut Users, name: &str, request: &UpdateUser) -> Result<()> {
+    let position = position(users, name)?;
+    let grant = &mut users.list[position].grant;
+    grant.build = request.build.unwrap_or(grant.build);
+    check_grant(grant).map_err(|reason| Error::invalid(format!("could not update user {name}: {reason}")))
+}
+
 pub fn remove(users: &mut Users, name: &str) -> Result<()> {
-    let position = users.list.iter().position(|user| user.name == name);
-    users
-        .list
-        .remove(position.ok_or_else(|| Error::not_found(format!("user {name} not found")))?);
+    users.list.remove(position(users, name)?);
     Ok(())
+}
+
+fn position(users: &Users, name: &str) -> Result<usize> {
+    let position = users.list.iter().position(|user| user.name == name);
+    position.ok_or_else(|| Error::not_found(format!("user {name} not found")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use shoal_api_backend::Class;
+
+    #[test]
+    fn only_a_deployer_builds_and_only_with_new_managers() {
+        use shoal_api_types::access::Role;
+        use shoal_raft_objects::FeatureLevel;
+        let mut users = Users::default();
+        for (name, role) in [("ann", Role::Viewer), ("ci", Role::Deployer)] {
+            let mut user = User::default();
+            (user.name, user.grant.role, user.grant.stacks) = (name.into(), role, vec!["shop".into()]);
+            users.list.push(user);
+        }
+        let build = |build| UpdateUser { build };
+        assert!(update(&mut users.clone(), "ann", &build(Some(true))).is_err());
+        for (change, level) in [(Some(true), 5), (None, 5), (Some(false), 3)] {
+            update(&mut users, "ci", &build(change)).unwrap();
+            assert_eq!(users.required_level().0, FeatureLevel(level));
+        }
+    }
 
     #[test]
     fn a_name_is_unique_and_gets_a_new_fingerprint_each_time() {

@@ -1,6 +1,7 @@
 //! The users who connect over TLS, and their certificate authority.
 
 use crate::cluster::RootCa;
+use crate::feature_level::FeatureLevel;
 use crate::id::NodeId;
 use crate::meta::Time;
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,14 @@ impl Users {
     /// Whether no user was ever added.
     pub fn is_unused(&self) -> bool {
         self.ca.cert_pem.is_empty()
+    }
+
+    /// The level that all managers need to store these users, and the feature that needs it.
+    pub fn required_level(&self) -> (FeatureLevel, &'static str) {
+        match self.list.iter().any(|user| user.grant.build) {
+            true => (FeatureLevel::V5, "allowing a user to build"),
+            false => (FeatureLevel::V3, "adding a user"),
+        }
     }
 }
 

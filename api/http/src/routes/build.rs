@@ -63,6 +63,7 @@ fn request(
             .map_err(|_| Error::invalid(format!("strconv.ParseInt: parsing \"{text}\": invalid syntax")))?,
     };
     Ok(BuildImage {
+        stack: params.text("stack"),
         dockerfile: params.get("dockerfile").to_owned(),
         tags: params
             .all("t")

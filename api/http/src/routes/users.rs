@@ -1,4 +1,4 @@
-//! `/shoal/users` and `/shoal/whoami`. In a swarm, adding and removing a user are cluster calls.
+//! `/shoal/users` and `/shoal/whoami`. In a swarm, adding, updating and removing a user are cluster calls.
 
 use super::{Api, Routes};
 use crate::backends::Backends;
@@ -9,7 +9,7 @@ use crate::reply::{self, Answer};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::routing::{delete, get};
+use axum::routing::{delete, get, post};
 use http::{HeaderMap, StatusCode};
 use shoal_api_backend::{Error, Users};
 
@@ -18,6 +18,7 @@ pub(super) fn routes() -> Routes {
         .route("/shoal/whoami", get(whoami))
         .route("/shoal/users", get(list).post(add))
         .route("/shoal/users/{name}", delete(remove))
+        .route("/shoal/users/{name}/update", post(update))
         .route("/shoal/users/-/endpoint", get(endpoint))
 }
 
@@ -44,6 +45,11 @@ async fn add(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
         StatusCode::CREATED,
         &users(&api)?.add(request).await?,
     ))
+}
+
+async fn update(State(api): Api, Path(name): Path<String>, headers: HeaderMap, body: Body) -> Answer {
+    let request = body::json(&headers, body).await?;
+    Ok(reply::json(&users(&api)?.update(&name, request).await?))
 }
 
 async fn remove(State(api): Api, Path(name): Path<String>) -> Answer {

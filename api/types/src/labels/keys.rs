@@ -35,7 +35,20 @@ pub const LOCAL_FIRST: &str = "shoal.publish.local-first";
 pub const PROXY_PROTOCOL: &str = "shoal.publish.proxy-protocol";
 pub const SHARED_WITH: &str = "shoal.shared-with";
 pub const RESTART_UNHEALTHY: &str = "shoal.restart-unhealthy";
+pub const STACK_TAKEOVER: &str = "shoal.stack.takeover";
 pub const STACK_REVISION: &str = "shoal.stack.revision";
 pub const STACK_DATA_NODE: &str = "shoal.stack.data-node";
 pub const NODE_NETWORKS: &str = "shoal.node-networks";
 pub const FAILED_STEP: &str = "io.shoal.failed-step";
+pub const PROJECT_FILES: &str = "shoal.project-files";
+pub const PRIVATE_TO: &str = "shoal.private-to";
+/// Container label of a service: its task's fixed addresses, as `NETWORK=ADDRESS` with commas between them.
+pub const ADDRESSES: &str = "shoal.addresses";
+/// Service: addresses on its networks that only a service with them in [`ADDRESSES`] gets.
+pub const RESERVED_ADDRESSES: &str = "shoal.addresses.reserved";
+/// Service: the exposed ports of its containers. It replaces no running task.
+pub const EXPOSE: &str = "shoal.expose";
+/// Container of a task: its service's name, which resolves to the task itself there, as do its aliases.
+pub const OWN_NAME: &str = "shoal.own-name";
+/// No label, but an IPAM option of an overlay network without a subnet: the addresses that it must have.
+pub const IPAM_CAPACITY: &str = "shoal.capacity";

@@ -9,12 +9,14 @@ use crate::commands::image::{auth, with_query};
 use crate::commands::parse::{on, pairs, text};
 use crate::json::JsonExt;
 use crate::settings;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::ArgMatches;
 use http::Method;
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, Target};
 use shoal_api_types::Timestamp;
+use shoal_api_types::access::Role;
+use shoal_api_types::stack_images::scoped_name;
 use shoal_api_types::swarm::ServiceExplanation;
 use shoal_node_core_compose::{Build, Service, Stack};
 use std::collections::BTreeMap;
@@ -29,14 +31,21 @@ pub async fn resolve(
     dry_run: bool,
 ) -> Result<()> {
     let mut built = BTreeMap::new();
+    let scope = scope(s, stack).await?;
+    let scope = scope.as_deref();
     for service in &mut stack.services {
         let Some(build) = &service.build else { continue };
         let quiet = on(m, "quiet");
         service.exact_image = if on(m, "no-build") {
             match refreshed(s, m, service).await? {
-                None => local_id(s, service.image()).await?,
+                None => built_id(s, service.image(), scope).await?,
                 image => image,
             }
+        } else if build.needs_compose && scope.is_some() {
+            bail!(
+                "services.{}.build needs `docker compose build`, which is for admins: remove the keys that the note names, or push the image and pass --no-build",
+                service.key
+            );
         } else if dry_run && build.needs_compose {
             eprintln!(
                 "note: services.{}.build: not built, so changed sources are not shown",
@@ -49,7 +58,7 @@ pub async fn resolve(
             }
             let id = match build.needs_compose {
                 true => build_by_compose(s, project, service, quiet).await,
-                false => build_directly(s, project, service, build, dry_run, quiet).await,
+                false => build_directly(s, project, service, build, scope, dry_run, quiet).await,
             };
             Some(id.with_context(|| {
                 format!("services.{}.build failed, and nothing was deployed", service.key)
@@ -78,6 +87,29 @@ pub async fn resolve(
         }
     }
     Ok(())
+}
+
+/// The stack to which the builds are confined, if the user is a deployer.
+async fn scope(s: &Session, stack: &Stack) -> Result<Option<String>> {
+    if stack.services.iter().all(|service| service.build.is_none()) {
+        return Ok(None);
+    }
+    let role = match s.client.whoami().await {
+        // A daemon without roles.
+        Err(error) if error.status() == Some(404) => Role::Admin,
+        me => me?.grant.role,
+    };
+    Ok((role < Role::Admin).then(|| stack.name.clone()))
+}
+
+/// The image that an earlier build left under `name`.
+async fn built_id(s: &Session, name: &str, scope: Option<&str>) -> Result<Option<String>> {
+    if let Some(stack) = scope
+        && let Some(id) = local_id(s, &scoped_name(stack, name)).await?
+    {
+        return Ok(Some(id));
+    }
+    local_id(s, name).await
 }
 
 /// The newest image of the service's image name, if the file or the command asks for that at each deploy.
@@ -140,6 +172,7 @@ async fn build_directly(
     project: &Project,
     service: &Service,
     build: &Build,
+    scope: Option<&str>,
     dry_run: bool,
     quiet: bool,
 ) -> Result<String> {
@@ -179,6 +212,7 @@ async fn build_directly(
     query.extend(
         tags.map(|tag| ("t", tag))
             .chain(fixed)
+            .chain(scope.map(|stack| ("stack", stack)))
             .map(|(key, value)| (key.into(), value.into())),
     );
     Run::new(Screen::new(None, quiet || dry_run))

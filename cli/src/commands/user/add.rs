@@ -9,7 +9,7 @@ use serde_json::json;
 use shoal_api_client::{Error, Target, UserCredentials};
 use shoal_api_types::access::Grant;
 use shoal_api_types::durations;
-use shoal_api_types::users::{AddUser, canonical_host};
+use shoal_api_types::users::{AddUser, User, canonical_host};
 use shoal_node_os::file::Draft;
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::net::IpAddr;
@@ -37,6 +37,10 @@ pub fn args(command: Command) -> Command {
         .arg(switch(
             "exec",
             "Allow exec and attach for an operator or deployer; this exposes container secrets",
+        ))
+        .arg(switch(
+            "allow-build",
+            "Allow a deployer to build the images of its stacks",
         ))
         .arg(one(
             "expires",
@@ -66,6 +70,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             role: required(m, "role")?.parse().map_err(anyhow::Error::msg)?,
             stacks: list(m, "stack"),
             exec: on(m, "exec"),
+            build: on(m, "allow-build"),
         },
         ttl: text(m, "expires").map(nanoseconds).transpose()?,
         ..AddUser::default()
@@ -91,6 +96,11 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let (added, credentials) = s.client.add_user(request).await?;
     let delivered = async {
         test_access(s, added.revision, &target, &credentials).await?;
+        // An older leader ignores the field.
+        let builds = |user: &User| user.name == name && user.grant.build;
+        if on(m, "allow-build") && !s.client.users().await?.iter().any(builds) {
+            bail!("--allow-build needs a newer version of Shoal on this node and on every manager");
+        }
         write_output(output, &context_tar(&name, &description, &target, &credentials)?)
     };
     if let Err(error) = delivered.await {

@@ -3,13 +3,14 @@
 mod add;
 
 use crate::app::{Leaf, Session};
-use crate::commands::parse::{each, list, names};
+use crate::commands::parse::{each, list, names, on, switch};
 use crate::format::{Column, Listing, ago, render, unix_now};
 use anyhow::Result;
 use clap::ArgMatches;
 use serde_json::json;
 use shoal_api_client::Error;
 use shoal_api_types::access::{Grant, Via};
+use shoal_api_types::users::UpdateUser;
 use shoal_api_types::{Timestamp, durations};
 
 pub fn leaves() -> Vec<Leaf> {
@@ -27,6 +28,19 @@ pub fn leaves() -> Vec<Leaf> {
             about: "List users",
             args: |c| Listing::unfiltered_args(c).mut_arg("quiet", |arg| arg.help("Print names only")),
             run: |s, m| Box::pin(ls(s, m)),
+        },
+        Leaf {
+            path: &["user", "update"],
+            also: &[],
+            about: "Allow or forbid builds for deployers, and end their connections",
+            args: |c| {
+                let build = switch(
+                    "allow-build",
+                    "Allow builds of the user's stacks; =false forbids them",
+                );
+                names(c, "USER").arg(build.default_value(None).required(true))
+            },
+            run: |s, m| Box::pin(update(s, m)),
         },
         Leaf {
             path: &["user", "rm"],
@@ -51,14 +65,20 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("ROLE", "Role"),
         Column("STACKS", "Stacks"),
         Column("EXEC", "Exec"),
+        Column("BUILD", "Build"),
         Column("CREATED", "CreatedAt"),
         Column("EXPIRES", "ExpiresAt"),
     ];
     let rows = s.client.users().await?.into_iter().map(|user| {
-        let Grant { role, stacks, exec } = user.grant;
+        let Grant {
+            role,
+            stacks,
+            exec,
+            build,
+        } = user.grant;
         json!({
             "Name": user.name, "Role": role, "Stacks": stacks.join(","),
-            "Exec": if exec { "yes" } else { "" },
+            "Exec": if exec { "yes" } else { "" }, "Build": if build { "yes" } else { "" },
             "CreatedAt": ago(user.created_at.seconds), "ExpiresAt": expiry(user.expires_at),
         })
     });
@@ -71,6 +91,17 @@ fn expiry(at: Option<Timestamp>) -> String {
         Some(..=0) => "expired".into(),
         Some(left) => format!("in {}", durations::human(left).to_lowercase()),
     }
+}
+
+async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let request = UpdateUser {
+        build: Some(on(m, "allow-build")),
+    };
+    let update = async |name: &str| {
+        let updated = s.client.update_user(name, &request).await;
+        updated.map(|updated| warn(&updated.warnings))
+    };
+    each(&list(m, "names"), update).await
 }
 
 async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
@@ -111,5 +142,6 @@ async fn whoami(s: &Session, m: &ArgMatches) -> Result<u8> {
 fn describe(grant: &Grant) -> String {
     let of = if grant.stacks.is_empty() { "" } else { " of " };
     let exec = if grant.exec { ", with exec" } else { "" };
-    format!("{}{of}{}{exec}", grant.role, grant.stacks.join(", "))
+    let build = if grant.build { ", with builds" } else { "" };
+    format!("{}{of}{}{exec}{build}", grant.role, grant.stacks.join(", "))
 }

@@ -33,20 +33,20 @@ impl Untagged {
         Ok(Untagged { directory, images })
     }
 
-    pub fn find(&self, name: &ImageName) -> Option<Image> {
-        let (pinned, tagged) = read(&self.path(name))?;
+    pub fn find(&self, name: &ImageName, stack: Option<&str>) -> Option<Image> {
+        let (pinned, tagged) = read(&self.path(name, stack))?;
         let image = self.images.get_for(&pinned, Some(&name.platform)).ok();
         image.filter(|_| tagged == self.tagged(name))
     }
 
-    pub fn save(&self, name: &ImageName, reference: &Reference, image: &Image) {
+    pub fn save(&self, name: &ImageName, stack: Option<&str>, reference: &Reference, image: &Image) {
         let text = format!(
             "{}@{} {}",
             reference.repository(),
             super::digest(image),
             self.tagged(name)
         );
-        if let Err(error) = file::replace_unsynced(&self.path(name), text.as_bytes(), 0o600) {
+        if let Err(error) = file::replace_unsynced(&self.path(name, stack), text.as_bytes(), 0o600) {
             tracing::warn!(image = name.name, %error, "could not save the digest of a base image");
         }
     }
@@ -59,9 +59,11 @@ impl Untagged {
             .unwrap_or_default()
     }
 
-    fn path(&self, name: &ImageName) -> PathBuf {
+    /// A confined build has records of its own, because a record takes precedence over the local tag.
+    fn path(&self, name: &ImageName, stack: Option<&str>) -> PathBuf {
         let full = Reference::parse(&name.name).map(|reference| reference.or_latest().to_string());
-        let key = format!("{} {}", full.unwrap_or_default(), name.platform);
+        let scope = stack.map(|stack| format!(" {stack}")).unwrap_or_default();
+        let key = format!("{} {}{scope}", full.unwrap_or_default(), name.platform);
         self.directory.join(hex::encode(Sha256::digest(key)))
     }
 }

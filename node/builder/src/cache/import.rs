@@ -92,6 +92,7 @@ async fn named(images: &Images, job: &Job, name: &str, vertex: &str) -> Result<V
         pull: false,
         platforms: &job.platforms,
         untagged: None,
+        stack: job.stack.as_deref(),
     };
     let mut platforms = job.platforms.clone();
     if platforms.is_empty() {

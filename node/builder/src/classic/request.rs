@@ -7,6 +7,9 @@ use async_trait::async_trait;
 use rustix::fs::OFlags;
 use shoal_api_backend::BuildImage;
 use shoal_api_types::auth::AuthConfig;
+use shoal_api_types::event::STACK;
+use shoal_api_types::labels::PRIVATE_TO;
+use shoal_api_types::stack_images::scoped_name;
 use shoal_node_core_build::process::Limits;
 use shoal_node_core_build::{Network, NoCache, Patterns, Ulimit};
 use shoal_node_drivers_images::{Platform, Reference};
@@ -117,7 +120,15 @@ pub(super) async fn job(
     job.sandbox.ulimits = ulimits.collect();
     job.sandbox.shm_size = request.shm_size.max(0);
     job.sandbox.cgroup_parent = request.cgroup_parent;
-    Ok((job, request.tags))
+    let mut tags = request.tags;
+    if let Some(stack) = &request.stack {
+        tags = tags.iter().map(|tag| scoped_name(stack, tag)).collect();
+        // The second label lets the stack's users list and inspect the image.
+        job.labels
+            .extend([PRIVATE_TO, STACK].map(|key| (key.to_owned(), stack.clone())));
+    }
+    job.stack = request.stack;
+    Ok((job, tags))
 }
 
 /// What can be refused before the context is read.
@@ -140,6 +151,9 @@ fn check(request: &BuildImage) -> Result<()> {
     }
     if request.remote == IN_SESSION && request.session.is_empty() {
         return Err(Error::invalid("remote=client-session needs the id of a session"));
+    }
+    if request.stack.is_some() && !request.buildkit {
+        return Err(Error::invalid("a build for a stack needs version=2"));
     }
     if !request.outputs.is_empty() && !request.buildkit {
         return Err(Error::invalid("outputs need version=2"));

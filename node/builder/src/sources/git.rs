@@ -13,7 +13,7 @@ use tokio::process::Command;
 
 use super::Fetcher;
 use super::credentials::Access;
-use super::store::{About, KeptSource, key};
+use super::store::{About, KeptSource};
 use crate::error::{Error, Result};
 use crate::files::{FreeSpace, walk};
 use crate::ssh_agent::ForwardedAgent;
@@ -40,7 +40,7 @@ impl Fetcher {
             false => git.remote.clone(),
         };
         let options = format!("{} {} {}", git.keep_git_dir, git.skip_submodules, git.commit_time);
-        let key = key(&[KIND, &remote, &git.reference, &options]);
+        let key = self.key(&[KIND, &remote, &git.reference, &options]);
         let kept = self.sources.find(&key).filter(|kept| {
             let object = kept.about.version.rsplit(' ').next().unwrap_or_default();
             git.verify(kept.digest(), object).is_ok()
@@ -58,6 +58,10 @@ impl Fetcher {
             env: self.images.registries().proxies.environment(),
             remote,
         };
+        if self.stack.is_some() {
+            // Also for redirects and submodules.
+            cli.env.push(("GIT_ALLOW_PROTOCOL", "https".to_owned()));
+        }
         let mut _agent = None;
         if is_http {
             let access = Access::to_repository(&*self.client, &git.remote).await?;

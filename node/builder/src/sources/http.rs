@@ -15,7 +15,7 @@ use shoal_node_os::decompress::Compression;
 
 use super::Fetcher;
 use super::credentials::Access;
-use super::store::{About, KeptSource, key};
+use super::store::{About, KeptSource};
 use crate::error::{Error, Kind, Result, of_images};
 use crate::files::FreeSpace;
 
@@ -32,7 +32,7 @@ impl Fetcher {
                 "cannot determine filename for source {public}"
             )));
         }
-        let key = key(&[KIND, &public, &url.name]);
+        let key = self.key(&[KIND, &public, &url.name]);
         let kept = self.sources.find(&key);
         let kept = match &url.checksum {
             Some(wanted) => match kept.filter(|kept| kept.digest() == wanted) {
@@ -45,6 +45,7 @@ impl Fetcher {
         let mut request = FileRequest {
             authorization: access.authorization.as_deref().map(String::as_str),
             accepts_gzip: true,
+            https_only: self.stack.is_some(),
             ..FileRequest::default()
         };
         let images = &self.images;

@@ -33,6 +33,9 @@ pub(crate) struct Fetcher {
     pub client: Arc<dyn Client>,
     /// `--no-cache`: a file without a checksum is downloaded again.
     pub no_cache: bool,
+    /// Of a confined build. It gets HTTPS only: the daemon fetches from the host's network, where local services trust plain
+    /// connections, and SSH would offer the host's keys.
+    pub stack: Option<String>,
 }
 
 /// A whole context from elsewhere.
@@ -59,6 +62,11 @@ pub(crate) enum Content {
 }
 
 impl Fetcher {
+    /// The key of a kept source, which may be reused without its server's login. So stacks do not share them.
+    fn key(&self, parts: &[&str]) -> String {
+        store::key(&[parts, self.stack.as_deref().as_slice()].concat())
+    }
+
     pub async fn context(&self, text: &str, keep_git_dir: bool) -> Result<Fetched> {
         match Remote::context(text).map_err(Error::invalid)? {
             Some(Remote::Git(mut git)) => {

@@ -108,7 +108,10 @@ pub(super) async fn run(
     match exit.code {
         0 => Ok(targets),
         code => {
-            keep_failed(inner, instruction, snapshot, transcript).await;
+            // That image would be private to no stack.
+            if step.stack.is_none() {
+                keep_failed(inner, instruction, snapshot, transcript).await;
+            }
             let command = instruction.args.join(" ");
             let mut text = format!("process {command:?} did not complete successfully: exit code: {code}");
             if code == EXEC_FAILED {

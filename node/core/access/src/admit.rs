@@ -1,8 +1,8 @@
 //! The checks that need only a route's rule, and the wording of refusals.
 
 use crate::rule::{Check, Match, classify};
-use crate::stacks::is_limited;
-use shoal_api_types::access::{Grant, Identity};
+use crate::stacks::{is_limited, may_deploy};
+use shoal_api_types::access::{Grant, Identity, Role};
 
 /// The reason for a refusal, and what would be needed. It holds nothing that the user may not read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -41,12 +41,29 @@ pub(crate) fn refuse_if(refused: bool, what: impl std::fmt::Display) -> Verdict 
 pub fn admit<'a>(grant: &Grant, method: &str, path: &'a str) -> Verdict<Match<'a>> {
     let found = classify(method, path).ok_or_else(|| Denied::needs_admin("it"))?;
     let reason = match found.rule.check {
+        _ if grant.role == Role::Deployer && matches!(found.rule.pattern, "/grpc" | "/session") => {
+            "`docker build` and `docker compose build` need the admin role; `shoal stack deploy` builds without them".to_owned()
+        }
         _ if grant.role < found.rule.role => format!("it needs the {} role", found.rule.role),
         Check::Enter if !grant.exec => "it needs a user who was added with --exec".to_owned(),
+        Check::Build if !grant.build => {
+            "an admin must allow it, with `shoal user update --allow-build`".to_owned()
+        }
         Check::AllStacks if is_limited(grant) => {
             "it covers all stacks, so it needs a user who is not limited by --stack".to_owned()
         }
         _ => return Ok(found),
     };
     Err(Denied(reason))
+}
+
+/// Checks the stack that a request names.
+pub fn admit_stack(grant: &Grant, stack: &str) -> Verdict {
+    match may_deploy(grant, stack) {
+        true => Ok(()),
+        false => Err(Denied(format!(
+            "the request must name one of the user's stacks ({}), as `shoal stack deploy` does",
+            grant.stacks.join(", ")
+        ))),
+    }
 }

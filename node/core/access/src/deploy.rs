@@ -2,8 +2,10 @@
 
 use crate::admit::{Denied, Verdict, refuse_if};
 use crate::confine::{host_access, is_reserved_label};
-use crate::stacks::{STACK_LABEL, covers, possible_stacks, stack_of};
+use crate::stacks::{STACK_LABEL, covers, may_deploy, possible_stacks, stack_of};
 use shoal_api_types::access::Grant;
+use shoal_api_types::labels::IPAM_CAPACITY;
+use shoal_api_types::labels::NETWORK_OF;
 use shoal_api_types::mount::{Driver, MountType};
 use shoal_api_types::network::{Ipam, NetworkCreateRequest};
 use shoal_api_types::swarm::{Annotations, ConfigSpec, SecretSpec, Service, ServiceSpec};
@@ -38,7 +40,7 @@ impl Deployer<'_> {
         }
         // The position of networks before API 1.25.
         spec.task_template.networks.append(&mut spec.networks);
-        if spec.task_template.networks.is_empty() {
+        if spec.task_template.networks.is_empty() && network_of(spec).is_none() {
             return Err(Denied(
                 "a service without a network joins the default bridge, which all stacks share; add a network of the stack".into(),
             ));
@@ -90,8 +92,9 @@ impl Deployer<'_> {
         }) = ipam
         {
             // A chosen subnet could overlap the hosts' networks or use up the address pool.
-            let is_default =
-                matches!(driver.as_str(), "" | "default") && options.is_empty() && config.is_empty();
+            let is_default = matches!(driver.as_str(), "" | "default")
+                && options.keys().all(|key| key == IPAM_CAPACITY)
+                && config.is_empty();
             refuse_if(!is_default, "choosing a subnet or an IPAM driver")?;
         }
         options.keys().try_for_each(|option| {
@@ -163,26 +166,22 @@ impl Deployer<'_> {
             })
         };
         refuse_if(
-            self.protected_services().any(uses_it),
+            self.protected_where(uses_it),
             "changing a file of another stack's service, or of a service with access to its host,",
         )
     }
 
-    /// The services that the deployer must not influence.
-    pub(crate) fn protected_services(&self) -> impl Iterator<Item = &ServiceSpec> {
-        let specs = self.services.iter().map(|service| &service.spec);
-        specs.filter(|spec| !covers(self.grant, service_stack(spec)) || !host_access(spec).is_empty())
+    /// Whether `matches` holds for a service that the deployer must not influence.
+    pub(crate) fn protected_where(self, matches: impl Fn(&ServiceSpec) -> bool) -> bool {
+        let mut specs = self.services.iter().map(|service| &service.spec);
+        specs.any(|spec| {
+            matches(spec) && (!covers(self.grant, service_stack(spec)) || !host_access(spec).is_empty())
+        })
     }
 
     fn stack(self, label: Option<&String>) -> Verdict<&str> {
-        let is_plain = |name: &str| {
-            name.bytes()
-                .all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b))
-        };
         match label {
-            Some(stack) if !stack.is_empty() && is_plain(stack) && covers(self.grant, Some(stack)) => {
-                Ok(stack)
-            }
+            Some(stack) if may_deploy(self.grant, stack) => Ok(stack),
             _ => Err(Denied(format!(
                 "the label {STACK_LABEL} must name one of the user's stacks ({})",
                 self.grant.stacks.join(", ")
@@ -211,6 +210,12 @@ impl Deployer<'_> {
 
 pub(crate) fn service_stack(spec: &ServiceSpec) -> Option<&str> {
     stack_of(|key| spec.labels.get(key).map(String::as_str))
+}
+
+/// The service whose network namespace the tasks join.
+pub(crate) fn network_of(spec: &ServiceSpec) -> Option<&str> {
+    let container = spec.task_template.container_spec.as_ref()?;
+    container.labels.get(NETWORK_OF).map(String::as_str)
 }
 
 fn same_place((name, stack): (&str, &str), (old_name, old_stack): (&str, Option<&String>)) -> Verdict {

@@ -7,10 +7,12 @@
 //! Everything fails closed: an unlisted route is for admins, and a spec may use only the fields that `confine` lists.
 
 mod admit;
+pub mod build;
 mod changes;
 pub mod confine;
 pub mod deploy;
 pub mod operate;
+pub mod plan;
 mod redact;
 pub mod references;
 mod rule;
@@ -20,11 +22,13 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod view;
+mod volumes;
 
-pub use admit::{Denied, Verdict, admit};
+pub use admit::{Denied, Verdict, admit, admit_stack};
 pub use changes::changed_fields;
 pub use rule::{Check, Match, Reply, Rule, classify};
 pub use stacks::{STACK_LABEL, is_limited, stack_of};
 pub use subject::Subject;
 pub use table::RULES;
 pub use view::{Sight, View};
+pub use volumes::has_data;

@@ -9,7 +9,9 @@ use crate::subject::Subject;
 use crate::view::View;
 use serde_json::Value;
 use shoal_api_types::access::{Grant, Role};
+use shoal_api_types::labels::{NETWORK_OF, VOLUME_FOLLOW, VOLUME_GROUP};
 use shoal_api_types::swarm::ServiceSpec;
+use std::collections::BTreeMap;
 
 /// Returns the spec to store: `stored`, with only the replica count, the restart counter and the image's digest from `sent`.
 ///
@@ -97,10 +99,21 @@ pub fn rollback(
         "moving an object to another stack",
     )?;
     let mut added = previous.clone();
+    let is_added = |kept: &BTreeMap<String, String>, key: &str, value: &String| {
+        ![VOLUME_GROUP, VOLUME_FOLLOW, NETWORK_OF].contains(&key) || kept.get(key) != Some(value)
+    };
+    added
+        .labels
+        .retain(|key, value| is_added(&current.labels, key, value));
     let (task, current) = (&mut added.task_template, &current.task_template);
     task.networks
         .retain(|network| !current.networks.iter().any(|kept| kept.target == network.target));
     if let Some(container) = &mut task.container_spec {
+        if let Some(kept) = &current.container_spec {
+            container
+                .labels
+                .retain(|key, value| is_added(&kept.labels, key, value));
+        }
         container
             .mounts
             .retain(|mount| !current.mounts().any(|kept| kept.source == mount.source));

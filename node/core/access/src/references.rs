@@ -1,13 +1,14 @@
 //! The networks, secrets, configs, volumes and ports that a service of a limited user may use.
 
 use crate::admit::{Denied, Verdict, refuse_if};
-use crate::deploy::{Deployer, service_stack};
-use crate::stacks::{SHARED_LABEL, covers, is_shared, possible_stacks, stack_of};
+use crate::deploy::{Deployer, network_of, service_stack};
+use crate::stacks::{SHARED_LABEL, covers, is_shared, stack_of};
+use crate::volumes;
 use shoal_api_types::Dict;
 use shoal_api_types::container::ContainerSummary;
-use shoal_api_types::mount::MountType;
+use shoal_api_types::labels::ADDRESSES;
 use shoal_api_types::network::Network;
-use shoal_api_types::swarm::{Config, Info, PortConfig, Secret, ServiceSpec};
+use shoal_api_types::swarm::{Config, Info, PortConfig, Secret, ServiceSpec, VolumeRecord};
 use shoal_api_types::volume::Volume;
 use std::collections::BTreeSet;
 
@@ -15,8 +16,6 @@ use std::collections::BTreeSet;
 const FIRST_USER_PORT: u16 = 1024;
 /// The defaults of the API, the cluster, VXLAN, Docker's gossip and metrics. Other nodes may use them if this one does not.
 const ENGINE_PORTS: [u16; 6] = [2375, 2376, 2377, 4789, 7946, 9323];
-/// The only template in a volume's name: the others expand to text that the user controls.
-const SLOT_TEMPLATE: &str = "{{.Task.Slot}}";
 
 /// The state that the caller looks up for [`check`]. An object that is not here may not be used.
 #[derive(Default)]
@@ -26,24 +25,16 @@ pub struct Surroundings {
     /// Those that the spec names.
     pub secrets: Vec<Secret>,
     pub configs: Vec<Config>,
-    /// Those of all nodes, if the spec has [`volume_names`].
+    /// Those of all nodes, if the spec [has data](crate::has_data).
     pub volumes: Vec<Volume>,
+    /// They cover the nodes that are down too.
+    pub records: Vec<VolumeRecord>,
     /// Whether a node did not list its volumes.
     pub volumes_incomplete: bool,
     /// Those of all nodes, if the spec has [`new_ports`].
     pub containers: Vec<ContainerSummary>,
     /// The ports on which this daemon and the managers listen.
     pub daemon_ports: Vec<u16>,
-}
-
-pub fn volume_names(spec: &ServiceSpec) -> impl Iterator<Item = &str> {
-    let volumes = spec
-        .task_template
-        .mounts()
-        .filter(|mount| mount.kind == MountType::Volume);
-    volumes
-        .map(|mount| mount.source.as_str())
-        .filter(|name| !name.is_empty())
 }
 
 /// The fixed ports that `spec` publishes and `stored` does not. A service keeps the ports that an admin gave it.
@@ -94,11 +85,9 @@ pub fn check(
         around,
     };
     judge.networks(spec)?;
+    judge.namespace(spec)?;
     judge.files(spec)?;
-    for name in volume_names(spec) {
-        let is_new = !stored.into_iter().flat_map(volume_names).any(|old| old == name);
-        judge.volume(name, is_new)?;
-    }
+    volumes::check(deployer, spec, stored, around)?;
     new_ports(spec, stored)
         .into_iter()
         .try_for_each(|port| judge.port(port))
@@ -150,6 +139,18 @@ impl Judge<'_> {
             if self.owns(&network.labels) {
                 continue;
             }
+            // It could take another stack's fixed address while that service is removed.
+            let fixed = task
+                .container_spec
+                .iter()
+                .filter_map(|container| container.labels.get(ADDRESSES));
+            let mut fixed = fixed
+                .flat_map(|label| label.split(','))
+                .filter_map(|item| item.trim().split_once('='));
+            refuse_if(
+                fixed.any(|(name, _)| name == network.name),
+                "a fixed address on a shared network",
+            )?;
             // On a shared network, `db` would receive other stacks' connections. `docker stack deploy` always adds that alias.
             attachment.aliases.retain(|alias| alias != short_name);
             let hostname = task.container_spec.iter().map(|container| &container.hostname);
@@ -163,6 +164,22 @@ impl Judge<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The owner of the namespace may be created later in the same deploy.
+    fn namespace(&self, spec: &ServiceSpec) -> Verdict {
+        let Some(owner) = network_of(spec) else {
+            return Ok(());
+        };
+        self.deployer.check_name(self.stack, owner)?;
+        let mut others = self.deployer.services.iter().map(|service| &service.spec);
+        refuse_if(
+            others.any(|other| other.name == owner && service_stack(other) != Some(self.stack))
+                || self.deployer.protected_where(|other| other.name == owner),
+            format_args!(
+                "service {owner:?} is in another stack or has access to its host, so joining its network"
+            ),
+        )
     }
 
     /// Nodes select a file by its id. The name beside it is only a comment.
@@ -183,44 +200,6 @@ impl Judge<'_> {
         Ok(())
     }
 
-    /// A node mounts whatever volume has the name, so the name must be free of other owners on every node.
-    fn volume(&self, name: &str, is_new: bool) -> Verdict {
-        let plain = name.replace(SLOT_TEMPLATE, "1");
-        if !plain
-            .bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b"_.-".contains(&b))
-        {
-            return Err(Denied(format!(
-                "the volume name {name:?} may contain only letters, digits, \"_.-\" and {SLOT_TEMPLATE}"
-            )));
-        }
-        self.deployer.check_name(self.stack, name)?;
-        let mut existing = self.around.volumes.iter();
-        let mut mounted = self.deployer.protected_services().flat_map(volume_names);
-        let is_taken = existing.any(|volume| may_coincide(name, &volume.name) && !self.owns(&volume.labels))
-            || mounted.any(|other| may_coincide(name, other));
-        refuse_if(
-            is_taken,
-            format_args!(
-                "the volume {name:?} has another owner, or a service with access to its host uses it, so it"
-            ),
-        )?;
-        // Its options may name a directory of the host. An admin's `stack deploy` gives such a volume the stack's label too.
-        let mut existing = self.around.volumes.iter();
-        let is_plain = |volume: &Volume| volume.driver == "local" && volume.options.is_empty();
-        refuse_if(
-            is_new && existing.any(|volume| may_coincide(name, &volume.name) && !is_plain(volume)),
-            format_args!("the volume {name:?} has a driver or options, so adding it to a service"),
-        )?;
-        let is_ambiguous = !possible_stacks(name).all(|stack| covers(self.deployer.grant, Some(stack)));
-        if is_new && is_ambiguous && self.around.volumes_incomplete {
-            return Err(Denied(format!(
-                "the volume {name:?} may belong to another stack on a node that is unreachable; retry when all nodes are up"
-            )));
-        }
-        Ok(())
-    }
-
     /// A published port takes the traffic of whatever listens on that port of a node.
     fn port(&self, port: u16) -> Verdict {
         let is_reserved = port < FIRST_USER_PORT
@@ -232,14 +211,4 @@ impl Judge<'_> {
         });
         refuse_if(is_reserved || is_taken, format_args!("publishing port {port}"))
     }
-}
-
-/// Whether two volume names can be equal, if a template and what follows it can be anything. A name that begins with a
-/// template would match all others, so it is left to the check of existing volumes.
-fn may_coincide(a: &str, b: &str) -> bool {
-    let begins = |name: &str, template: &str| {
-        let start = template.split_once("{{").map(|(start, _)| start);
-        start.is_some_and(|start| !start.is_empty() && name.starts_with(start))
-    };
-    a == b || begins(a, b) || begins(b, a)
 }

@@ -38,6 +38,12 @@ pub enum Check {
     Create,
     /// As `Owned`, and the body is the object's new spec.
     Update,
+    /// The path's `{stack}`, or else the parameter `stack`, is one of the user's stacks.
+    InStack,
+    /// As `InStack`; the user may build, and the query asks for nothing of the host.
+    Build,
+    /// The body has the specs of services whose volumes are to be planned.
+    Plan,
 }
 
 /// The form of a successful response, which decides how it is filtered and redacted.
@@ -51,6 +57,8 @@ pub enum Reply {
     List,
     /// A JSON object with such an array in this field.
     ListIn(&'static str),
+    /// A JSON array of volume records.
+    Records,
     /// The table of `docker top`.
     Processes,
     /// A stream with one event per line.
@@ -166,9 +174,12 @@ mod tests {
     fn no_route_below_admin_reaches_an_object_unchecked() {
         for rule in RULES.iter().filter(|rule| rule.role < Role::Admin) {
             let has_stack = crate::Subject::of(rule.kind).is_some();
-            let is_list = matches!(rule.reply, Reply::List | Reply::ListIn(_));
+            let is_list = matches!(rule.reply, Reply::List | Reply::ListIn(_) | Reply::Records);
             assert!(!has_stack || is_list || rule.check != Check::None, "{rule:?}");
-            let needs_subject = !matches!(rule.check, Check::None | Check::AllStacks);
+            let needs_subject = !matches!(
+                rule.check,
+                Check::None | Check::AllStacks | Check::InStack | Check::Build
+            );
             assert!(has_stack || !needs_subject, "{rule:?}");
         }
     }

@@ -29,6 +29,12 @@ pub(crate) fn covers(grant: &Grant, stack: Option<&str>) -> bool {
     !is_limited(grant) || stack.is_some_and(matches)
 }
 
+/// Whether the user may create objects in `stack`. Their names begin with the stack's, so that must have no template.
+pub(crate) fn may_deploy(grant: &Grant, stack: &str) -> bool {
+    let is_plain = |b: u8| b.is_ascii_alphanumeric() || b"_.-".contains(&b);
+    !stack.is_empty() && stack.bytes().all(is_plain) && covers(grant, Some(stack))
+}
+
 /// Whether an object's labels share it with a stack that `accepts`.
 pub(crate) fn is_shared<'a>(label: impl Fn(&str) -> Option<&'a str>, accepts: impl Fn(&str) -> bool) -> bool {
     let mut stacks = label(SHARED_LABEL).unwrap_or_default().split(',').map(str::trim);

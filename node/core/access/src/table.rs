@@ -1,7 +1,7 @@
 //! The one table from route to role. A route that is not listed is for admins only.
 
-use crate::rule::Check::{AllStacks, Create, Enter, Owned, Update, Visible};
-use crate::rule::Reply::{Document, Events, List, ListIn, Processes};
+use crate::rule::Check::{AllStacks, Build, Create, Enter, InStack, Owned, Plan, Update, Visible};
+use crate::rule::Reply::{Document, Events, List, ListIn, Processes, Records};
 use crate::rule::{Check, Reply, Rule};
 use shoal_api_types::access::Role::{self, Admin, Deployer, Discovery, Operator, Viewer};
 
@@ -74,7 +74,7 @@ pub static RULES: &[Rule] = &[
     post("/images/{*name}/push", "image", "push", Admin),
     delete("/images/{*name}", "image", "remove", Admin),
 
-    post("/build", "build", "run", Admin),
+    post("/build", "build", "run", Deployer).check(Build),
     post("/build/cancel", "build", "cancel", Admin),
     post("/build/prune", "build", "prune", Admin),
     post("/grpc", "build", "connect", Admin),
@@ -103,9 +103,14 @@ pub static RULES: &[Rule] = &[
     call("PUT", "/volumes/{name}", "volume", "update", Admin),
     get("/shoal/volumes/{name}/backup", "volume", "backup", Admin).audited(),
     post("/shoal/volumes/{name}/restore", "volume", "restore", Admin),
-    get("/shoal/volume-records", "volume", "list-records", Admin),
-    post("/shoal/volume-records/plan", "volume", "plan", Admin),
+    post("/shoal/project-files", "image", "store-project-files", Deployer).check(InStack),
+    post("/shoal/project-files/replicate", "image", "replicate-project-files", Deployer).check(InStack),
+    get("/shoal/volume-records", "volume", "list-records", Viewer).reply(Records),
+    post("/shoal/volume-records/plan", "volume", "plan", Deployer).check(Plan),
     post("/shoal/volume-records/use", "volume", "use", Admin),
+    get("/shoal/volume-records/moves", "volume", "list-moves", Admin),
+    post("/shoal/volume-records/moves", "volume", "move", Admin),
+    delete("/shoal/volume-records/moves", "volume", "cancel-move", Admin),
     post("/shoal/volume-records/release", "volume", "release", Admin),
     post("/shoal/transfers/step", "transfer", "step", Admin),
     post("/shoal/transfers/send", "transfer", "send", Admin),
@@ -118,6 +123,7 @@ pub static RULES: &[Rule] = &[
     post("/services/{id}/update", "service", "update", Operator).check(Update),
     post("/shoal/services/{id}/run", "service", "run", Operator).check(Owned),
     post("/shoal/services/{id}/rebalance", "service", "rebalance", Operator).check(Owned),
+    post("/shoal/stack-locks/{stack}", "stack", "lock", Operator).check(InStack).unaudited(),
     post("/services/create", "service", "create", Deployer).check(Create),
     delete("/services/{id}", "service", "remove", Deployer).check(Owned),
     // A move chooses the host of a service that may have access to it, and deletes volumes.
@@ -143,6 +149,7 @@ pub static RULES: &[Rule] = &[
     get("/nodes", "node", "list", Discovery),
     get("/nodes/{id}", "node", "inspect", Discovery),
     post("/nodes/{id}/update", "node", "update", Admin),
+    get("/shoal/nodes/{id}/bound-replicas", "node", "bound-replicas", Admin),
     post("/shoal/nodes/{id}/move-volumes", "node", "move-volumes", Admin),
     delete("/nodes/{id}", "node", "remove", Admin),
 
@@ -178,6 +185,7 @@ pub static RULES: &[Rule] = &[
     get("/shoal/whoami", "user", "whoami", Discovery),
     get("/shoal/users", "user", "list", Admin),
     post("/shoal/users", "user", "add", Admin),
+    post("/shoal/users/{name}/update", "user", "update", Admin),
     delete("/shoal/users/{name}", "user", "remove", Admin),
     get("/shoal/users/-/endpoint", "user", "endpoint", Admin),
     get("/shoal/audit", "audit", "read", Admin),

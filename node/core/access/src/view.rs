@@ -10,6 +10,8 @@ use serde_json::value::RawValue;
 use shoal_api_types::Filters;
 use shoal_api_types::access::{Grant, Role};
 use shoal_api_types::event::{EventMessage, WITH_STACK};
+use shoal_api_types::swarm::VolumeRecord;
+use std::collections::BTreeSet;
 
 /// For a user who is not an admin.
 #[derive(Clone, Copy)]
@@ -33,6 +35,9 @@ impl View<'_> {
         let subject = Subject::of(rule.kind);
         if rule.reply == Reply::List {
             return self.list(subject, body);
+        }
+        if rule.reply == Reply::Records {
+            return serde_json::to_vec(&self.records(serde_json::from_slice(body)?));
         }
         let mut document: Value = serde_json::from_slice(body)?;
         match rule.reply {
@@ -60,6 +65,31 @@ impl View<'_> {
             }
         }
         serde_json::to_vec(&shown)
+    }
+
+    /// A copy without a last user is shown if its name is the user's, by another copy or by its prefix.
+    fn records(self, mut records: Vec<VolumeRecord>) -> Vec<VolumeRecord> {
+        let is_own = |stack: &str| covers(self.0, Some(stack).filter(|stack| !stack.is_empty()));
+        let own = records.iter().filter(|record| is_own(&record.stack));
+        let own: BTreeSet<String> = own.map(|record| record.name.clone()).collect();
+        records.retain(
+            |VolumeRecord {
+                 name,
+                 stack,
+                 last_user,
+                 ..
+             }| {
+                let has_prefix =
+                    || name.contains('_') && !name.starts_with('/') && possible_stacks(name).all(is_own);
+                is_own(stack) || (last_user.is_empty() && (own.contains(name) || has_prefix()))
+            },
+        );
+        records
+    }
+
+    /// Judges the name for which the nodes are surveyed before records are listed.
+    pub fn record_name(self, name: &str) -> Verdict {
+        refuse_if(name.starts_with('/'), "looking for a path on the nodes")
     }
 
     fn sees(self, subject: Option<Subject>, item: &Value) -> bool {

@@ -44,6 +44,8 @@ pub fn key(step: &Step, parent: Option<&str>, inputs: &[String]) -> Key {
     };
     mix.add("version", VERSION);
     mix.add("platform", &step.platform.to_string());
+    // A deployer controls what no key covers, such as imported caches, and could plant a result for others.
+    mix.unusual("stack", step.stack.clone().unwrap_or_default());
     mix.add(PARENT, parent.unwrap_or("nothing"));
     match &step.op {
         Op::Image { digest, .. } => mix.add("FROM", digest),

@@ -21,6 +21,7 @@ mod answers;
 mod change;
 mod chmod;
 mod config;
+mod confine;
 mod device;
 mod dockerfile;
 mod environment;
@@ -49,6 +50,7 @@ mod text;
 
 pub use answers::{Answer, check, describe, outline, stages_to_check, targets};
 pub use change::change;
+pub use confine::confine;
 pub use device::{Device, select_devices};
 pub use dockerfile::{Dockerfile, is_builtin_frontend};
 pub use epoch::epoch_source;

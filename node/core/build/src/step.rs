@@ -28,6 +28,8 @@ pub struct Step {
     pub no_cache: bool,
     /// Stage and number: the step of an earlier build with the same place is the one to compare a missed key with.
     pub place: String,
+    /// Set by [`crate::confine()`]. Only this stack's builds get the result.
+    pub stack: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

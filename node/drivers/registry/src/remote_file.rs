@@ -32,6 +32,8 @@ pub struct FileRequest<'a> {
     pub head: bool,
     /// The caller decodes a body that is [`Remote::gzipped`].
     pub accepts_gzip: bool,
+    /// Refuses plain HTTP and insecure hosts, such as loopback, also after a redirect.
+    pub https_only: bool,
     pub if_none_match: Option<&'a str>,
     pub if_modified_since: Option<SystemTime>,
 }
@@ -82,6 +84,10 @@ impl Remote {
             let host = uri.authority().ok_or_else(invalid)?.as_str();
             let host = host.rsplit_once('@').map_or(host, |(_, host)| host);
             let http = Http::open(config, host).await?;
+            if wanted.https_only && (scheme != "https" || http.insecure) {
+                let why = "a download without HTTPS and a verified certificate needs the admin role";
+                return Err(Error::InvalidParameter(format!("Get \"{uri}\": {why}")));
+            }
             let mut request = Request::new(full(Bytes::new()));
             *request.uri_mut() = uri.clone();
             if wanted.head {

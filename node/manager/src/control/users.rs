@@ -7,7 +7,7 @@ use crate::ledger::WriteError;
 use shoal_api_backend::Result;
 use shoal_node_core_cluster::server_names;
 use shoal_node_drivers_certs::users::sign_server;
-use shoal_raft_objects::{Cluster, FeatureLevel, NodeId, Refusal, Users, Write};
+use shoal_raft_objects::{Cluster, NodeId, Refusal, Users, Write};
 use std::time::SystemTime;
 
 impl Control {
@@ -19,8 +19,9 @@ impl Control {
             let cluster = state.cluster().ok_or_else(error::not_ready)?;
             let mut changed = Cluster::clone(cluster);
             let result = change(&mut changed.users)?;
-            if cluster.required_levels.managers < FeatureLevel::V3 {
-                require(ledger, Scope::Managers, FeatureLevel::V3, "adding a user").await?;
+            let (level, feature) = changed.users.required_level();
+            if cluster.required_levels.managers < level {
+                require(ledger, Scope::Managers, level, feature).await?;
                 continue;
             }
             let write = Write::Update {

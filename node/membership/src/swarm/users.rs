@@ -15,7 +15,7 @@ use shoal_node_core_cluster::server_names;
 use shoal_node_drivers_certs::users::sign_server;
 use shoal_node_manager::Control;
 use shoal_node_os::file;
-use shoal_raft_objects::{Cluster, FeatureLevel, NodeId, Users};
+use shoal_raft_objects::{Cluster, NodeId, Users};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -72,7 +72,8 @@ impl UserSource {
             user.node = node.clone();
         }
         if !cluster.users.is_unused() {
-            cluster.required_levels.managers = cluster.required_levels.managers.max(FeatureLevel::V3);
+            let (level, _) = cluster.users.required_level();
+            cluster.required_levels.managers = cluster.required_levels.managers.max(level);
         }
         Ok(())
     }

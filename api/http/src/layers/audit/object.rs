@@ -45,6 +45,9 @@ pub(super) async fn describe(
     if found.object.is_empty() {
         record.object = name_in_query(kind, action, &params);
     }
+    if kind == "build" {
+        record.stack = params.get("stack").to_owned();
+    }
     if let ("volume", "backup" | "restore", Some(node)) = (kind, action, params.text("node")) {
         record.object = format!("{node}/{}", record.object);
     }

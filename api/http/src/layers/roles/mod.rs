@@ -3,11 +3,13 @@
 //! The handler executes exactly what was judged: the path gets the judged object's id, and the body is the judged value,
 //! encoded again.
 
+mod queries;
 mod responses;
 mod specs;
 
 use super::{Next, Request, lookup};
 use crate::escaped;
+use crate::params::Params;
 use crate::reply::{Answer, Failure};
 use axum::response::IntoResponse;
 use serde::de::DeserializeOwned;
@@ -15,7 +17,7 @@ use serde_json::Value;
 use shoal_api_backend::{Class, Error};
 use shoal_api_types::access::{Grant, Identity, Role};
 use shoal_api_types::exec::ExecInspect;
-use shoal_node_core_access::{Check, Denied, Match, Reply, Subject, admit, confine, is_limited};
+use shoal_node_core_access::{Check, Denied, Match, Reply, Subject, View, admit, confine, is_limited};
 
 /// In the extensions of a 404 that hides another stack's object, so that it is audited as a refusal.
 #[derive(Clone, Copy)]
@@ -106,7 +108,13 @@ impl Judge<'_> {
         if rule.reply == Reply::Events {
             responses::set_event_filters(request, self.grant)?;
         }
+        if rule.reply == Reply::Records {
+            View(self.grant).record_name(Params::of(request.uri()).get("name"))?;
+        }
         let subject = match (rule.check, Subject::of(rule.kind)) {
+            (Check::InStack, _) => return queries::in_stack(request, found, self.grant),
+            (Check::Build, _) => return queries::build(request, found, self.grant),
+            (Check::Plan, _) => return self.plan(request).await,
             (Check::None | Check::AllStacks, _) => return Ok(()),
             (Check::Visible | Check::Owned, _) if !is_limited(self.grant) => return Ok(()),
             (_, None) => return Err(Error::system("the route's rule has no kind of object").into()),

@@ -9,13 +9,13 @@ use http::{HeaderValue, header};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use shoal_api_backend::{ApiVersion, Error};
+use shoal_api_backend::{ApiVersion, Class, Error};
 use shoal_api_types::access::Role;
 use shoal_api_types::swarm::{Config, Secret, Service, ServiceSpec};
 use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_access::deploy::Deployer;
 use shoal_node_core_access::references::{self, Surroundings};
-use shoal_node_core_access::{Denied, Subject, Verdict, changed_fields, confine, operate};
+use shoal_node_core_access::{Denied, Subject, Verdict, changed_fields, confine, has_data, operate, plan};
 use std::collections::BTreeSet;
 
 /// `filters={"node":["all"]}`
@@ -81,6 +81,14 @@ impl Judge<'_> {
             }
             _ => Err(Error::not_implemented("updating this kind of object with a role").into()),
         }
+    }
+
+    pub(super) async fn plan(self, request: &mut Request) -> Result<(), Stop> {
+        let mut wanted = take_body(request).await?;
+        let (services, mut around) = (self.services().await?, Surroundings::default());
+        self.add_volumes(&mut around).await?;
+        plan::check(self.deployer(&services), &mut wanted, &around)?;
+        set_body(request, &wanted)
     }
 
     async fn judge_body<T: DeserializeOwned + Serialize>(
@@ -162,14 +170,8 @@ impl Judge<'_> {
             configs: self.find_all(Subject::Config, configs).await?,
             ..Surroundings::default()
         };
-        if references::volume_names(spec).count() > 0 {
-            let list: VolumeListResponse = lookup::fetch(self.next, &format!("/volumes?{ALL_NODES}")).await?;
-            around.volumes_incomplete = !list.warnings.is_empty();
-            around.volumes = list.volumes;
-            // The list has them as `NODE/NAME`.
-            for volume in &mut around.volumes {
-                volume.name.drain(..volume.name.rfind('/').map_or(0, |at| at + 1));
-            }
+        if has_data(spec) {
+            self.add_volumes(&mut around).await?;
         }
         if !references::new_ports(spec, stored).is_empty() {
             around.containers = lookup::fetch(self.next, &format!("/containers/json?{ALL_NODES}")).await?;
@@ -180,6 +182,22 @@ impl Judge<'_> {
                 .extend(self.next.router.daemon_ports.get().into_iter().flatten());
         }
         Ok(around)
+    }
+
+    async fn add_volumes(self, around: &mut Surroundings) -> Result<(), Error> {
+        let list: VolumeListResponse = lookup::fetch(self.next, &format!("/volumes?{ALL_NODES}")).await?;
+        around.volumes_incomplete = !list.warnings.is_empty();
+        around.volumes = list.volumes;
+        // The list has them as `NODE/NAME`.
+        for volume in &mut around.volumes {
+            volume.name.drain(..volume.name.rfind('/').map_or(0, |at| at + 1));
+        }
+        around.records = match lookup::fetch(self.next, "/shoal/volume-records").await {
+            // A manager is too old to keep records.
+            Err(error) if matches!(error.class, Class::NotFound | Class::NotImplemented) => Vec::new(),
+            records => records?,
+        };
+        Ok(())
     }
 
     /// Stops at the first missing object, which bounds the lookups by the number of objects that exist.

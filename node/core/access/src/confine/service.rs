@@ -6,6 +6,7 @@ use shoal_api_types::swarm::{
     ConfigReference, ContainerSpec, DnsConfig, NetworkAttachmentConfig, Privileges, ResourceRequirements,
     Resources, ServiceSpec, TaskSpec,
 };
+use shoal_node_core_host::project_files;
 use std::net::IpAddr;
 
 /// The other drivers connect to addresses and sockets from the host.
@@ -34,7 +35,7 @@ const SYSCTLS: [&str; 10] = [
     "net.ipv4.tcp_tw_reuse",
 ];
 /// The others grant priority or locked memory, or write core dumps on the host.
-const ULIMITS: [&str; 5] = ["nofile", "nproc", "stack", "fsize", "cpu"];
+pub(crate) const ULIMITS: [&str; 5] = ["nofile", "nproc", "stack", "fsize", "cpu"];
 
 /// Describes each setting of `spec` that only an admin may use.
 pub(crate) fn host_access(spec: &ServiceSpec) -> Vec<String> {
@@ -218,12 +219,14 @@ impl Findings {
             consistency: _,
             volume_options,
             tmpfs_options,
+            // A path in the image.
+            image_options: _,
             // These apply only to the types that are refused.
             bind_options: _,
-            image_options: _,
             cluster_options: _,
         } = mount;
-        if !matches!(kind, MountType::Volume | MountType::Tmpfs) {
+        // `volumes` judges whose project files they are.
+        if !matches!(kind, MountType::Volume | MountType::Tmpfs) && project_files::of_mount(mount).is_none() {
             let access = if *read_only { "read-only" } else { "writable" };
             self.add(format_args!(
                 "a {access} mount of type {:?} from {source:?}",

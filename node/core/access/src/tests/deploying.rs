@@ -6,26 +6,26 @@ use serde_json::{Value, json};
 use shoal_api_types::access::Role;
 use shoal_api_types::swarm::{Service, ServiceSpec};
 
-fn labels(stack: &str) -> Value {
+pub(super) fn labels(stack: &str) -> Value {
     json!({STACK_LABEL: stack})
 }
 
-fn web() -> Value {
+pub(super) fn web() -> Value {
     json!({
         "Name": "a_web", "Labels": labels("a"),
         "TaskTemplate": {"ContainerSpec": {"Image": "web"}, "Networks": [{"Target": "a_default", "Aliases": ["web"]}]},
     })
 }
 
-fn task(fields: Value) -> Value {
+pub(super) fn task(fields: Value) -> Value {
     json!({"TaskTemplate": fields})
 }
 
-fn container(fields: Value) -> Value {
+pub(super) fn container(fields: Value) -> Value {
     task(json!({"ContainerSpec": fields}))
 }
 
-fn volume(name: &str) -> Value {
+pub(super) fn volume(name: &str) -> Value {
     container(json!({"Mounts": [{"Type": "volume", "Source": name}]}))
 }
 
@@ -41,11 +41,13 @@ fn services() -> Vec<Service> {
     });
     typed(json!([
         {"Spec": patched(json!({"Name": "a_b_db", "Labels": labels("a_b")}), volume("a_lent-{{.Node.ID}}"))},
-        {"Spec": patched(json!({"Name": "a_agent", "Labels": labels("a")}), container(agent))},
+        {"Spec": patched(json!({"Name": "a_agent", "Labels": {STACK_LABEL: "a", "shoal.compose": "true"}}), container(agent))},
+        {"Spec": {"Name": "a_vpn", "Labels": labels("a")}},
+        {"Spec": {"Name": "a_stray"}},
     ]))
 }
 
-fn surroundings() -> Surroundings {
+pub(super) fn surroundings() -> Surroundings {
     let file = |id: &str, stack: &str| json!({"ID": id, "Spec": {"Labels": labels(stack)}});
     Surroundings {
         networks: typed(json!([
@@ -61,20 +63,21 @@ fn surroundings() -> Surroundings {
             {"Name": "a_etc", "Labels": labels("a"), "Driver": "local", "Options": {"device": "/etc"}},
             {"Name": "a_root"}, {"Name": "a_v1"},
         ])),
+        records: Vec::new(),
         volumes_incomplete: false,
         containers: typed(json!([{"Ports": [{"PublicPort": 5432}]}])),
         daemon_ports: vec![4000],
     }
 }
 
-fn as_deployer<T>(judge: impl FnOnce(Deployer<'_>) -> T) -> T {
+pub(super) fn as_deployer<T>(judge: impl FnOnce(Deployer<'_>) -> T) -> T {
     judge(Deployer {
         grant: &grant(Role::Deployer, &["a", "team-*"]),
         services: &services(),
     })
 }
 
-fn deploy(patch: Value, stored: Option<Value>, around: &Surroundings) -> Verdict<ServiceSpec> {
+pub(super) fn deploy(patch: Value, stored: Option<Value>, around: &Surroundings) -> Verdict<ServiceSpec> {
     let mut spec: ServiceSpec = typed(patched(web(), patch));
     let stored: Option<ServiceSpec> = stored.map(|patch| typed(patched(web(), patch)));
     as_deployer(|deployer| {

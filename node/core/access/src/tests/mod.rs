@@ -1,5 +1,7 @@
 //! Tables of requests and their verdicts.
 
+mod building;
+mod data;
 mod deploying;
 mod operating;
 mod reading;
@@ -12,6 +14,7 @@ fn grant(role: Role, stacks: &[&str]) -> Grant {
         role,
         stacks: stacks.iter().map(|stack| (*stack).to_owned()).collect(),
         exec: false,
+        build: false,
     }
 }
 

@@ -30,7 +30,7 @@ fn each_role_gets_what_it_allows_and_no_more() {
         discovery: add("discovery", &[]),
         viewer: add("viewer", &[]),
         operator: add("operator", &["--exec"]),
-        deployer: add("deployer", &["--exec", "--stack", "shop"]),
+        deployer: add("deployer", &["--exec", "--allow-build", "--stack", "shop"]),
         admin: add("admin", &[]),
     };
     let file = stack_file(manager, "");

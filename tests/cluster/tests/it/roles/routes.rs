@@ -137,6 +137,8 @@ fn objects(manager: &Host, stack: &str) -> BTreeMap<&'static str, String> {
 fn query(rule: &Rule) -> String {
     let all_nodes = "filters=%7B%22node%22%3A%5B%22all%22%5D%7D";
     match (rule.kind, rule.action) {
+        ("build", "run") => "stack=shop&version=invalid".into(),
+        _ if rule.check == Check::InStack => "stack=shop".into(),
         (_, "events") => {
             let now = std::time::UNIX_EPOCH.elapsed().expect("a time").as_secs();
             format!("since=1&until={now}&{all_nodes}")
@@ -158,6 +160,8 @@ fn send_rules<'a>(
 ) -> Vec<(&'static Rule, u16, String)> {
     let requests: Vec<_> = requests.collect();
     let target = |(rule, object): &(&'static Rule, &str)| {
+        let is_own = *object == MISSING && rule.pattern.contains("{stack}");
+        let object = if is_own { "shop" } else { object };
         let path = rule.path(object).replace("{checkpoint}", MISSING);
         (rule.method, format!("{path}?{}", query(rule)))
     };

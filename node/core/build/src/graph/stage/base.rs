@@ -122,6 +122,7 @@ impl<'a> Builder<'a> {
             },
             no_cache: false,
             place: format!("FROM {}", name.name),
+            stack: None,
         });
         self.known.insert(name.clone(), id);
         Ok(Some(id))

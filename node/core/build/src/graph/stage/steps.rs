@@ -29,6 +29,7 @@ impl Builder<'_> {
             inputs: Vec::new(),
             op: Op::Workdir(Workdir::default()),
             no_cache: cursor.no_cache,
+            stack: None,
             place: format!(
                 "{platform}{}/{}",
                 shown(&cursor.stage.name, cursor.number),
