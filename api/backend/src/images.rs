@@ -87,6 +87,15 @@ pub trait Images: Send + Sync + 'static {
     async fn tag_copy(&self, id: &str, name: &str) -> Result<()> {
         self.tag(id, name, "").await
     }
+    /// Stores the tar of a stack's project files, which must have `digest`.
+    async fn store_project_files(
+        &self,
+        _stack: &str,
+        _digest: &str,
+        _tar: BoxStream<Result<Bytes>>,
+    ) -> Result<()> {
+        Err(crate::Error::not_implemented("storing project files"))
+    }
     async fn remove(&self, name: &str, options: RemoveImage) -> Result<Vec<ImageDeleteItem>>;
     async fn prune(&self, filters: Filters) -> Result<ImagePruneReport>;
 

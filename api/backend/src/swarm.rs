@@ -28,7 +28,7 @@ pub struct UpdateService {
     pub registry_auth_from: String,
     /// `previous` or empty.
     pub rollback: String,
-    /// If nothing but the credentials changes, the previous spec stays the target of a rollback.
+    /// If nothing but the credentials or the count of replicas changes, the previous spec stays the target of a rollback.
     pub keep_previous: bool,
 }
 
@@ -120,6 +120,9 @@ pub trait Services: Send + Sync {
     fn moves(&self) -> Result<&dyn crate::ReplicaMoves> {
         Err(crate::Error::not_implemented("moving a replica"))
     }
+    fn project_files(&self) -> Result<&dyn crate::ProjectFiles> {
+        Err(crate::Error::not_implemented("storing project files"))
+    }
     fn records(&self) -> Result<&dyn crate::VolumeRecords> {
         Err(crate::Error::not_implemented("recording volumes"))
     }
@@ -132,6 +135,9 @@ pub trait ServiceActions: Send + Sync {
     /// Starts a run of a job. `replace` stops a run that has not ended.
     async fn run_job(&self, id: &str, replace: bool) -> Result<JobRun>;
     async fn rebalance_service(&self, id: &str, request: RebalanceRequest) -> Result<RebalancePlan>;
+    async fn lock_stack(&self, _stack: &str, _request: StackLockRequest) -> Result<()> {
+        Err(crate::Error::not_implemented("locking a stack"))
+    }
 }
 
 #[async_trait]

@@ -28,7 +28,7 @@ pub(crate) fn is_cluster_call(method: &Method, path: &str) -> bool {
     match (parts.next().unwrap_or_default(), parts.next()) {
         ("swarm", None) => method == Method::GET,
         ("swarm", Some("update" | "join-token" | "unlockkey" | "networks" | "doctor")) => true,
-        ("shoal", Some("nodes" | "services" | "volume-records")) => true,
+        ("shoal", Some("nodes" | "project-files" | "services" | "stack-locks" | "volume-records")) => true,
         ("shoal", Some("trust")) => parts.next() == Some("policy") && method != Method::GET,
         ("shoal", Some("users")) => matches!(*method, Method::POST | Method::DELETE),
         ("nodes" | "services" | "tasks" | "secrets" | "configs", _) => true,

@@ -46,6 +46,7 @@ pub async fn respond(runner: &TaskRunner, query: &ImageQuery) -> ImageReport {
             let (images, id) = (runner.images.clone(), query.name.clone());
             let others = Arc::new(PeerNodes::new(runner.peers()));
             tokio::spawn(async move {
+                images.remove_obsolete_project_files().await;
                 if let Err(error) = images.bring(&id, None, others, "").await {
                     tracing::warn!(image = id, %error, "could not prefetch the image of a service");
                 }

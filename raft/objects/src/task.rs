@@ -105,6 +105,9 @@ pub struct ContainerStatus {
     /// The [generated names](crate::generated_prefix) of its volumes that the spec does not name.
     #[serde(skip_serializing_if = "is_default")]
     pub generated_volumes: Vec<String>,
+    /// Which changes of the project did not reach its volumes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub warnings: Vec<String>,
 }
 
 /// A container of a user's own that is on a network of the cluster. It is a task without a service: its address is given

@@ -14,6 +14,7 @@ mod moves;
 mod networks;
 mod nodes;
 mod plugins;
+mod project_files;
 mod secrets;
 mod services;
 mod streams;
@@ -52,6 +53,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(volumes::routes())
         .merge(volume_data::routes())
         .merge(volume_records::routes())
+        .merge(project_files::routes())
         .merge(swarm::routes())
         .merge(trust::routes())
         .merge(users::routes())

@@ -8,10 +8,12 @@ mod explanation;
 mod node;
 mod orchestration;
 mod plugin_spec;
+mod project_files;
 mod replica_move;
 pub mod run_options;
 mod secret;
 mod service;
+mod stack_lock;
 pub mod stored;
 mod task;
 mod task_spec;
@@ -38,6 +40,7 @@ pub use orchestration::{
     RebalanceState, RebalanceStatus, RunState, ScheduleStatus,
 };
 pub use plugin_spec::{GrantedPrivilege, PluginSpec};
+pub use project_files::ProjectFileCopies;
 pub use replica_move::{MovePhase, MoveRequest, MoveStatus};
 pub use secret::{Config, ConfigSpec, Secret, SecretSpec};
 pub use service::{
@@ -45,6 +48,7 @@ pub use service::{
     ServiceCreateResponse, ServiceMode, ServiceSpec, ServiceStatus, ServiceUpdateResponse, UpdateConfig,
     UpdateStatus, VirtualIp,
 };
+pub use stack_lock::{LockAction, STACK_LOCK_LEASE, StackLockRequest};
 pub use task::{
     ContainerStatus, NetworkAttachment, PortStatus, ResolvedImage, SwarmNetwork, Task, TaskStatus,
     VolumeAttachment,

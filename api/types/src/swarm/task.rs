@@ -90,6 +90,9 @@ pub struct ContainerStatus {
     pub pid: i64,
     #[serde(rename = "ExitCode")]
     pub exit_code: i64,
+    /// Not in Docker: which changes of the project did not reach its volumes.
+    #[serde(rename = "Warnings", skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -38,6 +38,7 @@ pub mod orphans;
 pub mod overlay;
 pub mod patterns;
 pub mod ports;
+pub mod project_files;
 pub mod ps;
 pub mod resolvconf;
 pub mod seccomp;

@@ -14,6 +14,7 @@ mod commit;
 mod compose;
 mod digest_locks;
 mod distribution;
+mod fixed;
 mod history;
 mod image;
 mod image_gc;

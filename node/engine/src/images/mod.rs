@@ -7,6 +7,7 @@ mod image_gc;
 mod manifests;
 mod new_name;
 mod pods;
+pub(crate) mod project_files;
 mod prune;
 mod registries;
 mod services;

@@ -282,6 +282,15 @@ impl api::Images for ImagesService {
         Ok(())
     }
 
+    async fn store_project_files(
+        &self,
+        stack: &str,
+        digest: &str,
+        tar: BoxStream<Result<Bytes>>,
+    ) -> Result<()> {
+        self.store_files(stack, digest, tar).await
+    }
+
     async fn tag_copy(&self, id: &str, name: &str) -> Result<()> {
         self.tag_as_copy(id, name).await
     }

@@ -21,6 +21,7 @@ pub struct Starter {
     pub launcher: Launcher,
     pub networks: NetworkTable,
     pub volumes: VolumeTable,
+    pub images: crate::images::Store,
     pub views: Views,
     pub events: Events,
     pub preparer: Arc<Preparer>,
@@ -49,7 +50,7 @@ impl Starter {
         crate::files::remove_file(&dir.join(EXIT)).map_err(io("clear the last exit of", &record.id))?;
         let registry = &self.preparer.registry;
         let network = namespaces::network(registry, record)?;
-        let joins = record.pod.is_some() || matches!(network, namespaces::Network::Of { .. });
+        let joins = record.sandbox().is_some() || matches!(network, namespaces::Network::Of { .. });
         if !joins && !record.config.network_disabled {
             run.endpoints = network::addresses(&self.networks, record).await?;
         }
@@ -58,6 +59,7 @@ impl Starter {
         noted.state.phase = Phase::Running;
         noted.state.started_at = clock::now();
         let places = self.volumes.mount_all(&record.mount_points()).await?;
+        crate::project_files::seed_volumes(&self.images, &self.volumes, record, &places).await?;
         let mapped = self.preparer.confinement.ids(record)?.is_some();
         let netns = network::netns(&self.networks, &network, mapped);
         let prepared = {

@@ -52,6 +52,7 @@ fn with_spec(state: &State, task: &Task, spec: Arc<TaskSpec>) -> api::Task {
                     container_id: container.container_id.clone(),
                     pid: container.pid.into(),
                     exit_code: container.exit_code.into(),
+                    warnings: container.warnings.clone(),
                 })
                 .or_else(|| (status.state >= TaskState::Starting).then(api::ContainerStatus::default)),
             port_status: api::PortStatus {

@@ -59,6 +59,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-tasks",
         &[
+            "node-seeding",
             "node-trust",
             "api-types",
             "api-backend",
@@ -137,6 +138,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         &[
             "node-trust",
             "node-networks",
+            "node-seeding",
             "node-volumes",
             "node-core-pod",
             "node-os",
@@ -169,6 +171,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-drivers-volumes",
         ],
     ),
+    ("node-seeding", &["node-os", "node-core-host"]),
     (
         "node-networks",
         &[
@@ -361,7 +364,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     ("node-core-session", &["raft-objects", "raft-store"]),
-    ("node-core-access", &["api-types"]),
+    ("node-core-access", &["api-types", "node-core-host"]),
     ("api-client", &["api-tls", "api-types"]),
     ("api-backend", &["api-types"]),
     (
@@ -388,6 +391,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "tests-sim",
         &[
+            "api-types",
             "node-core-session",
             "raft-objects",
             "raft-store",

@@ -4,12 +4,14 @@
 mod describe;
 mod needed;
 mod resolve;
+mod standby;
 #[cfg(test)]
 mod tests;
 
 pub use describe::describe;
 pub use needed::{needed_by_node, needed_by_services};
 pub use resolve::Resolution;
+pub use standby::standby_nodes;
 
 use crate::scheduler::filter::platform::runs_architecture;
 use crate::{constraint, mesh};

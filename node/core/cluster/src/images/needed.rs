@@ -2,6 +2,7 @@
 
 use super::id_digits;
 use crate::task::{is_desired, is_over};
+use shoal_node_core_host::project_files;
 use shoal_raft_objects::{NodeId, ServiceImage, TaskSpec, image_key, image_of};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -39,6 +40,8 @@ struct Needed {
 
 impl Needed {
     fn add(&mut self, spec: &TaskSpec, image: Option<&ServiceImage>) {
+        let files = spec.mounts().filter_map(project_files::of_mount);
+        self.id_prefixes.extend(files.map(|files| files.image_id()));
         if let Some(image) = image.and_then(ServiceImage::resolved) {
             return self.keys.extend(image.references().map(str::to_owned));
         }

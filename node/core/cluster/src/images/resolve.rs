@@ -12,7 +12,7 @@ use shoal_raft_store::State;
 use std::collections::BTreeMap;
 
 /// Nodes that should have a build before one of them fails.
-const COPIES: usize = 3;
+pub(super) const COPIES: usize = 3;
 
 /// What the nodes have under the name of a service's image.
 pub struct Resolution {

@@ -1,6 +1,7 @@
 //! The host's half of a task's container: mounts, limits, rights and name resolution.
 
 use super::container::or_nil;
+use crate::project_files;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use shoal_api_types::container::{HostConfig, LogConfig, Resources};
@@ -11,7 +12,13 @@ pub fn host_config(task: &TaskSpec, container: ContainerSpec) -> Result<HostConf
     let dns = container.dns_config.unwrap_or_default();
     let log = task.log_driver.clone().unwrap_or_default();
     Ok(HostConfig {
-        mounts: or_nil(container.mounts),
+        mounts: or_nil(
+            container
+                .mounts
+                .into_iter()
+                .map(project_files::resolved)
+                .collect(),
+        ),
         readonly_rootfs: container.read_only,
         init: container.init,
         sysctls: container.sysctls.into(),

@@ -1,0 +1,64 @@
+//! A task's project files on this node.
+
+use crate::TaskRunner;
+use crate::image::{RETRY_PAUSE, SILENT_NODE_TIMEOUT};
+use shoal_api_types::container::ContainerInspect;
+use shoal_api_types::mount::MountType;
+use shoal_node_agent::TaskError;
+use shoal_node_core_host::project_files::{of_mount, seed};
+use shoal_node_peers::PeerNodes;
+use shoal_raft_objects::Task;
+use std::path::Path;
+use std::sync::Arc;
+use tokio::time::{Instant, sleep};
+
+/// Copies them from other nodes.
+pub async fn fetch(runner: &TaskRunner, task: &Task) -> Result<(), TaskError> {
+    for mount in task.spec.mounts() {
+        let Some(files) = of_mount(mount) else { continue };
+        match bring(runner, &files.image_id()).await {
+            Ok(()) => {}
+            // The volume may have them already. If not, the start fails.
+            Err(error) if mount.kind == MountType::Volume => {
+                tracing::warn!(%files, error, "could not get the project files of a task");
+            }
+            Err(error) => {
+                return Err(TaskError::Fatal(format!(
+                    "could not get the project's files for {}: {error}; `shoal stack deploy` sends them again",
+                    mount.target
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+async fn bring(runner: &TaskRunner, id: &str) -> Result<(), String> {
+    if runner.images.find(id).is_ok() {
+        return Ok(());
+    }
+    runner.images.remove_obsolete_project_files().await;
+    let deadline = Instant::now() + SILENT_NODE_TIMEOUT;
+    loop {
+        let others = Arc::new(PeerNodes::new(runner.peers()));
+        let Err(error) = runner.images.bring(id, None, others, "").await else {
+            return Ok(());
+        };
+        if Instant::now() >= deadline || !runner.peers().is_some_and(|peers| peers.retry_shunned()) {
+            return Err(error.to_string());
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+}
+
+/// Which of the project's changes did not reach the task's volumes.
+pub fn warnings(task: &Task, container: &ContainerInspect) -> Vec<String> {
+    let seeded = task.spec.mounts().filter(|mount| seed(mount).is_some());
+    let warnings = seeded.filter_map(|mount| {
+        let point = container.mounts.iter().find(|point| point.name == mount.source)?;
+        let subpath = &mount.volume_options.as_ref()?.subpath;
+        let warning = shoal_node_seeding::warning(Path::new(&point.source), subpath)?;
+        Some(format!("{}: {warning}", mount.target))
+    });
+    warnings.take(8).collect()
+}
