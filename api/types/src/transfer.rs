@@ -1,4 +1,4 @@
-//! The leader's requests to the source and the target of a volume that moves. Each may be repeated.
+//! The requests to the source and the target of a volume that moves. Each may be repeated.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -21,6 +21,8 @@ pub enum TransferAction {
     Status,
     /// Source: refuses if this container has files in an anonymous volume.
     CheckContainer(String),
+    /// Both: the volume moves with this container, its only user. Nothing is locked, and the target's must not have started.
+    Attach(String),
     /// Source: describes the volume, or refuses to move it.
     Inspect,
     /// Source: unlocks the volume.
@@ -53,4 +55,23 @@ pub struct Pass {
     pub base: String,
     /// The source locks the volume first.
     pub last: bool,
+}
+
+/// Passes are repeated while the volume is in use, until one is small or they stop shrinking.
+#[derive(Debug, Default)]
+pub struct LivePasses {
+    count: usize,
+    previous_bytes: Option<u64>,
+}
+
+impl LivePasses {
+    const SMALL_BYTES: u64 = 8 << 20;
+    const COUNT_MAX: usize = 6;
+
+    pub fn repeats_after(&mut self, bytes: u64) -> bool {
+        self.count += 1;
+        let previous = self.previous_bytes.replace(bytes);
+        let has_shrunk = previous.is_none_or(|previous| bytes <= previous / 4 * 3);
+        bytes > Self::SMALL_BYTES && has_shrunk && self.count < Self::COUNT_MAX
+    }
 }

@@ -63,6 +63,9 @@ pub struct VolumeCreateRequest {
 #[serde(rename_all = "PascalCase", default)]
 pub struct VolumePruneReport {
     pub volumes_deleted: Slice<String>,
+    /// Unused volumes that services need. Docker does not have this field.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub volumes_kept: Vec<String>,
     /// Bytes.
     pub space_reclaimed: u64,
 }

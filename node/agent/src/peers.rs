@@ -2,8 +2,8 @@
 
 use parking_lot::Mutex;
 use shoal_api_wire::channel;
-use shoal_api_wire::dispatcher::NeededImagesRequest;
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
+use shoal_api_wire::dispatcher::{NeededImagesRequest, VolumeNames};
 use shoal_api_wire::images::images_client::ImagesClient;
 use shoal_node_drivers_certs::Credentials;
 use shoal_raft_objects::NodeId;
@@ -93,23 +93,48 @@ impl Peers {
         images: Vec<String>,
         node: Option<&NodeId>,
     ) -> Result<Vec<String>, Status> {
-        let mut session = self.inner.session.clone();
         let node_id = node.map(NodeId::to_string).unwrap_or_default();
+        self.filter_by_manager(|mut manager| async move {
+            match manager
+                .needed_images(NeededImagesRequest { images, node_id })
+                .await
+            {
+                Ok(response) => Ok(response.into_inner().images),
+                // A cluster with a manager of an earlier build has no resolved images.
+                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
+                Err(status) => Err(status),
+            }
+        })
+        .await
+    }
+
+    /// Those of this node's volumes that a service would mount.
+    pub async fn needed_volumes(&self, names: Vec<String>) -> Result<Vec<String>, Status> {
+        self.filter_by_manager(|mut manager| async move {
+            Ok(manager
+                .needed_volumes(VolumeNames { names })
+                .await?
+                .into_inner()
+                .names)
+        })
+        .await
+    }
+
+    /// Empty once this node has left its cluster.
+    async fn filter_by_manager<F: Future<Output = Result<Vec<String>, Status>>>(
+        &self,
+        filter: impl FnOnce(DispatcherClient<Channel>) -> F,
+    ) -> Result<Vec<String>, Status> {
+        let mut session = self.inner.session.clone();
         let call = async move {
             let channel = session
                 .wait_for(Option::is_some)
                 .await
                 .ok()
                 .and_then(|open| open.clone());
-            let Some(channel) = channel.filter(|_| session.has_changed().is_ok()) else {
-                return Ok(Vec::new());
-            };
-            let request = NeededImagesRequest { images, node_id };
-            match DispatcherClient::new(channel).needed_images(request).await {
-                Ok(response) => Ok(response.into_inner().images),
-                // A cluster with a manager of an earlier build has no resolved images.
-                Err(status) if status.code() == tonic::Code::Unimplemented => Ok(Vec::new()),
-                Err(status) => Err(status),
+            match channel.filter(|_| session.has_changed().is_ok()) {
+                Some(channel) => filter(DispatcherClient::new(channel)).await,
+                None => Ok(Vec::new()),
             }
         };
         let response = tokio::time::timeout(MANAGER_TIMEOUT, call).await;

@@ -3,7 +3,10 @@
 use super::plugin::Seen;
 use super::table::{self, ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
 use crate::error::{Error, Result, blocking};
+use crate::host_paths::HostPaths;
+use crate::prune::ServiceVolumes;
 use async_trait::async_trait;
+use parking_lot::RwLock;
 use shoal_api_backend as api;
 use shoal_api_types::volume::*;
 use shoal_api_types::{Dict, Filters, Slice};
@@ -11,15 +14,22 @@ use shoal_node_core_host::labels::{self, Place};
 use shoal_node_core_host::patterns::Patterns;
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 #[derive(Clone)]
 pub struct Volumes {
     pub(super) table: VolumeTable,
+    pub(super) host_paths: HostPaths,
+    pub(super) services: Arc<RwLock<Option<Arc<dyn ServiceVolumes>>>>,
 }
 
 impl Volumes {
     pub fn new(table: VolumeTable) -> Self {
-        Volumes { table }
+        Volumes {
+            table,
+            host_paths: HostPaths::default(),
+            services: Arc::default(),
+        }
     }
 
     /// The volumes that are neither anonymous nor locked by a move, as far as they are known without asking a plugin.
@@ -31,7 +41,7 @@ impl Volumes {
         named.map(|volume| self.show(volume)).collect()
     }
 
-    /// Changes when a move or a restore changes [`Self::named`].
+    /// Changes with [`Self::named`]: at once for a move or a restore, otherwise within a second.
     pub fn changes(&self) -> tokio::sync::watch::Receiver<()> {
         self.table.locks.changed.subscribe()
     }
@@ -233,44 +243,6 @@ impl api::Volumes for Volumes {
     }
 
     async fn prune(&self, filters: Filters) -> Result<VolumePruneReport> {
-        let all = filters
-            .get_bool("all")
-            .map_err(|v| {
-                Error::invalid(format!(
-                    "invalid filter 'all': strconv.ParseBool: parsing {v:?}: invalid syntax"
-                ))
-            })?
-            .unwrap_or(false);
-        let mut deleted: Vec<String> = Vec::new();
-        let mut space_reclaimed = 0;
-        for volume in self.table.driver().list() {
-            let label = |key: &str| volume.labels.get(key).map(String::as_str);
-            let excluded = filters.contains("label!") && filters.matches_labels("label!", label);
-            // What options describe (a device, an export) was asked for, and is never rubbish.
-            let plain = volume.options.is_empty();
-            let wanted = plain && (all || volume.labels.contains_key(ANONYMOUS));
-            if !wanted
-                || excluded
-                || self.table.is_locked(&volume.name)
-                || self.table.sessions.is_active(&volume.name)
-                || !filters.matches_labels("label", label)
-                || !self.table.users_of(&volume.name, "").is_empty()
-            {
-                continue;
-            }
-            let (driver, name) = (self.table.driver().clone(), volume.name.clone());
-            let bytes = blocking(move || Ok(driver.usage(&name).unwrap_or(0)))
-                .await
-                .unwrap_or(0);
-            if self.table.remove_unused(&volume.name, "").await.is_ok() {
-                space_reclaimed += bytes;
-                deleted.push(volume.name);
-            }
-        }
-        self.table.pruned(space_reclaimed);
-        Ok(VolumePruneReport {
-            volumes_deleted: deleted.into(),
-            space_reclaimed,
-        })
+        self.remove_unneeded(&filters).await
     }
 }

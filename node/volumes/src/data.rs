@@ -2,13 +2,13 @@
 
 use super::table::{ANONYMOUS, LOCAL, Volume, VolumeTable, error};
 use crate::error::{Error, Result, blocking, io, rejected};
+use crate::locks::Hold;
 use crate::pipe;
 use async_trait::async_trait;
 use futures_util::{StreamExt, stream};
 use shoal_api_backend::{BoxStream, Bytes, Class, VolumeData};
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
 use shoal_node_core_host::lifecycle::Phase;
-use shoal_node_core_host::names::short_id;
 use shoal_node_drivers_archive as archive;
 use shoal_node_drivers_volumes::{Mark, Staged};
 use std::collections::BTreeMap;
@@ -29,7 +29,7 @@ impl VolumeData for VolumeTable {
         let starts = (!live).then(|| self.writer_starts(name)).transpose()?;
         let (top, table, name) = (open(&self.path(name))?, self.clone(), name.to_owned());
         // Keeps the volume from being removed or replaced, which would look like an archive of fewer files.
-        let reading = Reading::new(self, &name);
+        let reading = Hold::new(self, &name, "copy");
         produce(CancellationToken::new(), move |out| {
             let _reading = reading;
             let check = || match starts {
@@ -181,23 +181,6 @@ impl<F: Fn() -> Result<()>> Write for Checked<F> {
     fn flush(&mut self) -> std::io::Result<()> {
         (self.1)().map_err(std::io::Error::other)?;
         self.0.flush()
-    }
-}
-
-/// Counts as a user of a volume while it is read.
-pub(super) struct Reading(VolumeTable, String);
-
-impl Reading {
-    pub fn new(table: &VolumeTable, name: &str) -> Self {
-        let user = format!("copy-{}", short_id(&crate::new_id()));
-        table.pending.lock().push((name.to_owned(), user.clone()));
-        Self(table.clone(), user)
-    }
-}
-
-impl Drop for Reading {
-    fn drop(&mut self) {
-        self.0.forget_pending(&self.1);
     }
 }
 

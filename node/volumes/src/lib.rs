@@ -9,18 +9,24 @@ mod api;
 mod containers;
 mod data;
 mod error;
+mod host_paths;
 mod locks;
 mod mounted;
+mod naming;
 pub mod pipe;
 mod plugin;
+mod prune;
+mod survey;
 mod table;
 mod task_options;
 mod transfer;
 
 pub use api::Volumes;
 pub use containers::{Container, Containers, Events, Mounts};
+pub use locks::Hold;
 pub use mounted::Lease;
 pub use plugin::Foreign;
+pub use prune::ServiceVolumes;
 pub use table::{ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
 
 /// 64 hex digits: the name of an anonymous volume, or of a user that is no container.

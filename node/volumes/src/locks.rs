@@ -3,14 +3,20 @@
 //! A start registers itself and then looks for locks. A lock is set, and then looks for registered starts. So at least one of
 //! the two sees the other.
 
-use super::table::VolumeTable;
+use super::table::{ANONYMOUS, Volume, VolumeTable};
 use crate::containers::{Container, Mounts};
 use crate::error::{Error, Result};
 use parking_lot::Mutex;
 use shoal_api_types::mount::MountType;
+use shoal_node_core_host::names::short_id;
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use tokio::sync::watch;
+
+/// Each signal costs the cluster a write, so the creations and removals of this time share one.
+const SIGNAL_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
 pub(super) struct Locks {
@@ -20,9 +26,41 @@ pub(super) struct Locks {
     pub replacing: Mutex<Option<String>>,
     /// A volume has arrived on this node, or has left it.
     pub changed: watch::Sender<()>,
+    /// A delayed signal of `changed` is under way.
+    is_signal_due: AtomicBool,
+}
+
+/// Counts as a user of a volume, which keeps it from being removed.
+pub struct Hold(VolumeTable, String);
+
+impl Hold {
+    pub(super) fn new(table: &VolumeTable, name: &str, purpose: &str) -> Self {
+        let user = format!("{purpose}-{}", short_id(&crate::new_id()));
+        table.pending.lock().push((name.to_owned(), user.clone()));
+        Self(table.clone(), user)
+    }
+}
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.0.forget_pending(&self.1);
+    }
 }
 
 impl VolumeTable {
+    /// Signals that a named volume was created or removed.
+    pub(super) fn signal_soon(&self, volume: &Volume) {
+        if volume.labels.contains_key(ANONYMOUS) || self.locks.is_signal_due.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let locks = self.locks.clone();
+        tokio::spawn(async move {
+            tokio::time::sleep(SIGNAL_DELAY).await;
+            locks.is_signal_due.store(false, Ordering::Release);
+            locks.changed.send_replace(());
+        });
+    }
+
     pub(super) fn mark(&self, name: &str) -> Option<Mark> {
         self.driver().get(name).ok()?.mark
     }

@@ -52,7 +52,7 @@ impl Drop for Lease {
 impl VolumeTable {
     /// Mounts the volumes of a stopped container. `None` if all are plain directories.
     pub async fn lease(&self, mounts: &Mounts) -> Result<Option<Lease>> {
-        self.check_unlocked(record)?;
+        self.check_unlocked(mounts)?;
         let mut names = mounts.volumes();
         names.retain(|name| self.needs_mount(name));
         if names.is_empty() {
@@ -78,7 +78,7 @@ impl VolumeTable {
     /// mounted before a failure is released by whoever releases the container.
     pub async fn mount_all(&self, mounts: &Mounts) -> Result<BTreeMap<String, PathBuf>> {
         self.locks.launched.lock().insert(mounts.container.clone());
-        self.check_unlocked(record)?;
+        self.check_unlocked(mounts)?;
         let mut places = BTreeMap::new();
         for name in mounts.volumes() {
             if let Some(place) = self.mount(&name, &mounts.container).await? {

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use shoal_node_drivers_plugins::{self as plugins, Call, Hold, Plugin, Plugins};
 use shoal_node_os::file;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -249,6 +249,32 @@ impl Foreign {
             }
         }
         (volumes, warnings)
+    }
+
+    /// Those of `names` that a running plugin has. Fails unless every such plugin responds.
+    pub async fn existing(&self, names: &[String]) -> Result<BTreeSet<String>> {
+        let method = format!("{INTERFACE}.List");
+        let mut found = BTreeSet::new();
+        for plugin in self.plugins.all(INTERFACE).await {
+            let unsure = |error| failed(format!("list the volumes of plugin {}", plugin.name()), error);
+            match plugin
+                .call::<_, Answer>(&method, &serde_json::json!({}), LOOK)
+                .await
+            {
+                Ok(answer) if answer.err.as_deref().is_none_or(str::is_empty) => {
+                    let listed = answer.volumes.into_iter().flatten().map(|seen| seen.name);
+                    found.extend(listed.filter(|name| names.contains(name)));
+                }
+                // Not every plugin can list.
+                Ok(_) | Err(plugins::Error::Refused { .. }) => {
+                    for name in names {
+                        found.extend(get(&plugin, name).await.map_err(unsure)?.map(|_| name.clone()));
+                    }
+                }
+                Err(error) => return Err(unsure(error)),
+            }
+        }
+        Ok(found)
     }
 
     /// `local` or `global`.

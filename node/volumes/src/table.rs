@@ -205,6 +205,7 @@ impl VolumeTable {
             foreign(name, known)
         };
         self.emit("create", name, &driver_name);
+        self.signal_soon(&volume);
         Ok((volume, true))
     }
 
@@ -268,6 +269,7 @@ impl VolumeTable {
             removed.map_err(|e| e.context(format!("remove {name}")))?;
         }
         self.emit("destroy", name, &volume.driver);
+        self.signal_soon(&volume);
         Ok(())
     }
 

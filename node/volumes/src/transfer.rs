@@ -1,13 +1,18 @@
 //! This node's part in the move of a volume, as source or target. The leader decides; a move changes or deletes only volumes
 //! that carry its mark. The marks are on disk. The passes are in memory, so after a restart everything is copied again.
+//!
+//! The move of a container uses the same passes without marks: it writes only to the volume of a copy that has never started.
 
-use super::data::{Reading, Tar, archive_error, open, produce};
+use super::data::{Tar, archive_error, open, produce};
 use super::table::{ANONYMOUS, LOCAL, VolumeTable, error};
+use crate::containers::Container;
 use crate::error::{Error, Result, blocking, failed};
+use crate::locks::Hold;
 use crate::pipe;
 use shoal_api_backend::Class;
 use shoal_api_types::Timestamp;
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
+use shoal_node_core_host::lifecycle::Time;
 use shoal_node_drivers_archive::{self as archive, Mirror};
 use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeMap;
@@ -41,6 +46,8 @@ pub(super) struct Session {
     mirror: Option<Mirror>,
     /// Why the last pass failed here. A stream that breaks does not carry its reason.
     failure: Option<Error>,
+    /// The container that the volume moves with.
+    container: Option<String>,
 }
 
 impl Sessions {
@@ -95,7 +102,8 @@ impl Session {
         if !pass.base.is_empty() && pass.base != self.pass {
             return Err(Error::unavailable("the previous pass was interrupted"));
         }
-        Ok(std::mem::take(self).mirror.filter(|_| !pass.base.is_empty()))
+        (self.pass, self.failure) = (String::new(), None);
+        Ok(self.mirror.take().filter(|_| !pass.base.is_empty()))
     }
 
     fn end(&mut self, pass: Pass, result: Result<()>) -> Result<()> {
@@ -120,7 +128,9 @@ impl VolumeTable {
         let own = |mark: fn(String) -> Mark| Some(mark(transfer.move_id.clone()));
         match action {
             TransferAction::Inspect => return self.survey(transfer),
-            TransferAction::Release | TransferAction::Delete => *session = Session::default(),
+            TransferAction::Release | TransferAction::Delete | TransferAction::Attach(_) => {
+                *session = Session::default()
+            }
             _ => {}
         }
         let _turn = self.changing.blocking_lock();
@@ -128,6 +138,10 @@ impl VolumeTable {
         match action {
             TransferAction::Status => session.failure.take().map_or(Ok(()), Err)?,
             TransferAction::CheckContainer(id) => self.check_anonymous_volumes(&id)?,
+            TransferAction::Attach(id) => {
+                self.only_user(name, &id)?;
+                session.container = Some(id);
+            }
             TransferAction::Reserve(original) if mark != own(Mark::Incoming) => {
                 *session = Session::default();
                 self.reserve(name, original, own(Mark::Incoming))?;
@@ -158,13 +172,18 @@ impl VolumeTable {
         blocking(move || {
             let name = &transfer.volume;
             let _turn = table.changing.blocking_lock();
-            table.check_movable(&transfer)?;
+            match &session.container {
+                Some(id) => drop(table.only_user(name, id)?),
+                None => table.check_movable(&transfer)?,
+            }
             let mirror = session.begin(&pass)?;
             if pass.last {
-                table.set_mark(name, Some(Mark::Outgoing(transfer.move_id.clone())))?;
+                if session.container.is_none() {
+                    table.set_mark(name, Some(Mark::Outgoing(transfer.move_id.clone())))?;
+                }
                 table.check_idle(name)?;
             }
-            let (top, reading) = (open(&table.path(name))?, Reading::new(&table, name));
+            let (top, reading) = (open(&table.path(name))?, Hold::new(&table, name, "copy"));
             produce(cancel, move |out| {
                 let _reading = reading;
                 let mirror = mirror.unwrap_or_else(|| Mirror::new(archive::data_bytes(top.as_fd())));
@@ -180,8 +199,10 @@ impl VolumeTable {
         let (mut session, cancel) = self.sessions.enter(&transfer).await?;
         let top = {
             let _turn = self.changing.lock().await;
-            if self.mark(&transfer.volume) != Some(Mark::Incoming(transfer.move_id)) {
-                return Err(copy_is_gone(&transfer.volume));
+            match &session.container {
+                Some(id) => self.check_never_started(&transfer.volume, id)?,
+                None if self.mark(&transfer.volume) == Some(Mark::Incoming(transfer.move_id)) => {}
+                None => return Err(copy_is_gone(&transfer.volume)),
             }
             open(&self.path(&transfer.volume))?
         };
@@ -204,14 +225,18 @@ impl VolumeTable {
 
     /// Whether a container has started with the volume since it was created.
     fn was_used(&self, name: &str) -> bool {
+        let since = self.created_at(name);
+        self.containers_with(name)
+            .iter()
+            .any(|user| user.state.started_at > since)
+    }
+
+    pub(super) fn created_at(&self, name: &str) -> Time {
         let created: Option<Timestamp> = self
             .get(name)
             .ok()
             .and_then(|volume| volume.created_at.parse().ok());
-        let since = created.map_or(0, |at| at.seconds.saturating_mul(1_000_000_000));
-        self.containers_with(name)
-            .iter()
-            .any(|user| user.state.started_at.0 > since)
+        Time(created.map_or(0, |at| at.seconds.saturating_mul(1_000_000_000)))
     }
 
     fn survey(&self, transfer: &Transfer) -> Result<TransferReport> {
@@ -244,6 +269,37 @@ impl VolumeTable {
         }
     }
 
+    /// Returns the container `id`, if no other has the volume and the volume is free to move.
+    fn only_user(&self, name: &str, id: &str) -> Result<Container> {
+        self.stored(name)?;
+        if self.is_locked(name) {
+            return Err(Error::conflict(format!(
+                "volume {name} is locked by another move"
+            )));
+        }
+        let mut users = self.containers_with(name);
+        if let Some(other) = users.iter().find(|user| user.mounts.container != id) {
+            return Err(Error::conflict(format!(
+                "volume {name} is also used by container {}",
+                other.name
+            )));
+        }
+        users
+            .pop()
+            .ok_or_else(|| Error::conflict(format!("container {id} does not use volume {name}")))
+    }
+
+    fn check_never_started(&self, name: &str, id: &str) -> Result<()> {
+        let user = self.only_user(name, id)?;
+        match self.is_running(&user) || user.state.started_at.0 > 0 {
+            true => Err(Error::conflict(format!(
+                "cannot replace the data of container {}: it has been started",
+                user.name
+            ))),
+            false => Ok(()),
+        }
+    }
+
     fn check_anonymous_volumes(&self, container: &str) -> Result<()> {
         let Some(container) = self.containers.get(container) else {
             return Ok(());
@@ -271,7 +327,8 @@ impl VolumeTable {
         }
         if self.get(name).is_ok() {
             return Err(Error::conflict(format!(
-                "volume {name} already exists, and a move never overwrites one: remove it or choose another node"
+                "volume {name} already exists, and a move never overwrites one. It may hold data that exists nowhere else: \
+                 choose another node, or run `shoal volume backup -o FILE NODE/{name}` before you remove it"
             )));
         }
         let staged = self.driver().stage(name, original.options).map_err(error)?;

@@ -148,12 +148,26 @@ pub fn propagation(data_root: &str, source: &str, given: &str) -> Result<Propaga
     })
 }
 
-/// One line of `/proc/self/mountinfo`, as far as propagation goes.
+/// One line of `/proc/self/mountinfo`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MountedAt {
     pub point: String,
     pub shared: bool,
     pub slave: bool,
+    pub file_system: String,
+}
+
+impl MountedAt {
+    /// Whether other hosts can mount the same files. An unknown type counts as local, which keeps a replica on its node.
+    pub fn is_network(&self) -> bool {
+        const TYPES: &str = "afs beegfs ceph ceph-fuse cifs gcsfuse gfs2 glusterfs gpfs juicefs lustre mfs nfs nfs4 ocfs2 rclone \
+                             s3fs seaweedfs smb3 sshfs";
+        let name = self
+            .file_system
+            .strip_prefix("fuse.")
+            .unwrap_or(&self.file_system);
+        TYPES.split(' ').any(|known| known == name)
+    }
 }
 
 /// The mount that `path` lies on, from the text of `/proc/self/mountinfo`.
@@ -163,7 +177,7 @@ pub fn mounted_at(mountinfo: &str, path: &str) -> Option<MountedAt> {
         rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
     let mounts = mountinfo.lines().filter_map(|line| {
-        let (fields, _) = line.split_once(" - ")?;
+        let (fields, source) = line.split_once(" - ")?;
         let mut words = fields.split(' ').skip(4);
         let point = unescape(words.next()?);
         let tags: Vec<&str> = words.skip(1).collect();
@@ -171,6 +185,7 @@ pub fn mounted_at(mountinfo: &str, path: &str) -> Option<MountedAt> {
             point,
             shared: tags.iter().any(|t| t.starts_with("shared:")),
             slave: tags.iter().any(|t| t.starts_with("master:")),
+            file_system: source.split(' ').next().unwrap_or_default().to_owned(),
         })
     });
     // The longest, and of equals the last: it lies on top.

@@ -1,5 +1,6 @@
 //! The volumes of one data root.
 
+mod renaming;
 mod staging;
 
 pub use staging::{Mark, Staged};
@@ -41,6 +42,8 @@ pub struct Volume {
     pub checks_options: bool,
     pub sent: Sent,
     pub mark: Option<Mark>,
+    /// Empty unless it was renamed.
+    pub former_name: String,
 }
 
 /// The maps that the client sent when it created the volume. Docker shows such a map as `{}` if it is empty, others as `null`.
@@ -63,6 +66,23 @@ struct Record {
     sent: Sent,
     #[serde(skip_serializing_if = "Option::is_none")]
     mark: Option<Mark>,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    former_name: String,
+}
+
+impl From<Volume> for Record {
+    fn from(volume: Volume) -> Self {
+        Record {
+            format: FORMAT,
+            created_at: volume.created_at,
+            labels: volume.labels,
+            options: volume.options,
+            checks_options: volume.checks_options,
+            sent: volume.sent,
+            mark: volume.mark,
+            former_name: volume.former_name,
+        }
+    }
 }
 
 impl Record {
@@ -79,6 +99,7 @@ impl Record {
             checks_options: true,
             sent,
             mark: None,
+            former_name: String::new(),
         }
     }
 }
@@ -218,6 +239,13 @@ impl Volumes {
             .is_ok_and(|volume| Mount::of(&volume.options).is_some())
     }
 
+    /// The host's directory, if the volume is a bind mount of one.
+    pub fn bound_path(&self, name: &str) -> Option<String> {
+        let mount = Mount::of(&self.get(name).ok()?.options)?;
+        let is_bind = mount.flags.contains(rustix::mount::MountFlags::BIND);
+        (is_bind && mount.device.starts_with('/')).then_some(mount.device)
+    }
+
     /// Mounts what the volume's options describe; nothing to do for a plain one, or one that is mounted.
     pub fn mount(&self, name: &str) -> Result<()> {
         let volume = self.get(name)?;
@@ -311,6 +339,7 @@ impl Volumes {
             checks_options: record.checks_options,
             sent: record.sent,
             mark: record.mark,
+            former_name: record.former_name,
             mountpoint: self.root.join(name).join("_data"),
         }
     }

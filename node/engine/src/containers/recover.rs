@@ -24,8 +24,7 @@ impl Containers {
         };
         let mut handles = Vec::new();
         for mut stored in all {
-            let points = stored.record.mounts.iter_mut().map(|mount| &mut mount.point);
-            actors.volumes().relocate(points);
+            stored.record.follow_volumes(actors.volumes());
             stored.record.inherit(&self.creator.checks.defaults);
             let (id, name) = (stored.record.id.clone(), stored.record.name.clone());
             if let Err(error) = registry.reserve(&name, &id) {

@@ -48,6 +48,8 @@ pub enum Input {
         extra: shoal_node_core_pod::ExtraLimits,
         reply: Reply<()>,
     },
+    /// One of its volumes was renamed.
+    FollowVolumes(Reply<()>),
     /// One legacy link less.
     Unlink {
         alias: String,

@@ -2,12 +2,23 @@
 
 use crate::events::Events;
 use crate::state::{Record, Registry, View};
-use shoal_api_types::mount::MountPoint;
+use shoal_api_types::mount::{MountPoint, MountType};
 use shoal_node_core_host::task::TASK_ID;
-use shoal_node_volumes::{self as volumes, Container, Mounts};
+use shoal_node_volumes::{self as volumes, Container, LOCAL, Mounts, VolumeTable};
 use std::collections::BTreeMap;
 
 impl Record {
+    /// Updates the names of volumes that were renamed, and the paths of all.
+    pub(crate) fn follow_volumes(&mut self, table: &VolumeTable) {
+        for mount in &mut self.mounts {
+            let is_local = mount.point.kind == MountType::Volume && mount.point.driver == LOCAL;
+            if is_local && let Some(name) = table.driver().renamed(&mount.point.name) {
+                (mount.point.name, mount.anonymous) = (name, false);
+            }
+        }
+        table.relocate(self.mounts.iter_mut().map(|mount| &mut mount.point));
+    }
+
     pub(crate) fn mount_points(&self) -> Mounts {
         Mounts {
             container: self.id.clone(),

@@ -8,10 +8,11 @@ use shoal_api_wire::dispatcher::{
     AttachRequest, AttachResponse, CrossCheckRequest, CrossCheckResponse, DetachRequest, DetachResponse,
     FindRequest, FindResponse, FromAgent, FromManager, GetSecretRequest, GetSecretResponse,
     NeededImagesRequest, NeededImagesResponse, RenewLeasesRequest, RenewLeasesResponse,
-    ServerCertificateRequest, ServerCertificateResponse,
+    ServerCertificateRequest, ServerCertificateResponse, VolumeNames,
 };
 use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_node_core_cluster::lease;
+use shoal_node_core_host::task::volumes;
 use shoal_raft_objects::{AttachedContainer, codec};
 use std::sync::Arc;
 use tokio::sync::mpsc;
@@ -67,6 +68,20 @@ impl Dispatcher for Service {
             images = needed(manager.ledger.current().await.map_err(to_status)?);
         }
         Ok(Response::new(NeededImagesResponse { images }))
+    }
+
+    async fn needed_volumes(&self, request: Request<VolumeNames>) -> Result<Response<VolumeNames>, Status> {
+        let (caller, manager) = self.0.known_caller(request.extensions()).await?;
+        // "Not needed" is only true of the current state.
+        let state = manager.ledger.current().await.map_err(to_status)?;
+        let node = state.node(&caller.node);
+        let node = node.ok_or_else(|| Status::failed_precondition("the managers do not know this node"))?;
+        let names = volumes::needed(
+            state.services().iter().map(|service| &**service),
+            node,
+            request.into_inner().names,
+        );
+        Ok(Response::new(VolumeNames { names }))
     }
 
     async fn renew_leases(

@@ -56,7 +56,7 @@ impl Volumes for Fake {
         let names = filters.get("all").map(str::to_owned).collect();
         Ok(VolumePruneReport {
             volumes_deleted: names,
-            space_reclaimed: 0,
+            ..VolumePruneReport::default()
         })
     }
 }

@@ -8,7 +8,7 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 use shoal_node_os::file;
 
-use super::{FORMAT, Record, Sent, UNFINISHED, Volume, Volumes, delete_later};
+use super::{Record, Sent, UNFINISHED, Volumes, delete_later};
 use crate::error::{Error, Result};
 use crate::name;
 
@@ -105,22 +105,9 @@ impl Volumes {
         let volume = known
             .get_mut(name)
             .ok_or_else(|| Error::NotFound(name.to_owned()))?;
-        let Volume {
-            created_at,
-            labels,
-            options,
-            checks_options,
-            sent,
-            ..
-        } = volume.clone();
         let record = Record {
-            format: FORMAT,
-            created_at,
-            labels,
-            options,
-            checks_options,
-            sent,
             mark,
+            ..Record::from(volume.clone())
         };
         save(&self.root.join(name), &record)?;
         volume.mark = record.mark;
@@ -128,7 +115,7 @@ impl Volumes {
     }
 }
 
-fn save(directory: &Path, record: &Record) -> Result<()> {
+pub(super) fn save(directory: &Path, record: &Record) -> Result<()> {
     let path = directory.join("volume.json");
     let text = serde_json::to_vec_pretty(record).map_err(|e| Error::storage("write", &path, e))?;
     let saved = match file::replace(&path, &text, 0o644) {

@@ -79,6 +79,10 @@ impl Actor {
             }
             Input::Rename { name, reply } => drop(reply.send(self.rename(name))),
             Input::Update { update, extra, reply } => drop(reply.send(self.update(*update, extra).await)),
+            Input::FollowVolumes(reply) => {
+                self.follow_volumes();
+                let _ = reply.send(Ok(()));
+            }
             Input::Unlink { alias, reply } => drop(reply.send(self.unlink(&alias).await)),
             Input::Connect {
                 network,
@@ -176,6 +180,17 @@ impl Actor {
             .events
             .publish("container", "rename", &self.record.id, attributes);
         Ok(())
+    }
+
+    fn follow_volumes(&mut self) {
+        let mut record = (*self.record).clone();
+        record.follow_volumes(self.services.volumes());
+        self.record = record.into();
+        // The daemon's next start finds the new names by itself.
+        if let Err(error) = self.record.save(&self.dir) {
+            tracing::warn!(id = %self.record.id, %error, "could not save the new names of a container's volumes");
+        }
+        self.publish();
     }
 
     /// The process keeps its environment, and forgets the name.

@@ -172,6 +172,7 @@ test("a volume is used if a template may name it, or if another node mounts it t
     ).map(isUnused);
   assert.deepEqual(unused("local", "b/web-7-db", "b/api-7-db", "b/web-db", "b/nas"), [false, true, true, true]);
   assert.deepEqual(unused("nfs", "b/nas", "b/other"), [false, true]);
+  assert.deepEqual(unused("local", "b/web.1.data-0123abcd", "b/api.1.data-0123abcd"), [false, true]);
 });
 
 test("a port becomes a link only with a plain host", () => {

@@ -41,6 +41,8 @@ function references({ Name, TaskTemplate, Networks: legacy }: ServiceSpec): stri
   return [
     `tag:${withTag(withoutDigest(container?.Image ?? ""))}`,
     ...volumes.map(({ Source }) => `volume:${Source?.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, Name)}`),
+    // The generated names of its anonymous volumes.
+    `volume:${Name}.{{slot}}.{{path}}-{{hash}}`,
     ...[...(Networks ?? []), ...(legacy ?? [])].map(({ Target }) => `network:${Target}`),
     ...(container?.Secrets ?? []).map(({ SecretName }) => `secret:${SecretName}`),
     ...(container?.Configs ?? []).map(({ ConfigName }) => `config:${ConfigName}`),

@@ -1,0 +1,161 @@
+//! Examines host paths. A hung mount blocks a system call forever, so each call has a thread, and each path at most one.
+
+use crate::error::{Error, Result, io};
+use parking_lot::Mutex;
+use shoal_node_core_host::binds;
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// Includes the threads that hang.
+const THREADS_MAX: usize = 256;
+
+/// A path that exists.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct HostPath {
+    pub on_network: bool,
+    /// An empty directory, or neither a directory nor a regular file.
+    pub empty: bool,
+    /// Boot id, device and inode.
+    pub identity: String,
+}
+
+type Outcome = Result<Option<HostPath>>;
+
+#[derive(Clone, Default)]
+pub(crate) struct HostPaths(Arc<Mutex<BTreeMap<String, watch::Receiver<Option<Outcome>>>>>);
+
+impl HostPaths {
+    /// `None` only if the path certainly does not exist.
+    pub async fn examine(&self, path: &str, deadline: Instant) -> Outcome {
+        let mut outcome = self.begin(path)?;
+        let done = async { outcome.wait_for(Option::is_some).await.ok()?.clone() };
+        if let Ok(Some(outcome)) = tokio::time::timeout_at(deadline, done).await {
+            return outcome;
+        }
+        // A file server that is down must not hide the node's other volumes. Reading the mount table does not wait for it.
+        match is_on_network(path) {
+            Ok(true) => Ok(Some(HostPath {
+                on_network: true,
+                ..HostPath::default()
+            })),
+            _ => Err(Error::unavailable(format!(
+                "examine {path}: its file system does not respond"
+            ))),
+        }
+    }
+
+    fn begin(&self, path: &str) -> Result<watch::Receiver<Option<Outcome>>> {
+        let mut running = self.0.lock();
+        if let Some(outcome) = running.get(path) {
+            return Ok(outcome.clone());
+        }
+        if running.len() >= THREADS_MAX {
+            return Err(Error::unavailable(format!(
+                "examine {path}: too many other paths do not respond"
+            )));
+        }
+        let (done, outcome) = watch::channel(None);
+        let (paths, owned) = (self.clone(), path.to_owned());
+        let work = move || {
+            let found = read(&owned).map_err(io("examine", &owned));
+            paths.0.lock().remove(&owned);
+            done.send_replace(Some(found));
+        };
+        let thread = std::thread::Builder::new().name("host-path".into());
+        thread
+            .spawn(work)
+            .map_err(io("start a thread to examine", path))?;
+        running.insert(path.to_owned(), outcome.clone());
+        Ok(outcome)
+    }
+}
+
+fn read(path: &str) -> std::io::Result<Option<HostPath>> {
+    let real = match std::fs::canonicalize(path) {
+        Ok(real) => real,
+        // No file can have such a name either.
+        Err(e)
+            if matches!(
+                e.kind(),
+                ErrorKind::NotFound
+                    | ErrorKind::NotADirectory
+                    | ErrorKind::InvalidFilename
+                    | ErrorKind::InvalidInput
+            ) =>
+        {
+            return Ok(None);
+        }
+        Err(e) if e.raw_os_error() == Some(rustix::io::Errno::LOOP.raw_os_error()) => return Ok(None),
+        Err(_) if is_on_network(path)? => {
+            return Ok(Some(HostPath {
+                on_network: true,
+                ..HostPath::default()
+            }));
+        }
+        Err(e) => return Err(e),
+    };
+    let metadata = std::fs::metadata(&real)?;
+    // Opening it mounts what autofs has there, so the mount table is read afterwards. An unreadable directory may have files.
+    let empty = match metadata.is_dir() {
+        true => std::fs::read_dir(&real).is_ok_and(|mut entries| entries.next().is_none()),
+        false => !metadata.is_file(),
+    };
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
+    Ok(Some(HostPath {
+        on_network: is_on_network(&real.to_string_lossy())?,
+        empty,
+        identity: format!("{}:{}:{}", boot.trim(), metadata.dev(), metadata.ino()),
+    }))
+}
+
+fn is_on_network(path: &str) -> std::io::Result<bool> {
+    let table = shoal_node_os::file::read_text("/proc/self/mountinfo")?;
+    Ok(binds::mounted_at(&table, path).is_some_and(|mount| mount.is_network()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[tokio::test]
+    async fn a_path_is_absent_empty_or_has_data() {
+        let dir = tempfile::tempdir().unwrap();
+        let at = |name: &str| dir.path().join(name).display().to_string();
+        std::fs::create_dir_all(at("full/empty")).unwrap();
+        std::fs::write(at("file"), "").unwrap();
+        std::os::unix::fs::symlink("full", at("link")).unwrap();
+        std::os::unix::fs::symlink("loop", at("loop")).unwrap();
+        let paths = HostPaths::default();
+        let examine = async |name: &str| {
+            let deadline = Instant::now() + Duration::from_secs(30);
+            paths.examine(&at(name), deadline).await.unwrap()
+        };
+        for absent in ["none", "file/below", "loop", "a\0b", &"x".repeat(300)] {
+            assert_eq!(examine(absent).await, None, "{absent}");
+        }
+        let (full, empty) = (
+            examine("full").await.unwrap(),
+            examine("full/empty").await.unwrap(),
+        );
+        assert!(!full.empty && empty.empty && !examine("file").await.unwrap().empty);
+        assert_ne!(full.identity, empty.identity);
+        assert_eq!(examine("link").await.unwrap(), full);
+    }
+
+    #[tokio::test]
+    async fn a_hung_path_is_an_error_and_gets_no_second_thread() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, paths) = (dir.path().display().to_string(), HostPaths::default());
+        let (_hung, outcome) = watch::channel(None);
+        paths.0.lock().insert(path.clone(), outcome);
+        let error = paths
+            .examine(&path, Instant::now() + Duration::from_millis(50))
+            .await;
+        assert!(error.unwrap_err().message.contains("does not respond"));
+    }
+}

@@ -1,0 +1,95 @@
+//! `docker volume prune`: removes what no container and no service needs.
+
+use crate::api::Volumes;
+use crate::error::{Error, Result, blocking};
+use crate::table::ANONYMOUS;
+use async_trait::async_trait;
+use shoal_api_types::Filters;
+use shoal_api_types::volume::VolumePruneReport;
+use shoal_node_drivers_volumes::Volume;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The cluster, as pruning needs it.
+#[async_trait]
+pub trait ServiceVolumes: Send + Sync + 'static {
+    /// Those of `names` that a service would mount on this node, even if it has no task now.
+    async fn needed(&self, names: Vec<String>) -> Result<Vec<String>, String>;
+}
+
+impl Volumes {
+    /// From now on, pruning keeps what `services` need.
+    pub fn keep_for(&self, services: Arc<dyn ServiceVolumes>) {
+        *self.services.write() = Some(services);
+    }
+
+    pub(crate) async fn remove_unneeded(&self, filters: &Filters) -> Result<VolumePruneReport> {
+        let bad = |v| {
+            Error::invalid(format!(
+                "invalid filter 'all': strconv.ParseBool: parsing {v:?}: invalid syntax"
+            ))
+        };
+        let all = filters.get_bool("all").map_err(bad)?.unwrap_or(false);
+        let mut candidates = self.table.driver().list();
+        candidates.retain(|volume| {
+            let label = |key: &str| volume.labels.get(key).map(String::as_str);
+            let excluded = filters.contains("label!") && filters.matches_labels("label!", label);
+            // What options describe (a device, an export) was asked for, and is never rubbish.
+            let plain = volume.options.is_empty();
+            let wanted = plain && (all || volume.labels.contains_key(ANONYMOUS));
+            wanted && !excluded && filters.matches_labels("label", label) && self.is_unused(&volume.name)
+        });
+        let needed = self.needed_by_services(&candidates).await?;
+        let mut deleted: Vec<String> = Vec::new();
+        let mut space_reclaimed = 0;
+        for volume in candidates
+            .into_iter()
+            .filter(|volume| !needed.contains(&volume.name))
+        {
+            let (driver, name) = (self.table.driver().clone(), volume.name.clone());
+            let bytes = blocking(move || Ok(driver.usage(&name).unwrap_or(0)))
+                .await
+                .unwrap_or(0);
+            if self.is_unused(&volume.name) && self.table.remove_unused(&volume.name, "").await.is_ok() {
+                space_reclaimed += bytes;
+                deleted.push(volume.name);
+            }
+        }
+        self.table.pruned(space_reclaimed);
+        Ok(VolumePruneReport {
+            volumes_deleted: deleted.into(),
+            volumes_kept: needed.into_iter().collect(),
+            space_reclaimed,
+        })
+    }
+
+    fn is_unused(&self, name: &str) -> bool {
+        !self.table.is_locked(name)
+            && !self.table.sessions.is_active(name)
+            && self.table.users_of(name, "").is_empty()
+    }
+
+    /// Anonymous volumes need no manager: a full disk may be what cost the quorum.
+    async fn needed_by_services(&self, candidates: &[Volume]) -> Result<BTreeSet<String>> {
+        let services = self.services.read().clone();
+        let Some(services) = services.filter(|_| !candidates.is_empty()) else {
+            return Ok(BTreeSet::new());
+        };
+        match services
+            .needed(candidates.iter().map(|volume| volume.name.clone()).collect())
+            .await
+        {
+            Ok(needed) => Ok(needed.into_iter().collect()),
+            Err(_)
+                if candidates
+                    .iter()
+                    .all(|volume| volume.labels.contains_key(ANONYMOUS)) =>
+            {
+                Ok(BTreeSet::new())
+            }
+            Err(why) => Err(Error::unavailable(format!(
+                "could not prune named volumes, which a service may need: {why}; prune without --all, or use `volume rm`"
+            ))),
+        }
+    }
+}

@@ -1,0 +1,166 @@
+//! Which of a cluster's volumes and host paths this node has. Absence makes a task start without data, so doubt is an error.
+
+use crate::api::Volumes;
+use crate::error::{Error, Result, blocking};
+use crate::locks::Hold;
+use crate::table::{Volume, VolumeTable};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use shoal_api_types::mount::{MountPoint, MountType};
+use shoal_node_core_host::task::volumes::generated_for;
+use shoal_node_drivers_volumes::Mark;
+use shoal_raft_objects::{FoundVolume, VolumeQuery};
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// For plugins and file systems. The leader waits 3 s for a node.
+const TIMEOUT: Duration = Duration::from_secs(2);
+const PATHS_TOGETHER: usize = 16;
+
+impl Volumes {
+    /// The volumes and paths of the query that exist, sorted by name.
+    pub async fn survey(&self, query: &VolumeQuery) -> Result<Vec<FoundVolume>> {
+        let deadline = Instant::now() + TIMEOUT;
+        let (paths, names): (BTreeSet<String>, BTreeSet<String>) = query
+            .names
+            .iter()
+            .cloned()
+            .partition(|name| name.starts_with('/'));
+        let (table, services) = (self.table.clone(), BTreeSet::from_iter(query.services.clone()));
+        // The table's lock is held during syncs.
+        let (known, unknown) = blocking(move || {
+            let mut known = table.list();
+            known.retain(|volume| {
+                names.contains(&volume.name)
+                    || generated_for(&volume.name).is_some_and(|service| services.contains(service))
+            });
+            let unknown: Vec<String> = names
+                .into_iter()
+                .filter(|name| table.get(name).is_err())
+                .collect();
+            Ok((
+                known
+                    .into_iter()
+                    .filter_map(|volume| table.describe(volume))
+                    .collect::<Vec<_>>(),
+                unknown,
+            ))
+        })
+        .await?;
+        let paths = paths.into_iter().map(|path| {
+            let found = FoundVolume {
+                name: path.clone(),
+                ..FoundVolume::default()
+            };
+            (found, Some(path))
+        });
+        let all: Vec<_> = known.into_iter().chain(paths).collect();
+        let examined = stream::iter(all).map(|(found, path)| self.examine(found, path, deadline));
+        let examined = examined.buffered(PATHS_TOGETHER).try_collect::<Vec<_>>();
+        let (examined, in_plugins) = tokio::try_join!(examined, self.in_plugins(&unknown, deadline))?;
+        let mut all: Vec<FoundVolume> = examined.into_iter().flatten().chain(in_plugins).collect();
+        self.table.add_writers(&mut all);
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(all)
+    }
+
+    /// Keeps these volumes from being removed, and returns the first volume or host path that does not exist.
+    pub async fn hold_existing(&self, names: &[String]) -> Result<(Vec<Hold>, Option<String>)> {
+        let holds = names
+            .iter()
+            .map(|name| Hold::new(&self.table, name, "task"))
+            .collect();
+        // A removal that has not seen the holds ends first.
+        drop(self.table.changing.lock().await);
+        let query = VolumeQuery {
+            names: names.to_vec(),
+            ..VolumeQuery::default()
+        };
+        let found = self.survey(&query).await?;
+        // The survey leaves out the copy of a move, with which no container starts until it is complete.
+        let exists =
+            |name: &String| found.iter().any(|found| found.name == *name) || self.table.is_locked(name);
+        Ok((holds, names.iter().find(|name| !exists(name)).cloned()))
+    }
+
+    /// Of a volume that is known without asking a plugin.
+    pub fn labels(&self, name: &str) -> Option<BTreeMap<String, String>> {
+        Some(self.table.get(name).ok()?.labels)
+    }
+
+    /// Adds what the host path of a volume or bind mount shows.
+    async fn examine(
+        &self,
+        mut found: FoundVolume,
+        path: Option<String>,
+        deadline: Instant,
+    ) -> Result<Option<FoundVolume>> {
+        let Some(path) = path else {
+            return Ok(Some(found));
+        };
+        let is_volume = path != found.name;
+        match self.host_paths.examine(&path, deadline).await? {
+            Some(seen) => {
+                (found.external, found.empty, found.identity) = (seen.on_network, seen.empty, seen.identity)
+            }
+            None if is_volume => found.empty = true,
+            None => return Ok(None),
+        }
+        Ok(Some(found))
+    }
+
+    /// Volumes that another host has created with a plugin.
+    async fn in_plugins(&self, names: &[String], deadline: Instant) -> Result<Vec<FoundVolume>> {
+        if names.is_empty() {
+            return Ok(Vec::new());
+        }
+        let found = tokio::time::timeout_at(deadline, self.table.foreign().existing(names)).await;
+        let found = found
+            .map_err(|_| Error::unavailable("list the volumes of plugins: a plugin does not respond"))??;
+        let external = |name| FoundVolume {
+            name,
+            external: true,
+            ..FoundVolume::default()
+        };
+        Ok(found.into_iter().map(external).collect())
+    }
+}
+
+impl VolumeTable {
+    /// With the host path that the volume binds. `None` for the incomplete copy of a move, and if its directory was deleted.
+    fn describe(&self, volume: Volume) -> Option<(FoundVolume, Option<String>)> {
+        let (mark, bound) = (self.mark(&volume.name), self.driver().bound_path(&volume.name));
+        let is_stored = self.stored(&volume.name).is_ok();
+        let is_deleted = is_stored && matches!(self.path(&volume.name).try_exists(), Ok(false));
+        let found = FoundVolume {
+            external: !is_stored && bound.is_none(),
+            outgoing: matches!(mark, Some(Mark::Outgoing(_))),
+            empty: is_stored && self.has_files(&volume.name) == Ok(false),
+            name: volume.name,
+            ..FoundVolume::default()
+        };
+        (!is_deleted && !matches!(mark, Some(Mark::Incoming(_)))).then_some((found, bound))
+    }
+
+    /// A container that binds a directory above a path is not counted: monitors and backup tools bind `/`.
+    fn add_writers(&self, all: &mut [FoundVolume]) {
+        let mut containers = self.containers.with_mount(&|point| point.rw);
+        containers.retain(|container| !container.is_task && self.is_running(container));
+        for found in all {
+            let writes = |point: &MountPoint| match point.kind {
+                MountType::Volume => point.name == found.name,
+                MountType::Bind => Path::new(&point.source).starts_with(&found.name),
+                _ => false,
+            };
+            let writers = containers.iter().filter(|container| {
+                container
+                    .mounts
+                    .points
+                    .iter()
+                    .any(|point| point.rw && writes(point))
+            });
+            found.writers = writers.map(|container| container.name.clone()).collect();
+        }
+    }
+}
