@@ -87,7 +87,7 @@ pub struct Archive<'a> {
     links: HashMap<(u64, u64), PathBuf>,
 }
 
-impl Archive<'_> {
+impl<'a> Archive<'a> {
     pub fn write(out: &mut dyn Write, fill: impl FnOnce(&mut Archive) -> Result<()>) -> Result<()> {
         let mut archive = Archive {
             tar: ManuallyDrop::new(Builder::new(out)),
@@ -101,6 +101,11 @@ impl Archive<'_> {
     pub fn add(&mut self, path: &Path, name: &Path, found: &Metadata) -> Result<()> {
         let added = self.append(path, name, found);
         added.with_context(|| format!("archive {}", path.display()))
+    }
+
+    /// For a caller that makes its own headers.
+    pub fn tar(&mut self) -> &mut Builder<&'a mut dyn Write> {
+        &mut self.tar
     }
 
     /// Adds a file that exists only in memory.

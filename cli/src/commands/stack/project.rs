@@ -7,7 +7,7 @@ use clap::ArgMatches;
 use shoal_node_core_compose::{DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, NOT_A_FILE, Sources};
 use std::cell::OnceCell;
 use std::io::{ErrorKind, Read, Write};
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
@@ -31,7 +31,6 @@ pub struct Project {
     pub document: Document,
     pub directory: PathBuf,
     pub compose: Compose,
-    data_node: Option<String>,
     env_files: Vec<String>,
     /// The document with its paths as they were written.
     relative: OnceCell<Option<Document>>,
@@ -84,12 +83,25 @@ impl Project {
                 .unwrap_or_default()
                 .into(),
             directory: directory(m, &files).context("could not find the project's directory")?,
-            data_node: text(m, "data-node").map(str::to_owned),
             env_files: options("env-file", "env-file").collect(),
             document,
             compose,
             relative,
         })
+    }
+
+    /// The source of a bind as the file has it, if that is not absolute.
+    pub fn written(&self, path: &str) -> Option<&str> {
+        let written = self
+            .relative
+            .get_or_init(|| self.compose.resolve(&["--no-path-resolution"], false).ok());
+        let mut relative = written
+            .iter()
+            .flat_map(Document::binds)
+            .filter(|(.., source)| !source.starts_with('/'));
+        let found = relative
+            .find(|&(service, target, _)| self.document.binds().any(|bind| bind == (service, target, path)));
+        found.map(|(.., source)| source)
     }
 }
 
@@ -132,7 +144,8 @@ impl Sources for Project {
             }
             Ok(File {
                 data: read_bounded(std::fs::File::open(path)?, FILE_BYTES_MAX)?,
-                mode: found.permissions().mode(),
+                mode: found.mode(),
+                owner: (found.uid(), found.gid()),
             })
         };
         read(self.directory.join(path)).map_err(|why| format!("could not read {path}: {why}"))
@@ -161,10 +174,6 @@ impl Sources for Project {
             .ok_or_else(|| format!("the variable {name} is not set: export it, or add it to .env"))
     }
 
-    fn data_node(&self) -> Option<&str> {
-        self.data_node.as_deref()
-    }
-
     fn is_in_project(&self, path: &str) -> bool {
         let real = Path::new(path)
             .ancestors()
@@ -175,14 +184,7 @@ impl Sources for Project {
             return true;
         }
         // Such as `../shared`.
-        let written = self
-            .relative
-            .get_or_init(|| self.compose.resolve(&["--no-path-resolution"], false).ok());
-        let mut relative = written
-            .iter()
-            .flat_map(Document::binds)
-            .filter(|(.., source)| !source.starts_with('/'));
-        relative.any(|(service, target, _)| self.document.binds().any(|bind| bind == (service, target, path)))
+        self.written(path).is_some()
     }
 }
 

@@ -126,36 +126,25 @@ pub(super) fn attach_declared(project: &Project<'_>, service: &Entry<'_>, contai
         .sort_by(|a, b| a.config_name.cmp(&b.config_name));
 }
 
-/// Replaces the bind mount of a file. A private one becomes a secret, because the API shows configs.
+/// Replaces the bind mount of a file, unless it is too large. A private one becomes a secret, because the API shows configs.
 pub(super) fn attach_file(
     project: &Project<'_>,
     service: &str,
     mount: &Entry<'_>,
     file: &File,
     container: &mut ContainerSpec,
-) -> Content {
+) -> Option<Content> {
     let target = mount.get("target").text().unwrap_or_default();
     let is_private =
         file.mode & 0o004 == 0 || [".env", ".key", ".pem"].iter().any(|end| target.ends_with(end));
-    let kind = if is_private {
-        ContentKind::Secret
-    } else {
-        ContentKind::Config
+    let (kind, bytes_max) = match is_private {
+        true => (ContentKind::Secret, SECRET_BYTES_MAX),
+        false => (ContentKind::Config, FILE_BYTES_MAX),
     };
-    // FNV-1a. The name must not depend on where the project is checked out.
-    let hash = service
-        .bytes()
-        .chain(target.bytes())
-        .fold(0x811c_9dc5_u32, |hash, byte| {
-            (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)
-        });
-    let base = target
-        .rsplit('/')
-        .next()
-        .unwrap_or_default()
-        .replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
-    let readable = format!("{service}_{base}");
-    let name = format!("{readable:.55}-{hash:08x}");
+    if file.data.len() > bytes_max {
+        return None;
+    }
+    let name = file_object_name(service, target);
     let mut spec = typed(
         mount,
         json!({"Name": name, "Labels": {crate::STACK_LABEL: project.name}}),
@@ -167,24 +156,33 @@ pub(super) fn attach_file(
         "{} is sent as a {kind}",
         mount.get("source").text().unwrap_or_default()
     ));
-    let mode = if file.mode & 0o100 == 0 { 0o444 } else { 0o555 };
-    attach(
-        container,
-        kind,
-        name,
-        SecretFile {
-            name: target.into(),
-            uid: "0".into(),
-            gid: "0".into(),
-            mode,
-        },
-    );
-    Content {
+    let file = SecretFile {
+        name: target.into(),
+        uid: file.owner.0.to_string(),
+        gid: file.owner.1.to_string(),
+        mode: file.mode & 0o777,
+    };
+    attach(container, kind, name, file);
+    Some(Content {
         path: mount.path.clone(),
         kind,
         external: false,
         spec,
-    }
+    })
+}
+
+/// The name of the secret or config that stands for a file. It must not depend on where the project is checked out.
+pub(crate) fn file_object_name(service: &str, target: &str) -> String {
+    let base = target
+        .rsplit('/')
+        .next()
+        .unwrap_or_default()
+        .replace(|c: char| !c.is_ascii_alphanumeric() && c != '.', "-");
+    let readable = format!("{service}_{base}");
+    format!(
+        "{readable:.55}-{}",
+        crate::names::hash(&format!("{service}{target}"))
+    )
 }
 
 /// The name stands in for the id until the object exists.

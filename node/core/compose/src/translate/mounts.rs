@@ -1,20 +1,12 @@
-//! `volumes` and `tmpfs`. A mount that would silently show other data on another node is refused.
+//! `volumes` and `tmpfs`.
 
 use super::{NOT_A_FILE, Project, contents, typed, unless_empty};
+use crate::Content;
 use crate::reader::Entry;
-use crate::stack::AFFINITY;
-use crate::{Content, Service};
 use serde_json::{Value as Json, json};
-use shoal_api_types::mount::{Mount, MountType};
+use shoal_api_types::mount::Mount;
 use shoal_api_types::sizes;
-use shoal_api_types::swarm::{ContainerSpec, ModeKind, ServiceSpec};
-use shoal_node_core_cluster::constraint;
-use std::collections::BTreeSet;
-
-const TIE: &str = "--data-node NAME, or deploy.placement.constraints";
-
-/// Top-level directories whose content is expected to be each node's own.
-const SYSTEM: [&str; 8] = ["", "dev", "etc", "lib", "proc", "run", "sys", "usr"];
+use shoal_api_types::swarm::{ContainerSpec, ServiceSpec};
 
 pub(super) fn translate(
     project: &Project<'_>,
@@ -23,11 +15,6 @@ pub(super) fn translate(
     container: &mut ContainerSpec,
     shipped: &mut Vec<Content>,
 ) {
-    let tied = only_node(project, spec).is_some();
-    let refuse_untied = |entry: &Entry<'_>, message: String| {
-        project.untied.borrow_mut().insert(spec.name.clone());
-        entry.refuse(message);
-    };
     for entry in service.get("volumes").items() {
         entry.skip_keys("consistency", "it is for Docker Desktop");
         entry.skip_keys("bind.selinux", "containers get no SELinux labels");
@@ -39,51 +26,28 @@ pub(super) fn translate(
             .parse("an absolute path", |path| path.starts_with('/').then_some(path));
         let mut mount = json!({"Type": kind, "Source": source, "Target": target, "ReadOnly": read_only});
         match kind {
-            Some("bind") if project.sources.is_in_project(source) => match project.sources.file(source) {
-                Ok(file) if read_only => {
+            Some("bind") => {
+                // `project_files` sees to the project's other paths.
+                let file = project
+                    .sources
+                    .is_in_project(source)
+                    .then(|| project.sources.file(source));
+                if let Some(Ok(file)) = file.as_ref().filter(|_| read_only)
+                    && let Some(content) = contents::attach_file(project, &spec.name, &entry, file, container)
+                {
                     entry.get("bind").accept();
-                    shipped.push(contents::attach_file(
-                        project, &spec.name, &entry, &file, container,
-                    ));
+                    shipped.push(content);
                     continue;
                 }
-                file if tied => {
-                    entry.note(format!(
-                        "{source} is not copied: the task sees that path of its node"
-                    ));
-                    mount["BindOptions"] = bind_options(&entry, file.is_err() && !read_only);
+                match file {
+                    _ if entry.at("bind.create_host_path").flag() != Some(false) => {}
+                    Some(Err(why)) if !why.ends_with(NOT_A_FILE) => entry.refuse(why),
+                    Some(_) => {}
+                    None => entry.note(format!(
+                        "a node that lacks {source} creates it, despite create_host_path"
+                    )),
                 }
-                Ok(_) => refuse_untied(
-                    &entry,
-                    format!(
-                        "the project's file {source} is not on the nodes: add :ro to send it with the stack"
-                    ),
-                ),
-                Err(why) if read_only && !why.ends_with(NOT_A_FILE) => refuse_untied(&entry, why),
-                Err(_) => refuse_untied(
-                    &entry,
-                    format!(
-                        "a bind of the project's folder ({source}) is not on the nodes: COPY it into the image, use a named volume, \
-                     bind single files with :ro, or tie the service to a node that has it ({TIE})"
-                    ),
-                ),
-            },
-            Some("bind") => {
-                let is_system = source
-                    .trim_start_matches("/var")
-                    .split('/')
-                    .nth(1)
-                    .is_some_and(|top| SYSTEM.contains(&top))
-                    && !source.starts_with("/var/lib");
-                if !tied && !is_system {
-                    if !read_only && spec.mode.global.is_none() {
-                        project.untied.borrow_mut().insert(spec.name.clone());
-                    }
-                    entry.note(format!(
-                        "{source} must exist on each node that may run the service"
-                    ));
-                }
-                mount["BindOptions"] = bind_options(&entry, tied && !is_system);
+                mount["BindOptions"] = bind_options(&entry);
             }
             Some("volume") => add_volume(project, &entry, source, &mut mount),
             Some("tmpfs") => {
@@ -106,18 +70,15 @@ pub(super) fn translate(
         .extend(service.get("tmpfs").items().iter().map(tmpfs));
 }
 
-/// A missing source is created only with `may_create`: on another node an empty directory would pass for the data.
-fn bind_options(mount: &Entry<'_>, may_create: bool) -> Json {
+/// The node creates a missing source. `CreateMountpoint` would differ from the spec that `docker stack deploy` writes.
+fn bind_options(mount: &Entry<'_>) -> Json {
     let bind = mount.get("bind");
-    // Compose 5 omits the value if it is true.
-    let create = bind.get("create_host_path").flag().unwrap_or(bind.is_set());
     let recursive = bind
         .get("recursive")
         .one_of(&["enabled", "disabled", "writable", "readonly"]);
     let is = |word| (recursive == Some(word)).then_some(true);
     unless_empty(json!({
         "Propagation": bind.get("propagation").text(),
-        "CreateMountpoint": (create && may_create).then_some(true),
         "NonRecursive": is("disabled"),
         "ReadOnlyNonRecursive": is("writable"),
         "ReadOnlyForceRecursive": is("readonly"),
@@ -136,7 +97,6 @@ fn add_volume(project: &Project<'_>, entry: &Entry<'_>, key: &str, mount: &mut J
         options["Labels"][label] = value.into();
     }
     if key.is_empty() {
-        entry.note("each new task gets an empty volume: name the volume to keep its data");
         options = unless_empty(options);
     } else {
         mount["Source"] = project.reference("volumes", key, entry).into();
@@ -169,80 +129,11 @@ fn tmpfs(entry: &Entry<'_>) -> Mount {
     typed(entry, mount)
 }
 
-/// The one node that the service's constraints allow.
-fn only_node<'a>(project: &'a Project<'_>, spec: &ServiceSpec) -> Option<&'a str> {
-    let constraints = constraint::parse_all(&spec.task_template.placement.as_ref()?.constraints).ok()?;
-    let mut allowed = project
-        .nodes
-        .iter()
-        .filter(|node| constraints.iter().all(|rule| rule.matches(node)));
-    let first = allowed.next()?;
-    (!constraints.is_empty() && allowed.next().is_none()).then(|| first.id.as_str())
-}
-
-/// Services that share a local volume must share a node.
-pub(super) fn check_volumes(project: &Project<'_>, services: &[Service]) {
+/// Reads the top-level volumes, also those that no service mounts.
+pub(super) fn read_declared(project: &Project<'_>) {
     for (key, volume) in project.root.get("volumes").entries() {
-        let (name, driver) = (project.object_name("volumes", key), driver(&volume));
+        project.object_name("volumes", key);
+        driver(&volume);
         volume.get("labels").accept();
-        if volume.get("external").is_true() {
-            volume.note(format!(
-                "a node that lacks the volume {name} creates an empty one"
-            ));
-            // It may be network storage.
-            continue;
-        }
-        let device = driver["Options"]["device"].as_str();
-        let binds = driver["Options"]["o"]
-            .as_str()
-            .is_some_and(|options| options.contains("bind"));
-        let project_path = device.filter(|path| binds && project.sources.is_in_project(path));
-        if binds && project_path.is_none() {
-            volume.note("binds a path of the task's node, which other nodes do not share");
-        }
-        let is_local = driver["Name"].as_str().is_none_or(|name| name == "local")
-            && (device.is_none() || project_path.is_some() || driver["Options"]["type"] == "tmpfs");
-        if !is_local || name.contains("{{") {
-            continue;
-        }
-        let needs_data = |service: &&Service| {
-            let spec = &service.spec;
-            spec.task_template
-                .mounts()
-                .any(|mount| mount.kind == MountType::Volume && mount.source == name)
-                && !matches!(spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob)
-                && spec
-                    .labels
-                    .get(AFFINITY)
-                    .is_none_or(|affinity| affinity != "none")
-        };
-        let users: Vec<&Service> = services.iter().filter(needs_data).collect();
-        let nodes: BTreeSet<_> = users.iter().map(|user| only_node(project, &user.spec)).collect();
-        let Some(first) = users.first().filter(|_| nodes.len() > 1 || nodes.contains(&None)) else {
-            continue;
-        };
-        let entry = project.service(&first.key).get("volumes");
-        if let Some(path) = project_path {
-            project
-                .untied
-                .borrow_mut()
-                .extend(users.iter().map(|user| user.spec.name.clone()));
-            entry.refuse(format!("the volume {key} binds the project's folder ({path}): remove its driver_opts, or tie its users to a node ({TIE})"));
-        } else if users.len() > 1 {
-            project
-                .untied
-                .borrow_mut()
-                .extend(users.iter().map(|user| user.spec.name.clone()));
-            let keys: Vec<&str> = users.iter().map(|user| user.key.as_str()).collect();
-            entry.refuse(format!(
-                "{} share the volume {key}, of which each node has its own: tie them to one node ({TIE}), use network storage, \
-                 or accept separate copies with {AFFINITY}=none in deploy.labels",
-                keys.join(", ")
-            ));
-        } else if matches!(first.spec.mode.kind(), ModeKind::Replicated { replicas: 2.. }) {
-            entry.note(format!(
-                "replicas on different nodes do not share the volume {key}"
-            ));
-        }
     }
 }

@@ -1,0 +1,148 @@
+//! Evidence that `docker compose up` left data in a project path of the connected node.
+//!
+//! Without it the path is copied, which loses nothing either.
+
+use crate::app::Session;
+use crate::commands::parse::filters_of;
+use crate::commands::upload::walk;
+use crate::json::JsonExt;
+use anyhow::Result;
+use futures_util::TryStreamExt;
+use http::Method;
+use serde_json::Value as Json;
+use shoal_api_client::{Body, Target, query};
+use shoal_api_types::Timestamp;
+use shoal_api_types::event::EventMessage;
+use shoal_node_core_compose::project_files::{ENTRIES_MAX, PathKind};
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
+use std::ops::RangeInclusive;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+const WORKING_DIR: &str = "com.docker.compose.project.working_dir";
+
+#[derive(Default)]
+pub struct ComposeUse {
+    pub node_id: String,
+    /// This client runs on the node.
+    is_local: bool,
+    /// The writable binds of Compose's containers.
+    bound: BTreeSet<PathBuf>,
+    /// The volumes that bind a path: name and path.
+    devices: BTreeSet<(String, String)>,
+    /// When the project's containers existed, in nanoseconds, as far as the node's events reach back.
+    ran: Option<RangeInclusive<i64>>,
+}
+
+impl ComposeUse {
+    pub async fn find(s: &Session, directory: &Path) -> Result<ComposeUse> {
+        let info: Json = s.client.get("/info").await?;
+        let mut found = ComposeUse {
+            node_id: info["Swarm"]["NodeID"].text().into(),
+            is_local: matches!(s.client.target(), Target::Unix(_)),
+            ..ComposeUse::default()
+        };
+        // Events are streamed until then, so it must not be in the node's future.
+        let now: Timestamp = serde_json::from_value(info["SystemTime"].clone())?;
+        match found
+            .query(s, directory, &format!("{}.{:09}", now.seconds, now.nanoseconds))
+            .await
+        {
+            // The user's role cannot bind a node's path either.
+            Err(error)
+                if error
+                    .downcast_ref::<shoal_api_client::Error>()
+                    .and_then(|error| error.status())
+                    == Some(403) =>
+            {
+                Ok(found)
+            }
+            done => done.map(|()| found),
+        }
+    }
+
+    async fn query(&mut self, s: &Session, directory: &Path, now: &str) -> Result<()> {
+        let label = format!("label={WORKING_DIR}");
+        let filters = filters_of(std::slice::from_ref(&label))?;
+        let containers: Vec<Json> = s
+            .client
+            .get(&query("/containers/json", &[("all", "1"), ("filters", &filters)]))
+            .await?;
+        let mounts = containers
+            .iter()
+            .filter_map(|container| container["Mounts"].as_array())
+            .flatten();
+        let binds = mounts.filter(|mount| mount["Type"] == "bind" && mount["RW"] == true);
+        self.bound = binds.map(|mount| mount["Source"].text().into()).collect();
+        let volumes: Json = s.client.get("/volumes").await?;
+        let volumes = volumes["Volumes"].as_array().into_iter().flatten();
+        let devices = volumes.filter(|volume| volume["Options"]["device"].is_string());
+        self.devices = devices
+            .map(|volume| {
+                (
+                    volume["Name"].text().into(),
+                    volume["Options"]["device"].text().into(),
+                )
+            })
+            .collect();
+        let filters = filters_of(&[label, "type=container".into()])?;
+        let path = query(
+            "/events",
+            &[("since", "1"), ("until", now), ("filters", &filters)],
+        );
+        let events = s
+            .client
+            .lines::<EventMessage>(Method::GET, &path, Body::Empty, Default::default())
+            .await?;
+        let events: Vec<EventMessage> = events.try_collect().await?;
+        let is_own = |event: &&EventMessage| {
+            let folder = event.actor.attributes.get(WORKING_DIR).map(Path::new);
+            folder.is_some_and(|folder| {
+                folder == directory || folder.canonicalize().is_ok_and(|real| real == directory)
+            })
+        };
+        let times = events.iter().filter(is_own).map(|event| event.time_nano);
+        self.ran = times
+            .clone()
+            .min()
+            .zip(times.max())
+            .map(|(first, last)| first..=last);
+        Ok(())
+    }
+
+    pub fn has_data(&self, source: &str, volume: Option<&str>, kind: PathKind) -> bool {
+        if self.bound.contains(Path::new(source))
+            || volume.is_some_and(|name| self.devices.contains(&(name.into(), source.into())))
+        {
+            return true;
+        }
+        match self.is_local {
+            true => self.was_written(Path::new(source)),
+            // Compose ran from here against that node, and bound the node's path.
+            false => self.ran.is_some() && matches!(kind, PathKind::Missing | PathKind::EmptyFolder),
+        }
+    }
+
+    /// Something in it changed while the containers existed, or a folder was closed to this user as databases do it.
+    fn was_written(&self, source: &Path) -> bool {
+        let Ok(top) = source.canonicalize() else {
+            return false;
+        };
+        let (mut written, mut seen, me) = (false, 0, rustix::process::geteuid().as_raw());
+        // The packing reports what cannot be read.
+        let _ = walk(&top, |path, _, found| {
+            let changed = found
+                .ctime()
+                .saturating_mul(1_000_000_000)
+                .saturating_add(found.ctime_nsec());
+            let is_closed =
+                || std::fs::read_dir(path).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
+            written |= self.ran.as_ref().is_some_and(|ran| ran.contains(&changed));
+            written |= found.is_dir() && found.uid() != me && is_closed();
+            seen += 1;
+            Ok(!written && seen < ENTRIES_MAX)
+        });
+        written
+    }
+}

@@ -1,0 +1,154 @@
+//! Uploads the archives that no node has, and reports what the nodes did not apply.
+
+use super::Outbox;
+use crate::app::Session;
+use crate::commands::parse::on;
+use crate::commands::stack::api;
+use crate::commands::upload::Upload;
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use clap::ArgMatches;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use http::Method;
+use shoal_api_client::{Body, Error, query};
+use shoal_api_types::sizes::binary_size;
+use shoal_api_types::swarm::ProjectFileCopies;
+use shoal_node_core_compose::project_files::{ASK_BYTES, Archive};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{IsTerminal, stderr, stdin};
+
+const PARALLEL: usize = 4;
+
+/// It precedes all writes, so a failure leaves the running stack as it is.
+pub async fn send(s: &Session, m: &ArgMatches, stack: &str, outbox: &Outbox) -> Result<()> {
+    let distinct: BTreeMap<&str, &Archive> = outbox
+        .archives
+        .iter()
+        .map(|archive| (&*archive.packed.digest, archive))
+        .collect();
+    let failed = |archive: &Archive| {
+        format!(
+            "{}: could not send {}, and nothing was deployed",
+            archive.key, archive.path
+        )
+    };
+    let asked = stream::iter(distinct.into_values()).map(async |archive| {
+        let found = api::retry(async || replicate(s, stack, archive).await).await;
+        anyhow::Ok(found.with_context(|| failed(archive))?.then_some(archive))
+    });
+    let missing: Vec<Option<&Archive>> = asked.buffered(PARALLEL).try_collect().await?;
+    let missing: Vec<&Archive> = missing.into_iter().flatten().collect();
+    confirm(m, &missing).await?;
+    let uploads = stream::iter(missing).map(async |archive| {
+        upload(s, stack, outbox, archive)
+            .await
+            .with_context(|| failed(archive))?;
+        if !on(m, "quiet") {
+            println!(
+                "Sent {} ({})",
+                archive.path,
+                binary_size(archive.packed.bytes as f64)
+            );
+        }
+        Ok(())
+    });
+    uploads.buffer_unordered(PARALLEL).try_collect().await
+}
+
+fn path(route: &str, stack: &str, archive: &Archive) -> String {
+    query(route, &[("stack", stack), ("digest", &archive.packed.digest)])
+}
+
+/// Returns whether no node has it.
+async fn replicate(s: &Session, stack: &str, archive: &Archive) -> Result<bool> {
+    let path = path("/shoal/project-files/replicate", stack, archive);
+    match s.client.json(Method::POST, &path, Body::Empty).await {
+        Ok(copies) => warn(archive, &copies),
+        Err(Error::Daemon { status: 404, message }) if message.contains("page not found") => {
+            bail!("project folders need a newer version of Shoal on every node")
+        }
+        Err(error) if error.status() == Some(404) => return Ok(true),
+        Err(error) => return Err(error.into()),
+    }
+    Ok(false)
+}
+
+async fn upload(s: &Session, stack: &str, outbox: &Outbox, archive: &Archive) -> Result<()> {
+    let (packer, request) = (outbox.packer.clone(), archive.request.clone());
+    let (body, upload) = Upload::start(move |tar| packer.write(&request, tar));
+    let stored = s
+        .client
+        .json(Method::POST, &path("/shoal/project-files", stack, archive), body)
+        .await;
+    // A failure to read a file is the cause of the request's.
+    upload.finish().await?;
+    warn(archive, &stored?);
+    Ok(())
+}
+
+fn warn(archive: &Archive, copies: &ProjectFileCopies) {
+    for warning in &copies.warnings {
+        eprintln!("warning: {}: {}: {warning}", archive.key, archive.path);
+    }
+}
+
+async fn confirm(m: &ArgMatches, archives: &[&Archive]) -> Result<()> {
+    let total: u64 = archives.iter().map(|archive| archive.packed.bytes).sum();
+    let largest = archives.iter().max_by_key(|archive| archive.packed.bytes);
+    let Some(largest) = largest.filter(|_| total > ASK_BYTES && !on(m, "allow-large-files")) else {
+        return Ok(());
+    };
+    let size = |bytes: u64| binary_size(bytes as f64);
+    let fact = format!(
+        "{}: {} has {}, and the deploy would send {} in all",
+        largest.key,
+        largest.path,
+        size(largest.packed.bytes),
+        size(total)
+    );
+    let refusal = anyhow!(
+        "{fact}, which is more than {}; nothing was deployed: pass --allow-large-files, or list what tasks do not need in .shoalignore",
+        size(ASK_BYTES)
+    );
+    if !stdin().is_terminal() || !stderr().is_terminal() {
+        return Err(refusal);
+    }
+    eprint!("{fact}. Continue? [y/N] ");
+    let answer = tokio::task::spawn_blocking(|| stdin().lines().next()).await?;
+    let answer = answer.transpose()?.unwrap_or_default();
+    ensure!(answer.trim().to_lowercase().starts_with('y'), refusal);
+    Ok(())
+}
+
+/// Only the node knows what a task has changed in a volume.
+pub async fn print_warnings(s: &Session, stack: &str, outbox: &Outbox) {
+    if outbox.archives.is_empty() {
+        return;
+    }
+    let tasks = api::up_to_date_tasks(s, stack).await.unwrap_or_default();
+    let mut newest = BTreeMap::new();
+    for task in tasks.iter().filter(|task| task.status.container_status.is_some()) {
+        let known = newest
+            .entry((&task.service_id, task.slot, &task.node_id))
+            .or_insert(task);
+        if known.meta.created_at < task.meta.created_at {
+            *known = task;
+        }
+    }
+    let warned = newest
+        .into_values()
+        .filter_map(|task| Some((&task.service_id, &task.status.container_status.as_ref()?.warnings)));
+    let warned: BTreeSet<_> = warned.filter(|(_, warnings)| !warnings.is_empty()).collect();
+    if warned.is_empty() {
+        return;
+    }
+    let services = api::services(s, stack).await.unwrap_or_default();
+    for (id, warnings) in warned {
+        let name = services
+            .iter()
+            .find(|service| service.id == *id)
+            .map_or(id, |service| &service.spec.name);
+        warnings
+            .iter()
+            .for_each(|warning| eprintln!("warning: {name}: {warning}"));
+    }
+}

@@ -1,0 +1,101 @@
+//! Replaces the binds of a project's folders and files with mounts that work on any node.
+//!
+//! A read-only bind becomes the mount of an archive, a writable one a volume that the archive seeds, and data that is on a node
+//! already stays a bind. `places` decides which; `mounts` writes the result; `takeover` spares an earlier release's tasks.
+
+mod mounts;
+mod paths;
+mod places;
+pub(crate) mod takeover;
+
+use crate::{Cluster, Findings, Stack};
+use shoal_api_types::swarm::VolumeRecord;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use shoal_node_core_host::project_files::{BYTES_MAX, ENTRIES_MAX, TOP, WHITEOUT};
+
+/// A deploy asks before it sends more.
+pub const ASK_BYTES: u64 = 100 << 20;
+
+/// The client's side. A `source` is a path on the client.
+pub trait Files {
+    /// The name that a source has in every checkout, such as `data`, `.`, `../shared` or `~/x`. None for a node's path.
+    fn project_path(&self, source: &str) -> Option<String>;
+    fn kind(&self, source: &str) -> PathKind;
+    fn pack(&self, request: &PackRequest) -> Result<Packed, String>;
+    /// Whether the connected node has data in this path. `volume` is the name of a volume that binds it.
+    fn on_node(&self, source: &str, volume: Option<&str>) -> Option<OnNode>;
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PathKind {
+    Missing,
+    /// Nothing but placeholders such as `.gitkeep`.
+    EmptyFolder,
+    Folder,
+    File,
+}
+
+pub struct OnNode {
+    pub node_id: String,
+    /// The user said so.
+    pub requested: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PackRequest {
+    pub source: String,
+    /// Paths in it that other volumes hold.
+    pub left_out: BTreeSet<String>,
+    /// Paths in it that other mounts cover, and whether each is a file. They are packed empty.
+    pub mount_points: BTreeMap<String, bool>,
+}
+
+#[derive(Debug, Clone, Default)]
+pub struct Packed {
+    pub digest: String,
+    pub bytes: u64,
+    /// Links whose absolute target is outside the project: path and target.
+    pub absolute_links: Vec<(String, String)>,
+    pub notes: Vec<String>,
+}
+
+/// An archive that the specs name.
+#[derive(Debug)]
+pub struct Archive {
+    /// Its first user, such as `services.web.volumes`.
+    pub key: String,
+    /// Such as `./conf`.
+    pub path: String,
+    pub request: PackRequest,
+    pub packed: Packed,
+}
+
+/// The paths that the services bind, directly or through a volume's `driver_opts`.
+pub fn sources(stack: &Stack) -> BTreeSet<String> {
+    let mounts = stack
+        .services
+        .iter()
+        .flat_map(|service| service.spec.task_template.mounts());
+    mounts.filter_map(places::bound_path).collect()
+}
+
+/// Rewrites the mounts of `stack`, and returns the archives that the cluster must have before its services are written.
+pub fn attach(
+    stack: &mut Stack,
+    files: &dyn Files,
+    cluster: &Cluster,
+    records: &[VolumeRecord],
+) -> (Vec<Archive>, Findings) {
+    let places = places::Places::find(stack, files, cluster, records);
+    let mut writer = mounts::Writer::new(&stack.name, files, &places);
+    for service in &mut stack.services {
+        let deployed = cluster.service(&service.spec.name).map(|service| &service.spec);
+        let before = service.spec.task_template.mounts().cloned().collect::<Vec<_>>();
+        writer.rewrite(service, deployed);
+        if let Some(note) = deployed.and_then(|deployed| takeover::mark(service, &before, deployed)) {
+            writer.findings.notes.insert(note);
+        }
+    }
+    writer.finish()
+}

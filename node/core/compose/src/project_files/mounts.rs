@@ -1,0 +1,383 @@
+//! The mounts that stand for one service's binds of project paths.
+
+use super::paths::{self, inside, join, shown};
+use super::places::{Bind, Place, Places};
+use super::{ASK_BYTES, Archive, Files, PackRequest, PathKind};
+use crate::groups::bound_device;
+use crate::placement::{constraints, constraints_mut};
+use crate::{Finding, Findings, STACK_LABEL, Service};
+use shoal_api_types::labels::PROJECT_FILES;
+use shoal_api_types::mount::{ImageOptions, Mount, MountType, VolumeOptions};
+use shoal_api_types::swarm::ServiceSpec;
+use shoal_node_core_host::binds::clean;
+use shoal_node_core_host::project_files::{self, NO_FILES, Reference, TOP};
+use std::collections::BTreeMap;
+
+/// A link to these is meant for the container, as in a Python environment or nginx's configuration.
+const IMAGE_FOLDERS: [&str; 7] = ["/bin", "/dev", "/lib", "/lib64", "/proc", "/sbin", "/usr"];
+
+pub struct Writer<'a> {
+    stack: &'a str,
+    files: &'a dyn Files,
+    places: &'a Places<'a>,
+    archives: BTreeMap<PackRequest, Archive>,
+    pub findings: Findings,
+}
+
+/// The service that is being rewritten.
+struct User<'a> {
+    key: String,
+    name: String,
+    deployed: Option<&'a ServiceSpec>,
+    /// The targets of all its mounts, secrets and configs, and whether each is a file.
+    targets: BTreeMap<String, bool>,
+    /// Constraints that keep it with paths that it uses in place.
+    ties: Vec<String>,
+}
+
+impl User<'_> {
+    fn deployed_mount(&self, target: &str) -> Option<&Mount> {
+        self.deployed?
+            .task_template
+            .mounts()
+            .find(|mount| mount.target == target)
+    }
+}
+
+impl<'a> Writer<'a> {
+    pub fn new(stack: &'a str, files: &'a dyn Files, places: &'a Places<'a>) -> Self {
+        Self {
+            stack,
+            files,
+            places,
+            archives: BTreeMap::new(),
+            findings: Findings::default(),
+        }
+    }
+
+    pub fn finish(self) -> (Vec<Archive>, Findings) {
+        (self.archives.into_values().collect(), self.findings)
+    }
+
+    pub fn rewrite(&mut self, service: &mut Service, deployed: Option<&ServiceSpec>) {
+        let mut user = User {
+            key: format!("services.{}.volumes", service.key),
+            name: service.spec.name.clone(),
+            deployed,
+            targets: targets(&service.spec, self.files),
+            ties: Vec::new(),
+        };
+        let container = service.spec.task_template.container_spec.get_or_insert_default();
+        let mut added = Vec::new();
+        for mount in &mut container.mounts {
+            let Some(bind) = Bind::of(mount, self.files) else {
+                self.check_same_data(&user, mount);
+                continue;
+            };
+            let nested = self.nested(&mut user, &bind);
+            for (index, bind) in std::iter::once(&bind).chain(&nested).enumerate() {
+                match self.mount(&mut user, bind) {
+                    Ok(new) if index == 0 => *mount = new,
+                    Ok(new) => added.push(new),
+                    Err(why) => drop(
+                        self.findings
+                            .refusals
+                            .insert(Finding::new(&user.key, format!("{}: {why}", shown(&bind.path)))),
+                    ),
+                }
+            }
+        }
+        container.mounts.extend(added);
+        for tie in user.ties {
+            if !constraints(&service.spec).contains(&tie) {
+                constraints_mut(&mut service.spec).push(tie);
+            }
+        }
+    }
+
+    /// The output of `docker compose config` has lost the paths as they were written, and must not make a folder a node's path.
+    fn check_same_data(&mut self, user: &User<'_>, mount: &Mount) {
+        let old = user.deployed_mount(&mount.target);
+        let Some(old) = old.filter(|old| mount.kind == MountType::Bind && project_files::seed(old).is_some())
+        else {
+            return;
+        };
+        let message = format!(
+            "{} is a path of the node, but the data of {} is in the volume {}: deploy the project from its own files, or \
+             remove the service first to leave that data behind",
+            mount.source, mount.target, old.source
+        );
+        self.findings.refusals.insert(Finding::new(&user.key, message));
+    }
+
+    /// Binds for what is in `outer` but stored elsewhere, so that the task sees one tree.
+    fn nested(&self, user: &mut User<'_>, outer: &Bind) -> Vec<Bind> {
+        let (top, own) = (clean(&outer.mount.target), user.targets.clone());
+        let outer_host = self.host_path(user, outer);
+        let mut all = Vec::new();
+        for rest in self.places.nested(outer) {
+            let (source, target) = (join(&outer.source, rest), join(&top, rest));
+            let mount = Mount {
+                kind: MountType::Bind,
+                source: source.clone(),
+                target: target.clone(),
+                read_only: outer.mount.read_only,
+                ..Mount::default()
+            };
+            let path = if outer.path == "." {
+                rest.into()
+            } else {
+                join(&outer.path, rest)
+            };
+            let bind = Bind { source, path, mount };
+            let is_covered = own
+                .keys()
+                .any(|other| other.len() > top.len() && inside(&target, other).is_some());
+            let is_shown = outer_host.is_some()
+                && self.host_path(user, &bind) == outer_host.as_ref().map(|host| join(host, rest));
+            if !is_covered && !is_shown {
+                user.targets
+                    .insert(target, self.files.kind(&bind.source) == PathKind::File);
+                all.push(bind);
+            }
+        }
+        all
+    }
+
+    /// The node's path, if the bind is used in place.
+    fn host_path(&self, user: &User<'_>, bind: &Bind) -> Option<String> {
+        match self.places.shown_by(bind, self.files) {
+            Some((folder, Place::Host { path, .. })) => Some(join(path, inside(&bind.path, folder)?)),
+            Some(_) => None,
+            // A deployed reader keeps a node's path whose content this client cannot send instead.
+            None => self.places.deployed_path(&user.name, bind).filter(|_| {
+                let request = PackRequest {
+                    source: bind.source.clone(),
+                    ..PackRequest::default()
+                };
+                let old = user.deployed.map_or(&[][..], constraints);
+                old.iter().any(|rule| rule.starts_with("node.id=="))
+                    || self.places.nested(bind).next().is_some()
+                    || matches!(
+                        self.files.kind(&bind.source),
+                        PathKind::Missing | PathKind::EmptyFolder
+                    )
+                    || !self
+                        .files
+                        .pack(&request)
+                        .is_ok_and(|packed| packed.bytes <= ASK_BYTES)
+            }),
+        }
+    }
+
+    fn mount(&mut self, user: &mut User<'_>, bind: &Bind) -> Result<Mount, String> {
+        if let Some(host) = self.host_path(user, bind) {
+            return Ok(self.in_place(user, bind, host));
+        }
+        let Some((folder, place)) = self.places.shown_by(bind, self.files) else {
+            return self.read_only(user, bind);
+        };
+        let name = paths::volume_name(self.stack, folder);
+        if self
+            .files
+            .on_node(&bind.source, None)
+            .is_some_and(|found| found.requested)
+        {
+            return Err(format!(
+                "--in-place would leave its data behind, which is in the volume {name}"
+            ));
+        }
+        let kind = self.files.kind(&bind.source);
+        if folder == bind.path && *place == (Place::Volume { exists: false }) {
+            let hint = match kind {
+                PathKind::Missing => "does not exist, and becomes an empty folder in",
+                PathKind::File => "has no :ro, so the service stays with its copy in",
+                PathKind::Folder | PathKind::EmptyFolder => "is copied into",
+            };
+            self.note(user, bind, format!("{hint} the volume {name}"));
+        }
+        let subpath = join(TOP, inside(&bind.path, folder).unwrap_or_default());
+        let seed = match kind {
+            // A checkout without the data restarts nothing.
+            PathKind::Missing => {
+                let old = user.deployed_mount(&bind.mount.target).filter(|old| {
+                    old.source == name
+                        && old
+                            .volume_options
+                            .as_ref()
+                            .is_some_and(|options| options.subpath == subpath)
+                });
+                old.and_then(project_files::seed).unwrap_or(NO_FILES).to_owned()
+            }
+            _ => {
+                let request = PackRequest {
+                    source: bind.source.clone(),
+                    left_out: self.places.nested(bind).map(str::to_owned).collect(),
+                    ..PackRequest::default()
+                };
+                self.pack(user, bind, request)?
+            }
+        };
+        // Docker copies the image's files into an empty volume, but not into a bind.
+        let copies = bind
+            .mount
+            .volume_options
+            .as_ref()
+            .is_some_and(|options| !options.no_copy);
+        Ok(Mount {
+            kind: MountType::Volume,
+            source: name,
+            target: bind.mount.target.clone(),
+            read_only: bind.mount.read_only,
+            volume_options: Some(VolumeOptions {
+                no_copy: !(copies && matches!(kind, PathKind::Missing | PathKind::EmptyFolder)),
+                labels: [(STACK_LABEL, self.stack.into()), (PROJECT_FILES, seed)]
+                    .into_iter()
+                    .collect(),
+                subpath,
+                driver_config: None,
+            }),
+            ..Mount::default()
+        })
+    }
+
+    fn read_only(&mut self, user: &User<'_>, bind: &Bind) -> Result<Mount, String> {
+        let (top, old) = (clean(&bind.mount.target), user.deployed_mount(&bind.mount.target));
+        if self.files.kind(&bind.source) == PathKind::Missing {
+            let had_file = user
+                .deployed
+                .is_some_and(|old| targets(old, self.files).contains_key(&top))
+                && old.is_none();
+            let had_files = old.is_some_and(|old| old.kind == MountType::Image);
+            self.note(
+                user,
+                bind,
+                "does not exist, so the task gets an empty folder".into(),
+            );
+            let source = self.pack(user, bind, self.request(user, bind))?;
+            if had_file || (had_files && old.is_some_and(|old| old.source != source)) {
+                return Err(
+                    "does not exist, and the deployed service has it: restore it, or remove the mount".into(),
+                );
+            }
+        }
+        if let Some(old) = old.filter(|old| project_files::seed(old).is_some() && !old.read_only) {
+            let message = format!(
+                "is read from the project now; what tasks wrote stays in the volume {}",
+                old.source
+            );
+            self.note(user, bind, message);
+        }
+        Ok(Mount {
+            kind: MountType::Image,
+            source: self.pack(user, bind, self.request(user, bind))?,
+            target: bind.mount.target.clone(),
+            read_only: true,
+            image_options: Some(ImageOptions { subpath: TOP.into() }),
+            ..Mount::default()
+        })
+    }
+
+    /// The runtime cannot create a mount point in a read-only mount.
+    fn request(&self, user: &User<'_>, bind: &Bind) -> PackRequest {
+        let top = clean(&bind.mount.target);
+        let below = user.targets.iter().filter_map(|(target, is_file)| {
+            let rest = inside(target, &top).filter(|rest| !rest.is_empty())?;
+            Some((rest.to_owned(), *is_file))
+        });
+        PackRequest {
+            source: bind.source.clone(),
+            mount_points: below.collect(),
+            ..PackRequest::default()
+        }
+    }
+
+    fn in_place(&mut self, user: &mut User<'_>, bind: &Bind, host: String) -> Mount {
+        self.note(
+            user,
+            bind,
+            format!("is used in place: the task sees {host} of its node, and nothing is sent"),
+        );
+        let old = user.deployed_mount(&bind.mount.target).cloned();
+        if let Some((
+            _,
+            Place::Host {
+                node_id: Some(id), ..
+            },
+        )) = self.places.holder(&bind.path)
+        {
+            user.ties.push(format!("node.id=={id}"));
+        } else if let Some(last) = user.deployed.and_then(|old| constraints(old).last()) {
+            // A record holds a writer. Only the constraint of an earlier `--data-node` holds a reader.
+            let is_tie = last.starts_with("node.id==")
+                || (last.starts_with("node.hostname==") && !self.places.is_written(&bind.path));
+            user.ties.extend(is_tie.then(|| last.clone()));
+        }
+        match old {
+            Some(old) if old.source == bind.mount.source && bound_device(&old).is_some() => Mount {
+                read_only: bind.mount.read_only,
+                ..old
+            },
+            _ => Mount {
+                kind: MountType::Bind,
+                source: host,
+                volume_options: None,
+                ..bind.mount.clone()
+            },
+        }
+    }
+
+    /// Returns the archive's reference.
+    fn pack(&mut self, user: &User<'_>, bind: &Bind, request: PackRequest) -> Result<String, String> {
+        let packed = self.files.pack(&request)?;
+        let folders = || user.targets.keys().map(String::as_str).chain(IMAGE_FOLDERS);
+        let leaves = |(_, target): &&(String, String)| {
+            !folders().any(|folder| inside(&clean(target), folder).is_some())
+        };
+        if let Some((link, target)) = packed.absolute_links.iter().find(leaves) {
+            return Err(format!(
+                "the link {link} leads out of the project, to {target}: replace it, or list it in .shoalignore"
+            ));
+        }
+        for note in &packed.notes {
+            self.findings.notes.insert(Finding::new(&user.key, note));
+        }
+        let reference = Reference::new(self.stack, &packed.digest)?.to_string();
+        self.archives.entry(request.clone()).or_insert(Archive {
+            key: user.key.clone(),
+            path: shown(&bind.path),
+            request,
+            packed,
+        });
+        Ok(reference)
+    }
+
+    fn note(&mut self, user: &User<'_>, bind: &Bind, text: String) {
+        self.findings
+            .notes
+            .insert(Finding::new(&user.key, format!("{} {text}", shown(&bind.path))));
+    }
+}
+
+fn targets(spec: &ServiceSpec, files: &dyn Files) -> BTreeMap<String, bool> {
+    let mut all = BTreeMap::new();
+    if let Some(container) = &spec.task_template.container_spec {
+        for mount in &container.mounts {
+            // Of a node's path, the client's own is the best guess.
+            let is_file = mount.kind == MountType::Bind
+                && (mount.source.ends_with(".sock") || files.kind(&mount.source) == PathKind::File);
+            all.insert(clean(&mount.target), is_file);
+        }
+        let secrets = container
+            .secrets
+            .iter()
+            .map(|secret| ("/run/secrets", &secret.file));
+        for (folder, file) in secrets.chain(container.configs.iter().map(|config| ("", &config.file))) {
+            if let Some(name) = file.as_ref().map(|file| &file.name) {
+                let folder = if name.starts_with('/') { "" } else { folder };
+                all.insert(clean(&format!("{folder}/{name}")), true);
+            }
+        }
+    }
+    all
+}
