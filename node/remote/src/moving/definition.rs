@@ -11,7 +11,7 @@ pub(super) fn obstacle(container: &ContainerInspect) -> Option<&'static str> {
     let obstacles = [
         (
             container.config.labels.contains_key("com.docker.swarm.task.id"),
-            "it is a task of a service; change the service's constraints instead",
+            "it is a task of a service; use `shoal service move SERVICE.SLOT NODE`, which also moves its volumes",
         ),
         (
             container.config.labels.contains_key("io.kubernetes.sandbox.id"),

@@ -1,9 +1,9 @@
 //! `shoal container move`.
 //!
 //! ```text
-//! source   runs ───────────────────── stop ── read ──┊──────────────────────── remove
-//! target   image, volumes, NAME.moving ────── write ─┊─ rename ── start ──▶
-//!                                    a failure undoes ┊ a failure is retried
+//! source   runs ──────────────────────── read ── stop ── read ──┊──────────────────────── remove
+//! target   image, volumes, NAME.moving ─ write ───────── write ─┊─ rename ── start ──▶
+//!                                              a failure undoes ┊ a failure is retried
 //! ```
 //! The conducting node keeps a [`journal`] of the phase. [`transfer`] runs once, up to the complete copy. [`settle`] ends a move
 //! from any phase, and is repeated until it succeeds, also after a restart of the daemon. The original has no restart policy
@@ -11,6 +11,7 @@
 
 mod definition;
 mod journal;
+mod passes;
 mod settle;
 mod survey;
 mod transfer;
@@ -120,7 +121,12 @@ pub(crate) async fn begin(
     moving.steps = Some(steps);
     tokio::spawn(async move {
         moving.failure = moving.transfer(&survey).await.err();
+        // A pass that hangs would keep a volume in use. After a success the stopped container has priority.
+        if moving.failure.is_some() {
+            moving.release_volumes().await;
+        }
         let settled = moving.settle().await;
+        moving.release_volumes().await;
         let outcome = moving.outcome(settled.as_ref().err()).map_err(failed);
         if let Err(error) = &outcome {
             tracing::warn!("{error}");
@@ -165,6 +171,7 @@ struct Move {
     failure: Option<Error>,
     /// How often the source has refused to start the original again.
     refused_starts: u32,
+    volume_copies: Vec<passes::VolumeCopy>,
 }
 
 impl Move {
@@ -177,6 +184,7 @@ impl Move {
             steps: None,
             failure: None,
             refused_starts: 0,
+            volume_copies: Vec::new(),
         }
     }
 

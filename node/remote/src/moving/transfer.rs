@@ -16,10 +16,17 @@ use std::time::SystemTime;
 impl Move {
     pub(super) async fn transfer(&mut self, survey: &Survey) -> Result<()> {
         let copy = self.create_copy(survey).await?;
+        let by_passes = self.attach_volumes(survey, &copy).await?;
+        if by_passes && survey.container.state.running {
+            self.copy_while_running().await?;
+        }
         self.stop_original().await?;
-        for (name, (_, mount)) in &survey.volumes_to_copy {
+        for (index, (name, (_, mount))) in survey.volumes_to_copy.iter().enumerate() {
             self.tell(format!("Copying volume {name}"));
-            self.copy_data(&copy, mount).await?;
+            match by_passes {
+                true => drop(self.pass(index, true).await?),
+                false => self.copy_data(&copy, mount).await?,
+            }
         }
         self.tell("Copying the container's own layer".into());
         self.copy_data(&copy, "/").await?;
@@ -29,7 +36,6 @@ impl Move {
         self.enter(Phase::Copied).await
     }
 
-    /// All that can be done while the original runs.
     async fn create_copy(&mut self, survey: &Survey) -> Result<String> {
         let original = &survey.container;
         self.tell(format!("Preparing {}", self.name_on(&self.target)));

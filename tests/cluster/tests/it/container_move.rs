@@ -1,6 +1,7 @@
 //! `shoal container move`.
 
 use crate::across_nodes::{LIMIT, has, name, ok, sh, words};
+use serde_json::json;
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, binary, eventually, run, run_ok};
 use std::process::{Command, Stdio};
@@ -101,6 +102,14 @@ fn a_failed_move_leaves_the_original_running() {
         409
     );
 
+    let attach = json!({"Attach": "0".repeat(64)});
+    let refusal = from.api(
+        "POST",
+        "/shoal/transfers/step?move=m&epoch=0&volume=data",
+        Some(&attach),
+    );
+    assert_eq!(refusal.status, 409);
+
     // The target dies while the original stops.
     sh(from, "exec db", "rm -f /data/stopping; touch /data/hold");
     let data = std::path::PathBuf::from(ok(from, "volume inspect -f {{.Mountpoint}} data"));
@@ -119,4 +128,19 @@ fn a_failed_move_leaves_the_original_running() {
         "was restarted",
     );
     assert_eq!(ok(&c.hosts[0], "exec db cat /data/file"), "kept");
+}
+
+#[test]
+fn what_a_container_writes_while_it_stops_moves_too() {
+    let c = Cluster::form(1, 1);
+    let (from, to) = (&c.hosts[0], &c.hosts[1]);
+    let script = "trap 'echo new > /data/changed; rm /data/removed; echo last > /data/added; exit' TERM; sleep 1000 & wait";
+    sh(from, &format!("run -d --name db -v data:/data {IMAGE}"), script);
+    sh(from, "exec db", "cd /data; echo old | tee changed removed same");
+    let steps = run_ok(&mut moving(from, &format!("db {}", name(to))));
+    has(&steps, "Pre-copying volume data\nStopping");
+    assert_eq!(
+        sh(to, "exec db", "cd /data; grep . *"),
+        "added:last\nchanged:new\nsame:old"
+    );
 }

@@ -215,3 +215,18 @@ fn versions(leader: &Host) -> Vec<(String, u64)> {
     found.sort();
     found
 }
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn a_container_moves_between_builds_with_its_volume() {
+    let c = Cluster::form_of_builds(&[None, earlier()]);
+    let (new, old) = (&c.hosts[0], &c.hosts[1]);
+    let run = "run -d --name db --stop-timeout 0 -v data:/data shoaltest:latest sleep 1000";
+    ok(new, run);
+    sh(new, "exec db", "echo kept > /data/file");
+    for (from, to) in [(new, old), (old, new)] {
+        run_ok(&mut new.shoal_command(&["container", "move", &format!("{}/db", name(from)), &name(to)]));
+        assert_eq!(ok(to, "exec db cat /data/file"), "kept");
+        assert_eq!(ok(from, "volume ls -q"), "");
+    }
+}

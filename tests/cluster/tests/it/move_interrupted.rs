@@ -7,7 +7,14 @@ use shoal_tests_harness::{Host, binary, eventually};
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 
-const STEPS: [&str; 5] = ["Stopping", "Copying volume", "Starting", "Removing", "Preparing"];
+const STEPS: [&str; 6] = [
+    "Stopping",
+    "Copying volume",
+    "Starting",
+    "Removing",
+    "Pre-copying",
+    "Preparing",
+];
 
 fn containers(host: &Host) -> Vec<Value> {
     let list = host.api("GET", "/containers/json?all=1", None).json();
@@ -18,7 +25,7 @@ fn is_conducting(host: &Host) -> bool {
     std::fs::read_dir(host.data_root().join("moves")).is_ok_and(|mut moves| moves.next().is_some())
 }
 
-/// Fifteen rounds kill each of the three daemons at each step.
+/// Eighteen rounds kill each of the three daemons at each step.
 #[test]
 fn an_interrupted_move_cleans_up_by_itself() {
     // The manager only relays, so that the others reach each other whichever of them is killed.
@@ -31,7 +38,10 @@ fn an_interrupted_move_cleans_up_by_itself() {
         script,
     );
     for round in 0..rounds(5) {
-        let (victim, step) = ([source, target, coordinator][round % 3], STEPS[round % 5]);
+        let (victim, step) = (
+            [source, target, coordinator][(round + round / 6) % 3],
+            STEPS[round % 6],
+        );
         println!("round {round}: from host {source}, host {victim} is killed at {step}");
         sh(
             &c.hosts[source],
