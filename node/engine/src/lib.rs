@@ -46,6 +46,7 @@ mod mutated;
 mod networks;
 pub mod pods;
 mod processes;
+mod project_files;
 mod rootfs;
 mod roots;
 mod runtimes;
@@ -75,7 +76,8 @@ pub use shoal_node_networks::{
     AttachRequest, Attached, Bridge, Cluster, ClusterNetworks, DEFAULT_BRIDGE, Found, GATEWAY_BRIDGE, Grant,
     OverlayNetwork, OverlayNetworks, SWARM_SCOPE_LABEL, gateway_bridge_request,
 };
-pub use state::{Handle, View};
+pub use shoal_node_volumes::{Hold as VolumeHold, ServiceVolumes};
+pub use state::{Handle, Owner, View};
 pub use system::System;
 pub use version::SERVER_VERSION;
 pub use volumes::Volumes;

@@ -44,8 +44,8 @@ impl Subids {
 
     /// Of a container in this mode: `host`, `private`, or what the daemon does.
     pub fn of(&self, record: &Record) -> Result<Option<IdMap>> {
-        if let Some(pod) = &record.pod {
-            return Ok(pod.sandbox.id_map());
+        if let Some(sandbox) = record.sandbox() {
+            return Ok(sandbox.id_map());
         }
         match record.host.userns_mode.as_str() {
             "host" => Ok(None),

@@ -4,7 +4,7 @@ use super::{Containers, Describer};
 use crate::clock;
 use crate::error::Result;
 use crate::launch::{HOSTNAME, HOSTS, RESOLV_CONF};
-use crate::state::{Handle, Record, View};
+use crate::state::{Handle, Owner, Record, View};
 use shoal_api_types::container::{
     Config, ContainerInspect, DefaultNetworkSettings, DriverData, Health, NetworkSettings, State,
 };
@@ -47,7 +47,7 @@ impl Describer {
             }
         };
         let log_path = match record.host.log_config.kind.as_str() {
-            _ if record.pod.is_some() => crate::logging::file(record, dir)
+            _ if record.owner() == Owner::Kubelet => crate::logging::file(record, dir)
                 .map(|(path, _)| path.to_string_lossy().into_owned())
                 .unwrap_or_default(),
             "json-file" if started => record.log_path(dir).to_string_lossy().into_owned(),
@@ -162,7 +162,7 @@ impl Describer {
                             }
                         });
                     }
-                    if view.record.of_task {
+                    if view.record.owner() == Owner::Cluster {
                         // The cluster chose it, not a user.
                         settings.mac_address.clear();
                     }
@@ -233,7 +233,7 @@ fn config(record: &Record) -> Config {
         && !matches!(mode, "host" | "none")
         && !config.network_disabled
         && config.mac_address.is_empty()
-        && !record.of_task
+        && record.owner() != Owner::Cluster
     {
         config.mac_address.clone_from(&asked.mac_address);
     }

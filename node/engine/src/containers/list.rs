@@ -4,7 +4,7 @@ use super::{Containers, Describer};
 use crate::clock;
 use crate::error::{Result, invalid};
 use crate::filters::Patterns;
-use crate::state::{Handle, View};
+use crate::state::{Handle, Owner, View};
 use shoal_api_backend::{ListContainers, Listed};
 use shoal_api_types::Filters;
 use shoal_api_types::mount::MountPoint;
@@ -205,7 +205,7 @@ impl<'a> Filter<'a> {
                 .any(|b| b.host_port == p && b.protocol == proto)
         };
         let exposed = |p: u16, proto: &str| record.config.exposed_ports.contains_key(&format!("{p}/{proto}"));
-        (self.all || phase.counts_as_running()) && (self.with_pods || record.pod.is_none())
+        (self.all || phase.counts_as_running()) && (self.with_pods || record.owner() != Owner::Kubelet)
             && self.before.is_none_or(|at| record.created < at)
             && self.since.is_none_or(|at| record.created > at)
             && filters.matches_prefix("id", &record.id)

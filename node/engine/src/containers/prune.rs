@@ -3,6 +3,7 @@
 use super::Containers;
 use crate::error::Result;
 use crate::filters::until;
+use crate::state::Owner;
 use shoal_api_backend::RemoveContainer;
 use shoal_api_types::container::PruneReport;
 use shoal_api_types::{Filters, Slice};
@@ -20,7 +21,7 @@ impl Containers {
             let idle = matches!(view.phase(), Phase::Created | Phase::Exited | Phase::Dead);
             let old = until.is_none_or(|t| view.record.created < t);
             // kubelet reads restart counts and earlier logs from exited containers.
-            if view.record.pod.is_some()
+            if view.record.owner() == Owner::Kubelet
                 || !idle
                 || !old
                 || excluded

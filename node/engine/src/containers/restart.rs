@@ -3,7 +3,7 @@
 use super::Containers;
 use super::stop::{parse, timeout_ms};
 use crate::error::{Result, conflict};
-use crate::state::Input;
+use crate::state::{Input, Owner};
 use shoal_api_backend::{Class, StopContainer};
 use shoal_node_core_host::lifecycle::{Refusal, Then};
 
@@ -20,9 +20,9 @@ impl Containers {
         let view = handle.view();
         super::start::once(&view.record, &view.state)?;
         // One of a service's task is replaced by the cluster, which starts another.
-        let then = match view.record.of_task {
-            true => Then::Stay,
-            false => Then::Start,
+        let then = match view.record.owner() {
+            Owner::Cluster => Then::Stay,
+            Owner::User | Owner::Kubelet => Then::Start,
         };
         let stop = |reply| Input::Stop {
             signal,

@@ -2,7 +2,7 @@
 
 use super::Containers;
 use super::stop::timeout_ms;
-use crate::state::Input;
+use crate::state::{Input, Owner};
 use shoal_node_core_host::lifecycle::Then;
 
 impl Containers {
@@ -13,7 +13,7 @@ impl Containers {
             .registry
             .all()
             .into_iter()
-            .filter(|h| h.view().phase().counts_as_running() && h.view().record.pod.is_none())
+            .filter(|h| h.view().phase().counts_as_running() && h.view().record.owner() != Owner::Kubelet)
             .map(|handle| async move {
                 let own = timeout_ms(&handle.view().record, None);
                 let limit = seconds_max.map(|s| s.saturating_mul(1000));

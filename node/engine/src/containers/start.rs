@@ -2,7 +2,7 @@
 
 use super::Containers;
 use crate::error::{Result, conflict, not_modified};
-use crate::state::{Input, Record};
+use crate::state::{Input, Owner, Record};
 use shoal_node_core_host::lifecycle::{Refusal, State};
 
 impl Containers {
@@ -26,7 +26,7 @@ impl Containers {
 /// A task's container runs once: the cluster has another task in its place by now, and would never learn of a second run.
 pub(super) fn once(record: &Record, state: &State) -> Result<()> {
     record.refuse_in_pod("start")?;
-    if !record.of_task || state.started_at.0 == 0 || state.phase.counts_as_running() {
+    if record.owner() != Owner::Cluster || state.started_at.0 == 0 || state.phase.counts_as_running() {
         return Ok(());
     }
     Err(conflict(format!(

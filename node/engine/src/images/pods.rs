@@ -4,6 +4,7 @@ use super::{ImagesService, error};
 use crate::blocking::blocking;
 use crate::error::{Result, conflict, io};
 use crate::metrics::METRICS;
+use crate::state::Owner;
 use parking_lot::Mutex;
 use shoal_node_drivers_images::{AuthConfig, Digest, Error, Image, Reference, Sink};
 use shoal_node_os::file;
@@ -97,7 +98,7 @@ impl ImagesService {
     pub fn belongs_to_pods(&self, image: &Image) -> bool {
         let is_other_user = |handle: &crate::state::Handle| {
             let record = &handle.view().record;
-            record.pod.is_none()
+            record.owner() != Owner::Kubelet
                 && (record.image_id == image.id || record.mounts.iter().any(|mount| mount.image == image.id))
         };
         self.pod_pulls.owns(&image.id) && !self.registry.all().iter().any(is_other_user)

@@ -3,7 +3,7 @@
 
 use crate::error::{Result, io};
 use crate::files;
-use crate::state::{Record, Registry};
+use crate::state::{Owner, Record, Registry};
 use std::path::Path;
 
 const FILE: &str = "environment";
@@ -18,7 +18,7 @@ pub fn save_for_pod(dir: &Path, variables: &[String]) -> Result<()> {
 /// The last entry of a name counts.
 pub fn configured(registry: &Registry, record: &Record) -> Result<Vec<String>> {
     let mut variables = record.config.env.to_vec();
-    if record.pod.is_some() {
+    if record.owner() == Owner::Kubelet {
         let text = std::fs::read_to_string(registry.get(&record.id)?.run_dir().join(FILE));
         let text = text.map_err(io("read the environment of container", &record.id))?;
         variables.extend(text.split_terminator('\0').map(String::from));

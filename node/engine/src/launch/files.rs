@@ -27,8 +27,8 @@ pub fn write(
     network: &Network,
     endpoints: &[Endpoint],
 ) -> Result<Vec<(PathBuf, &'static str)>> {
-    if let Some(pod) = &record.pod {
-        let shared = |name: &str| pod.sandbox.dir.join(name);
+    if let Some(sandbox) = record.sandbox() {
+        let shared = |name: &str| sandbox.dir.join(name);
         return Ok(targets(shared(HOSTS), shared(HOSTNAME), shared(RESOLV_CONF)));
     }
     let from = match network {

@@ -30,8 +30,8 @@ pub enum Network {
 }
 
 pub fn network(registry: &Registry, record: &Record) -> Result<Network> {
-    if let Some(pod) = &record.pod {
-        return Ok(pod.sandbox.netns().map_or(Network::Host, Network::Pinned));
+    if let Some(sandbox) = record.sandbox() {
+        return Ok(sandbox.netns().map_or(Network::Host, Network::Pinned));
     }
     match record.host.network_mode.as_str() {
         "host" => Ok(Network::Host),

@@ -3,14 +3,17 @@
 use super::namespaces::Network;
 use crate::blocking::blocking;
 use crate::error::{Result, invalid};
-use crate::state::Record;
+use crate::state::{Owner, Record};
 use shoal_node_drivers_network::Netns;
 use shoal_node_networks::{Endpoint, NetworkTable};
 use std::sync::Arc;
 
 /// Addresses and ports on all networks of the record, those of the cluster included. Nothing is kept where it fails.
 pub async fn addresses(networks: &NetworkTable, record: &Arc<Record>) -> Result<Vec<Endpoint>> {
-    if record.networks.contains_key("host") && record.host.network_mode != "host" && !record.of_task {
+    if record.networks.contains_key("host")
+        && record.host.network_mode != "host"
+        && record.owner() != Owner::Cluster
+    {
         return Err(invalid(
             "failed to set up container networking: cannot connect container to host network - container must be created in host network mode",
         ));

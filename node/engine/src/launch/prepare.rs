@@ -192,8 +192,8 @@ impl Preparer {
     }
 
     fn shm(&self, record: &Record, namespaces: &Namespaces) -> Result<Shm> {
-        if let Some(pod) = &record.pod {
-            return Ok(Shm::Bind(pod.sandbox.shm()));
+        if let Some(sandbox) = record.sandbox() {
+            return Ok(Shm::Bind(sandbox.shm()));
         }
         let host = &record.host;
         Ok(match &namespaces.ipc {

@@ -4,7 +4,7 @@ use super::Pods;
 use crate::blocking::blocking;
 use crate::error::{Result, conflict, failed, rejected};
 use crate::launch::{self, Source};
-use crate::state::{Handle, Input};
+use crate::state::{Handle, Input, Owner};
 use crate::{execs, ids};
 use shoal_api_backend::CreateContainer;
 use shoal_api_types::container::{CreateRequest, Resources, UpdateConfig};
@@ -27,7 +27,7 @@ impl Pods {
     /// The containers of all pods.
     pub fn members(&self) -> Vec<Handle> {
         let mut all = self.containers.registry.all();
-        all.retain(|handle| handle.view().record.pod.is_some());
+        all.retain(|handle| handle.view().record.owner() == Owner::Kubelet);
         all
     }
 

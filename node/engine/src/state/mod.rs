@@ -4,6 +4,7 @@
 mod handle;
 mod inherited;
 mod input;
+mod owner;
 mod record;
 mod registry;
 mod waiting;
@@ -11,6 +12,7 @@ mod waiting;
 pub use handle::{Handle, View};
 pub(crate) use handle::{Inner, Shown};
 pub(crate) use input::{Input, Reply, Verdict};
+pub use owner::Owner;
 pub(crate) use record::{EXIT, HealthRun, MountRecord, Record, Run, attributes};
 pub(crate) use registry::{Registry, split_linked};
 pub(crate) use waiting::{Line, Slot, Waiting};

@@ -1,5 +1,6 @@
 //! A container as it is written to its directory.
 
+use super::Owner;
 use crate::files::{self, Durability};
 use serde::{Deserialize, Serialize};
 use shoal_api_types::container::{Config, HealthcheckResult, HostConfig};
@@ -37,12 +38,12 @@ pub struct Record {
     pub mounts: Vec<MountRecord>,
     /// A number from the image's `StopSignal` or the container's.
     pub stop_signal: i32,
-    /// It is run for the cluster, which has given it its places on networks.
-    pub of_task: bool,
+    /// Read it through [`Record::owner`].
+    pub(crate) of_task: bool,
     /// Its task runs at most once.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub needs_lease: bool,
-    /// Set if kubelet owns the container.
+    /// The settings that only the CRI has. For the rest see [`Record::owner`] and [`Record::sandbox`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pod: Option<Box<shoal_node_core_pod::Member>>,
     /// Its layer holds whole files and directories only. That of a container of an earlier daemon was written to as the
@@ -101,7 +102,9 @@ pub const EXIT: &str = "exit.json";
 impl Record {
     pub fn task_id(&self) -> Option<&str> {
         let label = self.config.labels.get(shoal_node_core_host::task::TASK_ID);
-        label.filter(|_| self.of_task).map(String::as_str)
+        label
+            .filter(|_| self.owner() == Owner::Cluster)
+            .map(String::as_str)
     }
 
     pub fn rules(&self) -> Rules {
@@ -116,9 +119,9 @@ impl Record {
 
     /// Refuses an operation that would bypass kubelet.
     pub(crate) fn refuse_in_pod(&self, verb: &str) -> crate::error::Result<()> {
-        match self.pod {
-            None => Ok(()),
-            Some(_) => Err(crate::error::conflict(format!(
+        match self.owner() {
+            Owner::User | Owner::Cluster => Ok(()),
+            Owner::Kubelet => Err(crate::error::conflict(format!(
                 "cannot {verb} container {}: it belongs to a Kubernetes pod; use kubectl",
                 self.name
             ))),
@@ -146,7 +149,7 @@ impl Record {
             networks: &self.networks,
             config: &self.config,
             host: &self.host,
-            of_task: self.of_task,
+            of_task: self.owner() == Owner::Cluster,
         }
     }
 

@@ -3,7 +3,7 @@
 use super::ring::{Point, STEP_SECONDS};
 use crate::containers::{cpu_period, cpu_quota, memory_limit};
 use shoal_api_types::monitor::ContainerHistory;
-use shoal_node_engine::Reading;
+use shoal_node_engine::{Owner, Reading};
 use std::time::{Duration, Instant};
 
 const STEP: Duration = Duration::from_secs(STEP_SECONDS);
@@ -73,7 +73,11 @@ fn describe(reading: &Reading) -> ContainerHistory {
     let limits = &record.host.resources;
     let label = |key: &str| record.config.labels.get(key).map(String::as_str);
     // Any container may have these labels, from its image or its user.
-    let of_task = |key: &str| label(key).filter(|_| record.of_task).unwrap_or_default();
+    let of_task = |key: &str| {
+        label(key)
+            .filter(|_| record.owner() == Owner::Cluster)
+            .unwrap_or_default()
+    };
     // A task's name is SERVICE.SLOT.ID, or SERVICE.NODE.ID.
     let slot = of_task("com.docker.swarm.task.name").rsplit('.').nth(1);
     ContainerHistory {

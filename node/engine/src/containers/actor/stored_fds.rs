@@ -1,6 +1,7 @@
 //! The descriptors that a container's shim keeps open while the daemon restarts.
 
 use super::Actor;
+use crate::state::Owner;
 use shoal_node_drivers_shim::{Error, Shim};
 use std::os::fd::OwnedFd;
 
@@ -13,7 +14,7 @@ impl Actor {
     /// Called when the container gets a process or a network.
     pub(super) fn store_fds(&self) {
         self.store(RESOLVER, self.services.networks().resolver_fds(&self.record.id));
-        if self.record.of_task {
+        if self.record.owner() == Owner::Cluster {
             // The periodic probes log why there is none.
             self.store(BEACON, Vec::from_iter(self.services.networks().beacon().ok()));
         }
@@ -21,7 +22,7 @@ impl Actor {
 
     /// Takes the node's beacon back from the shim of a task.
     pub(super) async fn restore_beacon(&mut self, shim: &Shim) {
-        if self.record.of_task
+        if self.record.owner() == Owner::Cluster
             && let Some(fd) = restore(shim, &self.record.id, BEACON).await.pop()
             && let Err(error) = self.services.networks().adopt_beacon(fd)
         {
