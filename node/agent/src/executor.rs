@@ -87,7 +87,7 @@ pub struct LogOptions {
 /// Runs tasks. Every call is idempotent: after a restart of the daemon the agent asks again for what is already
 /// done, and the answer is that it is done.
 ///
-/// Calls that wait or download (`fetch`, `await_ready`, `wait`, `shutdown`) may be dropped at any point, and must leave
+/// Calls that wait or download (`fetch`, `await_*`, `wait`, `shutdown`) may be dropped at any point, and must leave
 /// nothing behind then. `prepare`, `start` and `remove` always run to their end, so they must not wait without a bound.
 ///
 /// A task's container is named [`Task::name`] and carries Docker's labels (`com.docker.swarm.task.id`, `.task.name`,
@@ -156,6 +156,11 @@ pub trait Executor: Send + Sync + 'static {
     /// Responds to a manager that looks for volumes. An error counts as no response, never as their absence.
     async fn query_volumes(&self, _query: &VolumeQuery) -> Result<Vec<FoundVolume>, TaskError> {
         Ok(Vec::new())
+    }
+
+    /// Waits, for a bounded time, for the other tasks of this node that this one cannot be prepared without.
+    async fn await_others(&self, _task: &Task) -> Result<(), TaskError> {
+        Ok(())
     }
 
     /// Checks that the task can run here, waits for its cluster networks and fetches its image. Returns the image's ID if the

@@ -216,6 +216,10 @@ impl Runner {
         if let (Act::Start, Some(lease)) = (act, self.lease.clone()) {
             self.unless_changed(act, lease.wait_fresh()).await?;
         }
+        // Before the permit too, which those tasks need.
+        if act == Act::Prepare {
+            self.unless_changed(act, executor.await_others(&task)).await??;
+        }
         let permit = self.permit(act).await?;
         match act {
             Act::Prepare => {

@@ -1,10 +1,12 @@
 //! The data of a container's resolver: the zones of its networks, its link aliases, and upstream servers.
 
+use crate::Driver;
 use crate::endpoint::Endpoint;
 use crate::request::EndpointRequest;
 use crate::table::NetworkTable;
 use parking_lot::{Mutex, RwLock};
-use shoal_node_core_host::dns::{self, Answer, Link, View, Zone};
+use shoal_api_types::labels::OWN_NAME;
+use shoal_node_core_host::dns::{self, Answer, Link, OwnNames, View, Zone};
 use shoal_node_core_host::resolvconf::{self, Overrides, Server};
 use shoal_node_drivers_network::Names;
 use std::hash::{BuildHasher, RandomState};
@@ -62,6 +64,7 @@ impl Rotation {
 struct Zones {
     zones: Vec<SharedZone>,
     links: Vec<Link>,
+    own: Vec<OwnNames>,
     forwards: bool,
 }
 
@@ -84,6 +87,7 @@ impl Names for ResolverView {
         let view = View {
             zones: &zones,
             links: &seen.links,
+            own: &seen.own,
             forwards: seen.forwards,
         };
         dns::answer(message, &view, self.rotation.next(message), over_tcp)
@@ -140,6 +144,19 @@ fn links_on<'c>(
         .map(|link| split_link(link))
 }
 
+/// On other networks than overlays a container's aliases resolve to it anyway.
+fn own_names(container: EndpointRequest<'_>, endpoint: &Endpoint, zone: usize) -> Option<OwnNames> {
+    let service = container.config.labels.get(OWN_NAME);
+    let service = service.filter(|_| container.of_task && endpoint.driver == Driver::Overlay)?;
+    let aliases = container.networks.get(&endpoint.network)?.aliases.iter();
+    Some(OwnNames {
+        zone,
+        names: aliases.chain([service]).map(|name| name.to_lowercase()).collect(),
+        addresses: endpoint.addresses(),
+        replica: format!("{}.", container.name.rsplit_once('.')?.0),
+    })
+}
+
 impl NetworkTable {
     pub fn zone(&self, network_id: &str) -> Option<SharedZone> {
         let state = self.inner.state.lock();
@@ -153,7 +170,7 @@ impl NetworkTable {
         endpoints: &[Endpoint],
         seen: Option<&ResolverView>,
     ) {
-        let (mut zones, mut links) = (Vec::new(), Vec::new());
+        let (mut zones, mut links, mut own) = (Vec::new(), Vec::new(), Vec::new());
         for endpoint in endpoints.iter().filter(|e| e.has_names()) {
             let Some(zone) = self.zone(&endpoint.network_id) else {
                 continue;
@@ -165,12 +182,14 @@ impl NetworkTable {
                 alias: alias.to_owned(),
                 name: name.to_ascii_lowercase(),
             }));
+            own.extend(own_names(container, endpoint, zones.len()));
             zones.push(zone);
         }
         let Some(seen) = seen else { return };
         *seen.zones.write() = Zones {
             zones,
             links,
+            own,
             // Custom servers may be on an internal network; they are queried from inside the container.
             forwards: endpoints.iter().any(|e| !e.internal) || !container.host.dns.is_empty(),
         };

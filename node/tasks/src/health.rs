@@ -1,18 +1,18 @@
 //! Health of a task's container: learned from the engine's events, looked at once more when they are silent.
 
+use crate::runner::fatal;
 use futures_util::StreamExt;
 use shoal_api_backend::{BoxStream, Containers, Events, Result, System};
 use shoal_api_types::Filters;
 use shoal_api_types::container::ContainerInspect;
 use shoal_api_types::event::EventMessage;
 use shoal_node_agent::TaskError;
+use shoal_node_core_host::task::start;
+use shoal_raft_objects::Task;
 use std::time::Duration;
 
 /// How long a stream of events may be silent before the state is looked at again.
 const SECOND_LOOK: Duration = Duration::from_secs(5);
-
-/// Docker's text in the `Status.Err` of a task.
-pub const UNHEALTHY: &str = "dockerexec: unhealthy container";
 
 type Stream = BoxStream<Result<EventMessage>>;
 
@@ -35,32 +35,19 @@ async fn watch(system: &dyn System, name: &str) -> Result<Stream, TaskError> {
         .map_err(|e| TaskError::Temporary(format!("could not watch the health of {name}: {e}")))
 }
 
-/// Returns when the container is healthy; an error when it became unhealthy or ended first.
+/// Returns when the task's container is healthy; an error when it ended first, or has been unhealthy for too long.
 pub async fn await_healthy(
     system: &dyn System,
     containers: &dyn Containers,
-    name: &str,
+    task: &Task,
 ) -> Result<(), TaskError> {
-    let mut events = watch(system, name).await?;
+    let name = task.name();
+    let mut events = watch(system, &name).await?;
     loop {
-        let state = containers
-            .inspect(name, false)
-            .await
-            .map_err(|e| TaskError::Fatal(e.to_string()))?
-            .state;
-        match state.health.as_ref().map(|h| h.status.as_str()) {
-            Some("healthy") | None | Some("none") => return Ok(()),
-            // The engine shows every container that has exited as unhealthy.
-            Some("unhealthy") if state.running || state.exit_code == 0 => {
-                return Err(TaskError::Fatal(UNHEALTHY.into()));
-            }
-            _ => {}
-        }
-        if !state.running {
-            return Err(TaskError::Fatal(format!(
-                "task: non-zero exit ({})",
-                state.exit_code
-            )));
+        let state = containers.inspect(&name, false).await.map_err(fatal)?.state;
+        let age = state.started_at.system_time().and_then(|at| at.elapsed().ok());
+        if let Some(verdict) = start::judge(task, &state, age.unwrap_or_default()) {
+            return verdict.map_err(TaskError::Fatal);
         }
         // Any event of the container is a reason to look; silence is one too.
         let _ = tokio::time::timeout(SECOND_LOOK, events.next()).await;

@@ -15,10 +15,13 @@ mod image_reports;
 mod inventory;
 mod listening;
 mod logs;
+mod network_owner;
 mod networks;
 mod node_fault;
 mod plugin_tasks;
+mod project_files;
 mod runner;
+mod volumes;
 
 pub use attachments::Attachments;
 pub use credential_helpers::CredentialHelpers;

@@ -50,7 +50,10 @@ pub async fn probe<T: Send + 'static>(
 
 /// Waits until the task's networks are there.
 pub async fn of_task(runner: &TaskRunner, task: &Task) -> Result<TaskNetworks, TaskError> {
-    let mut found = TaskNetworks::default();
+    let mut found = TaskNetworks {
+        shared: crate::network_owner::find(runner, task).await?,
+        ..TaskNetworks::default()
+    };
     let mut present = Vec::new();
     for attachment in &task.networks {
         let network = wait(&runner.overlays, attachment.network.as_str()).await?;

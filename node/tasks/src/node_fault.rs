@@ -1,9 +1,9 @@
 //! Attribution of a task's failure to its node. Such failures are retried without limit, so a doubtful one is the task's.
 
-use crate::TaskRunner;
+use crate::{TaskRunner, network_owner};
 use shoal_api_types::container::ContainerInspect;
 use shoal_node_agent::TaskError;
-use shoal_node_core_host::task::storage_error;
+use shoal_node_core_host::task::{shared_network, storage_error};
 use shoal_node_engine::LEASE_EXPIRED;
 use shoal_raft_objects::Task;
 use std::time::Duration;
@@ -26,7 +26,20 @@ pub async fn of_exit(runner: &TaskRunner, task: &Task, container: &ContainerInsp
             .was_interrupted(&container.id)
             .await
             .unwrap_or(false);
-    is_interrupted.then(|| INTERRUPTED.to_owned())
+    if is_interrupted {
+        return Some(INTERRUPTED.to_owned());
+    }
+    let is_orphaned = network_owner::ended_first(runner, container).await;
+    is_orphaned.then(|| shared_network::lost(task))
+}
+
+pub async fn classify_start(runner: &TaskRunner, task: &Task, error: TaskError) -> TaskError {
+    match runner.containers.inspect(&task.name(), false).await {
+        Ok(container) if network_owner::ended_first(runner, &container).await => {
+            TaskError::NodeFault(shared_network::lost(task))
+        }
+        _ => classify(runner, task, error).await,
+    }
 }
 
 pub fn is_lease_expiry(task: &Task, error: &str) -> bool {

@@ -5,10 +5,11 @@
 
 use crate::attachments::Attachments;
 use crate::{
-    Inventory, description, health, image, image_reports, listening, logs, networks, node_fault, plugin_tasks,
+    Inventory, description, health, image, image_reports, listening, logs, network_owner, networks,
+    node_fault, plugin_tasks, volumes,
 };
 use async_trait::async_trait;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryFutureExt};
 use shoal_api_backend::{
     Class, Containers, CreateContainer, ListContainers, Listed, Networks, RemoveContainer, StopContainer,
     System, WaitCondition,
@@ -22,13 +23,13 @@ use shoal_node_agent::{
     Executor, Exit, LogLine, LogOptions, Peers, SecretsAndConfigs, ServiceFilter, Started, TaskError,
 };
 use shoal_node_core_host::overlay::{Evidence, NetworkUpdate};
-use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options};
+use shoal_node_core_host::task::{self, OWN_NETWORKS, TASK_ID, TaskFile, run_options, shared_network, start};
 use shoal_node_engine::{ImagesService, Lease, OverlayNetworks, TaskFiles};
 use shoal_node_peers::CurrentPeers;
 use shoal_raft_objects::node::GenericResource;
 use shoal_raft_objects::service::PortConfig;
 use shoal_raft_objects::task::ContainerStatus;
-use shoal_raft_objects::{ImageReport, NodeDescription, NodeId, Task, TaskId};
+use shoal_raft_objects::{FoundVolume, ImageReport, NodeDescription, NodeId, Task, TaskId, VolumeQuery};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
@@ -70,7 +71,7 @@ impl TaskRunner {
         self.others.get()
     }
 
-    async fn labelled(&self, label: String) -> Result<Vec<Arc<Listed>>, TaskError> {
+    pub(crate) async fn labelled(&self, label: String) -> Result<Vec<Arc<Listed>>, TaskError> {
         let mut filters = Filters::new();
         filters.add("label", label);
         let options = ListContainers {
@@ -84,7 +85,8 @@ impl TaskRunner {
 
     async fn create(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError> {
         let networks = networks::of_task(self, task).await?;
-        let request = task::request(task, &networks, &hostname()).map_err(fatal)?;
+        let mut request = task::request(task, &networks, &hostname()).map_err(fatal)?;
+        let _held = volumes::prepare(self, task, image_id.as_deref(), &mut request).await?;
         let create = CreateContainer {
             name: task.name(),
             request,
@@ -146,7 +148,8 @@ fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
             .mounts
             .iter()
             .any(|mount| mount.rw && mount.kind == MountType::Volume),
-        generated_volumes: Vec::new(),
+        generated_volumes: volumes::generated(task, container),
+        warnings: crate::project_files::warnings(task, container),
         container_id: container.id.clone(),
         pid: i32::try_from(container.state.pid).unwrap_or(0),
         exit_code: i32::try_from(container.state.exit_code).unwrap_or(-1),
@@ -209,6 +212,8 @@ impl Executor for TaskRunner {
     fn joined(&self, peers: Peers, managers: shoal_node_agent::Attachments) {
         self.images
             .keep_for(Arc::new(image_reports::ClusterServices(peers.clone())));
+        let services = volumes::ClusterServices(peers.clone());
+        self.inventory.volumes.keep_for(Arc::new(services));
         self.others.set(peers);
         self.images.trust().set_peers(Arc::new(self.others.clone()));
         self.attachments.joined(managers);
@@ -228,6 +233,14 @@ impl Executor for TaskRunner {
         image_reports::respond(self, query).await
     }
 
+    async fn query_volumes(&self, query: &VolumeQuery) -> Result<Vec<FoundVolume>, TaskError> {
+        volumes::query(self, query).await
+    }
+
+    async fn await_others(&self, task: &Task) -> Result<(), TaskError> {
+        network_owner::await_start(self, task).await
+    }
+
     async fn fetch(
         &self,
         task: &Task,
@@ -241,6 +254,7 @@ impl Executor for TaskRunner {
             }
             return plugin_tasks::install(self, task, spec).await.map(|()| None);
         }
+        volumes::adopt_from_predecessor(self, task).await?;
         // What cannot be had is told before anything is fetched or made.
         run_options::admit(task, &self.allowed).map_err(fatal)?;
         files(task, secrets_and_configs)?;
@@ -250,7 +264,8 @@ impl Executor for TaskRunner {
         for attachment in &task.networks {
             networks::wait(&self.overlays, attachment.network.as_str()).await?;
         }
-        match image::ensure(self, task).await {
+        let fetched = crate::project_files::fetch(self, task).and_then(|()| image::ensure(self, task));
+        match fetched.await {
             Ok(image_id) => Ok(image_id),
             Err(error) => Err(node_fault::classify_fetch(self, task, error).await),
         }
@@ -290,7 +305,7 @@ impl Executor for TaskRunner {
             Err(e) if e.class == Class::NotModified => {}
             // It was started before the daemon was, and has ended since: how, the wait for its end tells.
             Err(e) if e.class == Class::Conflict && self.has_run(task).await => {}
-            Err(e) => return Err(node_fault::classify(self, task, fatal(e)).await),
+            Err(e) => return Err(node_fault::classify_start(self, task, fatal(e)).await),
         }
         drop((supplied, lease));
         let container = self.inspect(task).await?;
@@ -321,7 +336,10 @@ impl Executor for TaskRunner {
         }
         let container = self.inspect(task).await?;
         if health::is_checked(&container) {
-            return health::await_healthy(self.system.as_ref(), self.containers.as_ref(), &task.name()).await;
+            return tokio::select! {
+                healthy = health::await_healthy(self.system.as_ref(), self.containers.as_ref(), task) => healthy,
+                () = network_owner::await_end(self, &container) => Err(fatal(shared_network::lost(task))),
+            };
         }
         listening::await_listening(task, container.state.pid).await;
         Ok(())
@@ -337,7 +355,8 @@ impl Executor for TaskRunner {
             .wait(&name, WaitCondition::NotRunning)
             .await
             .map_err(fatal)?;
-        let checked = health::is_checked(&self.inspect(task).await?);
+        let container = self.inspect(task).await?;
+        let checked = health::is_checked(&container);
         let unhealthy = async {
             if checked {
                 health::await_unhealthy(self.system.as_ref(), self.containers.as_ref(), &name).await;
@@ -348,6 +367,10 @@ impl Executor for TaskRunner {
         let sick = tokio::select! {
             _ = end.next() => false,
             () = unhealthy => true,
+            () = network_owner::await_end(self, &container) => {
+                self.shutdown(task).await?;
+                false
+            }
         };
         if sick {
             self.shutdown(task).await?;
@@ -355,7 +378,7 @@ impl Executor for TaskRunner {
         let container = self.inspect(task).await?;
         let status = status_of(task, &container);
         let error = match sick {
-            true => Some(health::UNHEALTHY.to_owned()),
+            true => Some(start::UNHEALTHY.to_owned()),
             // With code 0 the error only says that a full disk did not take the record of the exit.
             false => Some(container.state.error.clone()).filter(|e| !e.is_empty() && status.exit_code != 0),
         };

@@ -69,8 +69,14 @@ pub fn renew(
     let of_nodes = touched.nodes.iter().flat_map(|id| view.tasks_of_node(id));
     let of_nodes = of_nodes.filter(|task| visible.shows(task)).map(|task| &task.id);
     // Tasks that share a fixed address decide each other's entries.
-    let sharing = touched.tasks.iter().filter_map(|id| view.task(id)).filter(|task| has_fixed(&task.spec));
-    let sharing = sharing.flat_map(|task| view.tasks_of_service(&task.service_id)).map(|task| &task.id);
+    let sharing = touched
+        .tasks
+        .iter()
+        .filter_map(|id| view.task(id))
+        .filter(|task| has_fixed(&task.spec));
+    let sharing = sharing
+        .flat_map(|task| view.tasks_of_service(&task.service_id))
+        .map(|task| &task.id);
     for id in touched.tasks.iter().chain(of_nodes).chain(sharing) {
         let key = format!("e/{id}");
         let entry = view.task(id).and_then(|task| visible.task(view, task));
@@ -148,7 +154,8 @@ impl Visible {
     fn task(&self, view: &State, task: &Task) -> Option<NetworkEntry> {
         let node = || view.node(&task.node_id).map(|node| &**node);
         let is_on = |id: &NetworkId| self.networks.contains(id) && !fixed::yields(view, task, id);
-        self.shows(task).then(|| NetworkEntry::Endpoint(endpoint(task, node(), is_on)))
+        self.shows(task)
+            .then(|| NetworkEntry::Endpoint(endpoint(task, node(), is_on)))
     }
 
     fn peer(&self, view: &State, id: &NodeId) -> Option<NetworkEntry> {

@@ -1,8 +1,8 @@
 //! The writes that turn the deployed stack into the translated one.
 
 use crate::diff::{self, Change, PORTS, TEMPLATE};
-use crate::stack::{IMAGE_LABEL, dependencies};
-use crate::{Cluster, ContentKind, Finding, Findings, Service, Stack, conflicts, revision};
+use crate::stack::IMAGE_LABEL;
+use crate::{Cluster, ContentKind, Finding, Findings, Service, Stack, conflicts, jobs, placement, revision};
 use shoal_api_types::swarm::{self as api, ServiceSpec};
 use shoal_node_core_schedule::cron;
 
@@ -38,14 +38,19 @@ pub enum Action {
 
 /// `tasks` are those of the stack's present specs. A secret or config that `cluster` lacks counts as a new version.
 pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], prune: bool) -> Plan<'a> {
+    let mut specs: Vec<_> = stack
+        .services
+        .iter()
+        .map(|service| with_ids(service, cluster))
+        .collect();
+    let findings = placement::apply(stack, cluster, tasks, &mut specs);
+    let services = stack.services.iter().zip(specs);
     let mut plan = Plan {
-        steps: stack
-            .services
-            .iter()
-            .map(|service| step(service, cluster, tasks))
+        steps: services
+            .map(|(service, spec)| step(service, spec, cluster, tasks))
             .collect(),
         pruned: Vec::new(),
-        findings: Findings::default(),
+        findings,
     };
     for deployed in cluster.services_of(&stack.name) {
         let name = &deployed.spec.name;
@@ -62,19 +67,26 @@ pub fn plan<'a>(stack: &'a Stack, cluster: &'a Cluster, tasks: &[api::Task], pru
                 .extend([Finding::new(name, "is not in the file: --prune removes it")]),
         }
     }
-    repeat_jobs(&mut plan.steps);
+    jobs::repeat(&mut plan.steps);
     revision::assign(
         &mut plan.steps,
         &cluster.services_of(&stack.name).collect::<Vec<_>>(),
         tasks,
     );
-    let refusals = conflicts::find(stack, &plan, cluster, tasks);
+    let refusals = conflicts::find(stack, &plan, cluster);
     plan.findings.refusals.extend(refusals);
+    let addresses = crate::subnets::check(stack, &plan, cluster, tasks);
+    plan.findings.refusals.extend(addresses.refusals);
+    plan.findings.notes.extend(addresses.notes);
     plan
 }
 
-fn step<'a>(service: &'a Service, cluster: &'a Cluster, tasks: &[api::Task]) -> Step<'a> {
-    let mut spec = with_ids(service, cluster);
+fn step<'a>(
+    service: &'a Service,
+    mut spec: ServiceSpec,
+    cluster: &'a Cluster,
+    tasks: &[api::Task],
+) -> Step<'a> {
     let deployed = cluster.service(&spec.name);
     let Some(old) = deployed else {
         return Step {
@@ -86,6 +98,7 @@ fn step<'a>(service: &'a Service, cluster: &'a Cluster, tasks: &[api::Task]) -> 
         };
     };
     carry_over(service, &old.spec, &mut spec);
+    crate::project_files::takeover::settle(&mut spec, old, cluster, tasks);
     let changes = diff::changes(&old.spec, &spec, cluster);
     let count = |prefix| {
         changes
@@ -153,6 +166,20 @@ fn with_ids(service: &Service, cluster: &Cluster) -> ServiceSpec {
 fn carry_over(service: &Service, old: &ServiceSpec, new: &mut ServiceSpec) {
     let task = &mut new.task_template;
     task.force_update = old.task_template.force_update;
+    // Earlier releases asked the node to create a missing source, which it now does unasked.
+    for mount in &mut task.container_spec.get_or_insert_default().mounts {
+        let mut had = old
+            .task_template
+            .mounts()
+            .filter(|had| had.source == mount.source && had.target == mount.target);
+        if had.any(|had| {
+            had.bind_options
+                .as_ref()
+                .is_some_and(|options| options.create_mountpoint)
+        }) {
+            mount.bind_options.get_or_insert_default().create_mountpoint = true;
+        }
+    }
     let running = shoal_raft_objects::image_of(&old.task_template);
     let image = &mut task.container_spec.get_or_insert_default().image;
     // `service update --image` changes the image and leaves the label.
@@ -177,33 +204,4 @@ fn familiar(image: &str) -> &str {
     let name = image.split('@').next().unwrap_or(image);
     name.trim_start_matches("docker.io/")
         .trim_start_matches("library/")
-}
-
-/// A migration must run again for a database that is new or has another volume.
-fn repeat_jobs(steps: &mut [Step<'_>]) {
-    let is_fresh = |step: &&Step<'_>| {
-        step.action == Action::Create
-            || step
-                .changes
-                .iter()
-                .any(|change| change.field.ends_with(".Source"))
-    };
-    let fresh: Vec<String> = steps
-        .iter()
-        .filter(is_fresh)
-        .map(|step| step.spec.name.clone())
-        .collect();
-    for step in steps
-        .iter_mut()
-        .filter(|step| matches!(step.action, Action::Keep | Action::Update))
-    {
-        let spec = &mut step.spec;
-        if spec.mode.is_job()
-            && !cron::is_scheduled(spec)
-            && dependencies(spec).iter().any(|name| fresh.contains(name))
-        {
-            spec.task_template.force_update = spec.task_template.force_update.wrapping_add(1);
-            step.action = Action::RunAgain;
-        }
-    }
 }

@@ -1,9 +1,11 @@
 //! Judges a rollout from repeated observations of its services and their up-to-date tasks.
 
 use crate::replicas::{Replicas, has_attempt_limit, is_paused, replica_of, update_state, wanted};
+use crate::revision;
 use crate::stack::dependencies;
 use shoal_api_types::Timestamp;
-use shoal_api_types::swarm::{DependencyState, Service, ServiceExplanation, Task};
+use shoal_api_types::swarm::{DependencyState, Service, ServiceExplanation, ServiceSpec, Task};
+use shoal_node_core_host::task::{shared_network, start};
 use shoal_node_core_schedule::cron;
 use shoal_node_core_schedule::depends::{self, Condition};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +21,7 @@ const WARM_UP: Duration = Duration::from_secs(60);
 const PENDING_TIMEOUT: Duration = Duration::from_secs(60);
 /// Services and tasks are read at different moments, so a failure counts once it has lasted this long.
 const CONFIRMATION: Duration = Duration::from_millis(500);
+const SUPERSEDED: &str = "another command replaced this deploy's version";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
@@ -61,11 +64,17 @@ pub struct Watched {
     pub text: String,
     /// This deploy wrote the spec, so a rollback is a failure.
     written: bool,
+    /// The deploy's label on the spec, if another one counts as a failure.
+    revision: Option<String>,
+    /// The reason for each task that failed during the deploy, oldest first. None for an earlier failure.
+    failures: Option<Vec<(String, Option<String>)>>,
     /// The ids of the running tasks, and since when they are the same.
     running: (BTreeSet<String>, Duration),
     /// Tasks that ended before their crashes began to count.
     excused: Option<BTreeSet<String>>,
     crashed: BTreeMap<(i64, String), BTreeSet<String>>,
+    /// Tasks that had ended at the first observation.
+    earlier: Option<BTreeSet<String>>,
     pending_since: Option<Duration>,
     failing_since: Option<Duration>,
 }
@@ -89,6 +98,7 @@ pub fn observe(watched: &mut [Watched], seen: &Observation) {
             .iter()
             .find(|service| service.spec.name.eq_ignore_ascii_case(&one.name))
         {
+            Some(service) if one.is_superseded(service) => (State::Failed, SUPERSEDED.into()),
             Some(service) => held(service, seen, &failed).unwrap_or_else(|| one.judge(service, seen, excuse)),
             None => (State::Failed, "was removed".into()),
         };
@@ -107,11 +117,54 @@ impl Watched {
             state: State::Starting,
             text: "starting".into(),
             written,
+            revision: None,
+            failures: None,
             running: Default::default(),
             excused: None,
             crashed: BTreeMap::new(),
+            earlier: None,
             pending_since: None,
             failing_since: None,
+        }
+    }
+
+    /// Fails if the service gets a spec of another deploy.
+    pub fn of_deploy(spec: &ServiceSpec, written: bool) -> Watched {
+        Watched {
+            revision: spec.labels.get(revision::LABEL).cloned(),
+            ..Watched::new(&spec.name, written)
+        }
+    }
+
+    /// For a service that became ready after all: a task that was cut short may have left its data incomplete.
+    pub fn failed_attempts(&self) -> Option<String> {
+        let reasons: Vec<&String> = self
+            .failures
+            .iter()
+            .flatten()
+            .filter_map(|(_, why)| why.as_ref())
+            .collect();
+        Some(match (reasons.len(), reasons.last()?) {
+            (1, why) => format!("1 attempt failed: {why}"),
+            (count, why) => format!("{count} attempts failed, the last: {why}"),
+        })
+    }
+
+    fn is_superseded(&self, service: &Service) -> bool {
+        self.revision.is_some()
+            && self.revision.as_ref() != service.spec.labels.get(revision::LABEL)
+            && !update_state(service).starts_with("rollback")
+    }
+
+    fn note_failures(&mut self, service: &Service, replicas: &Replicas<'_>) {
+        let is_first = self.failures.is_none();
+        let failures = self.failures.get_or_insert_default();
+        for task in &replicas.ended {
+            if failures.iter().all(|(id, _)| *id != task.id) {
+                let is_earlier =
+                    is_first && (!self.written || task.meta.created_at < service.meta.updated_at);
+                failures.push((task.id.clone(), (!is_earlier).then(|| why_ended(task).into())));
+            }
         }
     }
 
@@ -145,7 +198,9 @@ impl Watched {
         }
         let updating = matches!(update_state(service), "updating" | "rollback_started");
         let replicas = Replicas::of(service, &seen.tasks);
+        self.note_failures(service, &replicas);
         let crashes = self.count_crashes(&replicas, excuse);
+        let overdue = self.never_healthy(&replicas);
         let stable = self.is_stable(service, &replicas, seen);
         let unplaced = replicas
             .starting
@@ -180,17 +235,29 @@ impl Watched {
             (_, Some(why)) if replicas.exhausted && !updating => (State::Failed, format!("failed: {why}")),
             _ if done >= wanted && stable && !updating => (State::Ready, count),
             _ if done >= wanted => (State::Starting, format!("{count}, monitoring")),
+            _ if !updating && overdue.is_some() => (State::Failed, overdue.unwrap_or_default()),
             (_, Some(why)) if crashes >= CRASHES_MAX && !updating && !may_recover(service, seen.elapsed) => {
                 (State::Failed, format!("keeps restarting: {why}"))
             }
-            (Some(task), _) if pending_for >= PENDING_TIMEOUT => (State::Failed, task.status.err.clone()),
-            (Some(task), _) => (State::Starting, format!("{count}: {}", task.status.err)),
+            (Some(task), _) if pending_for >= PENDING_TIMEOUT => (State::Failed, why_pending(task)),
+            (Some(task), _) => (State::Starting, format!("{count}: {}", why_pending(task))),
             (_, Some(why)) => (State::Crashing, format!("{count}: {why}")),
             _ => match replicas.starting.first() {
                 Some(task) => (State::Starting, format!("{count}, {}", activity(task))),
                 None => (State::Starting, count),
             },
         }
+    }
+
+    /// The error of a task that has used up its progress deadline during this deploy. Its successors would each take as long.
+    fn never_healthy(&mut self, replicas: &Replicas<'_>) -> Option<String> {
+        let mut ended = replicas.ended.iter().copied();
+        let earlier = self
+            .earlier
+            .get_or_insert_with(|| ended.clone().map(|task| task.id.clone()).collect());
+        ended
+            .find(|task| task.status.err.starts_with(start::NEVER_HEALTHY) && !earlier.contains(&task.id))
+            .map(|task| task.status.err.clone())
     }
 
     /// Returns the most crashes of one replica. They are remembered, because the cluster keeps few ended tasks.
@@ -246,6 +313,13 @@ fn may_recover(service: &Service, elapsed: Duration) -> bool {
 }
 
 fn held(service: &Service, seen: &Observation, failed: &[String]) -> Option<(State, String)> {
+    let owner = shared_network::owner(&service.spec.task_template);
+    if let Some(owner) = failed.iter().find(|name| Some(name.as_str()) == owner) {
+        return Some((
+            State::Held,
+            format!("uses the network of {owner}, which has failed"),
+        ));
+    }
     let explanation = seen
         .explanations
         .iter()
@@ -283,8 +357,25 @@ fn lasted(since: &mut Option<Duration>, condition: bool, now: Duration) -> Durat
     now.saturating_sub(since.unwrap_or(now))
 }
 
-fn activity(task: &Task) -> &'static str {
+/// The error is Docker's summary. The message names the nodes, and what is missing there.
+fn why_pending(task: &Task) -> String {
+    let details = task.status.message.strip_prefix("pending task scheduling (");
+    match details.and_then(|details| details.strip_suffix(')')) {
+        Some(details) if !task.status.err.contains(details) => format!("{}: {details}", task.status.err),
+        _ => task.status.err.clone(),
+    }
+}
+
+fn activity(task: &Task) -> &str {
+    let check = task
+        .spec
+        .container_spec
+        .as_ref()
+        .and_then(|container| container.healthcheck.as_ref());
     match task.status.state.as_str() {
+        _ if !task.status.err.is_empty() => &task.status.err,
+        "ready" if task.desired_state == "ready" => "waiting for its predecessor to stop",
+        "starting" if check.is_some() => "starting, not healthy yet",
         "preparing" => "preparing",
         "running" => "running",
         _ => "starting",

@@ -1,6 +1,7 @@
 //! The state of a deployed service at one moment, from the tasks of its present spec.
 
 use shoal_api_types::swarm::{ModeKind, RestartCondition, Service, Task};
+use shoal_node_core_host::task::shared_network::OWNER_LOST;
 use shoal_node_core_schedule::cron;
 use std::collections::BTreeMap;
 
@@ -37,6 +38,8 @@ impl<'a> Replicas<'a> {
             job || policy.is_some_and(|policy| !matches!(policy.condition(), RestartCondition::Any));
         let has_ended = |task: &Task| match task.status.state.as_str() {
             "complete" => !may_complete,
+            // It is replaced whatever its restart policy, and the failure is its owner's.
+            _ if task.status.err.contains(OWNER_LOST) && (!job || task.status.state == "rejected") => false,
             state => matches!(state, "failed" | "rejected"),
         };
         let mut replicas = Replicas::default();

@@ -3,7 +3,8 @@
 use super::ipv6::Ipv6Addresses;
 use crate::task::is_over;
 use ipnet::Ipv4Net;
-use shoal_raft_objects::{Attachment, Network, NetworkId, network};
+use shoal_node_core_host::task::addresses;
+use shoal_raft_objects::{Attachment, Network, NetworkId, Subnet, network};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -55,6 +56,8 @@ struct Pool {
     /// The subnets, each with the part of it that addresses are given from.
     ranges: Vec<(Ipv4Net, Ipv4Net)>,
     used: BTreeSet<Ipv4Addr>,
+    /// Fixed addresses of services, and the IPv4 addresses that go with them. They are given only by request.
+    reserved: BTreeSet<IpAddr>,
     ipv6: Ipv6Addresses,
     last: Option<Ipv4Addr>,
 }
@@ -98,6 +101,25 @@ impl<'m> Pools<'m> {
         let taken = self.pool(network).take_this(address);
         let prefix_len = taken.map_err(|why| refused(network, address.into(), why))?;
         Ok(attachment(network, address, prefix_len, holder))
+    }
+
+    /// The same for an address that the holder's predecessor still has.
+    pub fn share(
+        &mut self,
+        network: &Network,
+        holder: &str,
+        address: Ipv4Addr,
+    ) -> Result<Attachment, String> {
+        let prefix_len = self.pool(network).prefix_len(address);
+        let prefix_len = prefix_len.map_err(|why| refused(network, address.into(), why))?;
+        Ok(attachment(network, address, prefix_len, holder))
+    }
+
+    pub fn refuse_reserved(&mut self, network: &Network, address: IpAddr) -> Result<(), String> {
+        match self.pool(network).reserved.contains(&address) {
+            true => Err(refused(network, address, "it is reserved for a service")),
+            false => Ok(()),
+        }
     }
 
     /// The attachment with the IPv6 address that a user asks for. If that one is taken, the attachment is given back.
@@ -165,6 +187,23 @@ pub fn address_usage(state: &State, network: &Network) -> AddressUsage {
     usage
 }
 
+/// The addresses that an IPv4 subnet has for services and tasks, with those of `fixed` that are outside its range.
+/// `None` if it is invalid.
+pub fn capacity(subnet: &Subnet, fixed: impl Iterator<Item = Ipv4Addr>) -> Option<u64> {
+    let net: Ipv4Net = subnet.subnet.parse().ok()?;
+    let range = subnet.ip_range.parse().unwrap_or(net);
+    let mut subnet = subnet.clone();
+    if subnet.gateway.is_empty() {
+        subnet.gateway = super::networks::first(net.into()).to_string();
+    }
+    let network = Network {
+        subnets: vec![subnet],
+        ..Network::default()
+    };
+    let outside = fixed.filter(|address| !range.contains(address)).count();
+    Some(address_usage(&State::default(), &network).free + outside as u64)
+}
+
 fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &Network) -> Pool {
     let mut used = BTreeSet::new();
     let mut ipv6 = Ipv6Addresses::of(network);
@@ -193,7 +232,18 @@ fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &N
             used.extend(attachment.address6.and_then(|address| ipv6.note(address)));
         }
     }
+    let mut reserved = BTreeSet::new();
     for service in state.services_of_network(&network.id) {
+        let own = addresses::fixed_on(&service.spec.task_template, &network.spec.annotations.name);
+        for address in own
+            .all()
+            .chain(addresses::reserved(&service.spec.labels).unwrap_or_default())
+        {
+            reserved.insert(address);
+            if let IpAddr::V6(address) = address {
+                reserved.extend(ipv6.four(address).map(IpAddr::V4));
+            }
+        }
         let vips = service.endpoint.virtual_ips.iter();
         used.extend(vips.filter(|v| v.network == network.id).map(|v| v.address));
     }
@@ -204,6 +254,10 @@ fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &N
                 .iter()
                 .flat_map(|node| of(&network.id, &node.attachments)),
         );
+    }
+    // Every service that publishes a port is on the ingress network, and must not be able to empty it.
+    if network.spec.ingress {
+        reserved.clear();
     }
     let resting = quarantine.resting.keys();
     for (_, address) in resting.filter(|(id, _)| *id == network.id) {
@@ -221,6 +275,7 @@ fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &N
             .or_else(|| used.last().copied()),
         ranges,
         used,
+        reserved,
         ipv6,
     }
 }
@@ -270,6 +325,14 @@ impl Pool {
 
     /// Exactly this one; answers its prefix length.
     fn take_this(&mut self, address: Ipv4Addr) -> Result<u8, &'static str> {
+        let prefix_len = self.prefix_len(address)?;
+        match self.used.insert(address) {
+            true => Ok(prefix_len),
+            false => Err("it is in use or not yet given up by every node"),
+        }
+    }
+
+    fn prefix_len(&self, address: Ipv4Addr) -> Result<u8, &'static str> {
         let inside =
             |net: &Ipv4Net| net.contains(&address) && address != net.network() && address != net.broadcast();
         let (net, _) = self
@@ -277,11 +340,7 @@ impl Pool {
             .iter()
             .find(|(net, _)| inside(net))
             .ok_or("it is in none of its subnets")?;
-        let prefix_len = net.prefix_len();
-        match self.used.insert(address) {
-            true => Ok(prefix_len),
-            false => Err("it is in use or not yet given up by every node"),
-        }
+        Ok(net.prefix_len())
     }
 
     fn free(&self, net: &Ipv4Net, range: &Ipv4Net, from: u32) -> Option<(Ipv4Addr, u8)> {
@@ -289,7 +348,7 @@ impl Pool {
         (from..=u32::from(range.broadcast()))
             .filter(|n| *n != first && *n != end)
             .map(Ipv4Addr::from)
-            .find(|address| !self.used.contains(address))
+            .find(|address| !self.used.contains(address) && !self.reserved.contains(&IpAddr::V4(*address)))
             .map(|address| (address, net.prefix_len()))
     }
 }
@@ -303,6 +362,7 @@ mod tests {
         Pool {
             ranges: vec![(net, net)],
             used: used.iter().map(|a| a.parse().unwrap()).collect(),
+            reserved: BTreeSet::new(),
             last: None,
             ipv6: Ipv6Addresses::of(&Network::default()),
         }

@@ -62,7 +62,7 @@ impl Ipv6Addresses {
     }
 
     /// The IPv4 address that it goes with, whether or not the network has that one.
-    fn four(&self, address: Ipv6Addr) -> Option<Ipv4Addr> {
+    pub fn four(&self, address: Ipv6Addr) -> Option<Ipv4Addr> {
         let four = Ipv4Addr::from(u128::from(address) as u32);
         let subnet = self.subnet?;
         (network::six(subnet.network(), four) == address).then_some(four)

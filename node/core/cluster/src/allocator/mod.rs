@@ -8,13 +8,14 @@ mod acknowledgements;
 mod addresses;
 mod deleted;
 mod drain;
+pub mod fixed;
 mod ipv6;
 pub mod networks;
 mod ports;
 mod services;
 mod tasks;
 
-pub use addresses::{AddressUsage, Quarantine, address_usage};
+pub use addresses::{AddressUsage, Quarantine, address_usage, capacity};
 pub use deleted::{holder, is_occupied};
 pub use networks::{INGRESS, SubnetRequest};
 pub use ports::{DYNAMIC, Error, endpoint, ports_of};

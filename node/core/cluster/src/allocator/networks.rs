@@ -1,6 +1,7 @@
 //! A new network's identifier and subnets.
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use shoal_api_types::labels::IPAM_CAPACITY;
 use shoal_raft_objects::{Network, NetworkId, NetworkSpec, Subnet};
 use shoal_raft_store::State;
 use std::net::{IpAddr, Ipv6Addr};
@@ -12,6 +13,12 @@ const VNI_FIRST: u32 = 0x10_1000;
 const VNI_MAX: u32 = (1 << 24) - 1;
 /// The largest ingress network: 16 bits of its addresses are in marks of connections.
 const INGRESS_PREFIX_LEN: u8 = 16;
+/// The addresses of a /29, less its own, its gateway and its broadcast address. Every network has at least these.
+pub const SMALLEST_CAPACITY: u64 = 5;
+/// The addresses of a /16. A deployer chooses the capacity, and must not take the whole pool with one network.
+const CAPACITY_MAX: u64 = 65_533;
+/// A network gets this many times the addresses that it needs, for updates and growth, if the pools have room.
+const HEADROOM: u64 = 3;
 
 /// A subnet as a user asks for it; empty members are the cluster's choice.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -64,6 +71,7 @@ pub fn network(
         None => (Vec::new(), 0),
     };
     let vni = vni(state, &spec)?;
+    let capacity = capacity(&spec)?;
     let (six, four): (Vec<&SubnetRequest>, Vec<&SubnetRequest>) =
         requests.iter().partition(|request| request.subnet.contains(':'));
     spec.ipv6 |= !six.is_empty();
@@ -97,7 +105,7 @@ pub fn network(
                 let blocked: Vec<Ipv4Net> = theirs.chain(avoid.iter().copied()).collect();
                 let picked = match spec.ingress {
                     true => pick_ingress(&pools, size, &blocked),
-                    false => pick(&pools, size, &blocked),
+                    false => pick_for(capacity, &pools, size, &blocked),
                 };
                 picked.ok_or(Error::Exhausted)?.into()
             }
@@ -131,6 +139,35 @@ fn local(state: &State, vni: u32) -> Ipv6Net {
     });
     let bits = UNIQUE_LOCAL << 120 | u128::from(hash) << 88 | u128::from(vni & VNI_MAX) << 64;
     Ipv6Net::new_assert(Ipv6Addr::from(bits), 64)
+}
+
+fn capacity(spec: &NetworkSpec) -> Result<u64, Error> {
+    let Some(text) = spec
+        .ipam
+        .as_ref()
+        .and_then(|ipam| ipam["Options"][IPAM_CAPACITY].as_str())
+    else {
+        return Ok(0);
+    };
+    text.parse().ok().filter(|count| *count <= CAPACITY_MAX).ok_or_else(|| {
+        Error::Invalid(format!(
+            "invalid IPAM option {IPAM_CAPACITY}={text}: it should be a number of addresses up to {CAPACITY_MAX}; give a larger network its subnet"
+        ))
+    })
+}
+
+/// A free subnet with `capacity` addresses, and at least of the default `size` if a pool is that large.
+fn pick_for(capacity: u64, pools: &[String], size: u32, blocked: &[Ipv4Net]) -> Option<Ipv4Net> {
+    let len = |count: u64| 32 - (count.min(CAPACITY_MAX) + 3).next_power_of_two().ilog2();
+    let needed = len(capacity);
+    let mut pools = pools.to_vec();
+    pools.retain(|pool| {
+        pool.parse::<Ipv4Net>()
+            .is_ok_and(|pool| u32::from(pool.prefix_len()) <= needed)
+    });
+    [len(capacity * HEADROOM), needed]
+        .into_iter()
+        .find_map(|len| pick(&pools, len.min(prefix_len(size).into()), blocked))
 }
 
 /// The first part of the pools that is free.
@@ -212,10 +249,10 @@ fn subnet(net: IpNet, request: &SubnetRequest) -> Result<Subnet, Error> {
     })
 }
 
-fn first(net: IpNet) -> IpAddr {
+pub(super) fn first(net: IpNet) -> IpAddr {
     match net {
-        IpNet::V4(net) => IpAddr::V4((u32::from(net.network()) + 1).into()),
-        IpNet::V6(net) => IpAddr::V6((u128::from(net.network()) + 1).into()),
+        IpNet::V4(net) => IpAddr::V4(u32::from(net.network()).saturating_add(1).into()),
+        IpNet::V6(net) => IpAddr::V6(u128::from(net.network()).saturating_add(1).into()),
     }
 }
 
@@ -280,6 +317,19 @@ mod tests {
         let pools: Vec<String> = pools.iter().map(|p| (*p).to_owned()).collect();
         let used: Vec<Ipv4Net> = used.iter().map(|net| net.parse().unwrap()).collect();
         pick_ingress(&pools, size, &used).map(|net| net.to_string())
+    }
+
+    #[test]
+    fn a_subnet_is_sized_for_its_capacity() {
+        let pick = |capacity, pool: &str| {
+            let used = ["10.0.0.0/24".parse().unwrap()];
+            pick_for(capacity, &[pool.into()], 24, &used).map(|net| net.to_string())
+        };
+        assert_eq!(pick(0, "10.0.0.0/8").unwrap(), "10.0.1.0/24");
+        assert_eq!(pick(84, "10.0.0.0/8").unwrap(), "10.0.1.0/24");
+        assert_eq!(pick(600, "10.0.0.0/8").unwrap(), "10.0.8.0/21");
+        assert_eq!(pick(600, "10.0.0.0/21").unwrap(), "10.0.4.0/22");
+        assert_eq!(pick(600, "10.1.0.0/23"), None);
     }
 
     #[test]

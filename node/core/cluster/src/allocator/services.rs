@@ -7,7 +7,8 @@ use shoal_raft_objects::network::PREDEFINED;
 use shoal_raft_objects::node::Membership;
 use shoal_raft_objects::service::NetworkAttachmentConfig;
 use shoal_raft_objects::{
-    Attachment, Endpoint, Network, NetworkId, Node, NodeId, NodeNetwork, Service, ServiceId, VirtualIp,
+    Attachment, Endpoint, Network, NetworkId, Node, NodeId, NodeNetwork, Service, ServiceId, ServiceSpec,
+    VirtualIp,
 };
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -17,7 +18,7 @@ use std::sync::Arc;
 /// The error names one that is not there.
 pub(super) fn networks(state: &State, service: &Service) -> Result<Vec<(Arc<Network>, Vec<String>)>, String> {
     let mut found: Vec<(Arc<Network>, Vec<String>)> = Vec::new();
-    for wanted in named(service) {
+    for wanted in named(&service.spec) {
         let network = state
             .network(&NetworkId::from(wanted.target.as_str()))
             .ok_or_else(|| format!("network {} not found", wanted.target))?;
@@ -39,7 +40,7 @@ pub(super) fn networks(state: &State, service: &Service) -> Result<Vec<(Arc<Netw
 
 /// The networks that each node makes for itself, as the service's tasks need to know them.
 pub(crate) fn of_nodes(state: &State, service: &Service) -> Vec<NodeNetwork> {
-    let found = named(service).filter_map(|wanted| {
+    let found = named(&service.spec).filter_map(|wanted| {
         let network = state.network(&NetworkId::from(wanted.target.as_str()))?;
         let spec = &network.spec;
         (!spec.is_overlay()).then(|| NodeNetwork {
@@ -54,8 +55,8 @@ pub(crate) fn of_nodes(state: &State, service: &Service) -> Vec<NodeNetwork> {
 }
 
 /// Networks of the cluster that the service names; those that each node has of its own are left out.
-pub(super) fn named(service: &Service) -> impl Iterator<Item = &NetworkAttachmentConfig> {
-    let networks = service.spec.task_template.networks.iter();
+pub(super) fn named(spec: &ServiceSpec) -> impl Iterator<Item = &NetworkAttachmentConfig> {
+    let networks = spec.task_template.networks.iter();
     networks.filter(|n| !PREDEFINED.contains(&n.target.as_str()))
 }
 

@@ -20,7 +20,7 @@ pub(crate) fn needs_addresses(service: &Service) -> bool {
         .endpoint_spec
         .as_ref()
         .is_some_and(|e| e.has_ingress());
-    published || named(service).next().is_some()
+    published || named(&service.spec).next().is_some()
 }
 
 /// Gives attachments to every task that waits for them; the others learn why not. Tried again whenever something changes:
@@ -104,7 +104,7 @@ fn attachments(state: &State, pools: &mut Pools<'_>, task: &Task) -> Result<Vec<
     }
     let mut attachments: Vec<Attachment> = Vec::new();
     for (network, aliases) in networks(state, service)? {
-        match pools.take(&network, task.id.as_str()) {
+        match super::fixed::take(state, pools, task, &network) {
             Ok(attachment) => attachments.push(Attachment {
                 aliases,
                 ..attachment
@@ -130,6 +130,14 @@ fn attachment(
     let network = state
         .network(&attached.network)
         .ok_or_else(|| format!("network {} not found", attached.network))?;
+    let asked = attached
+        .address
+        .map(Into::into)
+        .into_iter()
+        .chain(attached.address6.map(Into::into));
+    asked
+        .into_iter()
+        .try_for_each(|address| pools.refuse_reserved(network, address))?;
     let attachment = match attached.address {
         Some(address) => pools.take_this(network, task.id.as_str(), address),
         None => pools.take(network, task.id.as_str()),
@@ -146,7 +154,7 @@ fn attachment(
 
 #[cfg(test)]
 mod tests {
-    use crate::allocator::{SubnetRequest, networks};
+    use crate::allocator::{SubnetRequest, fixed, networks};
     use crate::{Memory, step};
     use serde_json::json;
     use shoal_raft_objects::network::OVERLAY;
@@ -184,6 +192,67 @@ mod tests {
                 self.apply(&proposal);
             }
             self.0.tasks_of_network(&"net".into()).count()
+        }
+    }
+
+    #[test]
+    fn a_fixed_address_is_reserved_and_survives_node_loss() {
+        let mut leader = Leader(State::default(), Memory::new(Time::ZERO), Counter(0));
+        let mut writes = Vec::from(["n1", "n2"].map(|id| {
+            let mut node = Node {
+                id: id.into(),
+                ..Node::default()
+            };
+            node.status.state = NodeState::Ready;
+            Write::Create(node.into())
+        }));
+        let mut spec = NetworkSpec {
+            driver: OVERLAY.into(),
+            ..NetworkSpec::default()
+        };
+        spec.annotations.name = "lan".into();
+        let subnet = SubnetRequest {
+            subnet: "10.0.0.0/24".into(),
+            ..SubnetRequest::default()
+        };
+        writes.push(Write::Create(
+            networks::network(&leader.0, "net".into(), spec, &[subnet], &[])
+                .unwrap()
+                .into(),
+        ));
+        let service = |name: &str, labels| {
+            let spec = json!({
+                "Name": name, "Labels": {"shoal.addresses.reserved": "10.0.0.2"},
+                "TaskTemplate": {"ContainerSpec": {"Image": "web", "Labels": labels}, "Networks": [{"Target": "net"}]},
+            });
+            Service {
+                id: name.into(),
+                spec: serde_json::from_value(spec).unwrap(),
+                ..Service::default()
+            }
+        };
+        writes.push(Write::Create(service("first", json!({})).into()));
+        assert_eq!(leader.write(writes), 1);
+        let asking = |address: &str| service("dns", json!({"shoal.addresses": format!("lan={address}")}));
+        for (taken, user) in [("10.0.0.3", "virtual IP"), ("10.0.0.4", "container first.1")] {
+            let refusal = fixed::check(&leader.0, &asking(taken).spec).unwrap_err();
+            assert!(refusal.0.contains(user), "{refusal}");
+        }
+        fixed::check(&leader.0, &asking("10.0.0.2").spec).unwrap();
+        assert_eq!(leader.write(vec![Write::Create(asking("10.0.0.2").into())]), 2);
+
+        let old = leader.0.tasks_of_service(&"dns".into()).next().unwrap().clone();
+        let mut node = Node::clone(leader.0.node(&old.node_id).unwrap());
+        node.status.state = NodeState::Down;
+        let (touched, object) = (node.meta.touched, node.into());
+        leader.write(vec![Write::Update { object, touched }]);
+        leader.write(Vec::new());
+        let tasks: Vec<_> = leader.0.tasks_of_service(&"dns".into()).collect();
+        assert_eq!(tasks.len(), 2);
+        for task in tasks {
+            assert_eq!(task.status.state, TaskState::Assigned, "{task:?}");
+            assert_eq!(task.networks[0].address.to_string(), "10.0.0.2");
+            assert_eq!(fixed::yields(&leader.0, task, &"net".into()), task.id == old.id);
         }
     }
 

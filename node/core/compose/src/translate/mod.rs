@@ -9,11 +9,14 @@ mod contents;
 mod deploy;
 mod mounts;
 mod networks;
+mod notes;
 mod run_options;
 mod service;
 mod settings;
+mod shared_network;
 
 use crate::cluster::scheduler_node;
+use crate::names::{NAME_MAX, fitted, short_name};
 use crate::reader::{Entry, Reader};
 use crate::stack::sort_by_dependencies;
 use crate::{Document, Findings, STACK_LABEL, Stack};
@@ -21,14 +24,17 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 use shoal_api_types::swarm::Node;
 use shoal_node_core_cluster::validate;
-use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+
+pub(crate) use contents::file_object_name;
 
 /// The size of the largest config.
 pub const FILE_BYTES_MAX: usize = 1000 << 10;
 /// The end of the error of [`Sources::file`] for a directory.
 pub const NOT_A_FILE: &str = "not a regular file";
 const SERVICES_MAX: usize = 1000;
+/// The longest name of a secret or a config.
+const CONTENT_NAME_MAX: usize = 64;
 
 /// The client's files and environment.
 pub trait Sources {
@@ -37,15 +43,12 @@ pub trait Sources {
     fn variable(&self, name: &str) -> Result<String, String>;
     /// Whether the source of a bind mount belongs to the project, and not to the node.
     fn is_in_project(&self, path: &str) -> bool;
-    /// The host name of the node that has the project's directory and its shared volumes, if the user named one.
-    fn data_node(&self) -> Option<&str> {
-        None
-    }
 }
 
 pub struct File {
     pub data: Vec<u8>,
     pub mode: u32,
+    pub owner: (u32, u32),
 }
 
 /// The parts of the project that each service's translation reads.
@@ -56,12 +59,10 @@ struct Project<'a> {
     nodes: Vec<shoal_raft_objects::Node>,
     /// Services whose completion another one waits for.
     awaited: BTreeSet<&'a str>,
-    /// Constraints to add, by service.
-    ties: BTreeMap<String, String>,
-    /// Collects the services whose data is on one node, and that are not tied to it.
-    untied: RefCell<BTreeSet<String>>,
     /// The names that `links` give to each service.
     links: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    /// The fixed addresses on each network.
+    reserved: BTreeMap<&'a str, BTreeSet<std::net::IpAddr>>,
 }
 
 /// The stack is complete only if there is no refusal.
@@ -71,25 +72,6 @@ pub fn translate(
     nodes: &[Node],
     sources: &dyn Sources,
 ) -> (Stack, Findings) {
-    let (stack, findings, untied) = translate_with(document, name, nodes, sources, BTreeMap::new());
-    let Some(node) = sources.data_node() else {
-        return (stack, findings);
-    };
-    let ties = untied
-        .into_iter()
-        .map(|service| (service, format!("node.hostname=={node}")))
-        .collect();
-    let (stack, findings, _) = translate_with(document, name, nodes, sources, ties);
-    (stack, findings)
-}
-
-fn translate_with(
-    document: &Document,
-    name: &str,
-    nodes: &[Node],
-    sources: &dyn Sources,
-    ties: BTreeMap<String, String>,
-) -> (Stack, Findings, BTreeSet<String>) {
     let reader = Reader::default();
     let expanded = settings::expand(&reader.root(&document.root));
     let root = reader.root(&expanded);
@@ -113,33 +95,31 @@ fn translate_with(
         root,
         sources,
         nodes: nodes.iter().map(scheduler_node).collect(),
-        ties,
-        untied: RefCell::default(),
         awaited: service::awaited(&services),
         links: networks::links(&services),
+        reserved: networks::reserved(&services),
     };
     let mut stack = Stack {
         name: name.into(),
         services: Vec::new(),
         networks: networks::declared(&project),
         contents: contents::declared(&project),
+        external_volumes: project.external_volumes(),
+        target: Default::default(),
     };
     for (key, entry) in &services {
-        if key.contains('.')
-            && services
-                .iter()
-                .any(|(other, _)| other != key && short_name(other) == short_name(key))
-        {
-            entry.refuse(format!(
-                "another service is also deployed as {}: rename one",
-                short_name(key)
-            ));
+        let short = short_name(name, key);
+        let is_twin = |(other, _): &(&str, _)| other != key && short_name(name, other) == short;
+        if short != *key && services.iter().any(is_twin) {
+            entry.refuse(format!("another service is also deployed as {short}: rename one"));
         }
         stack
             .services
             .push(service::translate(&project, key, entry, &mut stack.contents));
     }
-    mounts::check_volumes(&project, &stack.services);
+    mounts::read_declared(&project);
+    notes::add(&project, &stack.services);
+    crate::subnets::size(&mut stack, nodes.len());
     if let Err(cycle) = sort_by_dependencies(&mut stack.services, |service| &service.spec)
         && let Some(first) = stack
             .services
@@ -151,7 +131,7 @@ fn translate_with(
             .get("depends_on")
             .refuse(format!("dependency cycle {cycle}: remove one dependency"));
     }
-    (stack, reader.finish(&document.root), project.untied.take())
+    (stack, reader.finish(&document.root))
 }
 
 impl<'a> Project<'a> {
@@ -166,8 +146,21 @@ impl<'a> Project<'a> {
         match (object.get("name").text(), object.get("external").is_true()) {
             (name, true) => name.unwrap_or(key).into(),
             (Some(name), false) if name != derived => name.into(),
-            _ => format!("{}_{key}", self.name),
+            _ => {
+                let max = match section {
+                    "volumes" => usize::MAX,
+                    "networks" => NAME_MAX,
+                    _ => CONTENT_NAME_MAX,
+                };
+                format!("{}_{}", self.name, fitted(self.name, key, max))
+            }
         }
+    }
+
+    fn external_volumes(&self) -> Vec<String> {
+        let all = self.root.get("volumes").entries().into_iter();
+        let external = all.filter(|(_, volume)| volume.get("external").is_true());
+        external.map(|(key, _)| self.object_name("volumes", key)).collect()
     }
 
     /// Like `object_name`, for an object that `user` refers to.
@@ -186,11 +179,6 @@ impl<'a> Project<'a> {
         labels[STACK_LABEL] = self.name.into();
         labels
     }
-}
-
-/// A service's name has no dots. Its key remains its alias.
-fn short_name(key: &str) -> String {
-    key.replace('.', "-")
 }
 
 /// Converts to one of the API's types. A null field is an absent one.

@@ -1,21 +1,25 @@
 //! Networks, a service's names on them, and its published ports.
 
 use super::run_options::Options;
-use super::{Project, typed, unless_empty};
+use super::{Project, shared_network, typed, unless_empty};
 use crate::Network;
 use crate::reader::Entry;
 use serde_json::{Value as Json, json};
+use shoal_api_types::labels::{ADDRESSES, EXPOSE, RESERVED_ADDRESSES};
 use shoal_api_types::network::NetworkCreateRequest;
-use shoal_api_types::swarm::{EndpointSpec, NetworkAttachmentConfig, PortConfig};
+use shoal_api_types::swarm::{ContainerSpec, EndpointSpec, NetworkAttachmentConfig, PortConfig, ServiceSpec};
 use shoal_node_core_cluster::validate;
 use shoal_node_core_host::labels::{self, Place};
+use shoal_node_core_host::ports::parse_exposed;
 use shoal_raft_objects::NetworkSpec;
 use shoal_raft_objects::network::{OVERLAY, PREDEFINED};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 pub(super) const NO_FIXED_ADDRESS: &str =
-    "each task gets its own address: remove this, and connect by the service's name";
+    "the cluster chooses it for each task: remove this, and use ipv4_address or the service's name";
+const BRIDGE_OPTIONS: &str = "com.docker.network.bridge.";
+const HOST_BINDING: &str = "com.docker.network.bridge.host_binding_ipv4";
 
 pub(super) fn declared(project: &Project<'_>) -> Vec<Network> {
     let all = project.root.get("networks").entries().into_iter();
@@ -36,9 +40,30 @@ fn request(project: &Project<'_>, key: &str, network: &Entry<'_>) -> NetworkCrea
             .note("becomes overlay, so that the network spans the nodes");
         driver = OVERLAY;
     }
-    for (name, option) in network.get("driver_opts").entries() {
-        if driver == OVERLAY && name.starts_with("com.docker.network.bridge.") {
-            option.refuse("the network is an overlay, which has no such option: remove it");
+    let mut options = network.get("driver_opts").pairs();
+    if driver == OVERLAY {
+        for (name, option) in network.get("driver_opts").entries() {
+            match name.strip_prefix(BRIDGE_OPTIONS) {
+                None => continue,
+                Some("host_binding_ipv4") => {}
+                Some("enable_icc") => {
+                    option.note("has no effect: the services on an overlay reach each other")
+                }
+                Some("enable_ip_masquerade") => {
+                    option.note("has no effect: only internal: true cuts an overlay off")
+                }
+                Some(_) => option.note("has no effect: the network is an overlay, and no bridge of the host"),
+            }
+            options.remove(name);
+        }
+        for pool in network
+            .at("ipam.config")
+            .items()
+            .iter()
+            .filter(|pool| pool.get("gateway").is_set())
+        {
+            pool.get("gateway")
+                .note("is only kept free: to reach the node, use host-gateway in extra_hosts");
         }
     }
     if network.get("enable_ipv4").flag() == Some(false) {
@@ -56,7 +81,7 @@ fn request(project: &Project<'_>, key: &str, network: &Entry<'_>) -> NetworkCrea
         "Name": project.object_name("networks", key),
         "Driver": driver,
         "Scope": "swarm",
-        "Options": network.get("driver_opts").pairs(),
+        "Options": options,
         "Labels": project.labels(network),
         "Internal": network.get("internal").flag(),
         "Attachable": network.get("attachable").flag(),
@@ -127,15 +152,11 @@ pub(super) fn attachments(
         // A task without networks is on its node's bridge.
         None | Some("bridge" | "default") => {}
         Some(name @ ("host" | "none")) => all.push(attach(name.into(), Vec::new())),
-        Some(_) => mode.refuse(
-            "a task can share only the host's network: use networks, and connect by the service's name",
-        ),
+        Some(mode) if shared_network::is_shared(mode) => {}
+        Some(_) => mode.refuse("should be bridge, host, none or service:NAME; list a network under networks"),
     }
     for (network, entry) in service.get("networks").entries() {
-        entry.refuse_keys(
-            "ipv4_address ipv6_address link_local_ips mac_address",
-            NO_FIXED_ADDRESS,
-        );
+        entry.refuse_keys("link_local_ips mac_address", NO_FIXED_ADDRESS);
         entry.refuse_keys(
             "interface_name",
             "a task's interfaces are numbered: find the interface by its subnet",
@@ -157,7 +178,105 @@ pub(super) fn attachments(
     all
 }
 
-pub(super) fn endpoint(service: &Entry<'_>, options: &mut Options) -> EndpointSpec {
+/// The fixed addresses in the file, by the network's key.
+pub(super) fn reserved<'a>(services: &[(&'a str, Entry<'a>)]) -> BTreeMap<&'a str, BTreeSet<IpAddr>> {
+    let mut all: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for (network, entry) in services
+        .iter()
+        .flat_map(|(_, service)| service.get("networks").entries())
+    {
+        all.entry(network).or_default().extend(fixed_addresses(&entry));
+    }
+    all
+}
+
+fn fixed_addresses(attachment: &Entry<'_>) -> Vec<IpAddr> {
+    // An unset variable leaves an empty text, which Compose ignores.
+    let given = |key| Some(attachment.get(key)).filter(|entry| entry.value != "");
+    let v4 = given("ipv4_address")
+        .and_then(|it| it.parse("an IPv4 address", |text| text.parse::<Ipv4Addr>().ok()));
+    let v6 = given("ipv6_address")
+        .and_then(|it| it.parse("an IPv6 address", |text| text.parse::<Ipv6Addr>().ok()));
+    v4.map(IpAddr::V4).into_iter().chain(v6.map(IpAddr::V6)).collect()
+}
+
+/// Adds the labels for a shared namespace, fixed addresses and exposed ports.
+pub(super) fn add_labels(
+    project: &Project<'_>,
+    service: &Entry<'_>,
+    spec: &mut ServiceSpec,
+    container: &mut ContainerSpec,
+) {
+    shared_network::translate(project, service, container);
+    let (mut own, mut reserved) = (Vec::new(), Vec::new());
+    for (key, entry) in service.get("networks").entries() {
+        let name = project.object_name("networks", key);
+        own.extend(
+            fixed_addresses(&entry)
+                .iter()
+                .map(|address| format!("{name}={address}")),
+        );
+        // Whichever service is written first keeps the addresses free for the others.
+        reserved.extend(
+            project
+                .reserved
+                .get(key)
+                .into_iter()
+                .flatten()
+                .map(IpAddr::to_string),
+        );
+    }
+    if !own.is_empty() {
+        for order in service.set_keys("deploy.update_config.order deploy.rollback_config.order") {
+            if order.value == "start-first" {
+                order.note("becomes stop-first: two tasks cannot have the same address");
+            }
+        }
+    }
+    let mut exposed = Vec::new();
+    match service
+        .get("network_mode")
+        .text()
+        .is_some_and(shared_network::is_shared)
+    {
+        true => service.skip_keys(
+            "expose",
+            "the ports belong to the service whose network this one uses",
+        ),
+        false => exposed.extend(service.get("expose").items().iter().filter_map(exposed_port)),
+    }
+    let set = |labels: &mut BTreeMap<String, String>, key: &str, items: Vec<String>| {
+        if !items.is_empty() {
+            labels.insert(key.into(), items.join(","));
+        }
+    };
+    set(&mut container.labels, ADDRESSES, own);
+    set(&mut spec.labels, RESERVED_ADDRESSES, reserved);
+    set(&mut spec.labels, EXPOSE, exposed);
+}
+
+/// Compose accepts `HOST:CONTAINER` here too, and publishes nothing.
+fn exposed_port(item: &Entry<'_>) -> Option<String> {
+    item.parse("a port such as 80 or 53/udp, or a range", |text| {
+        let port = text.rsplit(':').next()?;
+        parse_exposed(port).is_ok().then(|| port.to_owned())
+    })
+}
+
+pub(super) fn endpoint(project: &Project<'_>, service: &Entry<'_>, options: &mut Options) -> EndpointSpec {
+    let default_address = service
+        .get("networks")
+        .entries()
+        .into_iter()
+        .find_map(|(key, _)| {
+            let option = project
+                .root
+                .get("networks")
+                .get(key)
+                .get("driver_opts")
+                .get(HOST_BINDING);
+            option.parse("an IP address", |text| text.parse::<IpAddr>().ok())
+        });
     let mut ports = Vec::new();
     match service.get("network_mode").text() {
         Some("host" | "none") => service.skip_keys("ports", "nothing is forwarded in this network_mode"),
@@ -166,7 +285,7 @@ pub(super) fn endpoint(service: &Entry<'_>, options: &mut Options) -> EndpointSp
                 .get("ports")
                 .items()
                 .iter()
-                .map(|entry| port(entry, options)),
+                .map(|entry| port(entry, default_address, options)),
         ),
     }
     ports.sort_by_key(|port| port.published_port);
@@ -183,7 +302,7 @@ pub(super) fn endpoint(service: &Entry<'_>, options: &mut Options) -> EndpointSp
     }
 }
 
-fn port(entry: &Entry<'_>, options: &mut Options) -> PortConfig {
+fn port(entry: &Entry<'_>, default_address: Option<IpAddr>, options: &mut Options) -> PortConfig {
     entry.skip_keys("app_protocol", "ports are forwarded whatever they carry");
     let published = entry.get("published");
     let first = published.parse("a port number", |text| match text.split_once('-') {
@@ -211,7 +330,10 @@ fn port(entry: &Entry<'_>, options: &mut Options) -> PortConfig {
         .get("host_ip")
         .parse("an IP address", |text| text.parse::<IpAddr>().ok());
     // The routing mesh listens on all addresses, so it would expose a port that is meant for one.
-    if let Some(address) = address.filter(|address| !address.is_unspecified()) {
+    if let Some(address) = address
+        .or(default_address)
+        .filter(|address| !address.is_unspecified())
+    {
         if port.publish_mode != "host" {
             entry.get("host_ip").note(format!(
                 "the port is published on {address} only of nodes that run a task"

@@ -1,7 +1,8 @@
 //! One service: its parts put together, its dependencies, and the checks that the daemon will repeat.
 
 use super::{
-    Project, build, container, contents, deploy, mounts, networks, run_options, typed, unless_empty,
+    Project, build, container, contents, deploy, mounts, networks, run_options, shared_network, typed,
+    unless_empty,
 };
 use crate::reader::Entry;
 use crate::stack::IMAGE_LABEL;
@@ -47,7 +48,6 @@ pub(super) fn translate(
     }
     entry.skip_keys("develop", "it is for `docker compose watch`");
     entry.skip_keys("attach", "it is for `docker compose up`");
-    entry.skip_keys("expose", "services on one network reach all ports of each other");
     // Compose has applied these.
     entry
         .set_keys("profiles label_file")
@@ -61,14 +61,10 @@ pub(super) fn translate(
         format!("{}-{key}", project.name).to_lowercase()
     });
     let mut spec = deploy::translate(project, key, entry);
-    spec.task_template
-        .placement
-        .get_or_insert_default()
-        .constraints
-        .extend(project.ties.get(&spec.name).cloned());
     let mut container = container::translate(project, entry, &image);
     let mut options = run_options::translate(project, entry, &mut container);
-    spec.endpoint_spec = Some(networks::endpoint(entry, &mut options));
+    spec.endpoint_spec = Some(networks::endpoint(project, entry, &mut options));
+    networks::add_labels(project, entry, &mut spec, &mut container);
     options.add_to(&mut container.labels);
     contents::attach_declared(project, entry, &mut container);
     mounts::translate(project, entry, &spec, &mut container, shipped);
@@ -107,9 +103,20 @@ fn add_dependencies(project: &Project<'_>, entry: &Entry<'_>, spec: &mut Service
         .remove(depends::LABEL)
         .iter()
         .flat_map(|label| label.split(','))
-        .map(str::to_owned)
+        .map(|item| {
+            let key = item.trim().split(':').next().unwrap_or_default();
+            item.replacen(key, &super::short_name(project.name, key), 1)
+        })
         .collect();
+    let owner = shared_network::owner(project, entry);
     for (name, dependency) in entry.get("depends_on").entries() {
+        let its_owner = shared_network::owner(project, &project.service(name));
+        if its_owner.is_some_and(|key| project.service(key).path == entry.path) {
+            dependency.accept();
+            dependency
+                .note("has no effect: that service uses the network of this one, and so starts after it");
+            continue;
+        }
         let condition =
             match dependency
                 .get("condition")
@@ -120,7 +127,7 @@ fn add_dependencies(project: &Project<'_>, entry: &Entry<'_>, spec: &mut Service
                 _ => "started",
             };
         // Compose sets it for each link.
-        if dependency.get("restart").is_true() && !entry.get("links").is_set() {
+        if dependency.get("restart").is_true() && !entry.get("links").is_set() && owner != Some(name) {
             dependency.skip_keys("restart", "a service is restarted only if it changes itself");
         }
         let optional = dependency.get("required").flag() == Some(false);
@@ -135,12 +142,24 @@ fn add_dependencies(project: &Project<'_>, entry: &Entry<'_>, spec: &mut Service
                 dependency.skip_keys("required", "a dependency that is deployed is waited for");
             }
             // A file that is also meant for `docker stack deploy` has the label too.
-            if !all.iter().any(|item| item.trim().split(':').next() == Some(name)) {
-                all.push(format!("{}:{condition}", super::short_name(name)));
+            let short = super::short_name(project.name, name);
+            if !all
+                .iter()
+                .any(|item| item.trim().split(':').next() == Some(&short))
+            {
+                all.push(format!("{short}:{condition}"));
             }
         } else if !optional {
             dependency.refuse("no such service: enable its profile, or set required: false");
         }
+    }
+    // Compose adds this dependency only for `service:`.
+    if let Some(owner) = owner.map(|key| super::short_name(project.name, key))
+        && !all
+            .iter()
+            .any(|item| item.trim().split(':').next() == Some(&owner))
+    {
+        all.push(format!("{owner}:started"));
     }
     if !all.is_empty() {
         spec.labels.insert(depends::LABEL.into(), all.join(","));

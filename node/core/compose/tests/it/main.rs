@@ -1,7 +1,10 @@
 //! Projects in Compose's resolved form, on a cluster of the nodes `a` and `b`.
 
+mod networks;
+mod placement;
 mod plan;
 mod progress;
+mod project_files;
 mod settings;
 mod translate;
 
@@ -18,10 +21,12 @@ impl Sources for Client {
             "/p/app.conf" => Ok(File {
                 data: b"a".into(),
                 mode: 0o644,
+                owner: (70, 70),
             }),
             "/p/key.pem" => Ok(File {
                 data: b"b".into(),
                 mode: 0o600,
+                owner: (70, 70),
             }),
             _ => Err("not a regular file".into()),
         }

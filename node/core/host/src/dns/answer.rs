@@ -11,6 +11,7 @@ pub struct View<'a> {
     /// Of its networks, in the order in which they are asked.
     pub zones: &'a [&'a Zone],
     pub links: &'a [Link],
+    pub own: &'a [OwnNames],
     /// Whether it has a way to the outside at all.
     pub forwards: bool,
 }
@@ -23,6 +24,36 @@ pub struct Link {
     pub alias: String,
     /// In lower case.
     pub name: String,
+}
+
+/// Names of a task's service that resolve as under Compose: to the task itself, healthy or not, and then to the other replicas.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OwnNames {
+    /// Index into [`View::zones`].
+    pub zone: usize,
+    /// In lower case.
+    pub names: Vec<String>,
+    pub addresses: Vec<IpAddr>,
+    /// `SERVICE.SLOT.`. The task that this one replaces must not pass its health check for it.
+    pub replica: String,
+}
+
+impl OwnNames {
+    fn find(&self, zone: &Zone, name: &str) -> Option<Vec<IpAddr>> {
+        let short = zone.short(name);
+        let name = self
+            .names
+            .iter()
+            .find(|own| *own == name || Some(own.as_str()) == short)?;
+        let mut others = zone.find(&format!("tasks.{name}")).unwrap_or_default();
+        others.retain(|other| {
+            let is_same_replica = zone
+                .find_name(*other)
+                .is_some_and(|task| task.starts_with(&self.replica));
+            !is_same_replica && !self.addresses.contains(other)
+        });
+        Some([self.addresses.clone(), others].concat())
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,11 +83,7 @@ pub fn answer(message: &[u8], view: &View<'_>, turn: usize, over_tcp: bool) -> A
         {
             return Answer::Reply(query.reply_name(name, over_tcp));
         }
-        if let Some(mut found) = look_up(&query, view) {
-            if !found.is_empty() {
-                let first = turn % found.len();
-                found.rotate_left(first);
-            }
+        if let Some(found) = look_up(&query, view, turn) {
             return Answer::Reply(query.reply(0, &found, over_tcp));
         }
     }
@@ -69,7 +96,7 @@ pub fn answer(message: &[u8], view: &View<'_>, turn: usize, over_tcp: bool) -> A
 
 /// `None` when nobody is called so. A name that has no address of the kind that was asked for has none: asking outside
 /// would find another's.
-fn look_up(query: &Query<'_>, view: &View<'_>) -> Option<Vec<IpAddr>> {
+fn look_up(query: &Query<'_>, view: &View<'_>, turn: usize) -> Option<Vec<IpAddr>> {
     let links = view.links.iter();
     let links = links.filter(|link| link.alias.eq_ignore_ascii_case(&query.name));
     let linked = links.clone().map(|link| (link.zone, link.name.as_str()));
@@ -77,11 +104,17 @@ fn look_up(query: &Query<'_>, view: &View<'_>) -> Option<Vec<IpAddr>> {
     let unlinked = (0..view.zones.len()).filter(|zone| links.clone().all(|link| link.zone != *zone));
     let mut known = false;
     for (zone, name) in linked.chain(unlinked.map(|zone| (zone, query.name.as_str()))) {
-        let Some(all) = view.zones.get(zone).and_then(|zone| zone.find(name)) else {
+        let own = view.own.iter().find(|own| own.zone == zone);
+        let Some(zone) = view.zones.get(zone) else {
+            continue;
+        };
+        let own = own.and_then(|own| own.find(zone, name));
+        let turn = if own.is_some() { 0 } else { turn };
+        let Some(all) = own.or_else(|| zone.find(name)) else {
             continue;
         };
         known = true;
-        let found: Vec<IpAddr> = all
+        let mut found: Vec<IpAddr> = all
             .into_iter()
             .filter(|address| match query.kind {
                 KIND_A => address.is_ipv4(),
@@ -91,6 +124,8 @@ fn look_up(query: &Query<'_>, view: &View<'_>) -> Option<Vec<IpAddr>> {
             })
             .collect();
         if !found.is_empty() {
+            let first = turn % found.len();
+            found.rotate_left(first);
             return Some(found);
         }
     }
@@ -159,6 +194,7 @@ mod tests {
         let view = View {
             zones,
             links: &links,
+            own: &[],
             forwards: true,
         };
         let question = query(name, kind);
@@ -188,6 +224,31 @@ mod tests {
         assert_eq!(ask(&zone, "web", 15, 0), Some((0, vec![])));
         assert_eq!(ask(&zone, "web.wan", KIND_A, 0), None);
         assert_eq!(ask(&zone, "example.com", KIND_A, 0), None);
+    }
+
+    #[test]
+    fn own_names_resolve_to_the_task_then_other_replicas() {
+        let mut zone = Zone::new("lan");
+        zone.give("web", vec![ip("10.0.0.2")]);
+        let own = [OwnNames {
+            zone: 0,
+            names: vec!["web".into()],
+            addresses: vec![ip("10.0.0.5")],
+            replica: "web.1.".into(),
+        }];
+        let find = |zone: &Zone, name: &str| {
+            let view = View {
+                zones: &[zone],
+                links: &[],
+                own: &own,
+                forwards: true,
+            };
+            look_up(&Query::parse(&query(name, KIND_A)).unwrap(), &view, 1)
+        };
+        assert_eq!(find(&zone, "web"), Some(vec![ip("10.0.0.5")]));
+        zone.give("tasks.web", vec![ip("10.0.0.3"), ip("10.0.0.4"), ip("10.0.0.5")]);
+        zone.give_reverse(ip("10.0.0.3"), Some(&"web.1.old".into()));
+        assert_eq!(find(&zone, "web.lan"), Some(vec![ip("10.0.0.5"), ip("10.0.0.4")]));
     }
 
     #[test]
@@ -227,6 +288,7 @@ mod tests {
         let view = View {
             zones: &[&zone],
             links: &[],
+            own: &[],
             forwards: false,
         };
         for (name, label) in [

@@ -11,7 +11,7 @@ mod answer;
 mod message;
 mod zone;
 
-pub use answer::{Answer, Link, View, answer};
+pub use answer::{Answer, Link, OwnNames, View, answer};
 pub use message::{Malformed, Query, RCODE_FORMAT, RCODE_REFUSED, RCODE_SERVER_FAILURE, failure};
 pub use zone::{Entry, Zone};
 

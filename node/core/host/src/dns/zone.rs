@@ -110,10 +110,13 @@ impl Zone {
 
     /// The addresses of a name in lower case, each once; `None` when nobody here is called so.
     pub fn find(&self, name: &str) -> Option<Vec<IpAddr>> {
-        self.find_whole(name).or_else(|| {
-            let short = name.strip_suffix(self.network.as_str())?.strip_suffix('.')?;
-            self.find_whole(short)
-        })
+        self.find_whole(name)
+            .or_else(|| self.find_whole(self.short(name)?))
+    }
+
+    /// `name` without this network's name at its end.
+    pub(super) fn short<'n>(&self, name: &'n str) -> Option<&'n str> {
+        name.strip_suffix(self.network.as_str())?.strip_suffix('.')
     }
 
     fn find_whole(&self, name: &str) -> Option<Vec<IpAddr>> {

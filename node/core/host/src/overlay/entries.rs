@@ -119,7 +119,7 @@ impl Entries {
                 let attachments = selected.iter().flat_map(|task| &task.attachments);
                 let targets = attachments
                     .filter(|attachment| attachment.network == vip.network)
-                    .flat_map(|attachment| segment.both(attachment.address))
+                    .flat_map(|attachment| segment.addresses(attachment))
                     .filter(|target| target.is_ipv6() == address.is_ipv6())
                     .map(|address| Target { address, port: 0 });
                 self.addresses

@@ -1,8 +1,11 @@
 //! A task as the request that creates its container.
 
 use super::template::Context;
-use super::{container_spec, generic, host_config::host_config, run_options};
+use super::{addresses, container_spec, generic, host_config::host_config, run_options, shared_network};
+use crate::ports;
 use shoal_api_types::container::{Config, CreateRequest, PortBinding};
+use shoal_api_types::labels::{EXPOSE, OWN_NAME, ServiceOptions};
+use shoal_api_types::limits::EXPOSED_PORTS;
 use shoal_api_types::network::{EndpointIpamConfig, EndpointSettings};
 use shoal_api_types::{Dict, Empty, Slice};
 use shoal_raft_objects::network::PREDEFINED;
@@ -26,6 +29,8 @@ pub struct TaskNetworks {
     pub own: Vec<(String, Vec<String>)>,
     /// The bridge with the default route, where the task has one.
     pub gateway: Option<&'static str>,
+    /// The id of the container whose network namespace the task joins.
+    pub shared: Option<String>,
 }
 
 /// The request for `task` on the node called `hostname`. An error names the member that is wrong.
@@ -33,7 +38,7 @@ pub fn request(task: &Task, networks: &TaskNetworks, hostname: &str) -> Result<C
     // Earlier builds stored services with unknown names in templates. Their tasks must still start.
     let mut request = without_networks(task, &Context::of(task, hostname)?.lenient())?;
     request.host_config.network_mode = network_mode(task, networks)?;
-    for (name, endpoint) in endpoints(networks) {
+    for (name, endpoint) in endpoints(task, networks) {
         request
             .networking_config
             .endpoints_config
@@ -111,6 +116,10 @@ fn without_networks(task: &Task, context: &Context) -> Result<CreateRequest, Str
         },
         ..CreateRequest::default()
     };
+    // An earlier build may have stored any value under the label.
+    for key in exposed_ports(&task.service.labels).unwrap_or_default() {
+        request.config.exposed_ports.insert(&key, Empty);
+    }
     publish(task, &mut request);
     run_options::apply(task, &mut request)?;
     Ok(request)
@@ -122,13 +131,30 @@ fn labels(task: &Task, own: BTreeMap<String, String>) -> Dict<String> {
     labels.insert(TASK_ID, task.id.to_string());
     labels.insert("com.docker.swarm.task.name", task.name());
     labels.insert("com.docker.swarm.service.id", task.service_id.to_string());
-    labels.insert("com.docker.swarm.service.name", task.service.name.clone());
+    labels.insert(shared_network::SERVICE_NAME, task.service.name.clone());
     labels.insert("com.docker.swarm.node.id", task.node_id.to_string());
+    if ServiceOptions::of(&task.service.labels).compose {
+        labels.insert(OWN_NAME, task.service.name.clone());
+    }
     if !task.node_networks.is_empty() {
         let names: Vec<&str> = task.node_networks.iter().map(|n| n.name.as_str()).collect();
         labels.insert(OWN_NETWORKS, names.join(","));
     }
     labels
+}
+
+/// The keys of `ExposedPorts` that a service with these labels asks for.
+pub fn exposed_ports(labels: &BTreeMap<String, String>) -> Result<Vec<String>, String> {
+    let wrong = |why: String| format!("invalid label {EXPOSE}: {why}");
+    let mut keys = Vec::new();
+    for item in labels.get(EXPOSE).into_iter().flat_map(|text| text.split(',')) {
+        let (range, protocol) = ports::parse_exposed(item.trim()).map_err(wrong)?;
+        EXPOSED_PORTS
+            .check(keys.len() + range.len())
+            .map_err(|why| wrong(why.to_string()))?;
+        keys.extend(range.map(|port| format!("{port}/{protocol}")));
+    }
+    Ok(keys)
 }
 
 /// Binds the ports in host mode. The others reach the task over the ingress network.
@@ -152,6 +178,14 @@ fn publish(task: &Task, request: &mut CreateRequest) {
 }
 
 fn network_mode(task: &Task, networks: &TaskNetworks) -> Result<String, String> {
+    // Any other network could bypass the owner's VPN.
+    if shared_network::owner(&task.spec).is_some() {
+        let id = networks
+            .shared
+            .as_ref()
+            .ok_or_else(|| shared_network::lost(task))?;
+        return Ok(format!("container:{id}"));
+    }
     let asked = &task.spec.networks;
     let predefined = asked
         .iter()
@@ -168,7 +202,10 @@ fn network_mode(task: &Task, networks: &TaskNetworks) -> Result<String, String> 
     Ok(first.map_or("bridge", String::as_str).to_owned())
 }
 
-fn endpoints(networks: &TaskNetworks) -> impl Iterator<Item = (&str, EndpointSettings)> {
+fn endpoints<'a>(
+    task: &'a Task,
+    networks: &'a TaskNetworks,
+) -> impl Iterator<Item = (&'a str, EndpointSettings)> {
     let named = |aliases: &[String]| EndpointSettings {
         aliases: aliases.to_vec().into(),
         ..EndpointSettings::default()
@@ -185,10 +222,18 @@ fn endpoints(networks: &TaskNetworks) -> impl Iterator<Item = (&str, EndpointSet
         };
         (name.as_str(), endpoint)
     });
-    let own = networks
-        .own
-        .iter()
-        .map(move |(name, aliases)| (name.as_str(), named(aliases)));
+    let own = networks.own.iter().map(move |(name, aliases)| {
+        let fixed = addresses::fixed_on(&task.spec, name);
+        let endpoint = EndpointSettings {
+            ipam_config: fixed.all().next().map(|_| EndpointIpamConfig {
+                ipv4_address: fixed.v4.map(|address| address.to_string()).unwrap_or_default(),
+                ipv6_address: fixed.v6.map(|address| address.to_string()).unwrap_or_default(),
+                ..EndpointIpamConfig::default()
+            }),
+            ..named(aliases)
+        };
+        (name.as_str(), endpoint)
+    });
     let gateway = networks.gateway.map(|name| (name, EndpointSettings::default()));
     cluster.chain(own).chain(gateway)
 }
@@ -197,6 +242,33 @@ fn endpoints(networks: &TaskNetworks) -> impl Iterator<Item = (&str, EndpointSet
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_member_gets_its_owners_network_or_none() {
+        let spec = json!({"ContainerSpec": {"Image": "x", "Labels": {"shoal.network-of": "vpn"}}});
+        let task = Task {
+            spec: serde_json::from_value(spec).unwrap(),
+            ..Task::default()
+        };
+        let mut networks = TaskNetworks::default();
+        assert!(request(&task, &networks, "box").is_err());
+        networks.shared = Some("abc".into());
+        let request = request(&task, &networks, "box").unwrap();
+        assert_eq!(request.host_config.network_mode, "container:abc");
+        let owner = |stack: &[(&str, &str)]| {
+            let labels = [(shared_network::SERVICE_NAME, "vpn")]
+                .into_iter()
+                .chain(stack.iter().copied());
+            labels
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .collect()
+        };
+        assert!(shared_network::may_join(&task, &owner(&[])));
+        assert!(!shared_network::may_join(
+            &task,
+            &owner(&[("com.docker.stack.namespace", "other")])
+        ));
+    }
 
     #[test]
     fn a_task_becomes_dockers_container() {

@@ -2,15 +2,19 @@
 //!
 //! `node/tasks` carries the result out. Managers call [`check`], so that a service is refused if no node could run it.
 
+pub mod addresses;
 mod container;
 mod files;
 pub mod generic;
 mod host_config;
 pub mod run_options;
+pub mod shared_network;
+pub mod start;
 pub mod storage_error;
 mod template;
+pub mod volumes;
 
-pub use container::{OWN_NETWORKS, TASK_ID, TaskNetworks, check, grace_seconds, image_name, request};
+pub use container::{OWN_NETWORKS, TASK_ID, TaskNetworks, check, exposed_ports, grace_seconds, image_name, request};
 pub use files::{TaskFile, files};
 pub use template::volume_name;
 

@@ -1,14 +1,22 @@
 //! `shoal stack` with a real Compose. The ignored tests are the part `stacks` of `tests/long`.
 
+mod commands;
+mod data;
+mod deployer;
 mod example;
 mod faults;
+mod group_move;
+mod networking;
+mod node_volumes;
+mod project_files;
+mod takeover;
 
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, run, run_ok};
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Output};
 
 const DEPLOY: &str = "deploy --timeout 3m";
 
@@ -112,13 +120,7 @@ impl<'a> Project<'a> {
     /// Runs `shoal stack LINE`, and checks its exit status and output.
     #[track_caller]
     fn expect(&self, line: &str, status: i32, phrases: &[&str]) {
-        let output = run(&mut self.command(line));
-        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-        println!("$ shoal stack {line}\n{text}");
-        assert_eq!(output.status.code(), Some(status), "{line}");
-        for phrase in phrases {
-            assert!(text.contains(phrase), "{line} did not print {phrase:?}");
-        }
+        check_output(line, run(&mut self.command(line)), status, phrases);
     }
 
     fn await_log(&self, phrase: &str) {
@@ -148,21 +150,24 @@ impl<'a> Project<'a> {
     }
 }
 
+#[track_caller]
+fn check_output(line: &str, output: Output, status: i32, phrases: &[&str]) {
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    println!("$ shoal {line}\n{text}");
+    assert_eq!(output.status.code(), Some(status), "{line}");
+    for phrase in phrases {
+        assert!(text.contains(phrase), "{line} did not print {phrase:?}");
+    }
+}
+
 #[test]
 fn a_project_is_built_deployed_changed_and_removed() {
     let c = Cluster::form(1, 1);
     std::thread::scope(|scope| {
         scope.spawn(|| both_tools_manage_one_stack(&Project::new(&c.hosts[0], "classic", CLASSIC)));
         let app = Project::new(&c.hosts[1], "app", APP);
-        app.edit("compose.yaml", "./conf:", ".:");
-        app.expect(DEPLOY, 1, &["services.web.volumes[0]", "project's folder"]);
-        app.expect(
-            "diff --no-build --data-node host1",
-            0,
-            &["is not copied", "+ service app_web"],
-        );
+        app.expect("diff --no-build", 0, &["+ service app_web"]);
         assert_eq!(app.docker("network ls -q --filter name=app_"), "");
-        app.edit("compose.yaml", ".:", "./conf:");
         app.expect(DEPLOY, 0, &["3 of 3 services changed"]);
         app.await_log("| page1 token1-conf1 {{level}}");
         only_changes_restart(&app);
@@ -209,7 +214,8 @@ fn only_changes_restart(app: &Project<'_>) {
             "Image: sha256:",
         ],
     );
-    assert_eq!(app.restarted_by(|| app.expect(DEPLOY, 0, &[])), ["app_web"]);
+    let both = ["app_migrate", "app_web"];
+    assert_eq!(app.restarted_by(|| app.expect(DEPLOY, 0, &[])), both);
     app.await_log("page2 token2");
     // Both logins are "user:…" in base64. Neither may cost the rollback below.
     for login in ["dXNlcjph", "dXNlcjpi"] {
@@ -220,7 +226,7 @@ fn only_changes_restart(app: &Project<'_>) {
     }
     assert_eq!(
         app.restarted_by(|| app.expect("rollback --timeout 3m", 0, &[])),
-        ["app_web"]
+        both
     );
 }
 
@@ -232,6 +238,9 @@ fn both_tools_manage_one_stack(classic: &Project<'_>) {
     let ours = template();
     classic.docker("stack deploy --resolve-image never -c compose.yaml classic");
     assert_eq!(template(), ours);
+    // That tool has removed the labels that protect the data.
+    let restarted = classic.restarted_by(|| classic.expect(DEPLOY, 0, &["classic_a: no restart"]));
+    assert!(restarted.is_empty());
     classic.expect("diff --exit-code", 0, &["No changes"]);
     let resolved = classic.dir.join("resolved");
     fs::write(&resolved, classic.docker("compose -p other config")).unwrap();
@@ -240,7 +249,7 @@ fn both_tools_manage_one_stack(classic: &Project<'_>) {
             .command("deploy --timeout 3m -c - classic")
             .stdin(fs::File::open(resolved).unwrap()),
     );
-    assert_eq!(output, "Stack classic is up to date");
+    assert!(output.ends_with("Stack classic is up to date"), "{output}");
     classic.expect("ls", 0, &["classic", "1/1"]);
     classic.expect("ps", 0, &["classic_a.1"]);
     classic.docker("stack rm classic");

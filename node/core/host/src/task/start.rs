@@ -1,0 +1,120 @@
+//! How long a task may take to start, and what its health means until then.
+
+use shoal_api_types::container::State;
+use shoal_api_types::durations;
+use shoal_api_types::labels::{PROGRESS_DEADLINE, ServiceOptions};
+use shoal_raft_objects::service::RestartCondition;
+use shoal_raft_objects::{Task, TaskSpec};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The start period of the service's health check is added.
+pub const DEADLINE_DEFAULT: Duration = Duration::from_secs(10 * 60);
+/// Docker's text in the `Status.Err` of a task.
+pub const UNHEALTHY: &str = "dockerexec: unhealthy container";
+/// Begins the error of a task that was stopped at its progress deadline.
+pub const NEVER_HEALTHY: &str = "dockerexec: unhealthy container: its health check did not pass";
+/// Of the last check's output, in a task's error.
+const OUTPUT_CHARS_MAX: usize = 200;
+
+/// The deadline of a service with these labels; zero if it has none.
+pub fn progress_deadline(labels: &BTreeMap<String, String>, spec: &TaskSpec) -> Result<Duration, String> {
+    let Some(value) = labels.get(PROGRESS_DEADLINE) else {
+        let check = spec
+            .container_spec
+            .as_ref()
+            .and_then(|it| it.healthcheck.as_ref());
+        let start_period = check.map_or(0, |check| check.start_period);
+        return Ok(DEADLINE_DEFAULT + Duration::from_nanos(start_period.max(0).unsigned_abs()));
+    };
+    durations::parse(value).ok_or_else(|| {
+        format!(
+            "invalid label {PROGRESS_DEADLINE}={value}: it should be a duration such as 90s or 15m, or 0 for no deadline"
+        )
+    })
+}
+
+/// Judges a started container that has run for `age` and was not healthy so far. `None` means to keep waiting.
+pub fn judge(task: &Task, state: &State, age: Duration) -> Option<Result<(), String>> {
+    let Some(health) = state.health.as_ref() else {
+        return Some(Ok(()));
+    };
+    // Compose stops no container for its health, and a first start that is cut short can leave half a database.
+    let is_compose = ServiceOptions::of(&task.service.labels).compose;
+    let is_job = task.job_iteration.is_some();
+    let policy = task.spec.restart_policy.clone().unwrap_or_default();
+    let may_complete = is_job || !matches!(policy.condition(), RestartCondition::Any);
+    match (health.status.as_str(), state.running, state.exit_code) {
+        ("healthy" | "none", ..) => Some(Ok(())),
+        // A migration often has the image, and so the health check, of a server.
+        (_, false, 0) if is_compose && may_complete => Some(Ok(())),
+        // The engine shows every container that has exited as unhealthy.
+        ("unhealthy", false, 0) => Some(Err(UNHEALTHY.into())),
+        (_, false, code) => Some(Err(format!("task: non-zero exit ({code})"))),
+        ("unhealthy", ..) if !is_compose => Some(Err(UNHEALTHY.into())),
+        ("unhealthy", ..) if !is_job => {
+            let limit = progress_deadline(&task.service.labels, &task.spec).unwrap_or(DEADLINE_DEFAULT);
+            (!limit.is_zero() && age >= limit).then(|| {
+                let last = health.log.last();
+                let words = last.iter().flat_map(|result| result.output.split_whitespace());
+                let output = words.collect::<Vec<_>>().join(" ");
+                Err(format!(
+                    "{NEVER_HEALTHY} within {} ({PROGRESS_DEADLINE}); the last check exited with {}: {:?}",
+                    durations::format(limit),
+                    last.map_or(0, |result| result.exit_code),
+                    output.chars().take(OUTPUT_CHARS_MAX).collect::<String>(),
+                ))
+            })
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{from_value, json};
+    use shoal_api_types::labels::COMPOSE;
+
+    fn task(labels: &[(&str, &str)]) -> Task {
+        let mut task = Task::default();
+        let labels = labels
+            .iter()
+            .map(|(key, value)| (key.to_string(), value.to_string()));
+        task.service.labels.extend(labels);
+        task
+    }
+
+    fn unhealthy(task: &Task, exit: Option<i64>, seconds: u64) -> Option<Result<(), String>> {
+        let state = json!({
+            "Running": exit.is_none(), "ExitCode": exit.unwrap_or(0),
+            "Health": {"Status": "unhealthy", "Log": [{"ExitCode": 1, "Output": "no\nresponse\n"}]},
+        });
+        judge(task, &from_value(state).unwrap(), Duration::from_secs(seconds))
+    }
+
+    #[test]
+    fn only_a_compose_task_has_until_its_deadline() {
+        assert_eq!(unhealthy(&task(&[]), None, 1), Some(Err(UNHEALTHY.into())));
+        let compose = task(&[(COMPOSE, "true")]);
+        assert_eq!(unhealthy(&compose, None, 599), None);
+        let error = unhealthy(&compose, None, 600).unwrap().unwrap_err();
+        assert!(
+            error.starts_with(NEVER_HEALTHY) && error.ends_with("1: \"no response\""),
+            "{error}"
+        );
+        let unlimited = task(&[(COMPOSE, "true"), (PROGRESS_DEADLINE, "0")]);
+        assert_eq!(unhealthy(&unlimited, None, 9999), None);
+        assert!(unhealthy(&compose, Some(3), 1).unwrap().is_err());
+        assert!(unhealthy(&compose, Some(0), 1).unwrap().is_err());
+    }
+
+    #[test]
+    fn a_compose_job_is_judged_by_its_exit() {
+        let mut job = task(&[(COMPOSE, "true")]);
+        job.job_iteration = Some(0);
+        assert_eq!(unhealthy(&job, None, 9999), None);
+        assert_eq!(unhealthy(&job, Some(0), 1), Some(Ok(())));
+        assert!(unhealthy(&job, Some(1), 1).unwrap().is_err());
+    }
+}
