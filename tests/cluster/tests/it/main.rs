@@ -54,6 +54,7 @@ mod resume;
 mod roles;
 mod run_options;
 mod same_port;
+mod sequences;
 mod service;
 mod service_options;
 mod service_references;

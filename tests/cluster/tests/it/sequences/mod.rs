@@ -1,0 +1,176 @@
+//! Generated sequences of what operators do to a stack with data, on three managers. After each step all acknowledged records are
+//! readable, or the service waits and says why, or the command was refused. At the end all services must run again.
+//!
+//! `SHOAL_SEED` is the first seed, `SHOAL_SEEDS` their number and `SHOAL_STEPS` the length of a sequence. A failure is shrunk in at most
+//! `SHOAL_SHRINK` further runs. `SHOAL_ONLY=2,5` then repeats those steps of the seed.
+
+mod ledger;
+mod observe;
+mod operator;
+mod project;
+mod steps;
+
+use operator::Operator;
+use project::{Role, Tool};
+use shoal_tests_cluster::Cluster;
+use std::time::Instant;
+use steps::Step;
+
+#[derive(Debug)]
+struct Failure {
+    /// Equal for failures that shrinking takes for the same.
+    kind: &'static str,
+    detail: String,
+}
+
+impl std::fmt::Display for Failure {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}: {}", self.kind, self.detail)
+    }
+}
+
+/// Steps with their positions in the generated sequence.
+type Sequence = Vec<(usize, Step)>;
+
+/// Keeps one cluster until a sequence fails.
+#[derive(Default)]
+struct Runner {
+    cluster: Option<Cluster>,
+    runs: usize,
+}
+
+impl Runner {
+    /// A failure drops the steps that were not reached.
+    fn run(&mut self, seed: u64, sequence: &mut Sequence) -> Result<(), Failure> {
+        self.runs += 1;
+        let cluster = self.cluster.get_or_insert_with(|| Cluster::form(3, 0));
+        let mut operator = Operator::new(cluster, format!("s{}", self.runs), seed % 2 == 1);
+        let result = play(&mut operator, sequence);
+        if result.is_err() {
+            let _ = operator.run(Tool::Shoal, "volume where");
+            let _ = operator.run(
+                Tool::Docker,
+                &format!("stack ps --no-trunc {}", operator.project.stack),
+            );
+            self.cluster = None;
+        }
+        result
+    }
+
+    /// Drops ever smaller ranges of steps while the same kind of failure remains.
+    fn shrink(&mut self, seed: u64, sequence: &mut Sequence, failure: &mut Failure, runs_max: usize) {
+        let (last_run, mut size) = (self.runs + runs_max, sequence.len() / 2);
+        while size > 0 {
+            let mut start = 0;
+            while start < sequence.len() && self.runs < last_run {
+                let mut shorter = sequence.clone();
+                shorter.drain(start..sequence.len().min(start + size));
+                match self.run(seed, &mut shorter) {
+                    Err(again) if again.kind == failure.kind => (*sequence, *failure) = (shorter, again),
+                    _ => start += size,
+                }
+            }
+            size /= 2;
+        }
+    }
+}
+
+fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<(), Failure> {
+    deploy_all(operator)?;
+    for (done, (position, step)) in sequence.clone().into_iter().enumerate() {
+        println!("  step {position}: {:?}", step.action);
+        let start = Instant::now();
+        let result = operator
+            .perform(step)
+            .and_then(|accepted| operator.settle(true).map(|()| accepted));
+        let accepted = result.inspect_err(|_| sequence.truncate(done + 1))?;
+        println!(
+            "    {} in {:.1?}",
+            if accepted {
+                "done"
+            } else {
+                "refused or interrupted"
+            },
+            start.elapsed()
+        );
+    }
+    println!("  recovery");
+    operator.bring_up()?;
+    operator.activate()?;
+    operator.settle(true)?;
+    deploy_all(operator)?;
+    operator.run(Tool::Shoal, &format!("stack rm {}", operator.project.stack))?;
+    Ok(())
+}
+
+/// Keeps a sequence from passing by refusals and waits alone.
+fn deploy_all(operator: &mut Operator<'_>) -> Result<(), Failure> {
+    let is_deployed = operator.deploy(Tool::Shoal, "--detach --prune")?;
+    if !is_deployed && !operator.has_diverged {
+        let detail = operator.output.clone();
+        return Err(Failure {
+            kind: "a deploy on a healthy cluster is refused",
+            detail,
+        });
+    }
+    if is_deployed {
+        // A file without `replicas` keeps the number that a step has set.
+        let all = Role::ALL.map(|role| format!("{}=1", operator.project.service(role)));
+        operator.run(Tool::Docker, &format!("service scale --detach {}", all.join(" ")))?;
+    }
+    operator.settle(!is_deployed)
+}
+
+fn number<T: std::str::FromStr>(variable: &str, default: T) -> T {
+    let parse = |text: String| {
+        text.parse()
+            .unwrap_or_else(|_| panic!("{variable} is not a number"))
+    };
+    std::env::var(variable).map_or(default, parse)
+}
+
+fn check_seeds(seeds: std::ops::Range<u64>, length: usize, shrink_runs: usize) {
+    let only = std::env::var("SHOAL_ONLY").ok();
+    let is_kept = |position: usize| {
+        only.as_ref()
+            .is_none_or(|only| only.split(',').any(|kept| kept == position.to_string()))
+    };
+    let (mut runner, mut reports) = (Runner::default(), Vec::new());
+    for seed in seeds {
+        println!("seed {seed}");
+        let all = steps::generate(seed, length).into_iter().enumerate();
+        let (mut sequence, start): (Sequence, _) = (
+            all.filter(|(position, _)| is_kept(*position)).collect(),
+            Instant::now(),
+        );
+        let Err(mut failure) = runner.run(seed, &mut sequence) else {
+            println!("seed {seed} passed in {:.0?}", start.elapsed());
+            continue;
+        };
+        println!("seed {seed} failed: {failure}");
+        runner.shrink(seed, &mut sequence, &mut failure, shrink_runs);
+        let positions: Vec<_> = sequence
+            .iter()
+            .map(|(position, _)| position.to_string())
+            .collect();
+        let actions: Vec<_> = sequence.iter().map(|(_, step)| step.action).collect();
+        reports.push(format!(
+            "SHOAL_SEED={seed} SHOAL_SEEDS=1 SHOAL_STEPS={length} SHOAL_ONLY={} tests/long sequences\n{actions:?}\n{failure}",
+            positions.join(",")
+        ));
+    }
+    assert!(reports.is_empty(), "{}", reports.join("\n\n"));
+}
+
+#[test]
+fn a_short_sequence_keeps_all_records() {
+    check_seeds(2..3, 8, 0);
+}
+
+#[test]
+#[ignore = "takes an hour: tests/long sequences"]
+fn long_sequences_keep_all_records() {
+    let first = number("SHOAL_SEED", 1);
+    let seeds = first..first + number("SHOAL_SEEDS", 40);
+    check_seeds(seeds, number("SHOAL_STEPS", 20), number("SHOAL_SHRINK", 20));
+}

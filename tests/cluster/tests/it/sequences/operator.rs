@@ -1,0 +1,345 @@
+//! Carries out steps with `shoal` and the stock CLI.
+
+use super::Failure;
+use super::ledger::{Ack, Log, Pipe, Records, parse_records};
+use super::project::{Project, Role, Tool};
+use super::steps::{Action, Interrupted, Outage, Place, Prune, Step};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::run_ok;
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(150);
+/// A command that prints too few lines is interrupted after this time.
+const INTERRUPT_DELAY_MAX: Duration = Duration::from_secs(3);
+
+/// Whether the command succeeded. A refusal is no failure.
+type Outcome = Result<bool, Failure>;
+
+pub struct Operator<'a> {
+    pub cluster: &'a mut Cluster,
+    pub project: Project,
+    pub pipe: Pipe,
+    /// Received, and not checked yet.
+    pub acks: Vec<Ack>,
+    /// By role.
+    pub logs: [Log; 4],
+    pub down: Option<usize>,
+    pub via: usize,
+    /// The nodes that were down or drained when the step began.
+    pub unavailable: BTreeSet<usize>,
+    /// A sticky service has left data behind, so a volume may have several copies.
+    pub has_diverged: bool,
+    /// The output of the last command.
+    pub output: String,
+    directory: PathBuf,
+    backup: Option<Records>,
+    interrupt_after: Option<usize>,
+}
+
+impl<'a> Operator<'a> {
+    /// With `has_folder`, the first checkout's `./data` exists and has a file.
+    pub fn new(cluster: &'a mut Cluster, stack: String, has_folder: bool) -> Self {
+        let directory = cluster.world.dir().join(&stack);
+        let ledger = directory.join("ledger");
+        fs::create_dir_all(&ledger).unwrap();
+        let project = Project::new(stack, directory.join("checkout"), &ledger);
+        if has_folder {
+            fs::create_dir(project.checkout.join("data")).unwrap();
+            fs::write(project.checkout.join("data/README"), "records\n").unwrap();
+        }
+        Operator {
+            cluster,
+            project,
+            pipe: Pipe::create(&ledger),
+            acks: Vec::new(),
+            logs: Default::default(),
+            down: None,
+            via: 0,
+            unavailable: BTreeSet::new(),
+            has_diverged: false,
+            output: String::new(),
+            directory,
+            backup: None,
+            interrupt_after: None,
+        }
+    }
+
+    pub fn perform(&mut self, step: Step) -> Outcome {
+        self.via = (step.via + usize::from(self.down == Some(step.via))) % 3;
+        let stack = self.project.stack.clone();
+        match step.action {
+            Action::Deploy(tool) => self.deploy(tool, "--detach"),
+            Action::Edit(role) => {
+                *self.project.edits.entry(role).or_default() += 1;
+                self.deploy(Tool::Shoal, "--detach")
+            }
+            Action::Rename { role, prune } => self.rename(role, prune),
+            Action::Scale(role, replicas) => self.scale(role, replicas),
+            Action::Remove(tool) => self.run(tool, &format!("stack rm --detach {stack}")),
+            Action::RemoveAndDeploy(tool) => {
+                self.run(tool, &format!("stack rm --detach {stack}"))?;
+                self.deploy(Tool::Shoal, "--detach")
+            }
+            Action::NewCheckout => {
+                self.project.checkout.as_mut_os_string().push("+");
+                fs::create_dir(&self.project.checkout).unwrap();
+                self.deploy(Tool::Shoal, "--detach")
+            }
+            Action::Rollback => self.run(Tool::Shoal, &format!("stack rollback --detach {stack}")),
+            Action::RollbackService(role) => self.run(
+                Tool::Docker,
+                &format!("service rollback --detach {}", self.project.service(role)),
+            ),
+            Action::Drain { node, move_volumes } => self.drain(node, move_volumes),
+            Action::Activate => self.activate(),
+            Action::Move(target) => self.move_replica(target),
+            Action::Backup => self.back_up(),
+            Action::Restore(target) => self.restore(target),
+            Action::Prune(node, kind) => self.prune(node, kind),
+            Action::Interrupt(command, lines) => {
+                self.interrupt_after = Some(lines);
+                self.start_interrupted(command)
+            }
+            Action::Down(node, outage) => self.take_down(node, outage),
+            Action::Up => self.bring_up(),
+        }
+    }
+
+    pub fn deploy(&mut self, tool: Tool, options: &str) -> Outcome {
+        fs::write(self.directory.join("input"), self.project.file(tool).to_string()).unwrap();
+        self.run(
+            tool,
+            &format!(
+                "stack deploy --resolve-image never {options} -c - {}",
+                self.project.stack
+            ),
+        )
+    }
+
+    /// The operator undoes an edit that was refused.
+    fn rename(&mut self, role: Role, prune: bool) -> Outcome {
+        let before = self.project.renames.clone();
+        *self.project.renames.entry(role).or_default() += 1;
+        let done = self.deploy(Tool::Shoal, if prune { "--detach --prune" } else { "--detach" })?;
+        if !done {
+            self.project.renames = before;
+        }
+        Ok(done)
+    }
+
+    fn scale(&mut self, role: Role, replicas: u32) -> Outcome {
+        self.run(
+            Tool::Docker,
+            &format!("service scale --detach {}={replicas}", self.project.service(role)),
+        )
+    }
+
+    fn drain(&mut self, node: Place, move_volumes: bool) -> Outcome {
+        let node = self.host_name(node);
+        match move_volumes {
+            true => self.run(Tool::Shoal, &format!("node drain --move-volumes {node}")),
+            false => self.run(Tool::Docker, &format!("node update --availability drain {node}")),
+        }
+    }
+
+    pub fn activate(&mut self) -> Outcome {
+        let mut done = true;
+        for node in self.unavailable_nodes()? {
+            done &= self.run(
+                Tool::Docker,
+                &format!("node update --availability active host{}", node + 1),
+            )?;
+        }
+        Ok(done)
+    }
+
+    fn move_replica(&mut self, target: Place) -> Outcome {
+        let line = format!(
+            "service move {}.1 {}",
+            self.project.service(target.0),
+            self.host_name(target)
+        );
+        self.run(Tool::Shoal, &line)
+    }
+
+    fn start_interrupted(&mut self, command: Interrupted) -> Outcome {
+        match command {
+            Interrupted::Deploy => {
+                Role::ALL
+                    .into_iter()
+                    .for_each(|role| *self.project.edits.entry(role).or_default() += 1);
+                self.deploy(Tool::Shoal, "")
+            }
+            Interrupted::Move(target) => self.move_replica(target),
+            Interrupted::Drain(node) => self.drain(node, true),
+        }
+    }
+
+    fn back_up(&mut self) -> Outcome {
+        let (archive, node) = (
+            self.directory.join("backup.tar"),
+            self.host_name(Place(Role::Db, 0)),
+        );
+        let line = format!(
+            "volume backup --live -o {} {node}/{}_own",
+            archive.display(),
+            self.project.stack
+        );
+        let done = self.run(Tool::Shoal, &line)?;
+        if done {
+            let file = run_ok(
+                Command::new("tar")
+                    .arg("-xOf")
+                    .arg(archive)
+                    .args(["--no-anchored", "db"]),
+            );
+            self.backup = Some(parse_records(&file));
+        }
+        Ok(done)
+    }
+
+    fn restore(&mut self, target: Option<Place>) -> Outcome {
+        if self.backup.is_none() && !self.back_up()? {
+            return Ok(false);
+        }
+        self.scale(Role::Db, 0)?;
+        self.settle(true)?;
+        let node = target
+            .map(|node| format!("{}/", self.host_name(node)))
+            .unwrap_or_default();
+        let archive = self.directory.join("backup.tar");
+        let line = format!(
+            "volume restore --force -i {} {node}{}_own",
+            archive.display(),
+            self.project.stack
+        );
+        let done = self.run(Tool::Shoal, &line)?;
+        if done {
+            self.logs[Role::Db as usize].restore(self.backup.clone().unwrap_or_default());
+        }
+        self.scale(Role::Db, 1)?;
+        Ok(done)
+    }
+
+    fn prune(&mut self, node: Place, kind: Prune) -> Outcome {
+        let node = self.host(node);
+        if self.down == Some(node) {
+            return Ok(false);
+        }
+        self.via = node;
+        let held = Role::ALL.map(|role| self.has_copy(self.via, role));
+        let line = match kind {
+            Prune::AnonymousVolumes => "volume prune --force",
+            Prune::AllVolumes => "volume prune --force --all",
+            Prune::System => "system prune --force --volumes",
+        };
+        let done = self.run(Tool::Docker, line)?;
+        // Only `--all` asks for the deletion of named volumes, and only of those that no container uses.
+        for role in Role::ALL {
+            if matches!(kind, Prune::AllVolumes) && held[role as usize] && !self.has_copy(self.via, role) {
+                println!("    the user has deleted the records of {role:?}");
+                self.logs[role as usize].abandon(Records::new());
+            }
+        }
+        Ok(done)
+    }
+
+    /// One node at a time, so that the managers keep their quorum.
+    fn take_down(&mut self, node: Place, outage: Outage) -> Outcome {
+        if self.down.is_some() {
+            return Ok(false);
+        }
+        let node = self.host(node);
+        (self.down, self.via) = (Some(node), (node + 1) % 3);
+        let host = &mut self.cluster.hosts[node];
+        match outage {
+            Outage::Shutdown => drop(host.shut_down()),
+            Outage::Crash => host.crash(),
+            Outage::DaemonKilled => host.kill(),
+        }
+        self.await_node(node, false).map(|()| true)
+    }
+
+    pub fn bring_up(&mut self) -> Outcome {
+        let Some(node) = self.down.take() else {
+            return Ok(false);
+        };
+        self.cluster.hosts[node].start();
+        self.await_node(node, true).map(|()| true)
+    }
+
+    fn host(&self, Place(role, offset): Place) -> usize {
+        let last = &self.logs[role as usize].host;
+        let home = (0..3).find(|index| *last == format!("host{}", index + 1));
+        (home.unwrap_or(0) + offset) % 3
+    }
+
+    fn host_name(&self, place: Place) -> String {
+        format!("host{}", self.host(place) + 1)
+    }
+
+    /// Whether a volume on the node's disk has all acknowledged records of `role`.
+    pub fn has_copy(&self, node: usize, role: Role) -> bool {
+        let volumes = fs::read_dir(self.cluster.hosts[node].data_root().join("volumes"));
+        let mut files = (volumes.into_iter().flatten().flatten())
+            .filter_map(|volume| fs::read_to_string(volume.path().join("_data").join(role.name())).ok());
+        files.any(|file| parse_records(&file).starts_with(&self.logs[role as usize].acked))
+    }
+
+    pub fn run(&mut self, tool: Tool, line: &str) -> Outcome {
+        let (host, args) = (
+            &self.cluster.hosts[self.via],
+            line.split_whitespace().collect::<Vec<_>>(),
+        );
+        let mut command = match tool {
+            Tool::Shoal => host.shoal_command(&args),
+            Tool::Docker => host.docker_command(&args),
+        };
+        let path = self.directory.join("output");
+        let output = File::create(&path).unwrap();
+        command
+            .current_dir(&self.project.checkout)
+            .env("DOCKER_CONFIG", host.dir().join("docker-config"))
+            .stdin(File::open(self.directory.join("input")).unwrap())
+            .stdout(output.try_clone().unwrap())
+            .stderr(output);
+        let (mut child, start) = (command.spawn().unwrap(), Instant::now());
+        let read = || fs::read_to_string(&path).unwrap();
+        let mut interrupt_after = self.interrupt_after.take();
+        let may_be_silent = interrupt_after.is_some();
+        while child.try_wait().unwrap().is_none() && start.elapsed() < COMMAND_TIMEOUT {
+            let is_due =
+                |lines: &mut usize| read().lines().count() >= *lines || start.elapsed() > INTERRUPT_DELAY_MAX;
+            if interrupt_after.take_if(is_due).is_some() {
+                kill(Pid::from_raw(child.id().try_into().unwrap()), Signal::SIGINT).unwrap();
+            }
+            std::thread::sleep(Duration::from_millis(15));
+        }
+        child.kill().unwrap();
+        let status = child.wait().unwrap();
+        self.output = read();
+        println!(
+            "    host{}$ {} {line}: {status}",
+            self.via + 1,
+            format!("{tool:?}").to_lowercase()
+        );
+        self.output.lines().for_each(|line| println!("      {line}"));
+        let kind = match status.code() {
+            Some(0) => return Ok(true),
+            _ if start.elapsed() >= COMMAND_TIMEOUT => "a command hangs",
+            Some(1) if !self.output.is_empty() => return Ok(false),
+            None | Some(130) if may_be_silent => return Ok(false),
+            _ => "a command ends without a reason",
+        };
+        Err(Failure {
+            kind,
+            detail: format!("{line}: {status}"),
+        })
+    }
+}

@@ -1,0 +1,113 @@
+//! The Compose project: a service on a volume of its own, two on one volume, and one on `./data`.
+
+use serde_json::{Value, json};
+use shoal_tests_cluster::IMAGE;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// A service, whatever its name is at present, and the file of records that it writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Role {
+    Db,
+    Api,
+    Worker,
+    Files,
+}
+
+impl Role {
+    pub const ALL: [Role; 4] = [Role::Db, Role::Api, Role::Worker, Role::Files];
+
+    pub fn name(self) -> &'static str {
+        ["db", "api", "worker", "files"][self as usize]
+    }
+
+    /// The role of a service such as `db2`.
+    pub fn of(service: &str) -> Option<Role> {
+        Role::ALL
+            .into_iter()
+            .find(|role| service.starts_with(role.name()))
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Tool {
+    Shoal,
+    Docker,
+}
+
+pub struct Project {
+    pub stack: String,
+    pub checkout: PathBuf,
+    pub edits: BTreeMap<Role, u32>,
+    pub renames: BTreeMap<Role, u32>,
+    /// The directory of the writer and of the pipe for its acknowledgements.
+    ledger: PathBuf,
+}
+
+impl Project {
+    pub fn new(stack: String, checkout: PathBuf, ledger: &Path) -> Project {
+        std::fs::write(ledger.join("writer.sh"), include_str!("writer.sh")).unwrap();
+        std::fs::create_dir_all(&checkout).unwrap();
+        Project {
+            stack,
+            checkout,
+            edits: BTreeMap::new(),
+            renames: BTreeMap::new(),
+            ledger: ledger.into(),
+        }
+    }
+
+    pub fn service(&self, role: Role) -> String {
+        format!("{}_{}", self.stack, self.key(role))
+    }
+
+    fn key(&self, role: Role) -> String {
+        format!("{}{}", role.name(), self.renames.get(&role).unwrap_or(&0))
+    }
+
+    /// The file in the form that `docker compose config` prints, which saves a run of Compose at each deploy.
+    pub fn file(&self, tool: Tool) -> Value {
+        // `docker stack deploy` cannot send `./data`, so its file leaves that service alone.
+        let roles = Role::ALL
+            .into_iter()
+            .filter(|role| tool == Tool::Shoal || *role != Role::Files);
+        let services: BTreeMap<_, _> = roles
+            .map(|role| (self.key(role), self.definition(role)))
+            .collect();
+        let named = |key: &str| json!({"name": format!("{}_{key}", self.stack)});
+        let mut file = json!({
+            "services": services,
+            "volumes": {"own": named("own"), "common": named("common")},
+            "networks": {"default": named("default")},
+        });
+        match tool {
+            Tool::Shoal => file["name"] = self.stack.as_str().into(),
+            Tool::Docker => file["version"] = "3.8".into(),
+        }
+        file
+    }
+
+    fn definition(&self, role: Role) -> Value {
+        let (kind, source) = match role {
+            Role::Db => ("volume", "own".into()),
+            Role::Api | Role::Worker => ("volume", "common".into()),
+            Role::Files => ("bind", self.checkout.join("data")),
+        };
+        let edits = self.edits.get(&role).unwrap_or(&0).to_string();
+        let quick = json!({"monitor": "100ms"});
+        let mut data = json!({"type": kind, "source": source, "target": "/data"});
+        if role == Role::Files {
+            data["bind"] = json!({"create_host_path": true});
+        }
+        json!({
+            "image": IMAGE,
+            "command": ["sh", "/ledger/writer.sh", role.name()],
+            "environment": {"EDITS": edits, "HOST": "{{.Node.Hostname}}", "TASK": "{{.Task.ID}}"},
+            // A pipe takes writes on a read-only mount, so the ledger does not count as the service's data.
+            "volumes": [data, {"type": "bind", "source": self.ledger, "target": "/ledger", "read_only": true}],
+            "networks": {"default": null},
+            "stop_grace_period": "5s",
+            "deploy": {"update_config": quick, "rollback_config": quick, "restart_policy": {"condition": "any", "delay": "100ms"}},
+        })
+    }
+}
