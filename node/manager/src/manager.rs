@@ -39,6 +39,7 @@ pub struct Manager {
     pub(crate) witnesses: Witnesses,
     pub(crate) images: Arc<Resolver>,
     pub(crate) moves: crate::move_progress::Progress,
+    pub(crate) stack_locks: parking_lot::Mutex<shoal_node_core_cluster::stack_locks::StackLocks>,
     pub(crate) tickets: Tickets,
     pub(crate) tally: Arc<Tally>,
     pub(crate) plugins: Plugins,

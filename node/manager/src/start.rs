@@ -29,6 +29,7 @@ impl Manager {
             witnesses: Witnesses::new(ledger.clone(), sessions.clone()),
             images: Arc::new(Resolver::new(ledger.clone(), sessions.clone())),
             moves: Default::default(),
+            stack_locks: Default::default(),
             tickets: Default::default(),
             tally: Default::default(),
             plugins,

@@ -25,6 +25,7 @@ pub(super) fn routes() -> Routes {
         .route("/services/{id}/logs", get(logs))
         .route("/shoal/services/{id}/run", post(run))
         .route("/shoal/services/{id}/rebalance", post(rebalance))
+        .route("/shoal/stack-locks/{stack}", post(lock_stack))
         .route("/tasks", get(tasks))
         .route("/tasks/{id}", get(task))
         .route("/tasks/{id}/logs", get(task_logs))
@@ -84,6 +85,12 @@ async fn update(
 async fn run(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
     let run = api.swarm.control()?.run_job(&id, params.flag("replace")).await?;
     Ok(reply::json(&run))
+}
+
+async fn lock_stack(State(api): Api, Path(stack): Path<String>, headers: HeaderMap, body: Body) -> Answer {
+    let request = body::json(&headers, body).await?;
+    api.swarm.control()?.lock_stack(&stack, request).await?;
+    Ok(reply::no_content())
 }
 
 async fn rebalance(State(api): Api, Path(id): Path<String>, headers: HeaderMap, body: Body) -> Answer {

@@ -34,8 +34,18 @@ pub enum Refusal {
 }
 
 impl StackLocks {
-    pub fn apply(&mut self, stack: &str, request: StackLockRequest, term: u64, now: Time) -> Result<(), Refusal> {
-        let StackLockRequest { action, token, holder } = request;
+    pub fn apply(
+        &mut self,
+        stack: &str,
+        request: StackLockRequest,
+        term: u64,
+        now: Time,
+    ) -> Result<(), Refusal> {
+        let StackLockRequest {
+            action,
+            token,
+            holder,
+        } = request;
         let is_valid = |text: &str| (1..=TEXT_MAX).contains(&text.len());
         if !is_valid(stack) || !is_valid(&token) || holder.len() > TEXT_MAX {
             return Err(Refusal::Invalid);
@@ -52,7 +62,9 @@ impl StackLocks {
                 return Err(Refusal::Held(lock.holder.clone()));
             }
             (None, LockAction::Wait) if now < since.after(STACK_LOCK_LEASE) => {
-                return Err(Refusal::Held("a command that began under the previous leader".into()));
+                return Err(Refusal::Held(
+                    "a command that began under the previous leader".into(),
+                ));
             }
             _ => now.after(STACK_LOCK_LEASE),
         };
@@ -83,7 +95,12 @@ mod tests {
                 token: token.into(),
                 holder: token.into(),
             };
-            let result = locks.apply("shop", request, term, Time::ZERO.after(Duration::from_secs(second)));
+            let result = locks.apply(
+                "shop",
+                request,
+                term,
+                Time::ZERO.after(Duration::from_secs(second)),
+            );
             assert_eq!(result.is_ok(), granted, "{token} {action:?} at {second}");
         }
     }

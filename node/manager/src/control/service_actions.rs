@@ -1,4 +1,4 @@
-//! `/shoal/services/{id}/run` and `rebalance`, and the checks of the labels that order, schedule and rebalance services.
+//! `/shoal/services/{id}/run` and `rebalance`, the locks of stacks, and the checks of the labels that order, schedule and rebalance services.
 
 use super::Control;
 use super::service::find_service;
@@ -8,8 +8,9 @@ use crate::feature_level::{self, Scope};
 use crate::ledger::{Ledger, WriteError};
 use async_trait::async_trait;
 use shoal_api_backend::{Error, Result, ServiceActions};
-use shoal_api_types::swarm::{JobRun, RebalancePlan, RebalanceRequest};
+use shoal_api_types::swarm::{JobRun, RebalancePlan, RebalanceRequest, StackLockRequest};
 use shoal_node_core_cluster::orchestrator::{depends, rebalance, runs};
+use shoal_node_core_cluster::stack_locks;
 use shoal_node_core_schedule as schedule;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{FeatureLevel, Refusal, Service, ServiceSpec, Write};
@@ -24,7 +25,7 @@ impl ServiceActions for Control {
             let started = runs::request(&state, &job, replace, ledger.now()).map_err(|refusal| {
                 let message = format!("could not run service {}: {refusal}", job.spec.name);
                 match refusal {
-                    runs::Refusal::NotAJob => Error::invalid(message),
+                    runs::Refusal::NotAJob | runs::Refusal::NoTasks => Error::invalid(message),
                     runs::Refusal::Running(_) => Error::conflict(message),
                 }
             })?;
@@ -33,6 +34,22 @@ impl ServiceActions for Control {
                 return Ok(run);
             }
         }
+    }
+
+    async fn lock_stack(&self, stack: &str, request: StackLockRequest) -> Result<()> {
+        let ledger = &self.manager.ledger;
+        // A leader that has been deposed may not know it yet.
+        ledger.current().await?;
+        let leadership = ledger.leadership().borrow().clone();
+        if !leadership.is_self {
+            return Err(error::no_leader());
+        }
+        let mut locks = self.manager.stack_locks.lock();
+        let applied = locks.apply(stack, request, leadership.term, ledger.now().clock);
+        applied.map_err(|refusal| match refusal {
+            stack_locks::Refusal::Held(_) => Error::conflict(refusal.to_string()),
+            stack_locks::Refusal::Invalid => Error::invalid(format!("could not lock the stack: {refusal}")),
+        })
     }
 
     async fn rebalance_service(&self, id: &str, request: RebalanceRequest) -> Result<RebalancePlan> {
