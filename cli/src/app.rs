@@ -8,6 +8,7 @@ use shoal_api_client::{Client, Target, TlsFiles, resolve};
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// What a command's `run` gives: the process's exit code.
 pub type Run<'a> = Pin<Box<dyn Future<Output = Result<u8>> + 'a>>;
@@ -65,6 +66,19 @@ pub fn is_closed_output(error: &anyhow::Error) -> bool {
         && error
             .chain()
             .any(|cause| cause.downcast_ref::<std::io::Error>().is_some_and(closed))
+}
+
+/// Waits for Ctrl-C or SIGTERM, and returns the exit code that a shell would show. From its first poll on, these signals
+/// no longer end the process.
+pub async fn interruption() -> u8 {
+    let kinds = [SignalKind::interrupt(), SignalKind::terminate()];
+    let [Ok(mut int), Ok(mut term)] = kinds.map(signal) else {
+        return std::future::pending().await;
+    };
+    tokio::select! {
+        _ = int.recv() => 130,
+        _ = term.recv() => 143,
+    }
 }
 
 /// What only Docker's own command line does. It talks to the same daemon.

@@ -41,6 +41,11 @@ fn is_transient(error: &anyhow::Error) -> bool {
     }
 }
 
+/// Whether a daemon of an earlier release has refused a route of Shoal's own. To it, a route that it lacks is for admins.
+pub fn is_unavailable(error: &Error) -> bool {
+    matches!(error.status(), Some(403 | 404 | 501))
+}
+
 pub async fn cluster(s: &Session) -> Result<Cluster> {
     let client = &s.client;
     let (nodes, services, networks, secrets, configs) = tokio::try_join!(

@@ -1,38 +1,56 @@
 //! `stack deploy`: checks, builds, writes and waits. Each write follows from the cluster's state, so a repeated command continues.
 
+use super::lock::Lock;
 use super::project::Project;
-use super::{api, diff, images, manage, watch};
+use super::{api, diff, files, images, manage, volumes, watch};
 use crate::app::Session;
 use crate::commands::image;
 use crate::commands::parse::{filtered, on, text};
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
-use shoal_api_types::swarm::{Service, Task};
+use shoal_api_types::swarm::{PlannedVolume, Service, Task};
 use shoal_node_core_compose::progress::Watched;
-use shoal_node_core_compose::{Action, Cluster, Findings, Plan, Stack, Step, fit, plan, translate};
+use shoal_node_core_compose::{Action, Cluster, Findings, Plan, Stack, Step, fit, jobs, plan, translate};
 use std::collections::BTreeSet;
 
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let (project, mut stack, cluster) = load(s, m).await?;
-    report(m, &check(s, m, &stack, &cluster).await?.findings)?;
-    images::resolve(s, m, &project, &mut stack, false).await?;
-    let mut written = BTreeSet::new();
-    let applied = api::retry(async || {
-        write_resources(s, m, &stack).await?;
-        write_services(s, m, &stack, &mut written).await
-    });
-    applied
+    let project = Project::load(m)?;
+    let lock = Lock::take(s, m, &project.name, "deploy").await?;
+    lock.during(deploy(s, m, &project, &lock)).await
+}
+
+async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> Result<u8> {
+    let (mut stack, cluster, outbox) = load(s, m, project).await?;
+    report(m, &check(s, m, &stack, &cluster).await?.0.findings)?;
+    images::resolve(s, m, project, &mut stack, false).await?;
+    files::send(s, m, &stack.name, &outbox).await?;
+    let incomplete = "the deploy is incomplete (remove the cause, then repeat it)";
+    lock.confirm().await?;
+    let planned = api::retry(async || reserve_volumes(s, m, &stack).await).await?;
+    if !on(m, "quiet") {
+        volumes::print(&planned);
+    }
+    api::retry(async || write_resources(s, m, &stack).await)
         .await
-        .context("the deploy is incomplete (remove the cause, then repeat it)")?;
+        .context(incomplete)?;
+    // Only now is it known whose secrets have changed.
+    let (cluster, tasks) = api::retry(async || read(s, &stack).await).await?;
+    let stopped = jobs::stopped_by(&plan(&stack, &cluster, &tasks, on(m, "prune")));
+    watch::until_jobs_end(s, m, &stack.name, &stopped).await?;
+    lock.confirm().await?;
+    let mut written = BTreeSet::new();
+    let applied = api::retry(async || write_services(s, m, &stack, &mut written).await);
+    let watched = applied.await.context(incomplete)?;
     if on(m, "detach") {
         return Ok(0);
     }
-    let names = stack.services.iter().map(|service| &service.spec.name);
-    let watched = names
-        .map(|name| Watched::new(name, written.contains(name)))
-        .collect();
-    watch::until_ready(s, m, &stack.name, watched, on(m, "quiet")).await?;
+    let ready = watch::until_ready(s, m, &stack.name, watched, on(m, "quiet")).await;
+    files::print_warnings(s, &stack.name, &outbox).await;
+    ready?;
+    if !on(m, "quiet") {
+        volumes::print_generated(s, &stack, &planned).await;
+    }
     match written.len() {
         0 => say(m, format!("Stack {} is up to date", stack.name)),
         count => say(
@@ -47,27 +65,43 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(0)
 }
 
-pub async fn load(s: &Session, m: &ArgMatches) -> Result<(Project, Stack, Cluster)> {
-    let project = Project::load(m)?;
-    let cluster = api::retry(async || api::cluster(s).await).await?;
+pub async fn load(s: &Session, m: &ArgMatches, project: &Project) -> Result<(Stack, Cluster, files::Outbox)> {
+    let mut cluster = api::retry(async || api::cluster(s).await).await?;
     if let Some(name) = text(m, "data-node") {
         ensure!(
             cluster.nodes.iter().any(|node| node.description.hostname == name),
             "invalid --data-node: no node has the host name {name}"
         );
     }
-    let (stack, findings) = translate(&project.document, &project.name, &cluster.nodes, &project);
+    let (mut stack, findings) = translate(&project.document, &project.name, &cluster.nodes, project);
     report(m, &findings)?;
-    Ok((project, stack, cluster))
+    stack.target = api::retry(async || volumes::target(s, m, &stack.name).await).await?;
+    let (outbox, findings) = files::attach(s, m, project, &mut stack, &mut cluster).await?;
+    report(m, &findings)?;
+    Ok((stack, cluster, outbox))
 }
 
-/// The plan, with what will not fit among its findings.
+async fn read(s: &Session, stack: &Stack) -> Result<(Cluster, Vec<Task>)> {
+    tokio::try_join!(api::cluster(s), api::up_to_date_tasks(s, &stack.name))
+}
+
+/// Stores the node of each group. The cluster is read again, because a build may have taken long.
+async fn reserve_volumes(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<Vec<PlannedVolume>> {
+    let (cluster, tasks) = read(s, stack).await?;
+    let mut plan = plan(stack, &cluster, &tasks, on(m, "prune"));
+    let planned = volumes::ask(s, stack, &mut plan, &cluster, true).await?;
+    // The first check has printed the notes.
+    plan.findings.notes.clear();
+    report(m, &plan.findings).map(|()| planned)
+}
+
+/// The plan, with what will not fit among its findings, and the places of its volumes.
 pub async fn check<'a>(
     s: &Session,
     m: &ArgMatches,
     stack: &'a Stack,
     cluster: &'a Cluster,
-) -> Result<Plan<'a>> {
+) -> Result<(Plan<'a>, Vec<PlannedVolume>)> {
     let tasks = api::retry(async || api::up_to_date_tasks(s, &stack.name).await).await?;
     let mut plan = plan(stack, cluster, &tasks, on(m, "prune"));
     if plan.steps.iter().any(|step| step.action != Action::Keep) {
@@ -84,7 +118,8 @@ pub async fn check<'a>(
             }
         }
     }
-    Ok(plan)
+    let planned = api::retry(async || volumes::ask(s, stack, &mut plan, cluster, false).await).await?;
+    Ok((plan, planned))
 }
 
 /// Fails with the refusals, or prints the notes.
@@ -163,8 +198,8 @@ async fn write_services(
     m: &ArgMatches,
     stack: &Stack,
     written: &mut BTreeSet<String>,
-) -> Result<()> {
-    let (cluster, tasks) = tokio::try_join!(api::cluster(s), api::up_to_date_tasks(s, &stack.name))?;
+) -> Result<Vec<Watched>> {
+    let (cluster, tasks) = read(s, stack).await?;
     let plan = plan(stack, &cluster, &tasks, on(m, "prune"));
     for service in &plan.pruned {
         let removed = s.client.delete(&format!("/services/{}", service.id)).await;
@@ -190,7 +225,8 @@ async fn write_services(
             .await
             .with_context(|| format!("services.{}: could not write the service", step.service.key))?;
     }
-    Ok(())
+    let watch = |step: &Step<'_>| Watched::of_deploy(&step.spec, written.contains(&step.spec.name));
+    Ok(plan.steps.iter().map(watch).collect())
 }
 
 /// A retry keeps the previous spec where it can, so that a rollback still leads to the version that worked.

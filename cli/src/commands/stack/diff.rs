@@ -1,6 +1,7 @@
 //! `stack diff`, and the lines that name a change.
 
-use super::{deploy, images, paint};
+use super::project::Project;
+use super::{deploy, images, paint, volumes};
 use crate::app::Session;
 use crate::commands::build::view::Colour;
 use crate::commands::parse::on;
@@ -11,7 +12,8 @@ use shoal_node_core_compose::{Action, Content, ContentKind, Step};
 use std::fmt::Display;
 
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let (project, mut stack, mut cluster) = deploy::load(s, m).await?;
+    let project = Project::load(m)?;
+    let (mut stack, mut cluster, _) = deploy::load(s, m, &project).await?;
     images::resolve(s, m, &project, &mut stack, true).await?;
     let missing = stack
         .networks
@@ -34,7 +36,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             Some(_) => {}
         }
     }
-    let plan = deploy::check(s, m, &stack, &cluster).await?;
+    let (plan, planned) = deploy::check(s, m, &stack, &cluster).await?;
     lines.extend(
         plan.pruned
             .iter()
@@ -44,6 +46,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         lines.push(headline(step));
         lines.extend(step.changes.iter().map(|change| format!("    {change}")));
     }
+    volumes::print(&planned);
     match lines.is_empty() {
         true => println!("No changes to stack {}", stack.name),
         false => println!("{}", lines.join("\n")),

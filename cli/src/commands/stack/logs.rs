@@ -11,6 +11,7 @@ use futures_util::stream::{self, LocalBoxStream};
 use futures_util::{StreamExt, TryStreamExt};
 use shoal_api_client::query;
 use shoal_api_types::swarm::{Node, Service, Task, TaskSpec};
+use shoal_node_core_compose::service_name;
 use std::collections::HashMap;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 use tokio_util::io::StreamReader;
@@ -103,16 +104,17 @@ fn selected(services: Vec<Service>, stack: &str, wanted: &[String]) -> Result<Ve
         .into_iter()
         .map(|service| (key(&service.spec.name), service))
         .collect();
+    // The name in the file may have been shortened.
+    let is_named = |name: &String, key: &String, service: &Service| {
+        [key, &service.spec.name].contains(&name) || service.spec.name == service_name(stack, name)
+    };
     for name in wanted {
         ensure!(
-            all.iter()
-                .any(|(key, service)| key == name || service.spec.name == *name),
+            all.iter().any(|(key, service)| is_named(name, key, service)),
             "stack {stack} has no service {name}"
         );
     }
-    all.retain(|(key, service)| {
-        wanted.is_empty() || wanted.contains(key) || wanted.contains(&service.spec.name)
-    });
+    all.retain(|(key, service)| wanted.is_empty() || wanted.iter().any(|name| is_named(name, key, service)));
     all.sort_by(|a, b| a.0.cmp(&b.0));
     Ok(all)
 }

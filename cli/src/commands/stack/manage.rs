@@ -1,6 +1,7 @@
-//! `stack ls`, `ps`, `services`, `rollback` and `rm`, which find a stack by its label, whichever tool deployed it.
+//! `stack ls`, `ps`, `services` and `rm`, which find a stack by its label, whichever tool deployed it.
 
-use super::{api, diff, project, watch};
+use super::lock::Lock;
+use super::{api, diff, project};
 use crate::app::{Session, said};
 use crate::commands::parse::{list, on};
 use crate::commands::service::{ls, tasks};
@@ -10,8 +11,7 @@ use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
 use shoal_api_types::swarm::{Service, Task};
-use shoal_node_core_compose::progress::Watched;
-use shoal_node_core_compose::{STACK_LABEL, revision};
+use shoal_node_core_compose::STACK_LABEL;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -68,59 +68,33 @@ pub async fn services(s: &Session, m: &ArgMatches) -> Result<u8> {
     ls::print(s, m, &[api::filter(&stack)]).await
 }
 
-pub async fn rollback(s: &Session, m: &ArgMatches) -> Result<u8> {
-    let stack = project::stack_name(m)?;
-    let services = api::retry(async || api::services(s, &stack).await).await?;
-    let (chosen, notes) = revision::rollback(&services.iter().collect::<Vec<_>>());
-    notes.iter().for_each(|note| eprintln!("note: {note}"));
-    ensure!(
-        !chosen.is_empty(),
-        "stack {stack} has nothing to roll back: only the last deploy can be undone, once"
-    );
-    for service in &chosen {
-        let sent = api::retry(async || {
-            let current: Service = s.client.get(&format!("/services/{}", service.id)).await?;
-            match current.spec == service.spec {
-                true => api::roll_back(s, &current).await,
-                false => Ok(()),
-            }
-        });
-        sent.await
-            .with_context(|| format!("could not roll back {}", service.spec.name))?;
-        println!("Rolling back {}", service.spec.name);
-    }
-    if !on(m, "detach") {
-        let watched = chosen
-            .iter()
-            .map(|service| Watched::new(&service.spec.name, false))
-            .collect();
-        watch::until_ready(s, m, &stack, watched, false).await?;
-        println!("Stack {stack} is rolled back");
-    }
-    Ok(0)
-}
-
 pub async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
     let mut status = 0;
     for stack in list(m, "names") {
-        let mut found = false;
-        for kind in ["service", "secret", "config", "network"] {
-            let objects: Vec<Json> =
-                api::retry(async || api::objects(s, &format!("/{kind}s"), &stack).await).await?;
-            found |= !objects.is_empty();
-            for object in objects {
-                if let Err(error) = api::retry(async || remove(s, kind, &object).await).await {
-                    eprintln!("{}", said(&error));
-                    status = 1;
-                }
+        let lock = Lock::take(s, m, &stack, "rm").await?;
+        status |= lock.during(remove_stack(s, m, &stack)).await?;
+    }
+    Ok(status)
+}
+
+async fn remove_stack(s: &Session, m: &ArgMatches, stack: &str) -> Result<u8> {
+    let (mut status, mut found) = (0, false);
+    for kind in ["service", "secret", "config", "network"] {
+        let objects: Vec<Json> =
+            api::retry(async || api::objects(s, &format!("/{kind}s"), stack).await).await?;
+        found |= !objects.is_empty();
+        for object in objects {
+            if let Err(error) = api::retry(async || remove(s, kind, &object).await).await {
+                eprintln!("{}", said(&error));
+                status = 1;
             }
         }
-        if !found {
-            eprintln!("nothing found in stack: {stack}");
-        }
-        if !on(m, "detach") && status == 0 {
-            await_stopped(s, &stack, |_| true).await?;
-        }
+    }
+    if !found {
+        eprintln!("nothing found in stack: {stack}");
+    }
+    if !on(m, "detach") && status == 0 {
+        await_stopped(s, stack, |_| true).await?;
     }
     Ok(status)
 }

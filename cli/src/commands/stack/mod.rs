@@ -1,12 +1,16 @@
 //! `shoal stack …`. The decisions are in `node/core/compose`; these modules run Compose, call the API and print.
 
-mod api;
+pub(super) mod api;
 mod deploy;
 mod diff;
+mod files;
 mod images;
+mod lock;
 mod logs;
 mod manage;
 mod project;
+mod rollback;
+mod volumes;
 mod watch;
 
 use crate::app::Leaf;
@@ -14,8 +18,9 @@ use crate::commands::build::view::Colour;
 use crate::commands::container_shared::logs as log_options;
 use crate::commands::parse::*;
 use crate::format::Listing;
-use clap::{Arg, Command};
+use clap::{Arg, ArgMatches, Command};
 use std::io::IsTerminal;
+use std::time::Duration;
 
 pub fn leaves() -> Vec<Leaf> {
     vec![
@@ -24,7 +29,8 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["stack", "up"]],
             about: "Build a Compose project, deploy it to the cluster and wait for the result",
             args: |c| {
-                wait_args(project_args(c)).arg(switch(
+                let large = switch("allow-large-files", "Send more than 100 MiB of project files without asking");
+                wait_args(project_args(c).arg(large)).arg(switch(
                     "with-registry-auth",
                     "Store this client's registry logins with the services",
                 ))
@@ -81,7 +87,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[],
             about: "Roll back the services changed by the last deploy",
             args: |c| wait_args(stack_arg(c)),
-            run: |s, m| Box::pin(manage::rollback(s, m)),
+            run: |s, m| Box::pin(rollback::run(s, m)),
         },
         Leaf {
             path: &["stack", "rm"],
@@ -124,8 +130,9 @@ fn project_args(command: Command) -> Command {
         one(
             "data-node",
             "string",
-            "Node for services that bind-mount project directories or share a volume",
+            "Node for the stack's volumes and writable host paths; the stack remembers it",
         ),
+        many("in-place", "Use this folder of the project as it is on the connected node, and do not send it"),
         switch("prune", "Remove services of the stack that are not in the file"),
         switch("no-build", "Skip the build and use existing images"),
         one(
@@ -146,10 +153,15 @@ fn wait_args(command: Command) -> Command {
         one(
             "timeout",
             "duration",
-            "Fail if the services are not ready after this time, such as 10m",
+            "Fail if waiting for another deploy, a running job or the services takes longer than this, such as 10m",
         )
         .value_parser(duration),
     )
+}
+
+fn timeout(m: &ArgMatches) -> Option<Duration> {
+    let given = m.try_get_one::<Duration>("timeout").ok().flatten();
+    given.copied().filter(|timeout| !timeout.is_zero())
 }
 
 fn detach() -> Arg {

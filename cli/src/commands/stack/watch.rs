@@ -8,7 +8,9 @@ use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use shoal_api_types::Timestamp;
 use shoal_api_types::swarm::{Service, Task};
+use shoal_node_core_compose::jobs;
 use shoal_node_core_compose::progress::{Observation, State, Watched, observe};
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// The node of a failed task may not respond.
@@ -22,9 +24,7 @@ pub async fn until_ready(
     quiet: bool,
 ) -> Result<()> {
     let began = Instant::now();
-    let timeout = m
-        .get_one::<Duration>("timeout")
-        .filter(|timeout| !timeout.is_zero());
+    let timeout = super::timeout(m);
     let mut screen = Screen::new(None, quiet);
     let mut printed = vec![String::new(); watched.len()];
     let width = watched.iter().map(|one| one.name.len()).max().unwrap_or(0);
@@ -46,7 +46,7 @@ pub async fn until_ready(
             }
         }
         if watched.iter().all(|one| one.state.is_final())
-            || timeout.is_some_and(|timeout| began.elapsed() >= *timeout)
+            || timeout.is_some_and(|timeout| began.elapsed() >= timeout)
         {
             break seen;
         }
@@ -62,8 +62,51 @@ pub async fn until_ready(
             report += &evidence(s, stack, service, &one.text).await.unwrap_or_default();
         }
     }
+    for one in watched.iter().filter(|one| one.state == State::Ready) {
+        if let Some(attempts) = one.failed_attempts() {
+            eprintln!(
+                "warning: {}: {}",
+                one.name,
+                attempts.replace(char::is_control, " ")
+            );
+        }
+    }
     if !report.is_empty() {
         bail!("stack {stack} failed:{report}");
+    }
+    Ok(())
+}
+
+/// Waits until no running job would be interrupted by stopping the tasks of the services `stopped`.
+pub async fn until_jobs_end(
+    s: &Session,
+    m: &ArgMatches,
+    stack: &str,
+    stopped: &BTreeSet<String>,
+) -> Result<()> {
+    let (began, mut announced) = (Instant::now(), String::new());
+    while !stopped.is_empty() {
+        let look = async || {
+            tokio::try_join!(
+                api::objects(s, "/services", stack),
+                api::objects(s, "/tasks", stack)
+            )
+        };
+        let (services, tasks): (Vec<Service>, Vec<Task>) = api::retry(look).await?;
+        let Some(job) = jobs::endangered(&services, &tasks, stopped) else {
+            break;
+        };
+        let name = &job.spec.name;
+        if super::timeout(m).is_some_and(|timeout| began.elapsed() >= timeout) {
+            bail!(
+                "the job {name} is still running, and no service was changed: wait for it, or end it with `shoal service rm {name}`"
+            );
+        }
+        if announced != *name {
+            eprintln!("waiting for the running job {name} to end; `shoal service rm {name}` ends it");
+            announced.clone_from(name);
+        }
+        tokio::time::sleep(api::POLL_INTERVAL).await;
     }
     Ok(())
 }

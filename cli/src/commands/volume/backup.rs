@@ -1,24 +1,31 @@
 //! `volume backup` and `volume restore`.
 
-use crate::app::Leaf;
+use super::records::Copies;
+use super::writers;
+use crate::app::{Leaf, Session, said};
 use crate::commands::image::archive::{download, source};
 use crate::commands::parse::*;
-use anyhow::{Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
 use http::Method;
-use shoal_api_client::query;
+use shoal_api_client::{Error, query};
+use std::time::Duration;
+
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 const BACKUP_HELP: &str = "\
 The backup is a tar archive with a checksum. It keeps owners, ACLs, extended attributes, sparse files, hard links,
-special files, exact times and the volume's labels.
+special files, exact times and the volume's labels. Without NODE/, the command finds the node that has the volume.
 
 Examples:
   shoal volume backup -o data.tar data
-  shoal volume backup node2/data | zstd > data.tar.zst";
+  shoal volume backup node2/data | zstd > data.tar.zst
+  shoal volume backup --stop -o db.tar shop_data";
 
 const RESTORE_HELP: &str = "\
 Reads a backup or any other tar archive, plain or compressed with gzip, zstd, bzip2 or xz. The volume is created
 or replaced only once the whole archive is on disk, so a damaged archive or an interruption changes nothing.
+The restored copy becomes the one that services use.
 
 Examples:
   shoal volume restore -i data.tar data
@@ -36,15 +43,16 @@ pub fn backup() -> Leaf {
                     "live",
                     "Back up even while containers write to the volume; the backup may be inconsistent",
                 ))
+                .arg(
+                    switch(
+                        "stop",
+                        "Stop the services that write to the volume, and start them again afterwards",
+                    )
+                    .conflicts_with("live"),
+                )
                 .after_help(BACKUP_HELP)
         },
-        run: |s, m| {
-            Box::pin(async move {
-                // The archive holds files that only their owners may read.
-                rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-                download(s, &path(m, "backup", "live")?, text(m, "output")).await
-            })
-        },
+        run: |s, m| Box::pin(run_backup(s, m)),
     }
 }
 
@@ -59,29 +67,83 @@ pub fn restore() -> Leaf {
                 .arg(switch("force", "Replace the contents of a volume that is not empty").short('f'))
                 .after_help(RESTORE_HELP)
         },
-        run: |s, m| {
-            Box::pin(async move {
-                let archive = source(text(m, "input").unwrap_or("-")).await?;
-                s.client
-                    .plain(Method::POST, &path(m, "restore", "force")?, archive)
-                    .await?;
-                println!("{}", required(m, "name")?);
-                Ok(0)
-            })
-        },
+        run: |s, m| Box::pin(run_restore(s, m)),
     }
 }
 
-fn path(m: &ArgMatches, verb: &str, option: &str) -> Result<String> {
+async fn run_backup(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let (node, volume) = split(required(m, "name")?)?;
+    let node = match node {
+        "" => Copies::of(s, volume).await?.source()?,
+        node => node.to_owned(),
+    };
+    let path = query(
+        &format!("/shoal/volumes/{volume}/backup"),
+        &[("node", &node), ("live", flag(m, "live"))],
+    );
+    // The archive holds files that only their owners may read.
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
+    let backup = async {
+        match download(s, &path, text(m, "output")).await {
+            Err(error) => Err(explained(s, &path, volume, error).await),
+            done => done,
+        }
+    };
+    match on(m, "stop") {
+        true => writers::stopped(s, &node, volume, backup).await,
+        false => backup.await,
+    }
+}
+
+/// An error in mid-stream has no text. A second request is refused with the cause, if that lasts.
+async fn explained(s: &Session, path: &str, volume: &str, error: anyhow::Error) -> anyhow::Error {
+    const HINT: &str = "for a service, which restarts its tasks, use --stop";
+    match error.downcast_ref() {
+        Some(Error::Daemon { message, .. }) if message.contains("running container") => {
+            return anyhow!("{error}; {HINT}");
+        }
+        Some(Error::Daemon { .. }) => return error,
+        _ if !said(&error).contains("connection") => return error,
+        _ => {}
+    }
+    let cause = match tokio::time::timeout(EXPLAIN_TIMEOUT, s.client.download(path)).await {
+        Ok(Err(Error::Daemon { status: 409, message })) => {
+            format!("a container was started during the backup ({message}); {HINT}")
+        }
+        Ok(Ok(_)) => format!(
+            "a container was started with it meanwhile, or its node could not read it ({}); the node's log has the cause",
+            said(&error)
+        ),
+        _ => said(&error),
+    };
+    anyhow!("the backup of volume {volume} is incomplete: {cause}")
+}
+
+async fn run_restore(s: &Session, m: &ArgMatches) -> Result<u8> {
     let name = required(m, "name")?;
+    let (node, volume) = split(name)?;
+    let copies = Copies::of(s, volume).await?;
+    if node.is_empty() {
+        copies.check_local_restore()?;
+    }
+    let archive = source(text(m, "input").unwrap_or("-")).await?;
+    let path = query(
+        &format!("/shoal/volumes/{volume}/restore"),
+        &[("node", node), ("force", flag(m, "force"))],
+    );
+    s.client.plain(Method::POST, &path, archive).await?;
+    copies.adopt_restored(s, node).await;
+    println!("{name}");
+    Ok(0)
+}
+
+/// The node, which may be empty, and the volume.
+fn split(name: &str) -> Result<(&str, &str)> {
     let (node, volume) = name.split_once('/').unwrap_or(("", name));
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "_.-".contains(c);
     if name.starts_with('/') || !volume.starts_with(char::is_alphanumeric) || !volume.chars().all(is_allowed)
     {
         bail!("invalid volume {name:?}: expected VOLUME or NODE/VOLUME");
     }
-    Ok(query(
-        &format!("/shoal/volumes/{volume}/{verb}"),
-        &[("node", node), (option, flag(m, option))],
-    ))
+    Ok((node, volume))
 }

@@ -1,6 +1,9 @@
 //! `shoal volume …`.
 
 mod backup;
+mod moving;
+pub(super) mod records;
+mod writers;
 
 use crate::app::Leaf;
 use crate::commands::cluster_list;
@@ -17,6 +20,10 @@ pub fn leaves() -> Vec<Leaf> {
     vec![
         backup::backup(),
         backup::restore(),
+        moving::leaf(),
+        records::locate(),
+        records::choose(),
+        records::release(),
         Leaf {
             path: &["volume", "create"],
             also: &[],
@@ -91,12 +98,12 @@ pub fn leaves() -> Vec<Leaf> {
             about: "Delete anonymous volumes that no container uses",
             args: |c| {
                 prune::args(c)
-                    .arg(switch("all", "Also delete named volumes that no container uses").short('a'))
+                    .arg(switch("all", "Also delete named volumes that no container or service uses").short('a'))
             },
             run: |s, m| {
                 Box::pin(async move {
                     let warning = match on(m, "all") {
-                        true => "This will remove every local volume that no container uses, named or not.",
+                        true => "This will remove every local volume that no container or service uses, named or not.",
                         false => {
                             "This will remove anonymous local volumes not used by at least one container."
                         }
@@ -109,6 +116,9 @@ pub fn leaves() -> Vec<Leaf> {
                         wanted.push("all=true".into());
                     }
                     let report = prune::request(s, "volumes", &wanted).await?;
+                    for name in report["VolumesKept"].texts() {
+                        eprintln!("Kept {name}: a service needs it");
+                    }
                     prune::show(&report, "VolumesDeleted", "Deleted Volumes:");
                     Ok(0)
                 })

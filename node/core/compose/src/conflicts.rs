@@ -1,15 +1,12 @@
-//! Conflicts with the cluster that would stop a plan halfway, or separate a service from its data.
+//! Conflicts with the cluster that would stop a plan halfway.
 
-use crate::cluster::scheduler_node;
-use crate::stack::{AFFINITY, dependencies};
+use crate::stack::dependencies;
 use crate::{Action, Cluster, Finding, Network, Plan, STACK_LABEL, Stack, Step};
-use shoal_api_types::mount::{Mount, MountType};
-use shoal_api_types::swarm::Task;
-use shoal_node_core_cluster::{constraint, validate};
+use shoal_node_core_cluster::validate;
 use shoal_node_core_host::{ipam, volume_options};
 use std::collections::BTreeMap;
 
-pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster, tasks: &[Task]) -> Vec<Finding> {
+pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> Vec<Finding> {
     let mut refusals = port_conflicts(plan, cluster);
     refusals.extend(plan.steps.iter().filter_map(service_conflict));
     refusals.extend(subnet_conflicts(stack, cluster));
@@ -48,55 +45,7 @@ pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster, tasks: &[T
         };
         refusals.push(Finding::new(&content.path, message));
     }
-    refusals.extend(
-        plan.steps
-            .iter()
-            .filter_map(|step| data_left_behind(step, cluster, tasks)),
-    );
     refusals
-}
-
-fn data_left_behind(step: &Step<'_>, cluster: &Cluster, tasks: &[Task]) -> Option<Finding> {
-    let (old, template) = (step.deployed?, &step.spec.task_template);
-    if step.spec.mode.replicated.is_none()
-        || step
-            .spec
-            .labels
-            .get(AFFINITY)
-            .is_some_and(|affinity| affinity == "none")
-    {
-        return None;
-    }
-    let holds_data = |mount: &&Mount| match mount.kind {
-        MountType::Volume => !mount.source.is_empty() && volume_options::declared(mount).is_none(),
-        _ => mount
-            .bind_options
-            .as_ref()
-            .is_some_and(|options| options.create_mountpoint),
-    };
-    let mount = template.mounts().filter(holds_data).find(|mount| {
-        old.spec
-            .task_template
-            .mounts()
-            .any(|had| had.source == mount.source)
-    })?;
-    let running = tasks
-        .iter()
-        .filter(|task| task.service_id == old.id && task.desired_state == "running");
-    let nodes = running.filter_map(|task| cluster.nodes.iter().find(|node| node.id == task.node_id));
-    let node = nodes
-        .map(scheduler_node)
-        .find(|node| !constraint::satisfies(node, template))?;
-    let message = format!(
-        "excludes {}, which has the data of {}: move the replica first (`shoal service move`), or start without \
-         the data by {AFFINITY}=none in deploy.labels",
-        node.display_name(),
-        mount.source
-    );
-    Some(Finding::new(
-        format!("services.{}.deploy.placement", step.service.key),
-        message,
-    ))
 }
 
 fn service_conflict(step: &Step<'_>) -> Option<Finding> {

@@ -21,6 +21,13 @@ fn of(spec: &ServiceSpec) -> Option<(u64, usize)> {
     Some((number.parse().ok()?, count.parse().ok()?))
 }
 
+pub(crate) fn is_same_apart_from_label(a: &ServiceSpec, b: &ServiceSpec) -> bool {
+    let [mut a, mut b] = [a, b].map(ServiceSpec::clone);
+    a.labels.remove(LABEL);
+    b.labels.remove(LABEL);
+    a == b
+}
+
 fn latest(services: &[&Service]) -> Option<(u64, usize)> {
     services
         .iter()
@@ -40,9 +47,12 @@ pub(crate) fn assign(steps: &mut [Step<'_>], deployed: &[&Service], tasks: &[Tas
     let is_done = |service: &Service| of(&service.spec) == Some((number, count));
     let done = deployed.iter().filter(|service| is_done(service)).count();
     let has_failed = |old: &Service| old.spec.mode.is_job() && is_exhausted(old, tasks);
-    let completes = done > 0
-        && done + written.len() == count
-        && !written.iter().any(|step| step.deployed.is_some_and(is_done));
+    // An unchanged job runs again for a dependent that the last deploy did not reach.
+    let is_repeat = |step: &Step<'_>| step.changes.is_empty() && step.deployed.is_some_and(is_done);
+    let mut missing = written.iter().filter(|step| !is_repeat(step));
+    let completes = (1..count).contains(&done)
+        && done + missing.clone().count() == count
+        && !missing.any(|step| step.deployed.is_some_and(is_done));
     let corrects = written
         .iter()
         .all(|step| step.deployed.is_some_and(|old| is_done(old) && has_failed(old)));
@@ -98,14 +108,7 @@ pub fn rollback<'a>(services: &[&'a Service]) -> (Vec<&'a Service>, Vec<Finding>
             Some(previous) if last.is_some() && of(previous) == last => {
                 "stays, because it was updated or retried after the deploy: deploy the earlier file"
             }
-            Some(previous) => {
-                let unlabelled = |spec: &ServiceSpec| {
-                    let mut spec = spec.clone();
-                    spec.labels.remove(LABEL);
-                    spec
-                };
-                return unlabelled(previous) != unlabelled(&service.spec);
-            }
+            Some(previous) => return !is_same_apart_from_label(previous, &service.spec),
         };
         notes.push(Finding::new(&service.spec.name, reason));
         false

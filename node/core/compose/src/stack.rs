@@ -5,7 +5,6 @@ use shoal_api_types::swarm::{SecretSpec, ServiceSpec};
 use shoal_node_core_schedule::depends::{self, Cycle};
 
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
-pub(crate) const AFFINITY: &str = shoal_api_types::labels::VOLUME_AFFINITY;
 /// The image as the file names it.
 pub(crate) const IMAGE_LABEL: &str = "com.docker.stack.image";
 
@@ -16,6 +15,20 @@ pub struct Stack {
     pub services: Vec<Service>,
     pub networks: Vec<Network>,
     pub contents: Vec<Content>,
+    /// The volumes that must exist already.
+    pub external_volumes: Vec<String>,
+    pub target: Target,
+}
+
+/// What the command and its connection add to the file. The caller sets it.
+#[derive(Debug, Default, PartialEq)]
+pub struct Target {
+    /// The host name given with `--data-node`.
+    pub data_node: Option<String>,
+    /// The id of the node that the client talks to.
+    pub connected_node: String,
+    /// A manager, or the connected node, runs a release without volume records.
+    pub lacks_records: bool,
 }
 
 #[derive(Debug, PartialEq)]

@@ -25,6 +25,13 @@ pub(super) fn translate(project: &Project<'_>, key: &str, service: &Entry<'_>) -
             "a global service has one task on each node: remove this or deploy.mode",
         );
     }
+    if replicas == Some(0) && labels.get(cron::LABEL).is_some() {
+        service.refuse_keys(
+            "deploy.replicas scale",
+            "a scheduled job with 0 replicas would run nothing: remove this, as no task runs between the scheduled times, or \
+             pause the schedule with shoal.cron=off",
+        );
+    }
     let mode = match (global, job) {
         (false, false) => json!({"Replicated": {"Replicas": replicas}}),
         (false, true) => {
@@ -47,7 +54,7 @@ pub(super) fn translate(project: &Project<'_>, key: &str, service: &Entry<'_>) -
             .map(|config| update_config(&config))
     };
     let spec = json!({
-        "Name": format!("{}_{}", project.name, super::short_name(key)),
+        "Name": crate::service_name(project.name, key),
         "Labels": labels,
         "Mode": mode,
         "UpdateConfig": update("update_config"),

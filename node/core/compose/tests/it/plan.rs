@@ -120,7 +120,7 @@ fn rollback_undoes_just_the_last_deploy_however_interrupted() {
 }
 
 #[test]
-fn a_database_keeps_its_node_and_a_new_one_is_migrated() {
+fn a_new_database_is_migrated() {
     let file = |node: &str| {
         format!(
             "db: {{image: i, volumes: [{{type: volume, source: v, target: /v}}], deploy: {{placement: {{constraints: [node.id=={node}]}}}}}}, \
@@ -129,16 +129,6 @@ fn a_database_keeps_its_node_and_a_new_one_is_migrated() {
     };
     let mut cluster = cluster();
     deploy(&mut cluster, &file("a"), 2);
-    let task =
-        serde_json::from_str(r#"{"ServiceID": "p_db", "NodeID": "a", "DesiredState": "running"}"#).unwrap();
-    assert!(
-        text(
-            &plan(&stack(&file("b")), &cluster, &[task], false)
-                .findings
-                .refusals
-        )
-        .contains("excludes a, which has the data of p_v")
-    );
     cluster.services.remove(0);
     assert_eq!(
         plan(&stack(&file("b")), &cluster, &[], false).steps[1].action,

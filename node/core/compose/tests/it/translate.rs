@@ -12,17 +12,7 @@ fn refusals_name_service_key_and_remedy() {
             "unknown key",
         ),
         ("volumes_from: [db]", "volumes_from", "named volume"),
-        ("network_mode: 'service:db'", "network_mode", "use networks"),
-        (
-            "volumes: [{type: bind, source: /p, target: /app}]",
-            "volumes[0]",
-            "COPY",
-        ),
-        (
-            "volumes: [{type: bind, source: /p/app.conf, target: /c}]",
-            "volumes[0]",
-            ":ro",
-        ),
+        ("network_mode: 'container:db'", "network_mode", "names no service"),
         ("depends_on: {web: {}}", "depends_on", "cycle"),
         (
             "deploy: {labels: {shoal.cron: '61 * * * *'}}",
@@ -47,25 +37,6 @@ fn an_awaited_service_is_a_job_and_comes_first() {
     );
     assert!(stack.services[0].spec.mode.is_job());
     assert_eq!(stack.services[1].spec.labels["shoal.depends-on"], "z:completed");
-}
-
-#[test]
-fn services_that_share_a_volume_must_share_a_node() {
-    let on = |rule| {
-        format!(
-            "{{image: i, volumes: [{{type: volume, source: v, target: /v}}], deploy: {{placement: {{constraints: [{rule}]}}}}}}"
-        )
-    };
-    let accepted = |x, y| {
-        translated(&format!("x: {}, y: {}", on(x), on(y)))
-            .1
-            .refusals
-            .is_empty()
-    };
-    assert!(accepted("node.hostname==a", "node.id!=b"));
-    assert!(!accepted("node.hostname==a", "node.hostname==b"));
-    assert!(!accepted("node.role==worker", "node.role==worker"));
-    assert!(!accepted("", ""));
 }
 
 #[test]

@@ -1,0 +1,83 @@
+//! `stack rollback`.
+
+use super::lock::Lock;
+use super::{api, project, volumes, watch};
+use crate::app::Session;
+use crate::commands::parse::on;
+use anyhow::{Context, Result, ensure};
+use clap::ArgMatches;
+use http::HeaderMap;
+use shoal_api_types::swarm::{Service, VolumePlanRequest};
+use shoal_node_core_compose::progress::Watched;
+use shoal_node_core_compose::undo::{self, Undo};
+
+pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let stack = project::stack_name(m)?;
+    let lock = Lock::take(s, m, &stack, "rollback").await?;
+    lock.during(roll_back(s, m, &stack, &lock)).await
+}
+
+async fn roll_back(s: &Session, m: &ArgMatches, stack: &str, lock: &Lock) -> Result<u8> {
+    let services = api::retry(async || api::services(s, stack).await).await?;
+    let services: Vec<&Service> = services.iter().collect();
+    let (undos, findings) = undo::plan(&services);
+    findings.notes.iter().for_each(|note| eprintln!("note: {note}"));
+    let mut refusals: Vec<String> = findings.refusals.iter().map(ToString::to_string).collect();
+    refusals.extend(api::retry(async || volume_refusals(s, stack, &services, &undos).await).await?);
+    ensure!(
+        refusals.is_empty(),
+        "stack {stack} cannot be rolled back, and nothing was changed:\n  {}",
+        refusals.join("\n  ")
+    );
+    ensure!(
+        !undos.is_empty(),
+        "stack {stack} has nothing to roll back: only the last deploy can be undone, once"
+    );
+    let names = || undos.iter().map(|undo| &undo.spec.name);
+    watch::until_jobs_end(s, m, stack, &names().cloned().collect()).await?;
+    lock.confirm().await?;
+    for undo in &undos {
+        let sent = api::retry(async || write(s, undo).await).await;
+        sent.with_context(|| format!("could not roll back {}", undo.spec.name))?;
+        println!("Rolling back {}", undo.spec.name);
+    }
+    if !on(m, "detach") {
+        let watched = undos
+            .iter()
+            .map(|undo| Watched::new(&undo.spec.name, !undo.is_previous()));
+        watch::until_ready(s, m, stack, watched.collect(), false).await?;
+        println!("Stack {stack} is rolled back");
+    }
+    Ok(0)
+}
+
+/// What would keep the earlier versions from their data. An operator may not ask; the daemon then makes such a task wait.
+async fn volume_refusals(
+    s: &Session,
+    stack: &str,
+    services: &[&Service],
+    undos: &[Undo<'_>],
+) -> Result<Vec<String>> {
+    let request = VolumePlanRequest {
+        services: undo::resulting(services, undos).into_iter().cloned().collect(),
+        ..VolumePlanRequest::default()
+    };
+    let mut refusals = match volumes::send(s, stack, &request).await {
+        Err(error) if api::is_unavailable(&error) => Vec::new(),
+        planned => planned?.refusals,
+    };
+    refusals.retain(|refusal| undos.iter().any(|undo| undo.spec.name == refusal.service));
+    Ok(refusals
+        .iter()
+        .map(|refusal| format!("{}: {}", refusal.service, refusal.message))
+        .collect())
+}
+
+async fn write(s: &Session, undo: &Undo<'_>) -> Result<()> {
+    let current: Service = s.client.get(&format!("/services/{}", undo.service.id)).await?;
+    match undo.is_previous() {
+        _ if current.spec != undo.service.spec => Ok(()),
+        true => api::roll_back(s, &current).await,
+        false => api::write(s, Some(&current), &undo.spec, HeaderMap::new()).await,
+    }
+}

@@ -1,0 +1,87 @@
+//! Asks the leader where a stack's volumes are, and prints that.
+
+use super::api;
+use crate::app::{Session, said};
+use crate::commands::parse::text;
+use crate::commands::volume::records;
+use anyhow::{Context, Result};
+use clap::ArgMatches;
+use shoal_api_client::{Error, query};
+use shoal_api_types::swarm::{CopyState, PlannedVolume, VolumePlan, VolumePlanRequest};
+use shoal_node_core_compose::{Cluster, Plan, Stack, Target, volumes};
+
+pub async fn target(s: &Session, m: &ArgMatches, stack: &str) -> Result<Target> {
+    let lacks_records = match send(s, stack, &VolumePlanRequest::default()).await {
+        Err(error) if api::is_unavailable(&error) => true,
+        sent => sent.map(|_| false)?,
+    };
+    Ok(Target {
+        data_node: text(m, "data-node").map(str::to_owned),
+        connected_node: records::connected_node(s).await?,
+        lacks_records,
+    })
+}
+
+/// Adds the leader's refusals and notes to the plan. `reserve` stores the node of each group, unless something is refused.
+pub async fn ask(
+    s: &Session,
+    stack: &Stack,
+    plan: &mut Plan<'_>,
+    cluster: &Cluster,
+    reserve: bool,
+) -> Result<Vec<PlannedVolume>> {
+    if stack.target.lacks_records {
+        return Ok(Vec::new());
+    }
+    let mut request = volumes::request(stack, plan, cluster);
+    request.reserve = reserve && plan.findings.refusals.is_empty();
+    let planned = send(s, &stack.name, &request).await;
+    let planned = planned.context("could not find the stack's volumes, and nothing was changed")?;
+    let findings = volumes::findings(plan, &planned);
+    plan.findings.refusals.extend(findings.refusals);
+    plan.findings.notes.extend(findings.notes);
+    Ok(planned.volumes)
+}
+
+pub async fn send(s: &Session, stack: &str, request: &VolumePlanRequest) -> Result<VolumePlan, Error> {
+    let path = query("/shoal/volume-records/plan", &[("stack", stack)]);
+    s.client.submit(&path, request).await
+}
+
+pub fn print(planned: &[PlannedVolume]) {
+    planned
+        .iter()
+        .for_each(|volume| println!("{}", volumes::line(volume)));
+}
+
+/// The volumes that nodes have named since `planned`. Only a node knows which ones an image declares.
+pub async fn print_generated(s: &Session, stack: &Stack, planned: &[PlannedVolume]) {
+    if stack.target.lacks_records {
+        return;
+    }
+    let mut all = match records::list(s, "").await {
+        Ok(all) => all,
+        Err(error) => {
+            return eprintln!(
+                "note: could not list the stack's volumes: {}",
+                said(&error.into())
+            );
+        }
+    };
+    all.retain(|record| {
+        let owner = record.name.split_once('.').map(|(service, _)| service);
+        record.state == CopyState::Current
+            && stack
+                .services
+                .iter()
+                .any(|service| Some(service.spec.name.as_str()) == owner)
+            && planned.iter().all(|volume| volume.name != record.name)
+    });
+    for record in all {
+        print(&[PlannedVolume {
+            name: record.name,
+            node: record.node,
+            ..PlannedVolume::default()
+        }]);
+    }
+}

@@ -1,0 +1,126 @@
+//! Which services belong on one node: those connected by a local volume, a writable host path or a network namespace.
+
+use shoal_api_types::labels::{Affinity, NETWORK_OF, ServiceOptions};
+use shoal_api_types::mount::{Mount, MountType};
+use shoal_api_types::swarm::{ModeKind, ServiceSpec};
+use shoal_node_core_cluster::volumes::{is_local, is_system_path};
+use std::path::Path;
+
+/// A local volume or a host path that a service mounts.
+pub(crate) struct Data<'a> {
+    /// A path begins with a slash.
+    pub name: &'a str,
+    pub writes: bool,
+    /// The path is the `device` of a volume, which the scheduler does not look into.
+    pub is_device: bool,
+}
+
+impl Data<'_> {
+    pub fn is_path(&self) -> bool {
+        self.name.starts_with('/')
+    }
+
+    /// Its name differs between replicas or nodes.
+    pub fn is_template(&self) -> bool {
+        self.name.contains("{{")
+    }
+
+    /// Whether the scheduler keeps a member of a group with it.
+    pub fn holds(&self) -> bool {
+        !self.is_device && !self.is_template() && (self.writes || !self.is_path())
+    }
+
+    fn meets(&self, other: &Data<'_>) -> bool {
+        let (own, theirs) = (Path::new(self.name), Path::new(other.name));
+        match self.is_path() {
+            true => (self.writes || other.writes) && (own.starts_with(theirs) || theirs.starts_with(own)),
+            false => own == theirs && !self.name.contains(".Service."),
+        }
+    }
+}
+
+pub(crate) fn data(spec: &ServiceSpec) -> Vec<Data<'_>> {
+    let options = ServiceOptions::of(&spec.labels);
+    let mut all = Vec::new();
+    for mount in spec.task_template.mounts() {
+        let device = bound_device(mount);
+        let data = Data {
+            name: device.unwrap_or(&mount.source).trim_end_matches('/'),
+            writes: !mount.read_only,
+            is_device: device.is_some(),
+        };
+        let is_data = match mount.kind == MountType::Bind || data.is_device {
+            true => !is_system_path(data.name) && !options.is_shared_path(data.name) && !data.is_template(),
+            false => is_local(mount),
+        };
+        all.extend(is_data.then_some(data));
+    }
+    all
+}
+
+/// The host path of a volume with `o: bind`.
+pub(crate) fn bound_device(mount: &Mount) -> Option<&str> {
+    let options = &mount.volume_options.as_ref()?.driver_config.as_ref()?.options;
+    let binds = options
+        .get("o")?
+        .split(',')
+        .any(|option| matches!(option, "bind" | "rbind"));
+    let device = options.get("device")?;
+    (binds && device.starts_with('/')).then_some(device)
+}
+
+pub(crate) fn is_global(spec: &ServiceSpec) -> bool {
+    matches!(spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob)
+}
+
+/// The tasks that may run at the same time.
+pub(crate) fn replicas(spec: &ServiceSpec) -> u64 {
+    match spec.mode.kind() {
+        ModeKind::Replicated { replicas } => replicas,
+        ModeKind::ReplicatedJob {
+            max_concurrent,
+            total,
+        } => max_concurrent.min(total),
+        ModeKind::Global | ModeKind::GlobalJob => 1,
+    }
+}
+
+/// The service whose network namespace it joins.
+pub(crate) fn network_owner(spec: &ServiceSpec) -> Option<&str> {
+    let container = spec.task_template.container_spec.as_ref()?;
+    container.labels.get(NETWORK_OF).map(String::as_str)
+}
+
+/// Divides the indexes of `specs` into connected sets. A global service counts only where it writes, and one that may leave its
+/// data behind only by its network.
+pub(crate) fn components(specs: &[&ServiceSpec]) -> Vec<Vec<usize>> {
+    let mut mounted: Vec<_> = specs.iter().map(|spec| data(spec)).collect();
+    let options: Vec<_> = specs
+        .iter()
+        .map(|spec| ServiceOptions::of(&spec.labels))
+        .collect();
+    for ((spec, own), options) in specs.iter().zip(&mut mounted).zip(&options) {
+        own.retain(|data| options.affinity != Affinity::None && (data.writes || !is_global(spec)));
+    }
+    let owners: Vec<_> = specs.iter().map(|spec| network_owner(spec)).collect();
+    let joins = |a: usize, b: usize| owners[a] == Some(&specs[b].name);
+    let are_connected = |a: usize, b: usize| {
+        mounted[a]
+            .iter()
+            .any(|own| mounted[b].iter().any(|other| own.meets(other)))
+            || joins(a, b)
+            || joins(b, a)
+    };
+    let mut left: Vec<usize> = (0..specs.len()).collect();
+    let mut all = Vec::new();
+    while let Some(first) = left.pop() {
+        let (mut members, mut next) = (vec![first], 0);
+        while let Some(&member) = members.get(next) {
+            members.extend(left.extract_if(.., |other| are_connected(member, *other)));
+            next += 1;
+        }
+        members.sort_unstable();
+        all.push(members);
+    }
+    all
+}

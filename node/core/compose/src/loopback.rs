@@ -1,0 +1,76 @@
+//! A port on a loopback address serves a program of one host, such as a proxy. So its service stays on that node.
+
+use crate::groups::network_owner;
+use crate::placement::{Scene, constraints, constraints_mut, remembered_node};
+use shoal_api_types::labels::{Affinity, ServiceOptions};
+use shoal_api_types::mount::MountType;
+use shoal_api_types::swarm::{ModeKind, ServiceSpec, run_options};
+use shoal_node_core_cluster::volumes::is_local;
+use shoal_raft_objects::{Availability, Node};
+
+const PIN: &str = "node.id==";
+
+pub(crate) fn has_port(spec: &ServiceSpec) -> bool {
+    let settings = run_options::settings(&spec.task_template).unwrap_or_default();
+    let bound = settings
+        .iter()
+        .filter(|setting| setting.option.kind == run_options::Kind::PublishAddress);
+    let mut addresses = bound.filter_map(|setting| run_options::publish_address(setting.value));
+    addresses.any(|(address, _)| address.is_loopback())
+}
+
+/// Adds a constraint, which is also how the next deploy knows the node.
+pub(crate) fn pin(scene: &mut Scene<'_>, index: usize, spec: &mut ServiceSpec) {
+    let is_single = matches!(spec.mode.kind(), ModeKind::Replicated { replicas: 0 | 1 });
+    if !is_single || !has_port(spec) || is_held(spec) {
+        return;
+    }
+    let mut nodes = scene.allowed(spec);
+    if nodes.len() == 1 && !constraints(spec).is_empty() {
+        return;
+    }
+    nodes.retain(|node| node.spec.availability != Availability::Drain);
+    let (target, old) = (&scene.stack.target, scene.cluster.service(&spec.name));
+    let remembered = remembered_node(scene.stack, scene.cluster);
+    let pinned = old.and_then(|old| constraints(&old.spec).last()?.strip_prefix(PIN));
+    let named = |name: Option<&str>| {
+        let all = nodes
+            .iter()
+            .filter(|node| Some(node.description.hostname.as_str()) == name);
+        all.max_by_key(|node| node.is_schedulable())
+    };
+    let with_id = |id: &str| nodes.iter().find(|node| node.id.as_str() == id);
+    let given = target.data_node.as_deref();
+    // Only a new --data-node takes the service from its node.
+    let moved = named(given.filter(|_| pinned.is_some() && given != remembered.as_deref()));
+    let present = pinned.into_iter().chain(scene.nodes_of(spec)).find_map(with_id);
+    let wished = [
+        named(given),
+        named(remembered.as_deref()),
+        with_id(&target.connected_node),
+    ];
+    let mut free = wished.into_iter().flatten().chain(&nodes);
+    let Some(node) = moved.or(present).or(free.find(|node| Node::is_schedulable(node))) else {
+        return;
+    };
+    constraints_mut(spec).push(format!("{PIN}{}", node.id));
+    let message = format!(
+        "the service stays on {}, because it publishes a port on that node's loopback address; --data-node chooses another node",
+        node.display_name()
+    );
+    scene
+        .findings
+        .notes
+        .insert(scene.finding(index, "ports", message));
+}
+
+/// Its data keeps it on one node, and a constraint would prevent a move.
+fn is_held(spec: &ServiceSpec) -> bool {
+    let options = ServiceOptions::of(&spec.labels);
+    let mut mounts = spec.task_template.mounts();
+    let has_volume =
+        mounts.any(|mount| is_local(mount) || (mount.kind == MountType::Volume && mount.source.is_empty()));
+    network_owner(spec).is_some()
+        || options.group.is_some()
+        || (has_volume && options.affinity != Affinity::None)
+}

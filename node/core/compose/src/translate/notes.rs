@@ -1,0 +1,57 @@
+//! Differences from Compose that follow from no single key.
+
+use super::Project;
+use crate::Service;
+use crate::names::listed;
+use shoal_api_types::mount::MountType;
+
+pub(super) fn add(project: &Project<'_>, services: &[Service]) {
+    restarts(project, services);
+    if project.nodes.len() > 1 {
+        services
+            .iter()
+            .for_each(|service| socket(project, service, services));
+    }
+}
+
+/// Compose's default would leave a server down after its node's reboot, and `docker stack deploy` writes another spec.
+fn restarts(project: &Project<'_>, services: &[Service]) {
+    let lacks_policy = |service: &&Service| {
+        let file = project.service(&service.key).value;
+        !service.spec.mode.is_job() && file["restart"].is_null() && file["deploy"]["restart_policy"].is_null()
+    };
+    let keys = listed(
+        services
+            .iter()
+            .filter(lacks_policy)
+            .map(|service| service.key.as_str()),
+    );
+    if !keys.is_empty() {
+        project.root.get("services").note(format!(
+            "without `restart`, a task starts again even after exit status 0, unlike under Compose ({keys}): set restart: \"no\" \
+             to run it once"
+        ));
+    }
+}
+
+/// A proxy finds its backends by the containers' labels.
+fn socket(project: &Project<'_>, service: &Service, all: &[Service]) {
+    let mut mounts = service.spec.task_template.mounts();
+    let is_socket = |path: &str| path.ends_with("/docker.sock") || path.ends_with("/shoal.sock");
+    if service.spec.mode.global.is_some()
+        || !mounts.any(|mount| mount.kind == MountType::Bind && is_socket(&mount.source))
+    {
+        return;
+    }
+    let has_labels =
+        |other: &&Service| other.key != service.key && !project.service(&other.key).value["labels"].is_null();
+    let labelled = listed(all.iter().filter(has_labels).map(|other| other.key.as_str()));
+    let missed = match labelled.is_empty() {
+        true => String::new(),
+        false => format!(", so it may miss the labels of {labelled}"),
+    };
+    project.service(&service.key).get("volumes").note(format!(
+        "the Docker socket lists only the containers of its own node{missed}: use the \
+         program's Swarm mode with deploy.labels, or constrain these services to one node"
+    ));
+}

@@ -1,0 +1,142 @@
+//! The specs that a rollback returns to. It never takes away what protects a service's data.
+
+use crate::placement::{constraints_mut, earlier_tie, is_compose, needs_tie, share_among_replicas};
+use crate::stack::dependencies;
+use crate::{Finding, Findings, groups, names, revision};
+use shoal_api_types::labels::{
+    COMPOSE, SHARED_PATHS, STACK_DATA_NODE, ServiceOptions, Shared, VOLUME_AFFINITY, VOLUME_FOLLOW,
+    VOLUME_GROUP, VOLUME_SHARED,
+};
+use shoal_api_types::swarm::{Service, ServiceSpec};
+use shoal_node_core_schedule::cron;
+use std::collections::BTreeSet;
+
+pub struct Undo<'a> {
+    pub service: &'a Service,
+    pub spec: ServiceSpec,
+}
+
+impl Undo<'_> {
+    /// Whether the daemon's own rollback gives this spec.
+    pub fn is_previous(&self) -> bool {
+        self.service.previous_spec.as_ref() == Some(&self.spec)
+    }
+}
+
+/// `services` are all of one stack. The writes come with dependencies first.
+pub fn plan<'a>(services: &[&'a Service]) -> (Vec<Undo<'a>>, Findings) {
+    let (chosen, notes) = revision::rollback(services);
+    let mut findings = Findings::default();
+    findings.notes.extend(notes);
+    let with = |keep_groups| -> Vec<Undo<'a>> {
+        let undo = |service: &&'a Service| {
+            let spec = target(&service.spec, service.previous_spec.as_ref()?, keep_groups);
+            Some(Undo { service, spec })
+        };
+        chosen.iter().filter_map(undo).collect()
+    };
+    let known = strangers(&resulting(services, &[]));
+    let mut undos = with(false);
+    // A member that the deploy added or renamed stays, and with it the group's name.
+    if !strangers(&resulting(services, &undos)).is_subset(&known) {
+        undos = with(true);
+    }
+    for members in strangers(&resulting(services, &undos)).difference(&known) {
+        let all = names::listed(members.iter().map(String::as_str));
+        let message = "would use the same data, which no deployed file let them do: deploy the earlier file with --prune";
+        findings.refusals.insert(Finding::new(all, message));
+    }
+    undos.retain(|undo| {
+        let name = &undo.spec.name;
+        if revision::is_same_apart_from_label(&undo.spec, &undo.service.spec) {
+            let message = "stays, because the deploy only changed the labels that protect its data";
+            findings.notes.insert(Finding::new(name, message));
+            return false;
+        }
+        let mut needed = dependencies(&undo.spec);
+        needed.extend(groups::network_owner(&undo.spec).map(str::to_owned));
+        for missing in needed.iter().filter(|name| services.iter().all(|other| other.spec.name != **name)) {
+            let message = format!("its previous version needs {missing}, which was removed: deploy the earlier file with --prune");
+            findings.refusals.insert(Finding::new(name, message));
+        }
+        true
+    });
+    (undos, findings)
+}
+
+/// The stack's specs after the writes.
+pub fn resulting<'a>(services: &[&'a Service], undos: &'a [Undo<'_>]) -> Vec<&'a ServiceSpec> {
+    let spec = |service: &&'a Service| {
+        let undo = undos.iter().find(|undo| undo.service.id == service.id);
+        undo.map_or(&service.spec, |undo| &undo.spec)
+    };
+    services.iter().map(spec).collect()
+}
+
+fn target(current: &ServiceSpec, previous: &ServiceSpec, keep_groups: bool) -> ServiceSpec {
+    let mut spec = previous.clone();
+    if !is_compose(current) {
+        return spec;
+    }
+    let is_takeover = !is_compose(previous);
+    let same_data = sources(current) == sources(previous);
+    let is_strict = current
+        .labels
+        .get(VOLUME_AFFINITY)
+        .is_some_and(|affinity| affinity == "strict");
+    let regroups = is_takeover || (keep_groups && same_data);
+    for (key, is_kept) in [
+        (COMPOSE, true),
+        (STACK_DATA_NODE, true),
+        (VOLUME_AFFINITY, is_strict),
+        (VOLUME_SHARED, is_takeover),
+        (SHARED_PATHS, is_takeover),
+        (VOLUME_GROUP, regroups),
+        (VOLUME_FOLLOW, regroups),
+    ] {
+        if let Some(value) = current.labels.get(key).filter(|_| is_kept) {
+            spec.labels.insert(key.into(), value.clone());
+        }
+    }
+    if is_takeover {
+        share_among_replicas(&mut spec);
+        if earlier_tie(previous, current).is_some() && !needs_tie(&spec) {
+            constraints_mut(&mut spec).pop();
+        }
+    }
+    // An ordinary update with another count would start a run.
+    if spec != *previous && cron::is_scheduled(&spec) {
+        spec.task_template.force_update = current.task_template.force_update;
+    }
+    spec
+}
+
+fn sources(spec: &ServiceSpec) -> BTreeSet<(&str, bool)> {
+    groups::data(spec)
+        .iter()
+        .map(|data| (data.name, data.writes))
+        .collect()
+}
+
+/// The sets of services that have data in common without being one group.
+fn strangers(specs: &[&ServiceSpec]) -> BTreeSet<Vec<String>> {
+    let mut all = groups::components(specs);
+    all.retain(|members| {
+        let options = members
+            .iter()
+            .map(|index| ServiceOptions::of(&specs[*index].labels));
+        let bound = options.filter(|options| options.compose && options.shared != Shared::All);
+        bound
+            .filter_map(|options| options.group)
+            .collect::<BTreeSet<_>>()
+            .len()
+            > 1
+    });
+    let named = |members: Vec<usize>| {
+        members
+            .into_iter()
+            .map(|index| specs[index].name.clone())
+            .collect()
+    };
+    all.into_iter().map(named).collect()
+}

@@ -1,0 +1,96 @@
+//! The request for the leader's plan of a stack's volumes, and that plan in the terms of the file.
+
+use crate::placement::{constraints, constraints_mut, remembered_node};
+use crate::{Cluster, Finding, Findings, Plan, Stack, Step, loopback};
+use shoal_api_types::labels::ServiceOptions;
+use shoal_api_types::swarm::{PlannedVolume, ServiceSpec, VolumeFinding, VolumePlan, VolumePlanRequest};
+use std::collections::BTreeMap;
+
+pub fn request(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> VolumePlanRequest {
+    let target = &stack.target;
+    let needs_this_host = |step: &Step<'_>| step.deployed.is_none() && loopback::has_port(&step.spec);
+    // A preferred node that is also the data node turns a refusal into a note, so only a remembered one may be both.
+    let connected = (target.data_node.is_none() && plan.steps.iter().any(needs_this_host))
+        .then(|| target.connected_node.clone());
+    let is_mounted = |name: &&String| {
+        let mut mounts = plan
+            .steps
+            .iter()
+            .flat_map(|step| step.spec.task_template.mounts());
+        mounts.any(|mount| mount.source == **name)
+    };
+    VolumePlanRequest {
+        services: plan.steps.iter().map(next_spec).collect(),
+        pruned: plan
+            .pruned
+            .iter()
+            .map(|service| service.spec.name.clone())
+            .collect(),
+        external: stack
+            .external_volumes
+            .iter()
+            .filter(is_mounted)
+            .cloned()
+            .collect(),
+        data_node: target.data_node.clone().unwrap_or_default(),
+        preferred_node: remembered_node(stack, cluster).or(connected).unwrap_or_default(),
+        reserve: false,
+    }
+}
+
+/// A job keeps an earlier release's constraint only until a deploy runs it again.
+fn next_spec(step: &Step<'_>) -> ServiceSpec {
+    let mut spec = step.spec.clone();
+    if spec.mode.is_job() {
+        *constraints_mut(&mut spec) = constraints(&step.service.spec).to_vec();
+    }
+    spec
+}
+
+pub fn findings(plan: &Plan<'_>, volumes: &VolumePlan) -> Findings {
+    let step = |name: &str| plan.steps.iter().find(|step| step.spec.name == name);
+    let key = |name: &str| {
+        step(name).map_or(name.into(), |step| {
+            format!("services.{}.volumes", step.service.key)
+        })
+    };
+    let convert = |finding: &VolumeFinding| Finding::new(key(&finding.service), &finding.message);
+    let mut findings = Findings {
+        refusals: volumes.refusals.iter().map(convert).collect(),
+        notes: volumes.notes.iter().map(convert).collect(),
+    };
+    // An earlier release, or a label that released one member, has separated a group. Each member stays with its own data.
+    let mut first: BTreeMap<&str, &PlannedVolume> = BTreeMap::new();
+    for volume in volumes.volumes.iter().filter(|volume| !volume.new) {
+        let is_grouped = |name: &&String| {
+            step(name).is_some_and(|step| ServiceOptions::of(&step.spec.labels).group.is_some())
+        };
+        let Some(service) = volume.services.iter().find(is_grouped) else {
+            continue;
+        };
+        let (name, other) = (&volume.name, &first.entry(&volume.name).or_insert(volume).node);
+        if *other != volume.node {
+            let message = format!(
+                "the users of {name} have separate copies, on {other} and {}: to join them, stop them and run `shoal volume use NODE/{name}`",
+                volume.node
+            );
+            findings.notes.insert(Finding::new(key(service), message));
+        }
+    }
+    findings
+}
+
+/// `volume NAME: on NODE`, or `volume NAME: new and empty`.
+pub fn line(volume: &PlannedVolume) -> String {
+    let kind = if volume.name.starts_with('/') {
+        "path"
+    } else {
+        "volume"
+    };
+    let state = match (volume.new, volume.node.as_str()) {
+        (false, node) => format!("on {node}"),
+        (true, "") => "new and empty".into(),
+        (true, node) => format!("new and empty ({node})"),
+    };
+    format!("{kind} {}: {state}", volume.name)
+}
