@@ -13,8 +13,15 @@ pub trait ReplicaMoves: Send + Sync {
     /// Returns the move in progress if it has the same target.
     async fn move_replica(&self, service: &str, request: MoveRequest) -> Result<MoveStatus>;
     async fn cancel_move(&self, service: &str, slot: u64) -> Result<MoveStatus>;
-    /// Moves every replica that has local volumes on the node, or none.
+    /// Moves all data on the node that a service needs, or none.
     async fn evacuate_node(&self, node: &str, force: bool) -> Result<Vec<MoveStatus>>;
+    /// Moves the copy on `node`, with the services that use it and their other volumes.
+    async fn move_volume(&self, name: &str, node: &str, target: &str, force: bool) -> Result<MoveStatus>;
+    async fn cancel_volume_move(&self, name: &str, node: &str) -> Result<MoveStatus>;
+    /// Those in progress, and those of the last hour.
+    async fn list_moves(&self) -> Result<Vec<MoveStatus>>;
+    /// The replicas and jobs that can run only on the node, because it has their data.
+    async fn bound_replicas(&self, node: &str) -> Result<Vec<String>>;
 }
 
 /// The contents of this node's local volumes.

@@ -6,7 +6,7 @@ use shoal_node_core_cluster::moves;
 use shoal_node_metrics::{Labels, Scrape};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{ReplicaMove, ServiceId, Time};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
 /// By the move's id.
@@ -34,7 +34,8 @@ impl Progress {
         figures
     }
 
-    pub fn of_service(&self, state: &State, service: &ServiceId, now: Time) -> Vec<MoveStatus> {
+    /// All moves, or those of one service.
+    pub fn statuses(&self, state: &State, service: Option<&ServiceId>, now: Time) -> Vec<MoveStatus> {
         let mut statuses = moves::statuses(state, service, now);
         for status in statuses.iter_mut().filter(|status| !status.phase.is_over()) {
             if let Some(figures) = self.0.lock().get(&status.id).and_then(Weak::upgrade) {
@@ -49,18 +50,17 @@ impl Progress {
     }
 
     pub fn add_metrics(&self, out: &mut Scrape, state: &State, now: Time) {
-        let services: BTreeSet<_> = moves::all(state)
-            .iter()
-            .map(|moving| &moving.service)
-            .filter(|id| state.service(id).is_some())
-            .collect();
-        let statuses = services
-            .into_iter()
-            .flat_map(|service| self.of_service(state, service, now));
+        let statuses = self.statuses(state, None, now).into_iter().filter(|status| {
+            status.service_id.is_empty() || state.service(&status.service_id.as_str().into()).is_some()
+        });
         // Of each replica the latest.
         let latest: BTreeMap<_, _> = statuses.map(|status| (status.replica.clone(), status)).collect();
         let labels = |status: &MoveStatus| {
-            let (service, slot) = status.replica.rsplit_once('.').unwrap_or_default();
+            let (service, slot) = status
+                .replica
+                .rsplit_once('.')
+                .filter(|(_, slot)| slot.parse::<u64>().is_ok())
+                .unwrap_or((&status.replica, ""));
             Labels::new([
                 ("service", service),
                 ("slot", slot),

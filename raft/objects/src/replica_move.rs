@@ -10,13 +10,20 @@ pub use shoal_api_types::swarm::MovePhase;
 #[serde(default)]
 pub struct ReplicaMove {
     pub id: String,
+    /// With `slot`, the replica that leads the move. Empty and 0 if none does, which needs `FeatureLevel::V5`.
     pub service: ServiceId,
-    /// For messages, since the service may be removed.
+    /// For messages, since the service may be removed. Without a leading replica, a volume's name.
     pub service_name: String,
     pub slot: u64,
+    /// The other members of the group. They need `FeatureLevel::V5`, as `uncopied` does.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub companions: Vec<Companion>,
     pub source: NodeId,
     pub target: NodeId,
     pub volumes: Vec<MovedVolume>,
+    /// Host paths, and volumes that do not exist yet. Only their records move.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub uncopied: Vec<MovedVolume>,
     /// The data of bind mounts and anonymous volumes may be left behind.
     pub force: bool,
     pub phase: MovePhase,
@@ -27,6 +34,9 @@ pub struct ReplicaMove {
     /// The result of this phase's work on the nodes, once there is one.
     pub outcome: Option<MoveOutcome>,
     pub cancelled: bool,
+    /// Since when this phase waits for a job of the group, by the swarm's clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub awaits_job_since: Option<Time>,
     /// How often the replica was stopped, and when last, by the swarm's clock.
     pub stops: u32,
     pub stopped_at: Time,
@@ -37,6 +47,14 @@ pub struct ReplicaMove {
     pub total_bytes: u64,
     /// Why the move is given up.
     pub error: String,
+}
+
+/// A replica or a job that shares data or a network namespace with what moves. It need not have a task.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Companion {
+    pub service: ServiceId,
+    pub slot: u64,
 }
 
 /// A volume's name on either node. They differ if the name's template includes the node.

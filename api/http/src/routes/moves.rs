@@ -1,5 +1,6 @@
 //! The move of a container or a replica to another node, and a container's data. Docker has none of these.
 
+use super::volume_records::required;
 use super::{Api, Routes};
 use crate::body;
 use crate::params::Params;
@@ -21,6 +22,11 @@ pub(super) fn routes() -> Routes {
             post(move_replica).delete(cancel_move),
         )
         .route("/shoal/nodes/{id}/move-volumes", post(evacuate_node))
+        .route("/shoal/nodes/{id}/bound-replicas", get(bound_replicas))
+        .route(
+            "/shoal/volume-records/moves",
+            get(list_moves).post(move_volume).delete(cancel_volume_move),
+        )
 }
 
 async fn move_replica(State(api): Api, Path(id): Path<String>, headers: HeaderMap, body: Body) -> Answer {
@@ -42,6 +48,33 @@ async fn evacuate_node(State(api): Api, Path(id): Path<String>, params: Params) 
     let force = params.flag("force");
     Ok(reply::json(
         &api.swarm.control()?.moves()?.evacuate_node(&id, force).await?,
+    ))
+}
+
+async fn bound_replicas(State(api): Api, Path(id): Path<String>) -> Answer {
+    Ok(reply::json(
+        &api.swarm.control()?.moves()?.bound_replicas(&id).await?,
+    ))
+}
+
+async fn list_moves(State(api): Api) -> Answer {
+    Ok(reply::json(&api.swarm.control()?.moves()?.list_moves().await?))
+}
+
+async fn move_volume(State(api): Api, params: Params) -> Answer {
+    let (name, node) = (required(&params, "name")?, required(&params, "node")?);
+    let (target, force) = (required(&params, "target")?, params.flag("force"));
+    let control = api.swarm.control()?;
+    Ok(reply::json(
+        &control.moves()?.move_volume(&name, &node, &target, force).await?,
+    ))
+}
+
+async fn cancel_volume_move(State(api): Api, params: Params) -> Answer {
+    let (name, node) = (required(&params, "name")?, required(&params, "node")?);
+    let control = api.swarm.control()?;
+    Ok(reply::json(
+        &control.moves()?.cancel_volume_move(&name, &node).await?,
     ))
 }
 

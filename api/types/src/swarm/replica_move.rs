@@ -69,10 +69,14 @@ pub struct MoveStatus {
     /// Empty if the replica was on the target already.
     #[serde(rename = "ID")]
     pub id: String,
+    /// A service whose explanation lists the move; empty if no service uses the volumes.
     #[serde(rename = "ServiceID")]
     pub service_id: String,
-    /// `SERVICE.SLOT`.
+    /// `SERVICE.SLOT`, or a volume's name if no replica leads the move.
     pub replica: String,
+    /// The other replicas and jobs that move with it.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub companions: Vec<String>,
     /// Names of nodes.
     pub source: String,
     pub target: String,

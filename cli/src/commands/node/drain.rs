@@ -11,8 +11,9 @@ use shoal_api_types::swarm::MoveStatus;
 use shoal_api_types::volume::VolumeListResponse;
 
 const HELP: &str = "\
-Without --move-volumes, replicas start on other nodes with empty volumes, and their data stays on NODE.
-With it, each replica that has local volumes moves first, as with `shoal service move`, and the node is drained
+Without --move-volumes, all data stays on NODE. The replicas of `shoal stack deploy` and those with
+shoal.volumes.affinity=strict wait for it; others start on other nodes with empty volumes.
+With it, each local volume that a service needs moves first, as with `shoal service move`, and the node is drained
 only if all of them have moved. After an interruption or a failure, repeat the command.
 
 Examples:
@@ -26,10 +27,7 @@ pub fn leaf() -> Leaf {
         about: "Move all tasks off a node, optionally with their volumes",
         args: |c| {
             name(c, "NODE")
-                .arg(switch(
-                    "move-volumes",
-                    "Move replicas with their local volumes first",
-                ))
+                .arg(switch("move-volumes", "Move the local volumes of services first"))
                 .arg(moving::force().requires("move-volumes"))
                 .after_help(HELP)
         },
@@ -62,6 +60,18 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     super::change(s, &node, |spec| spec["Availability"] = "drain".into()).await?;
     println!("{name}");
+    let bound = format!("/shoal/nodes/{node}/bound-replicas");
+    match s.client.get::<Vec<String>>(&bound).await {
+        Ok(replicas) if replicas.is_empty() => {}
+        Ok(replicas) => eprintln!(
+            "WARNING: these replicas and jobs wait for their data on the node: {}. \
+             `shoal node drain --move-volumes {name}` moves it",
+            replicas.join(", ")
+        ),
+        // An earlier release.
+        Err(error) if matches!(error.status(), Some(404 | 501)) => {}
+        Err(error) => eprintln!("WARNING: could not list the replicas that wait for the node: {error}"),
+    }
     match named_volumes(s, &node).await {
         Ok(volumes) if volumes.is_empty() => {}
         Ok(volumes) => eprintln!("WARNING: these volumes stay on the node: {}", volumes.join(", ")),

@@ -4,13 +4,14 @@ use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::format::binary_size;
 use anyhow::{Context, Result, bail};
-use clap::{Arg, ArgMatches};
+use clap::{Arg, ArgMatches, Command};
 use http::Method;
 use shoal_api_client::{Body, query};
 use shoal_api_types::swarm::{MovePhase, MoveRequest, MoveStatus, ServiceExplanation};
 use std::io::{IsTerminal, Write};
 use std::time::{Duration, Instant};
 
+pub const VOLUME_MOVES: &str = "/shoal/volume-records/moves";
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// For a daemon that restarts, an election, and a step that keeps failing after the replica was stopped.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
@@ -20,7 +21,8 @@ const BAR_WIDTH: u64 = 20;
 
 const HELP: &str = "\
 Copies the replica's named local volumes while it runs, stops it, copies what has changed and starts it on NODE.
-The original volumes are deleted once the new task is healthy. If a step before the start fails, the replica
+The services of its group, such as those of a stack that share a volume with it, move too.
+The original volumes are deleted once the new tasks are healthy. If a step before the start fails, the replica
 stays on its node. Interrupting this command does not interrupt the move; repeat it to follow the move again.
 
 Examples:
@@ -32,23 +34,24 @@ pub fn leaf() -> Leaf {
         path: &["service", "move"],
         also: &[],
         about: "Move a replica with its volumes to another node",
-        args: |c| {
-            name(c, "SERVICE.SLOT")
-                .arg(
-                    Arg::new("node")
-                        .value_name("NODE")
-                        .required_unless_present("cancel"),
-                )
-                .arg(
-                    switch("cancel", "Undo a move whose new task has not started yet")
-                        .conflicts_with_all(["node", "force"]),
-                )
-                .arg(switch("detach", "Do not wait for the end of the move").short('d'))
-                .arg(force())
-                .after_help(HELP)
-        },
+        args: |c| args(name(c, "SERVICE.SLOT"), "NODE").after_help(HELP),
         run: |s, m| Box::pin(run(s, m)),
     }
+}
+
+/// The target, as `node`, and the options that [`report`] reads.
+pub fn args(c: Command, target: &'static str) -> Command {
+    c.arg(
+        Arg::new("node")
+            .value_name(target)
+            .required_unless_present("cancel"),
+    )
+    .arg(
+        switch("cancel", "Undo a move whose new task has not started yet")
+            .conflicts_with_all(["node", "force"]),
+    )
+    .arg(switch("detach", "Do not wait for the end of the move").short('d'))
+    .arg(force())
 }
 
 pub fn force() -> Arg {
@@ -86,6 +89,11 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
                 .await?
         }
     };
+    report(s, m, status).await
+}
+
+/// Shows a move that was just requested or cancelled.
+pub async fn report(s: &Session, m: &ArgMatches, status: MoveStatus) -> Result<u8> {
     if m.get_flag("detach") {
         println!("{}: {}", status.replica, describe(&status));
     } else if m.get_flag("cancel") {
@@ -99,6 +107,9 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
 
 /// Follows a move to its end, and fails unless the replica runs on the target.
 pub async fn finish(s: &Session, status: MoveStatus) -> Result<()> {
+    if !status.companions.is_empty() {
+        println!("{}: moves with {}", status.replica, status.companions.join(", "));
+    }
     let ended = follow(s, status).await?;
     let MoveStatus {
         replica,
@@ -122,7 +133,6 @@ pub async fn finish(s: &Session, status: MoveStatus) -> Result<()> {
 
 /// Returns the last status: the move is over, or stalled in a phase that has no timeout.
 async fn follow(s: &Session, mut status: MoveStatus) -> Result<MoveStatus> {
-    let path = format!("/services/{}/explain", status.service_id);
     let (mut screen, mut contact, mut failing) = (Screen::default(), Instant::now(), None);
     while !status.phase.is_over() {
         screen.show(&status)?;
@@ -134,9 +144,9 @@ async fn follow(s: &Session, mut status: MoveStatus) -> Result<MoveStatus> {
             break;
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        match s.client.get::<ServiceExplanation>(&path).await {
+        match related_moves(s, &status).await {
             Ok(found) => {
-                let same = found.moves.into_iter().find(|other| other.id == status.id);
+                let same = found.into_iter().find(|other| other.id == status.id);
                 status = same.context("the move has ended, and another one has begun")?;
                 contact = Instant::now();
             }
@@ -148,6 +158,15 @@ async fn follow(s: &Session, mut status: MoveStatus) -> Result<MoveStatus> {
         }
     }
     Ok(status)
+}
+
+/// Managers before feature level 5 list moves only by service.
+async fn related_moves(s: &Session, status: &MoveStatus) -> shoal_api_client::Result<Vec<MoveStatus>> {
+    if status.service_id.is_empty() || !status.companions.is_empty() {
+        return s.client.get(VOLUME_MOVES).await;
+    }
+    let path = format!("/services/{}/explain", status.service_id);
+    Ok(s.client.get::<ServiceExplanation>(&path).await?.moves)
 }
 
 pub fn describe(status: &MoveStatus) -> String {

@@ -7,7 +7,7 @@ use crate::move_progress::Figures;
 use futures_util::TryStreamExt;
 use parking_lot::Mutex;
 use shoal_api_backend::{Class, Error, Result};
-use shoal_api_types::transfer::{Pass, TransferAction as Action};
+use shoal_api_types::transfer::{LivePasses, Pass, TransferAction as Action};
 use shoal_node_core_cluster::moves;
 use shoal_raft_objects::{IdSource, MoveOutcome, MovePhase, ReplicaMove};
 use std::sync::Arc;
@@ -18,9 +18,6 @@ const RETRY_FIRST: Duration = Duration::from_millis(100);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 /// Attempts before the replica is stopped: about two minutes for an unreachable node.
 const ATTEMPTS_MAX: u32 = 64;
-/// Passes are repeated while the replica runs, until one is this small or they stop shrinking.
-const SMALL_PASS_BYTES: u64 = 8 << 20;
-const PASSES_MAX: usize = 6;
 /// Of an error that is stored in Raft.
 const ERROR_CHARS_MAX: usize = 1024;
 
@@ -100,10 +97,10 @@ impl Work<'_> {
         if !moves::all(&state).iter().any(is_current) {
             return Err(Error::unavailable("the move has reached another phase"));
         }
-        let container = moves::source_container(&state, self.moving);
+        let containers = moves::source_containers(&state, self.moving);
         drop(state);
         match self.moving.phase {
-            MovePhase::Preparing => self.prepare(container).await,
+            MovePhase::Preparing => self.prepare(containers).await,
             MovePhase::Copying => self.copy().await,
             MovePhase::Syncing => self.pass(true).await.map(drop),
             MovePhase::Activating => self.on_target(Action::Activate).await,
@@ -126,8 +123,8 @@ impl Work<'_> {
         }
     }
 
-    async fn prepare(&self, container: Option<String>) -> Result<()> {
-        if let Some(container) = container.filter(|_| !self.moving.force) {
+    async fn prepare(&self, containers: Vec<String>) -> Result<()> {
+        for container in containers.into_iter().filter(|_| !self.moving.force) {
             self.source("").step(Action::CheckContainer(container)).await?;
         }
         let mut total = 0u64;
@@ -147,14 +144,8 @@ impl Work<'_> {
     async fn copy(&self) -> Result<()> {
         let _turn = self.turns.acquire().await;
         self.figures.lock().copied_bytes = 0;
-        let mut previous = u64::MAX;
-        for _ in 0..PASSES_MAX {
-            let bytes = self.pass(false).await?;
-            if bytes <= SMALL_PASS_BYTES || bytes > previous / 4 * 3 {
-                break;
-            }
-            previous = bytes;
-        }
+        let mut passes = LivePasses::default();
+        while passes.repeats_after(self.pass(false).await?) {}
         Ok(())
     }
 

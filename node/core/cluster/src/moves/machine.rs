@@ -1,8 +1,10 @@
 //! The changes of phase, and what each phase does to the replica's tasks.
 
-use super::replica::Replica;
+use super::replica::{Replica, members};
+use super::{companions, handover, target};
 use crate::draft::Draft;
 use crate::orchestrator::succession::hold_back;
+use crate::scheduler::load_of;
 use crate::step::earliest;
 use crate::task::{self, is_assigned, is_lost, is_over, is_wanted, occupies, shut_down};
 use shoal_raft_objects::MovePhase::{self, *};
@@ -17,6 +19,8 @@ const STOPS_MAX: u32 = 3;
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 /// For the standby, while the replica is stopped.
 const STANDBY_TIMEOUT: Duration = Duration::from_secs(30);
+/// For a running job of the group, while everything else still runs.
+const JOB_TIMEOUT: Duration = Duration::from_secs(60 * 60);
 /// The new task runs so long before the original is deleted, unless the service sets `--update-monitor`.
 const MONITOR: Duration = Duration::from_secs(5);
 
@@ -26,6 +30,7 @@ pub(crate) fn advance(view: &State, draft: &mut Draft<'_>, ids: &mut dyn IdSourc
         return None;
     }
     let (mut moves, mut wake_at) = (super::all(view).to_vec(), None);
+    let mut writes = Vec::new();
     for moving in moves.iter_mut().filter(|moving| !moving.phase.is_over()) {
         let replica = Replica::of(view, moving);
         let mut machine = Machine {
@@ -37,13 +42,16 @@ pub(crate) fn advance(view: &State, draft: &mut Draft<'_>, ids: &mut dyn IdSourc
         };
         match machine.next_phase() {
             Some(phase) => {
+                writes.extend(handover::writes(view, moving, phase));
                 (moving.phase, moving.since, moving.outcome) = (phase, draft.now, None);
+                moving.awaits_job_since = None;
                 moving.epoch += 1;
             }
             None => arrange_tasks(draft, moving, &replica, ids),
         }
     }
-    draft.append(super::store(view, moves).into_iter().collect());
+    writes.extend(super::store(view, moves));
+    draft.append_together(writes);
     wake_at
 }
 
@@ -76,6 +84,7 @@ fn arrange_tasks(draft: &mut Draft<'_>, moving: &ReplicaMove, replica: &Replica,
             }
         }
         Resuming if moving.outcome.is_none() => {
+            companions::bring_back(draft, moving, ids);
             // Left by a target that was removed. They must not start on the locked original, nor show where the data is.
             let is_stray = |task: &&Arc<Task>| match is_assigned(task) {
                 true => task.node_id == moving.target && draft.state().node(&moving.target).is_none(),
@@ -144,7 +153,7 @@ impl Machine<'_> {
         if let Some(why) = self.obstacle().or_else(|| self.failure()) {
             return self.give_up(Discarding, why);
         }
-        if self.replica.wanted_others().next().is_none() {
+        if self.is_led() && self.replica.wanted_others().next().is_none() {
             return self.give_up(Discarding, "the replica has ended or was removed".into());
         }
         if let Some((why, since)) = self.lost_node() {
@@ -157,14 +166,41 @@ impl Machine<'_> {
         }
         match self.moving.phase {
             Preparing => succeeded.then_some(Fetching),
-            Fetching => self.replica.is_standby_ready().then_some(Copying),
-            _ if succeeded => {
-                self.moving.stops += 1;
-                self.moving.stopped_at = self.now;
-                Some(Stopping)
-            }
+            Fetching => (!self.is_led() || self.replica.is_standby_ready()).then_some(Copying),
+            _ if succeeded => self.stop(),
             _ => None,
         }
+    }
+
+    fn stop(&mut self) -> Option<MovePhase> {
+        let job = companions::running_job(self.view, self.moving).map(|task| task.service.name.clone());
+        if let Some(job) = job {
+            let since = *self.moving.awaits_job_since.get_or_insert(self.now);
+            self.after(since, JOB_TIMEOUT)?;
+            return self.give_up(Discarding, format!("job {job} did not end within an hour"));
+        }
+        // Only the standby has held its room on the target.
+        let (source, target) = (
+            self.view.node(&self.moving.source)?,
+            self.view.node(&self.moving.target)?,
+        );
+        let members = members(self.view, self.moving, source);
+        if !members.is_empty()
+            && let Err(why) = target::check_fit(
+                &members.iter().collect::<Vec<_>>(),
+                target,
+                load_of(self.view, &target.id),
+            )
+        {
+            return self.give_up(Discarding, format!("{}: {why}", target.display_name()));
+        }
+        self.moving.stops += 1;
+        self.moving.stopped_at = self.now;
+        Some(Stopping)
+    }
+
+    fn is_led(&self) -> bool {
+        self.moving.slot != 0
     }
 
     fn while_stopped(&mut self, succeeded: bool) -> Option<MovePhase> {
@@ -184,13 +220,14 @@ impl Machine<'_> {
                 Some(Resuming)
             };
         }
+        let is_on_source = |task: &Arc<Task>| task.node_id == self.moving.source && occupies(task);
         let mut others = self.replica.others.iter();
-        let may_run =
-            others.any(|task| is_wanted(task) || (task.node_id == self.moving.source && occupies(task)));
+        let may_run = others.any(|task| is_wanted(task) || is_on_source(task))
+            || companions::may_write(self.view, self.moving);
         if self.moving.phase == Syncing || may_run {
             return None;
         }
-        if self.replica.is_standby_ready() && self.replica.overtaken_standby().is_none() {
+        if !self.is_led() || (self.replica.is_standby_ready() && self.replica.overtaken_standby().is_none()) {
             return Some(Syncing);
         }
         self.after(self.moving.since, STANDBY_TIMEOUT)?;
@@ -203,26 +240,43 @@ impl Machine<'_> {
             .iter()
             .skip_while(|other| other.id != moving.id)
             .skip(1);
-        if later.any(|m| {
-            (&m.service, m.slot) == (&moving.service, moving.slot) && (Starting..=Done).contains(&m.phase)
-        }) {
+        let continues = |m: &ReplicaMove| {
+            (moving.slot != 0 && (&m.service, m.slot) == (&moving.service, moving.slot))
+                || moving
+                    .volumes
+                    .iter()
+                    .any(|volume| super::plan::takes(m, &volume.target, &moving.target))
+        };
+        if later.any(|m| continues(m) && (Starting..=Done).contains(&m.phase)) {
             return self.keep_original("the replica moved again before it was healthy");
         }
-        if self.replica.tasks().all(|task| task.desired >= TaskState::Remove) {
+        if self.is_led() && self.replica.tasks().all(|task| task.desired >= TaskState::Remove) {
             return self.keep_original("the replica was removed before it was healthy");
         }
-        let mut tasks = self.replica.tasks();
-        let running = tasks.find(|task| is_wanted(task) && task.status.state == TaskState::Running)?;
-        if running.node_id != moving.target {
+        let runs = |task: &&Arc<Task>| is_wanted(task) && task.status.state == TaskState::Running;
+        let mut tasks: Vec<Arc<Task>> = companions::tasks(self.view, moving)
+            .filter(|task| is_wanted(task) && task.job_iteration.is_none())
+            .cloned()
+            .collect();
+        if self.is_led() {
+            tasks.push(self.replica.tasks().find(runs)?.clone());
+        }
+        if tasks
+            .iter()
+            .filter(runs)
+            .any(|task| task.node_id != moving.target)
+        {
             return self.keep_original("the replica was replaced on another node");
         }
-        let config = self.view.service(&moving.service)?.spec.update_config.as_ref();
-        let monitor = config.map(|config| config.monitor).filter(|nanos| *nanos > 0);
-        self.after(
-            running.meta.entered,
-            monitor.map_or(MONITOR, |nanos| Duration::from_nanos(nanos as u64)),
-        )?;
-        self.moving.downtime = running.meta.entered.0.saturating_sub(self.moving.stopped_at.0);
+        let mut started = self.moving.since;
+        for task in &tasks {
+            let config = self.view.service(&task.service_id)?.spec.update_config.as_ref();
+            let monitor = config.map(|config| config.monitor).filter(|nanos| *nanos > 0);
+            let monitor = monitor.map_or(MONITOR, |nanos| Duration::from_nanos(nanos as u64));
+            self.after(Some(task).filter(runs)?.meta.entered, monitor)?;
+            started = started.max(task.meta.entered);
+        }
+        self.moving.downtime = started.0.saturating_sub(self.moving.stopped_at.0);
         Some(Cleaning)
     }
 

@@ -1,4 +1,4 @@
-//! A replica's move to another node with its volumes.
+//! The move of a replica, or of a whole group, to another node with its volumes.
 //!
 //! ```text
 //!     the replica runs on the source    │     it runs nowhere              │  it runs on the target
@@ -15,19 +15,29 @@
 //! The task on the target, the standby, is created early so that it holds its resources, image and container. The orchestrator
 //! does not see it, and so cannot start it, before `Starting`. From there only a user who has removed the target can go back.
 //! As a second guard the nodes lock the volumes: the source's from `Syncing` on, the target's until `Activating`.
+//!
+//! A group has one move, with the volumes of all members. One replica leads it as above, and the others are its `companions`.
+//! If no member can have a standby, none leads, and the phases only pass the volumes on.
 
+mod companions;
+mod drain;
+mod group;
+mod handover;
 mod machine;
 mod plan;
 mod replica;
 mod status;
+mod target;
 
+pub(crate) use companions::{evicts, hold};
+pub use drain::{bound_replicas, containers_with_volumes, evacuate};
 pub(crate) use machine::advance;
-pub use plan::{cancel, evacuate, request};
+pub use plan::{cancel, cancel_volume, request, request_volume, source_of, survey_query};
 pub use status::{status, statuses};
 
 use crate::task::is_wanted;
 use shoal_raft_objects::{
-    Cluster, Event, MoveOutcome, MovePhase, NodeId, Object, ReplicaMove, ServiceId, Task, Write,
+    Cluster, Event, FeatureLevel, MoveOutcome, MovePhase, NodeId, Object, ReplicaMove, ServiceId, Task, Write,
 };
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -53,6 +63,15 @@ pub fn store(state: &State, moves: Vec<ReplicaMove>) -> Option<Write> {
         }
         .into(),
     })
+}
+
+/// The level that all managers need to store these moves.
+pub fn required_level(moves: &[ReplicaMove]) -> FeatureLevel {
+    let is_single = |m: &ReplicaMove| m.slot != 0 && m.companions.is_empty() && m.uncopied.is_empty();
+    match moves.iter().all(is_single) {
+        true => FeatureLevel::V3,
+        false => FeatureLevel::V5,
+    }
 }
 
 /// Whether the event comes from [`store`], which changes nothing that nodes are sent.
@@ -83,11 +102,29 @@ pub fn report(state: &State, worked: &ReplicaMove, outcome: MoveOutcome) -> Opti
     store(state, moves)
 }
 
-/// The container that the replica has on the source.
-pub fn source_container(state: &State, moving: &ReplicaMove) -> Option<String> {
-    let mut tasks = state.tasks_of_slot(&moving.service, moving.slot);
-    let task = tasks.find(|task| is_wanted(task) && task.node_id == moving.source)?;
-    Some(task.status.container.as_ref()?.container_id.clone())
+/// The containers that the move's members have on the source.
+pub fn source_containers(state: &State, moving: &ReplicaMove) -> Vec<String> {
+    let replica = replica::Replica::of(state, moving);
+    let tasks = replica.others.iter().chain(companions::tasks(state, moving));
+    let tasks =
+        tasks.filter(|task| is_wanted(task) && task.job_iteration.is_none() && task.node_id == moving.source);
+    let containers = tasks.filter_map(|task| task.status.container.as_ref());
+    containers.map(|status| status.container_id.clone()).collect()
+}
+
+/// Whether the replica leads the move or accompanies it.
+fn includes_replica(moving: &ReplicaMove, service: &ServiceId, slot: u64) -> bool {
+    let mut companions = moving.companions.iter();
+    (&moving.service, moving.slot) == (service, slot)
+        || companions.any(|companion| (&companion.service, companion.slot) == (service, slot))
+}
+
+fn includes_service(moving: &ReplicaMove, service: &ServiceId) -> bool {
+    moving.service == *service
+        || moving
+            .companions
+            .iter()
+            .any(|companion| companion.service == *service)
 }
 
 /// The node that the replica is tied to while it moves. Afterwards its history shows the node again.
@@ -100,16 +137,14 @@ fn home(moving: &ReplicaMove) -> Option<&NodeId> {
     }
 }
 
-fn current<'a>(moves: &'a [ReplicaMove], service: &ServiceId, slot: u64) -> Option<&'a ReplicaMove> {
-    moves
-        .iter()
-        .rfind(|m| m.service == *service && m.slot == slot && home(m).is_some())
-}
-
-/// The only node with the current data of the task's replica, if that is moving.
+/// The only node with the current data of the task's replica, if that leads a move. A later move as a companion ends the tie.
 pub(crate) fn pinned_node<'a>(state: &'a State, task: &Task) -> Option<&'a NodeId> {
-    current(all(state), &task.service_id, task.slot)
-        .filter(|m| !m.volumes.is_empty())
+    let mut own = all(state)
+        .iter()
+        .filter(|m| includes_replica(m, &task.service_id, task.slot));
+    own.rfind(|m| home(m).is_some())
+        .filter(|m| (&m.service, m.slot) == (&task.service_id, task.slot))
+        .filter(|m| !m.volumes.is_empty() || !m.uncopied.is_empty())
         .and_then(home)
 }
 

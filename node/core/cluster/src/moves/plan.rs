@@ -1,17 +1,14 @@
 //! Users' requests. Each function changes a copy of the moves, which the caller [stores](super::store), or says why not.
 
-use super::replica::{Replica, volumes};
-use super::{current, pinned_node};
-use crate::orchestrator::{rebalance, update};
-use crate::scheduler::filter::Pipeline;
-use crate::scheduler::volume_names::VolumeName;
-use crate::scheduler::volumes::{Affinity, binding};
-use crate::scheduler::{Load, load_of};
-use crate::task::{by_age, is_assigned, is_wanted};
-use shoal_api_types::mount::MountType;
+use super::group::{Member, Site, cargo, wanted_task};
+use super::replica::Replica;
+use super::{home, includes_replica, pinned_node, target};
+use crate::orchestrator::{is_dirty, rebalance, update};
+use crate::task::is_assigned;
+use crate::volumes::{binding, network_owner, records};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
-    FeatureLevel, IdSource, MovePhase, Node, NodeState, ReplicaMove, Service, ServiceId, Task, TaskState,
+    CopyState, IdSource, MovePhase, MovedVolume, Node, NodeId, ReplicaMove, Service, ServiceId, VolumeQuery,
     VolumeStorage,
 };
 use shoal_raft_store::State;
@@ -19,9 +16,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Moves in progress. As many finished ones are kept.
-const MOVES_MAX: usize = 64;
-/// A refusal gives the reasons of so many nodes.
-const NAMED_MAX: usize = 5;
+pub(super) const MOVES_MAX: usize = 64;
+
+const IS_MOVING: &str = "it is moving to another node: wait for that, or use --cancel";
 
 /// Begins a move, or returns the one that leads to `target` already. Without a target, the emptiest suitable node is chosen.
 pub fn request(
@@ -33,45 +30,176 @@ pub fn request(
     ids: &mut dyn IdSource,
 ) -> Result<ReplicaMove, String> {
     if !matches!(service.spec.mode.kind(), ModeKind::Replicated { .. }) {
-        return Err("only replicas of a replicated service can move".into());
+        return Err(
+            "only replicas of a replicated service can move; `shoal volume move` moves a job's volume".into(),
+        );
     }
-    match current(moves, &service.id, slot) {
+    let is_own = |m: &&ReplicaMove| includes_replica(m, &service.id, slot);
+    match moves.iter().filter(is_own).rfind(|m| home(m).is_some()) {
         Some(moving) if target.is_some_and(|node| node.id == moving.target) => return Ok(moving.clone()),
         // A replica that does not become healthy on its target may move on.
-        Some(moving) if moving.phase != MovePhase::Starting => {
-            return Err("it is moving to another node: wait for that, or use --cancel".into());
-        }
+        Some(moving) if moving.phase != MovePhase::Starting => return Err(IS_MOVING.into()),
         _ => {}
     }
-    let task = wanted_task(state, &service.id, slot).ok_or("the service has no such replica")?;
-    let source = node_of(state, task).ok_or("it is on no node yet")?;
+    let source = source_of(state, &service.id, slot)?;
+    if target.is_some_and(|node| node.id == source.id) {
+        let cleaning = moves
+            .iter()
+            .filter(is_own)
+            .find(|m| m.target == source.id && m.phase == MovePhase::Cleaning);
+        return Ok(cleaning.cloned().unwrap_or(ReplicaMove {
+            service: service.id.clone(),
+            slot,
+            ..already_there(&service.spec.name, &source)
+        }));
+    }
+    let stored = state.service(&service.id).ok_or("the service was removed")?;
+    let first = Member::of(state, stored, slot, &source);
+    let site = Site::of(state, &source);
+    begin(
+        state,
+        moves,
+        &site.group(&first),
+        None,
+        (&source, target),
+        force,
+        ids,
+    )
+}
+
+/// Begins the move of the copy of `name` on `source`, with the group that uses it, or returns the one that is in progress.
+pub fn request_volume(
+    state: &State,
+    moves: &mut Vec<ReplicaMove>,
+    name: &str,
+    (source, target): (&Node, &Node),
+    force: bool,
+    ids: &mut dyn IdSource,
+) -> Result<ReplicaMove, String> {
+    let mut own = moves.iter().filter(|m| takes(m, name, &source.id));
+    match own.rfind(|m| home(m).is_some() || m.phase == MovePhase::Cleaning) {
+        Some(moving) if moving.target == target.id => return Ok(moving.clone()),
+        Some(_) => return Err(IS_MOVING.into()),
+        None => {}
+    }
+    check_current(state, name, source)?;
+    if target.id == source.id {
+        return Ok(already_there(name, source));
+    }
+    let site = Site::of(state, source);
+    let users = site.members.iter().filter(|member| member.uses(name, source));
+    let first = users.min_by_key(|member| (!member.is_here, member.options().group.is_none()));
+    let group = first.map(|first| site.group(first)).unwrap_or_default();
+    begin(
+        state,
+        moves,
+        &group,
+        Some(name),
+        (source, Some(target)),
+        force,
+        ids,
+    )
+}
+
+/// A move makes its copy the current one, so it must not start from any other.
+fn check_current(state: &State, name: &str, source: &Node) -> Result<(), String> {
+    let has_data = |state| matches!(state, CopyState::Current | CopyState::Found);
+    let others = records::named(state, name)
+        .filter(|copy| copy.node != source.id && has_data(copy.state) && !copy.empty);
+    let other = others.max_by_key(|copy| copy.state == CopyState::Current);
+    let choose = format!(
+        "if this copy is the right one, run `shoal volume use {}/{name}` first",
+        source.display_name()
+    );
+    match (
+        records::get(state, name, &source.id).map(|copy| copy.state),
+        other,
+    ) {
+        _ if name.starts_with('/') => Err("a host path is not copied".into()),
+        (None, _) if source.holds_volume(name, VolumeStorage::Local) => Ok(()),
+        (None | Some(CopyState::Removed), _) => Err("the node has no such volume".into()),
+        (Some(CopyState::External), _) => Err("it belongs to a plugin or mounts a device".into()),
+        (Some(CopyState::Current), _) | (Some(CopyState::Found | CopyState::Reserved), None) => Ok(()),
+        (Some(own), None) => Err(format!("that copy is {}; {choose}", own.name())),
+        (Some(own), Some(other)) => Err(format!(
+            "that copy is {}, and the one on {} is {}; {choose}",
+            own.name(),
+            state
+                .node(&other.node)
+                .map_or("a removed node", |node| node.display_name()),
+            other.state.name()
+        )),
+    }
+}
+
+/// Begins the move of `group`, and of the volume `named` even if no member uses it.
+pub(super) fn begin(
+    state: &State,
+    moves: &mut Vec<ReplicaMove>,
+    group: &[&Member],
+    named: Option<&str>,
+    (source, target): (&Node, Option<&Node>),
+    force: bool,
+    ids: &mut dyn IdSource,
+) -> Result<ReplicaMove, String> {
+    target::check_node(source).map_err(|why| format!("{}: {why}", source.display_name()))?;
+    for (at, member) in group.iter().enumerate() {
+        check_member(state, moves, member, source, force).map_err(|why| match (at, named) {
+            (0, None) => why,
+            _ => format!("{}, which moves with it: {why}", member.name()),
+        })?;
+    }
+    let cargo_for = |node: &Node| {
+        let [mut copied, mut uncopied] = cargo(state, group, source, node);
+        if let Some(name) = named.filter(|_| group.is_empty()) {
+            let is_reserved =
+                records::get(state, name, &source.id).is_some_and(|copy| copy.state == CopyState::Reserved);
+            let (source, target) = (name.to_owned(), name.to_owned());
+            if is_reserved { &mut uncopied } else { &mut copied }.push(MovedVolume { source, target });
+        }
+        [copied, uncopied]
+    };
+    let target = target::choose(state, moves, group, (source, target), |node| {
+        let [copied, _] = cargo_for(node);
+        copied
+    })?;
+    let [volumes, uncopied] = cargo_for(target);
     let mut new = ReplicaMove {
-        service: service.id.clone(),
-        service_name: service.spec.name.clone(),
-        slot,
+        id: ids.next_id(),
+        companions: group.iter().map(|member| member.id()).collect(),
         source: source.id.clone(),
-        target: source.id.clone(),
+        target: target.id.clone(),
+        volumes,
+        uncopied,
         force,
         since: state.clock(),
         ..ReplicaMove::default()
     };
-    if target.is_some_and(|node| node.id == source.id) {
-        let mut same = moves
+    let mut names = new
+        .volumes
+        .iter()
+        .chain(&new.uncopied)
+        .map(|volume| volume.source.as_str());
+    if let Some(name) = names.clone().find(|name| {
+        moves
             .iter()
-            .filter(|m| (&m.service, m.slot, &m.target) == (&service.id, slot, &source.id));
-        let cleaning = same.find(|m| m.phase == MovePhase::Cleaning).cloned();
-        return Ok(cleaning.unwrap_or(ReplicaMove {
-            phase: MovePhase::Done,
-            ..new
-        }));
+            .any(|m| !m.phase.is_over() && takes(m, name, &source.id))
+    }) {
+        return Err(format!("another move still uses volume {name}"));
     }
-    check_source(service, task, &source, force)?;
-    let next = Task {
-        spec: service.spec.task_template.clone().into(),
-        ..Task::clone(task)
+    new.service_name = match group.iter().position(|member| can_lead(state, member, source)) {
+        Some(at) => {
+            let leader = new.companions.remove(at);
+            (new.service, new.slot) = (leader.service, leader.slot);
+            group[at].service.spec.name.clone()
+        }
+        None => match named.or(names.next()) {
+            Some(name) => name.to_owned(),
+            None => {
+                return Err("it uses the network of a service that cannot move, and has no volume".into());
+            }
+        },
     };
-    let target = choose_target(state, moves, &next, &source, target)?;
-    (new.id, new.target, new.volumes) = (ids.next_id(), target.id.clone(), volumes(task, &source, target));
     if let Some(why) = Replica::of(state, &new).obstacle(state, &new) {
         return Err(why);
     }
@@ -80,37 +208,45 @@ pub fn request(
     Ok(new)
 }
 
-/// Moves every replica with local volumes off `node`. Returns these moves, and those that had begun before.
-pub fn evacuate(
+/// Whether the member can have a standby, which is created on the target before anything else is there.
+fn can_lead(state: &State, member: &Member, source: &Node) -> bool {
+    let Some(task) = member.wanted.as_deref().filter(|_| !member.is_job()) else {
+        return false;
+    };
+    let waits_for_source = || {
+        !is_dirty(&member.service, task, None)
+            && binding(state, task).is_some_and(|bound| bound.nodes.len() == 1 && bound.allows(source))
+    };
+    network_owner(&member.next.spec).is_none() && (member.is_here || waits_for_source())
+}
+
+fn check_member(
     state: &State,
-    moves: &mut Vec<ReplicaMove>,
-    node: &Node,
+    moves: &[ReplicaMove],
+    member: &Member,
+    source: &Node,
     force: bool,
-    ids: &mut dyn IdSource,
-) -> Result<Vec<ReplicaMove>, String> {
-    // A replica that is arriving is waited for too; the next request moves it on.
-    let concerns =
-        |m: &&ReplicaMove| super::home(m).is_some() && (m.source == node.id || m.target == node.id);
-    let mut begun: Vec<_> = moves.iter().filter(concerns).cloned().collect();
-    let slots: BTreeSet<_> = state
-        .tasks_of_node(&node.id)
-        .map(|task| (&task.service_id, task.slot))
-        .collect();
-    for (id, slot) in slots {
-        let (Some(service), Some(task)) = (state.service(id), wanted_task(state, id, slot)) else {
-            continue;
-        };
-        let has_data = matches!(service.spec.mode.kind(), ModeKind::Replicated { .. })
-            && Affinity::of(state, task) != Affinity::None
-            && node_of(state, task).is_some_and(|home| home.id == node.id)
-            && !volumes(task, node, node).is_empty();
-        // The rest is left to the next request.
-        if has_data && current(moves, id, slot).is_none() && begun.len() < MOVES_MAX / 2 {
-            let moving = request(state, moves, (service, slot), None, force, ids);
-            begun.push(moving.map_err(|why| format!("{}.{slot}: {why}", service.spec.name))?);
-        }
+) -> Result<(), String> {
+    let is_busy = |m: &ReplicaMove| home(m).is_some() && m.phase != MovePhase::Starting;
+    if moves
+        .iter()
+        .any(|m| is_busy(m) && includes_replica(m, &member.service.id, member.next.slot))
+    {
+        return Err(IS_MOVING.into());
     }
-    Ok(begun)
+    // An update cannot end while its task waits for a drained node.
+    if update::is_under_way(&member.service) && member.wanted.as_deref().is_some_and(is_assigned) {
+        return Err("the service is being updated".into());
+    }
+    if rebalance::is_running(&member.service) {
+        return Err("the service is being rebalanced".into());
+    }
+    match member.host_path(state, source).filter(|_| !force) {
+        Some(path) => Err(format!(
+            "the bind mount of {path} is not copied: use --force to move without its data"
+        )),
+        None => Ok(()),
+    }
 }
 
 pub fn cancel(
@@ -119,9 +255,24 @@ pub fn cancel(
     service: &ServiceId,
     slot: u64,
 ) -> Result<ReplicaMove, String> {
-    let moving = moves
-        .iter_mut()
-        .rfind(|m| m.service == *service && m.slot == slot && !m.phase.is_over());
+    cancel_last(state, moves, |moving| includes_replica(moving, service, slot))
+}
+
+pub fn cancel_volume(
+    state: &State,
+    moves: &mut [ReplicaMove],
+    name: &str,
+    source: &NodeId,
+) -> Result<ReplicaMove, String> {
+    cancel_last(state, moves, |moving| takes(moving, name, source))
+}
+
+fn cancel_last(
+    state: &State,
+    moves: &mut [ReplicaMove],
+    is_meant: impl Fn(&ReplicaMove) -> bool,
+) -> Result<ReplicaMove, String> {
+    let moving = moves.iter_mut().rfind(|m| is_meant(m) && !m.phase.is_over());
     let moving = moving.ok_or("it is not moving")?;
     let is_copy_lost = moving.phase == MovePhase::Starting && state.node(&moving.target).is_none();
     if (MovePhase::Activating..=MovePhase::Cleaning).contains(&moving.phase) && !is_copy_lost {
@@ -133,127 +284,56 @@ pub fn cancel(
     Ok(moving.clone())
 }
 
-fn wanted_task<'a>(state: &'a State, service: &ServiceId, slot: u64) -> Option<&'a Arc<Task>> {
-    let reserved = super::Reserved::of(state, service);
-    let wanted = state
-        .tasks_of_slot(service, slot)
-        .filter(|task| is_wanted(task) && !reserved.moves.contains(&task.move_id));
-    state.task(&wanted.max_by(|a, b| by_age(a, b))?.id)
+/// Whether the move takes the volume or path `name` off `node`.
+pub(super) fn takes(moving: &ReplicaMove, name: &str, node: &NodeId) -> bool {
+    moving.source == *node
+        && moving
+            .volumes
+            .iter()
+            .chain(&moving.uncopied)
+            .any(|volume| volume.source == name)
 }
 
 /// The node with the replica's data, also while its task waits for that node.
-fn node_of(state: &State, task: &Task) -> Option<Arc<Node>> {
-    match pinned_node(state, task).or(is_assigned(task).then_some(&task.node_id)) {
-        Some(node) => state.node(node).cloned(),
-        None => binding(state, task)
-            .filter(|bound| bound.nodes.len() == 1)?
-            .nodes
-            .pop(),
+pub fn source_of(state: &State, service: &ServiceId, slot: u64) -> Result<Arc<Node>, String> {
+    let task = wanted_task(state, service, slot)
+        .ok_or("the service has no such replica; `shoal volume move` moves a volume without one")?;
+    if let Some(node) = pinned_node(state, task).or(Some(&task.node_id).filter(|node| !node.is_empty())) {
+        return Ok(state.node(node).ok_or("its node was removed")?.clone());
+    }
+    match binding(state, task) {
+        Some(mut bound) if bound.nodes.len() == 1 => Ok(bound.nodes.remove(0)),
+        Some(bound) => Err(format!("it is on no node yet: {bound}")),
+        None => Err("it is on no node yet".into()),
     }
 }
 
-fn check_source(service: &Service, task: &Task, source: &Node, force: bool) -> Result<(), String> {
-    check_node(source).map_err(|why| format!("{}: {why}", source.display_name()))?;
-    if update::is_under_way(service) {
-        return Err("the service is being updated".into());
-    }
-    if rebalance::is_running(service) {
-        return Err("the service is being rebalanced".into());
-    }
-    match task
-        .spec
-        .mounts()
-        .find(|mount| mount.kind == MountType::Bind && !mount.read_only)
-    {
-        Some(bind) if !force => Err(format!(
-            "the bind mount of {} is not copied: use --force to move without its data",
-            bind.source
-        )),
-        _ => Ok(()),
+/// The survey that a move from `source` needs first: its volumes may have been removed, and so may their copies on a target.
+pub fn survey_query(state: &State, source: &NodeId, named: Option<&str>) -> VolumeQuery {
+    let records = state.volumes().iter();
+    let own = records.filter(|copy| copy.node == *source && copy.state != CopyState::Removed);
+    let names: BTreeSet<&str> = own.map(|copy| copy.name.as_str()).chain(named).collect();
+    VolumeQuery {
+        names: names.into_iter().map(str::to_owned).collect(),
+        ..VolumeQuery::default()
     }
 }
 
-fn check_node(node: &Node) -> Result<(), String> {
-    if node.status.state != NodeState::Ready {
-        Err("the node is down".into())
-    } else if node.description.feature_level() < FeatureLevel::V3 {
-        Err("the node runs an older version of Shoal".into())
-    } else {
-        Ok(())
+fn already_there(name: &str, node: &Node) -> ReplicaMove {
+    ReplicaMove {
+        service_name: name.to_owned(),
+        source: node.id.clone(),
+        target: node.id.clone(),
+        phase: MovePhase::Done,
+        ..ReplicaMove::default()
     }
-}
-
-fn choose_target<'a>(
-    state: &'a State,
-    moves: &[ReplicaMove],
-    task: &Task,
-    source: &Node,
-    named: Option<&'a Node>,
-) -> Result<&'a Node, String> {
-    let pipeline = Pipeline::new(task);
-    let judge = |node: &Node| {
-        check_node(node)?;
-        let load = planned_load(state, moves, node);
-        if let Some(why) = pipeline.reasons(node, &load).next() {
-            return Err(why);
-        }
-        for name in VolumeName::all(task, &task.spec) {
-            let (there, is_external) = (name.on(node), |node: &Node| {
-                node.holds_volume(&name.on(node), VolumeStorage::External)
-            });
-            let is_claimed = |m: &ReplicaMove| {
-                m.volumes.iter().any(|v| match m.phase {
-                    MovePhase::Done | MovePhase::Failed => false,
-                    MovePhase::Cleaning => m.source == node.id && v.source == there,
-                    _ => m.target == node.id && v.target == there,
-                })
-            };
-            if is_external(source) && !is_external(node) {
-                return Err(format!(
-                    "volume {there} belongs to a plugin or mounts a device, and must be created there first"
-                ));
-            } else if moves.iter().any(is_claimed) {
-                return Err(format!("another move still uses volume {there} there"));
-            } else if named.is_none() && name.is_on(node) {
-                // The report may be outdated, so a node that the user has named checks for itself.
-                return Err(format!("volume {there} already exists"));
-            }
-        }
-        Ok((load.of_service(&task.service_id), load.total()))
-    };
-    let (mut suitable, mut reasons) = (Vec::new(), Vec::new());
-    let nodes = state.nodes().iter().map(|node| &**node);
-    for node in nodes.filter(|node| node.id != source.id && named.is_none_or(|named| named.id == node.id)) {
-        match judge(node) {
-            Ok(rank) => suitable.push((rank, node)),
-            Err(why) => reasons.push(format!("{}: {why}", node.display_name())),
-        }
-    }
-    reasons.truncate(NAMED_MAX);
-    match suitable.into_iter().min_by_key(|(rank, _)| *rank) {
-        Some((_, node)) => Ok(node),
-        None if reasons.is_empty() => Err("there is no other node".into()),
-        None => Err(reasons.join("; ")),
-    }
-}
-
-/// Includes the moves that have no task on the node yet.
-fn planned_load(state: &State, moves: &[ReplicaMove], node: &Node) -> Load {
-    let mut load = load_of(state, &node.id);
-    let planned = moves.iter().filter(|m| m.target == node.id && m.epoch == 0);
-    for task in planned.filter_map(|m| wanted_task(state, &m.service, m.slot)) {
-        let mut task = Task::clone(task);
-        task.status.state = TaskState::Assigned;
-        load.add(&task);
-    }
-    load
 }
 
 fn make_room(moves: &mut Vec<ReplicaMove>, new: &ReplicaMove) -> Result<(), String> {
     if moves.iter().filter(|m| !m.phase.is_over()).count() >= MOVES_MAX {
         return Err(format!("{MOVES_MAX} moves are in progress, which is the limit"));
     }
-    moves.retain(|m| !m.phase.is_over() || (&m.service, m.slot) != (&new.service, new.slot));
+    moves.retain(|m| !m.phase.is_over() || (&m.service_name, m.slot) != (&new.service_name, new.slot));
     if moves.len() >= 2 * MOVES_MAX
         && let Some(oldest) = moves.iter().position(|m| m.phase.is_over())
     {

@@ -1,16 +1,17 @@
-//! The tasks and volumes of a replica that moves.
+//! The tasks of a replica that moves, and the obstacles to its move.
 
+use super::companions;
+use super::group::{Member, cargo};
 use crate::constraint;
 use crate::orchestrator::is_dirty;
-use crate::scheduler::volume_names::VolumeName;
 use crate::task::{by_age, is_assigned, is_over, is_wanted};
+use crate::volumes::VolumeName;
 use shoal_raft_objects::service::ModeKind;
-use shoal_raft_objects::{
-    Availability, MovedVolume, Node, ReplicaMove, Task, TaskSpec, TaskState, VolumeStorage,
-};
+use shoal_raft_objects::{Availability, Node, ReplicaMove, Task, TaskSpec, TaskState};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
+/// The tasks of the replica that leads a move; none if no replica does.
 pub(super) struct Replica {
     /// The tasks that the move has created on the target. At most one is wanted.
     pub standbys: Vec<Arc<Task>>,
@@ -19,7 +20,8 @@ pub(super) struct Replica {
 
 impl Replica {
     pub fn of(state: &State, moving: &ReplicaMove) -> Self {
-        let tasks = state.tasks_of_slot(&moving.service, moving.slot).cloned();
+        let tasks = state.tasks_of_slot(&moving.service, moving.slot);
+        let tasks = tasks.filter(|_| moving.slot != 0).cloned();
         let (standbys, others) = tasks.partition(|task| task.move_id == moving.id);
         Self { standbys, others }
     }
@@ -47,23 +49,51 @@ impl Replica {
         self.others.iter().chain(&self.standbys)
     }
 
-    /// Why the replica cannot move as planned.
+    /// Why the move cannot go on as planned.
     pub fn obstacle(&self, state: &State, moving: &ReplicaMove) -> Option<String> {
-        let Some(service) = state.service(&moving.service) else {
-            return Some("the service was removed".into());
-        };
-        if service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 }) {
-            return Some("the service was scaled to 0".into());
+        let leader = state.service(&moving.service);
+        match leader {
+            None if moving.slot != 0 => return Some("the service was removed".into()),
+            Some(service) if service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 }) => {
+                return Some("the service was scaled to 0".into());
+            }
+            _ => {}
         }
         let (Some(source), Some(target)) = (state.node(&moving.source), state.node(&moving.target)) else {
             return Some("one of the two nodes was removed".into());
         };
-        let is_outdated = |task: &Arc<Task>| {
-            is_dirty(service, task, state.node(&task.node_id).map(|node| &**node))
-                || volumes(task, source, target) != moving.volumes
-        };
-        if service.is_image_pending() || self.tasks().filter(|task| is_wanted(task)).any(is_outdated) {
-            return Some("the service is being updated".into());
+        let leader = leader.map(|service| Member::of(state, service, moving.slot, source));
+        let members: Vec<Member> = leader.into_iter().chain(members(state, moving, source)).collect();
+        let placed =
+            companions::tasks(state, moving).filter(|task| is_assigned(task) && task.job_iteration.is_none());
+        let wanted: Vec<_> = self
+            .tasks()
+            .chain(placed)
+            .filter(|task| is_wanted(task))
+            .collect();
+        for service in members.iter().map(|member| &member.service) {
+            let is_outdated = |task: &&Arc<Task>| {
+                task.service_id == service.id
+                    && is_dirty(service, task, state.node(&task.node_id).map(|node| &**node))
+            };
+            if service.is_image_pending() || wanted.iter().any(is_outdated) {
+                return Some(match service.id == moving.service {
+                    true => "the service is being updated".into(),
+                    false => format!("service {} is being updated", service.spec.name),
+                });
+            }
+        }
+        let [copied, uncopied] = cargo(state, &members.iter().collect::<Vec<_>>(), source, target);
+        let unplanned = uncopied.iter().filter(|volume| !moving.uncopied.contains(volume));
+        if let Some(volume) = copied
+            .iter()
+            .chain(unplanned)
+            .find(|volume| !moving.volumes.contains(volume))
+        {
+            return Some(format!(
+                "volume {} came into use meanwhile: repeat the command",
+                volume.source
+            ));
         }
         if self
             .wanted_others()
@@ -75,7 +105,9 @@ impl Replica {
             ));
         }
         if target.spec.availability != Availability::Active
-            || !constraint::satisfies(target, &service.spec.task_template)
+            || !members
+                .iter()
+                .all(|member| constraint::satisfies(target, &member.next.spec))
         {
             return Some(format!("{} no longer accepts the task", target.display_name()));
         }
@@ -83,38 +115,46 @@ impl Replica {
     }
 }
 
-/// Names a replica or job that would lose its data with the move.
-fn other_user(state: &State, moving: &ReplicaMove, source: &Node) -> Option<String> {
-    let mut neighbours = state
-        .tasks_of_node(&source.id)
-        .filter(|task| (&task.service_id, task.slot) != (&moving.service, moving.slot));
-    neighbours.find_map(|task| {
-    let shared = |spec: &TaskSpec| {
-        let names = VolumeName::all(task, spec);
-        let mut moved = moving.volumes.iter().map(|volume| &volume.source);
-        moved.find(|volume| names.iter().any(|name| name.on(source) == **volume))
-    };
-    if is_wanted(task) && !is_over(task) {
-        return Some(format!("volume {} is also used by task {}", shared(&task.spec)?, task.name()));
-    }
-    // Such as a job between two runs.
-    let other = state.service(&task.service_id).filter(|other| other.id != moving.service && !moving.force)?;
-    Some(format!(
-        "volume {} is also used by service {}, whose next task would get an empty one: use --force, and constrain that service to the new node",
-        shared(&other.spec.task_template)?, other.spec.name
-    ))
-})
+/// The companions whose services still exist.
+pub(super) fn members(state: &State, moving: &ReplicaMove, source: &Node) -> Vec<Member> {
+    let members = moving.companions.iter().filter_map(|companion| {
+        Some(Member::of(
+            state,
+            state.service(&companion.service)?,
+            companion.slot,
+            source,
+        ))
+    });
+    members.collect()
 }
 
-/// The volumes of `task` whose data is stored on `source`.
-pub(super) fn volumes(task: &Task, source: &Node, target: &Node) -> Vec<MovedVolume> {
-    let named = |name: VolumeName| MovedVolume {
-        source: name.on(source).into_owned(),
-        target: name.on(target).into_owned(),
-    };
-    let mut volumes: Vec<_> = VolumeName::all(task, &task.spec).into_iter().map(named).collect();
-    volumes.retain(|volume| !source.holds_volume(&volume.source, VolumeStorage::External));
-    volumes.sort();
-    volumes.dedup();
-    volumes
+/// Names a replica or job outside the group that would lose its data with the move.
+fn other_user(state: &State, moving: &ReplicaMove, source: &Node) -> Option<String> {
+    let mut neighbours = state.tasks_of_node(&source.id).filter(|task| {
+        (&task.service_id, task.slot) != (&moving.service, moving.slot) && !companions::includes(moving, task)
+    });
+    neighbours.find_map(|task| {
+        let shared = |spec: &TaskSpec| {
+            let names = VolumeName::all(task, spec);
+            let mut moved = moving.volumes.iter().map(|volume| &volume.source);
+            moved.find(|volume| names.iter().any(|name| name.on(source) == **volume))
+        };
+        if is_wanted(task) && !is_over(task) {
+            return Some(format!(
+                "volume {} is also used by task {}",
+                shared(&task.spec)?,
+                task.name()
+            ));
+        }
+        // Such as a job between two runs.
+        let other = state
+            .service(&task.service_id)
+            .filter(|other| !moving.force && !super::includes_service(moving, &other.id))?;
+        let volume = shared(&other.spec.task_template)?;
+        let advice = "use --force, and constrain that service to the new node";
+        Some(format!(
+            "volume {volume} is also used by service {}, whose next task would get an empty one: {advice}",
+            other.spec.name
+        ))
+    })
 }

@@ -1,19 +1,23 @@
 //! A move as users see it.
 
+use super::companions;
 use super::replica::Replica;
 use crate::task::{by_age, ended_by_itself, is_assigned, is_wanted};
 use shoal_api_types::swarm::MoveStatus;
 use shoal_raft_objects::MovePhase::*;
-use shoal_raft_objects::{NodeId, ReplicaMove, ServiceId, TaskState, Time};
+use shoal_raft_objects::{NodeId, ReplicaMove, ServiceId, Task, TaskState, Time};
 use shoal_raft_store::State;
+use std::sync::Arc;
 use std::time::Duration;
 
 const SHOWN_FOR: Duration = Duration::from_secs(3600);
 
-/// The service's moves in progress, and those that have ended within the hour before `now`.
-pub fn statuses(state: &State, service: &ServiceId, now: Time) -> Vec<MoveStatus> {
-    let is_shown =
-        |m: &&ReplicaMove| m.service == *service && (!m.phase.is_over() || now.since(m.since) < SHOWN_FOR);
+/// The moves in progress and those that have ended within the hour before `now`: all, or those of one service.
+pub fn statuses(state: &State, service: Option<&ServiceId>, now: Time) -> Vec<MoveStatus> {
+    let is_shown = |m: &&ReplicaMove| {
+        service.is_none_or(|service| super::includes_service(m, service))
+            && (!m.phase.is_over() || now.since(m.since) < SHOWN_FOR)
+    };
     super::all(state)
         .iter()
         .filter(is_shown)
@@ -30,18 +34,28 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
     };
     let (source, target) = (name(&moving.source), name(&moving.target));
     let replica = Replica::of(state, moving);
-    let runs = replica
-        .tasks()
-        .any(|task| is_wanted(task) && task.status.state == TaskState::Running);
+    let is_running = |task: &Arc<Task>| is_wanted(task) && task.status.state == TaskState::Running;
+    // Before `Starting` they run on the source, or wait as they should.
+    let companions = companions::tasks(state, moving)
+        .filter(|task| moving.phase == Starting && task.job_iteration.is_none());
+    let companions: Vec<_> = companions.collect();
+    let runs = (moving.slot == 0 || replica.tasks().any(is_running))
+        && companions.iter().all(|task| !is_wanted(task) || is_running(task));
     let message = match moving.phase {
         Preparing => format!("creating the volumes on {target}"),
         Fetching => format!("preparing the image and the container on {target}"),
-        Copying => "copying while the replica runs".into(),
+        Copying => match companions::running_job(state, moving).filter(|_| moving.awaits_job_since.is_some())
+        {
+            Some(job) => format!("waiting for job {} to end", job.service.name),
+            None if moving.slot == 0 => "copying".into(),
+            None => "copying while the replica runs".into(),
+        },
         Stopping => format!("stopping the task on {source}"),
         Syncing => "copying the last changes".into(),
         Activating => format!("unlocking the copy on {target}"),
         Starting if state.node(&moving.target).is_none() => format!(
-            "the target was removed; `shoal service move --cancel` goes back to the older data on {source}"
+            "the target was removed; `shoal {} move --cancel` goes back to the older data on {source}",
+            if moving.slot == 0 { "volume" } else { "service" }
         ),
         Starting if runs => format!("running on {target}; verifying that the task is stable"),
         Starting => format!("starting the task on {target}"),
@@ -53,9 +67,9 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
         Failed => format!("the move from {source} to {target} has failed"),
     };
     let waits = moving.phase == Fetching || (moving.phase == Starting && !runs);
-    let troubled = replica.tasks().filter(|task| {
+    let troubled = replica.tasks().chain(companions).filter(|task| {
         let has_failed = ended_by_itself(task) && task.meta.entered >= moving.since;
-        waits && task.node_id != moving.source && (has_failed || !is_assigned(task))
+        waits && task.node_id != moving.source && (has_failed || (is_wanted(task) && !is_assigned(task)))
     });
     let error = troubled
         .max_by(|a, b| by_age(a, b))
@@ -65,8 +79,23 @@ pub fn status(state: &State, moving: &ReplicaMove) -> MoveStatus {
         });
     MoveStatus {
         id: moving.id.clone(),
-        service_id: moving.service.to_string(),
-        replica: format!("{}.{}", moving.service_name, moving.slot),
+        service_id: match moving.companions.first() {
+            Some(companion) if moving.slot == 0 => companion.service.to_string(),
+            _ => moving.service.to_string(),
+        },
+        replica: match moving.slot {
+            0 => moving.service_name.clone(),
+            slot => format!("{}.{slot}", moving.service_name),
+        },
+        companions: (moving.companions.iter())
+            .filter_map(|companion| {
+                Some(format!(
+                    "{}.{}",
+                    state.service(&companion.service)?.spec.name,
+                    companion.slot
+                ))
+            })
+            .collect(),
         source,
         target,
         volumes: moving

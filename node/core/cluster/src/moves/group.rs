@@ -1,0 +1,221 @@
+//! The replicas and jobs that have data on a node, and which of them can only move together.
+
+use super::{Reserved, pinned_node};
+use crate::task::{by_age, is_assigned, is_over, is_wanted, prototype};
+use crate::volumes::{self, VolumeName, is_external, is_system_path, network_owner, records};
+use shoal_api_types::labels::{ServiceOptions, Shared};
+use shoal_api_types::mount::MountType;
+use shoal_raft_objects::service::ModeKind;
+use shoal_raft_objects::{Companion, CopyState, MovedVolume, Node, Service, ServiceId, Task};
+use shoal_raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// A replica or a job, as seen from one node.
+pub(super) struct Member {
+    pub service: Arc<Service>,
+    /// The task that it would get next. Its slot is the member's.
+    pub next: Task,
+    pub wanted: Option<Arc<Task>>,
+    /// The wanted task is on the node.
+    pub is_here: bool,
+    /// Its volumes and host paths whose current copy is on the node.
+    pub data: Vec<VolumeName>,
+}
+
+impl Member {
+    pub fn of(state: &State, service: &Arc<Service>, slot: u64, node: &Node) -> Self {
+        let mut next = prototype(state, service);
+        (next.slot, next.image) = (slot, service.image.clone());
+        next.service.name.clone_from(&service.spec.name);
+        next.service.labels.clone_from(&service.spec.labels);
+        let wanted = wanted_task(state, &service.id, slot).cloned();
+        let placed = wanted.as_deref().and_then(|task| {
+            pinned_node(state, task).or(Some(&task.node_id).filter(|node| !node.is_empty()))
+        });
+        let is_here = placed == Some(&node.id);
+        let mut data: Vec<VolumeName> = Vec::new();
+        for task in wanted.as_deref().into_iter().chain([&next]) {
+            for name in volumes::names(state, task) {
+                let is_on_node = match placed {
+                    Some(_) if name.mounted && !name.generated => is_here,
+                    _ => volumes::holders(state, task, &name) == [node.id.clone()],
+                };
+                if is_on_node && !is_external(state, &name, &node.id) && !name.is_among(&data) {
+                    data.push(name);
+                }
+            }
+        }
+        Self {
+            service: service.clone(),
+            next,
+            wanted,
+            is_here,
+            data,
+        }
+    }
+
+    pub fn id(&self) -> Companion {
+        Companion {
+            service: self.service.id.clone(),
+            slot: self.next.slot,
+        }
+    }
+
+    pub fn name(&self) -> String {
+        format!("{}.{}", self.service.spec.name, self.next.slot)
+    }
+
+    pub fn options(&self) -> ServiceOptions<'_> {
+        ServiceOptions::of(&self.service.spec.labels)
+    }
+
+    pub fn is_job(&self) -> bool {
+        self.service.spec.mode.is_job()
+    }
+
+    pub fn uses(&self, volume: &str, node: &Node) -> bool {
+        self.data.iter().any(|name| name.on(node) == volume)
+    }
+
+    /// A host path with data on `node`, which no move copies.
+    pub fn host_path(&self, state: &State, node: &Node) -> Option<String> {
+        let binds = self
+            .next
+            .spec
+            .mounts()
+            .filter(|mount| mount.kind == MountType::Bind && !mount.read_only);
+        let binds = binds.map(|mount| mount.source.trim_end_matches('/').to_owned());
+        let followed = self
+            .data
+            .iter()
+            .filter(|name| name.is_path())
+            .map(|name| name.on(node).into_owned());
+        binds.chain(followed).find(|path| {
+            let recorded = records::get(state, path, &node.id).map(|record| record.state);
+            !is_system_path(path)
+                && !self.options().is_shared_path(path)
+                && recorded != Some(CopyState::External)
+                && (self.is_here || recorded != Some(CopyState::Reserved))
+        })
+    }
+
+    fn is_linked_to(&self, other: &Member) -> bool {
+        let (own, theirs) = (self.options(), other.options());
+        let is_tied = |options: &ServiceOptions<'_>| options.group.is_some() || options.follow.is_some();
+        let shares = self.data.iter().any(|name| name.is_among(&other.data));
+        if self.service.id == other.service.id {
+            return shares && (is_tied(&own) || own.shared != Shared::No || self.is_job());
+        }
+        let has_data = !self.data.is_empty() && !other.data.is_empty();
+        // Paths that are nested have different names, so only the label shows that link.
+        (has_data && own.group.is_some() && own.group == theirs.group)
+            || (shares && is_tied(&own) && is_tied(&theirs))
+            || self.joins_network_of(other)
+            || other.joins_network_of(self)
+    }
+
+    fn joins_network_of(&self, owner: &Member) -> bool {
+        let is_elsewhere =
+            |member: &Member| !member.is_here && member.wanted.as_deref().is_some_and(is_assigned);
+        network_owner(&self.next.spec) == Some(&owner.service.spec.name)
+            && !is_elsewhere(self)
+            && !is_elsewhere(owner)
+    }
+}
+
+/// The newest wanted task of a replica, other than the standby of a move. For a job, only one that has not ended.
+pub(super) fn wanted_task<'a>(state: &'a State, service: &ServiceId, slot: u64) -> Option<&'a Arc<Task>> {
+    let reserved = Reserved::of(state, service);
+    let wanted = state.tasks_of_slot(service, slot).filter(|task| {
+        is_wanted(task)
+            && !reserved.moves.contains(&task.move_id)
+            && !(task.job_iteration.is_some() && is_over(task))
+    });
+    state.task(&wanted.max_by(|a, b| by_age(a, b))?.id)
+}
+
+/// Everything that may belong to a group on one node.
+pub(super) struct Site {
+    pub members: Vec<Member>,
+}
+
+impl Site {
+    pub fn of(state: &State, node: &Node) -> Self {
+        // A replica that was scaled away is known by the records of its volumes.
+        let mut former: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
+        let records = state.volumes().iter().filter(|record| record.node == node.id);
+        for user in records.filter_map(|record| record.last_user.as_ref()) {
+            former.entry(&user.service).or_default().insert(user.slot);
+        }
+        let mut members = Vec::new();
+        for service in state.services().iter() {
+            if matches!(service.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob) {
+                continue;
+            }
+            let tasks = state.tasks_of_service(&service.id).filter(|task| is_wanted(task));
+            let tasks = tasks.filter(|task| task.node_id == node.id || !is_assigned(task));
+            let mut slots: BTreeSet<u64> = tasks.map(|task| task.slot).collect();
+            slots.extend(former.get(service.spec.name.as_str()).into_iter().flatten());
+            slots.insert(1);
+            let has_wanted = state
+                .tasks_of_service(&service.id)
+                .any(|task| is_wanted(task) && !is_over(task));
+            for slot in slots {
+                let mut member = Member::of(state, service, slot, node);
+                // The other replicas speak for a volume that they share with one that is gone.
+                if has_wanted && member.wanted.is_none() && !member.is_job() {
+                    member.data.retain(|name| name.per_replica);
+                }
+                if member.wanted.is_some() || !member.data.is_empty() || (slot == 1 && !has_wanted) {
+                    members.push(member);
+                }
+            }
+        }
+        Self { members }
+    }
+
+    /// `first`, and all members that are linked to it, also through others.
+    pub fn group<'s>(&'s self, first: &'s Member) -> Vec<&'s Member> {
+        let mut group = vec![first];
+        let mut rest: Vec<&Member> = self
+            .members
+            .iter()
+            .filter(|member| member.id() != first.id())
+            .collect();
+        let mut done = 0;
+        while let Some(member) = group.get(done).copied() {
+            group.extend(rest.extract_if(.., |other| member.is_linked_to(other)));
+            done += 1;
+        }
+        group
+    }
+}
+
+/// The volumes that a move of `members` copies, and the names of which it moves only the records.
+pub(super) fn cargo(
+    state: &State,
+    members: &[&Member],
+    source: &Node,
+    target: &Node,
+) -> [Vec<MovedVolume>; 2] {
+    let (mut copied, mut uncopied) = (BTreeSet::new(), BTreeSet::new());
+    for member in members {
+        for name in &member.data {
+            let volume = MovedVolume {
+                source: name.on(source).into_owned(),
+                target: name.on(target).into_owned(),
+            };
+            let record = records::get(state, &volume.source, &source.id);
+            let is_reserved = record.is_some_and(|record| record.state == CopyState::Reserved);
+            let is_mounted =
+                name.mounted && member.is_here && member.wanted.as_deref().is_some_and(is_assigned);
+            match name.is_path() || (is_reserved && !is_mounted) {
+                true => uncopied.insert(volume),
+                false => copied.insert(volume),
+            };
+        }
+    }
+    let uncopied = uncopied.difference(&copied).cloned().collect();
+    [copied.into_iter().collect(), uncopied]
+}
