@@ -48,7 +48,7 @@ async fn release(State(api): Api, params: Params) -> Answer {
     Ok(reply::no_content())
 }
 
-fn required(params: &Params, key: &str) -> Result<String, Error> {
+pub(super) fn required(params: &Params, key: &str) -> Result<String, Error> {
     let value = params.text(key);
     value.ok_or_else(|| Error::invalid(format!("missing required parameter: {key}")))
 }

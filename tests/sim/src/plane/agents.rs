@@ -6,8 +6,10 @@
 //! three seconds to stop.
 
 use crate::plane::dice::Dice;
+use crate::plane::disk::Disk;
 use shoal_node_core_cluster::assignments::Change;
 use shoal_node_core_cluster::lease;
+use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{NodeId, Task, TaskId, TaskState, TaskStatus, Time};
 use shoal_raft_store::State;
 use std::collections::BTreeMap;
@@ -17,6 +19,8 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub struct Agent {
     pub id: NodeId,
+    /// Without one, volumes are not modelled.
+    pub disk: Option<Disk>,
     held: BTreeMap<TaskId, Held>,
     /// Reports that no manager has taken yet: the newest of each task.
     unsent: BTreeMap<TaskId, TaskStatus>,
@@ -33,7 +37,9 @@ struct Held {
     lost: bool,
     /// Was told to stop and takes its time.
     stopping: bool,
-    has_run: bool,
+    container: Option<ContainerStatus>,
+    /// It was rejected because a volume is missing.
+    lacks_volume: bool,
     /// When its lease ends.
     expiry: Option<Time>,
     is_expired: bool,
@@ -56,6 +62,7 @@ impl Agent {
     pub fn new(id: NodeId) -> Self {
         Self {
             id,
+            disk: None,
             held: BTreeMap::new(),
             unsent: BTreeMap::new(),
         }
@@ -80,7 +87,8 @@ impl Agent {
                         next_at: now,
                         listed: true,
                         stopping: false,
-                        has_run: false,
+                        container: task.status.container.clone().filter(|_| self.disk.is_some()),
+                        lacks_volume: false,
                         expiry: None,
                         is_expired: false,
                     };
@@ -124,14 +132,27 @@ impl Agent {
                 (held.is_expired, held.lost, held.next_at) = (true, true, now);
             }
             while held.next_at <= now {
-                let Some((state, after)) = next(held, dice) else {
+                let Some((mut state, after)) = next(held, dice) else {
                     held.next_at = Time(i64::MAX);
                     break;
                 };
                 held.next_at = now.after(after);
                 if state != held.state {
+                    match (&mut self.disk, state) {
+                        (Some(disk), TaskState::Ready) => {
+                            held.lacks_volume = !disk.create(&held.task);
+                            if held.lacks_volume {
+                                state = TaskState::Rejected;
+                            }
+                        }
+                        (Some(disk), TaskState::Starting) => match disk.start(&held.task) {
+                            Some(container) => held.container = Some(container),
+                            None => state = TaskState::Failed,
+                        },
+                        (None, TaskState::Running) => held.container = Some(ContainerStatus::default()),
+                        _ => {}
+                    }
                     held.state = state;
-                    held.has_run |= state == TaskState::Running;
                     self.unsent.insert(id.clone(), status(held, now));
                 }
             }
@@ -189,6 +210,15 @@ impl Agent {
             .iter()
             .filter(|(_, held)| held.state == TaskState::Running && !held.lost)
             .map(|(id, _)| id)
+    }
+
+    /// Tasks whose program may be writing.
+    pub fn containers(&self) -> impl Iterator<Item = &Task> {
+        let started = self
+            .held
+            .values()
+            .filter(|held| has_container(held.state) && !held.lost);
+        started.map(|held| &*held.task)
     }
 
     pub fn held(&self) -> impl Iterator<Item = (&TaskId, &Task, TaskState)> {
@@ -263,8 +293,8 @@ fn status(held: &Held, now: Time) -> TaskStatus {
         timestamp: now,
         message: message.into(),
         err: err.into(),
-        node_fault: held.is_expired && held.state == TaskState::Failed,
-        container: held.has_run.then(Default::default),
+        node_fault: held.lacks_volume || (held.is_expired && held.state == TaskState::Failed),
+        container: held.container.clone(),
         ..Default::default()
     }
 }

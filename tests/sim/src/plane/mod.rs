@@ -6,6 +6,7 @@
 
 pub mod agents;
 pub mod dice;
+pub mod disk;
 pub mod invariants;
 pub mod story;
 mod trace;

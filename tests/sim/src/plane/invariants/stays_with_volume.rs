@@ -1,8 +1,9 @@
 //! A replica with a volume is assigned to the node where it last ran, unless an operator has released it.
 
 use super::{Verdict, changed};
+use shoal_node_core_cluster::volumes::records;
 use shoal_node_core_cluster::{constraint, moves};
-use shoal_raft_objects::{Availability, Node, Task, TaskState, VolumeStorage};
+use shoal_raft_objects::{Availability, CopyState, Node, Task, TaskState, VolumeStorage};
 use shoal_raft_store::State;
 
 pub fn check(before: &State, after: &State) -> Verdict {
@@ -31,6 +32,7 @@ pub fn check(before: &State, after: &State) -> Verdict {
         if let Some(node) = last.and_then(|last| after.node(&last.node_id))
             && node.id != new.node_id
             && !node.holds_volume(&name, VolumeStorage::External)
+            && !is_given_up(before, &name, node)
             && !is_released(after, new, node)
         {
             return Err(format!(
@@ -42,6 +44,17 @@ pub fn check(before: &State, after: &State) -> Verdict {
         }
     }
     Ok(())
+}
+
+/// A move, a removal or a user's choice has ended the copy.
+fn is_given_up(state: &State, name: &str, node: &Node) -> bool {
+    let record = records::get(state, name, &node.id);
+    record.is_some_and(|record| {
+        matches!(
+            record.state,
+            CopyState::Outdated | CopyState::Released | CopyState::Removed
+        )
+    })
 }
 
 fn is_released(state: &State, task: &Task, node: &Node) -> bool {

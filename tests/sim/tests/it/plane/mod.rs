@@ -2,6 +2,7 @@ mod clocks;
 mod huge;
 mod moves;
 mod node_loss;
+mod operators;
 mod random;
 mod rebalance;
 mod restarts;

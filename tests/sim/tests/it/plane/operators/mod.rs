@@ -1,0 +1,274 @@
+//! Generated sequences of what operators do to a stack with data. No container may start on an empty or older copy, no volume may
+//! have two undeclared writers, and a service that does not run says why.
+//!
+//! `SHOAL_SEEDS` and `SHOAL_FIRST_SEED` choose the sequences. One that fails is shrunk before it is shown.
+
+mod commands;
+mod file;
+mod groups;
+mod model;
+
+use commands::Outcome;
+use file::{File, Tool};
+use model::{Model, node};
+use shoal_raft_objects::Availability;
+use shoal_tests_sim::plane::dice::Dice;
+use std::collections::BTreeSet;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+const STEPS: usize = 20;
+const ALL: usize = usize::MAX;
+
+/// Numbers other than counts are those of nodes.
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Deploy(Tool),
+    /// Only so many services are written.
+    InterruptedDeploy(usize),
+    Edit,
+    Regroup,
+    Rename {
+        prune: bool,
+    },
+    Scale(&'static str, u64),
+    Remove,
+    RemoveAndDeploy,
+    RollBack,
+    ComposeUp(usize),
+    ComposeDown,
+    Drain(usize),
+    Evacuate(usize),
+    Move(&'static str, usize),
+    MoveVolume(&'static str, usize),
+    Cancel(&'static str),
+    Restore(&'static str, usize),
+    Prune(usize),
+    Kill(usize),
+    Cut(usize),
+    Heal,
+    NewLeader,
+}
+
+/// A step, and the milliseconds until the next one.
+type Sequence = Vec<(Step, u64)>;
+
+fn generate(dice: &mut Dice) -> (File, Sequence) {
+    let file = File {
+        reads_data: dice.chance(30),
+        has_vpn: dice.chance(30),
+        has_path: dice.chance(15),
+        ..File::default()
+    };
+    let steps = (0..STEPS).map(|at| {
+        let node = 1 + dice.below(3);
+        let role = ["db", "db", "web", "worker"][dice.below(4)];
+        let volume = ["app_data", "app_files"][dice.below(2)];
+        let step = match dice.below(if at == 0 { 6 } else { 36 }) {
+            0..=2 => Step::Deploy(Tool::Shoal),
+            3 => Step::Deploy([Tool::Docker, Tool::Tied(node)][dice.below(2)]),
+            4 => Step::InterruptedDeploy(dice.below(4)),
+            5 => Step::ComposeUp(node),
+            6 => Step::ComposeDown,
+            7 | 8 => Step::Edit,
+            9 => Step::Regroup,
+            10 | 11 => Step::Rename {
+                prune: dice.chance(50),
+            },
+            12 | 13 => Step::Scale(role, dice.below(3) as u64 / 2),
+            14 => Step::Remove,
+            15 | 16 => Step::RemoveAndDeploy,
+            17 => Step::RollBack,
+            18 => Step::Drain(node),
+            19 | 20 => Step::Evacuate(node),
+            21..=23 => Step::Move(role, node),
+            24 | 25 => Step::MoveVolume(volume, node),
+            26 => Step::Cancel(role),
+            27 => Step::Restore(volume, node),
+            28 => Step::Prune(node),
+            29 => Step::Kill(node),
+            30 => Step::Cut(node),
+            31 => Step::NewLeader,
+            _ => Step::Heal,
+        };
+        let longest = [0, 100, 1_000, 5_000, 5_000, 30_000][dice.below(6)];
+        (step, dice.below(longest) as u64)
+    });
+    let steps = steps.collect();
+    (file, steps)
+}
+
+impl Model {
+    fn name_of(&self, role: &str) -> String {
+        if role == "db" {
+            self.file.db().into()
+        } else {
+            format!("app_{role}")
+        }
+    }
+
+    fn perform(&mut self, step: Step) -> Outcome {
+        match step {
+            Step::Deploy(tool) => return self.deploy(tool, false, ALL),
+            Step::InterruptedDeploy(count) => {
+                self.file.version += 1;
+                return self.deploy(Tool::Shoal, true, count);
+            }
+            Step::Edit => {
+                self.file.version += 1;
+                return self.deploy(Tool::Shoal, false, ALL);
+            }
+            Step::Regroup => {
+                self.file.reads_data ^= true;
+                return self.deploy(Tool::Shoal, false, ALL);
+            }
+            Step::Rename { prune } => {
+                self.file.is_renamed ^= true;
+                return self.deploy(Tool::Shoal, prune, ALL);
+            }
+            Step::Scale(role, replicas) => self.scale(&self.name_of(role), replicas),
+            Step::Remove => self
+                .service_names()
+                .iter()
+                .for_each(|name| self.world.remove(name)),
+            Step::RemoveAndDeploy => {
+                self.perform(Step::Remove)?;
+                return self.deploy(Tool::Shoal, false, ALL);
+            }
+            Step::RollBack => self.roll_back(),
+            Step::ComposeUp(at) => return self.compose_up(at),
+            Step::ComposeDown => self.compose = None,
+            Step::Drain(at) => self.set_availability(&node(at), Availability::Drain),
+            Step::Evacuate(at) => return self.evacuate(&node(at), false),
+            Step::Move(role, to) => return self.move_replica(&self.name_of(role), &node(to)).map(drop),
+            Step::MoveVolume(name, to) => {
+                // Sometimes the user names a node with another copy.
+                let stale = self.world.dice.chance(20).then(|| node(to % 3 + 1));
+                let source = stale.or(self.holder(name)).ok_or("no data")?;
+                return self.move_volume(name, &source, &node(to)).map(drop);
+            }
+            Step::Cancel(role) => return self.cancel(&self.name_of(role)),
+            Step::Restore(name, at) => return self.restore(name, &node(at)),
+            Step::Prune(at) => return self.prune(&node(at)),
+            Step::Kill(at) => self.lose(&node(at), true),
+            Step::Cut(at) => self.lose(&node(at), false),
+            Step::Heal => self.heal(),
+            Step::NewLeader => self.world.change_leader(),
+        }
+        Ok(())
+    }
+
+    /// With all nodes back, a deploy that is accepted brings every service up.
+    fn recover(&mut self) -> Outcome {
+        self.compose = None;
+        self.heal();
+        self.run(Duration::from_secs(2));
+        self.run_until(Duration::from_secs(40), |model| !model.is_moving());
+        self.file.version += 1;
+        self.deploy(Tool::Shoal, true, ALL)?;
+        let replicas = self.file.specs(Tool::Shoal).len() - 1;
+        self.run(Duration::from_secs(5));
+        let is_up = self.run_until(Duration::from_secs(120), |model| {
+            model.places().len() == replicas && !model.is_moving()
+        });
+        assert!(is_up, "only these run: {:?}", self.places());
+        self.seen.insert("recovered");
+        Ok(())
+    }
+
+    fn describe(&self) -> String {
+        let state = &self.world.state;
+        let records = state
+            .volumes()
+            .iter()
+            .map(|copy| format!("  {} {}\n", copy.id, copy.state.name()));
+        let tasks = state
+            .tasks()
+            .iter()
+            .filter(|task| !shoal_node_core_cluster::is_over(task))
+            .map(|task| {
+                let status = &task.status;
+                format!(
+                    "  {} on {:?}: {:?}, {:?} {}\n",
+                    task.name(),
+                    task.node_id,
+                    task.desired,
+                    status.state,
+                    status.err
+                )
+            });
+        let moves = shoal_node_core_cluster::moves::statuses(state, None, self.world.now).into_iter();
+        let moves = moves.map(|m| {
+            format!(
+                "  {} {:?} {:?}: {} {}\n",
+                m.replica, m.companions, m.volumes, m.message, m.error
+            )
+        });
+        records.chain(tasks).chain(moves).collect()
+    }
+}
+
+/// What was seen, or the story of a failure.
+fn play(seed: u64, file: &File, steps: &[(Step, u64)]) -> Result<BTreeSet<&'static str>, String> {
+    let (mut model, mut story) = (Model::new(seed, file.clone()), format!("seed {seed}, {file:?}\n"));
+    (model.world.jumble, model.world.leader_deaths) = (10, 3);
+    let played = catch_unwind(AssertUnwindSafe(|| {
+        for (step, pause) in steps {
+            story += &format!("{step:?}");
+            story += &format!(": {:?}, then {pause} ms\n", model.perform(*step));
+            model.run(Duration::from_millis(*pause));
+            model.check();
+        }
+        story += "recovery";
+        story += &format!(": {:?}\n", model.recover());
+        model.check();
+    }));
+    match played {
+        Ok(()) => Ok(model.seen),
+        Err(panic) => {
+            let why = panic.downcast_ref::<String>().map_or("a panic", String::as_str);
+            Err(format!("{story}\n{why}\n{}", model.describe()))
+        }
+    }
+}
+
+/// Leaves out steps for as long as the sequence still fails.
+fn shrink(seed: u64, file: &File, mut steps: Sequence, mut story: String) -> String {
+    loop {
+        let before = steps.len();
+        for at in (0..before).rev() {
+            let fewer = [&steps[..at], &steps[at + 1..]].concat();
+            if let Err(shorter) = play(seed, file, &fewer) {
+                (steps, story) = (fewer, shorter);
+            }
+        }
+        if steps.len() == before {
+            return story;
+        }
+    }
+}
+
+#[test]
+fn no_sequence_loses_a_record_or_adds_a_writer() {
+    const SHRUNK_MAX: usize = 3;
+    let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
+    let (first, count) = (number("SHOAL_FIRST_SEED", 0), number("SHOAL_SEEDS", 30));
+    let (mut seen, mut failed, mut stories) = (BTreeSet::new(), Vec::new(), String::new());
+    for seed in first..first + count {
+        let (file, steps) = generate(&mut Dice::new(seed));
+        match play(seed, &file, &steps) {
+            Ok(more) => seen.extend(more),
+            Err(story) => {
+                failed.push(seed);
+                if failed.len() <= SHRUNK_MAX {
+                    stories += &shrink(seed, &file, steps, story);
+                }
+            }
+        }
+    }
+    assert!(failed.is_empty(), "seeds {failed:?} failed:\n{stories}");
+    assert!(
+        count < 30 || seen.len() == 7,
+        "the sequences did little: {seen:?}"
+    );
+}
