@@ -230,3 +230,17 @@ fn a_container_moves_between_builds_with_its_volume() {
         assert_eq!(ok(from, "volume ls -q"), "");
     }
 }
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn no_user_builds_while_a_manager_would_drop_the_grant() {
+    for builds in [[None, earlier()], [earlier(), None]] {
+        let c = Cluster::form_of_builds(&builds);
+        let host = &c.hosts[usize::from(builds[0].is_some())];
+        let add = "user add ci --role deployer --stack shop --allow-build";
+        let output = shoal_tests_harness::run(host.shoal_command(&[]).args(add.split(' ')));
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success(), "{text}");
+        assert!(text.contains("newer version"), "{text}");
+    }
+}

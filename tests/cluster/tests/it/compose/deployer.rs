@@ -139,6 +139,7 @@ fn a_deployer_deploys_a_project_and_reaches_no_other() {
     services_reach_nothing_foreign(&shop, &id("stacks.invalid/blog/shared-name"));
     admin(&["user", "update", "--allow-build=false", "ci"]);
     shop.refused("stack diff", "--allow-build");
+    shop.ok("stack rm shop");
 }
 
 fn builds_read_nothing_foreign(shop: &Client<'_>, foreign: &str) {
