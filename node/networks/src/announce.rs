@@ -3,8 +3,10 @@
 use crate::driver::Driver;
 use crate::endpoint::Endpoint;
 use crate::overlay::GATEWAY_BRIDGE;
+use crate::request::EndpointRequest;
 use crate::table::{Inner, NetworkTable};
 use shoal_api_backend::{Error, Result};
+use shoal_api_types::labels::ADDRESSES;
 use shoal_node_core_host::netplan::announce::Schedule;
 use shoal_node_drivers_network::{Links, Netns};
 use std::sync::{Arc, Weak};
@@ -17,12 +19,14 @@ const CARRIER_POLLS_MAX: usize = 20;
 
 impl NetworkTable {
     /// Returns at once. The endpoints must be in the table already.
-    pub(crate) fn announce(&self, container: &str, endpoints: &[Endpoint]) {
+    pub(crate) fn announce(&self, container: EndpointRequest<'_>, endpoints: &[Endpoint]) {
         // The cluster writes the neighbour entries of overlay networks, and MAC addresses on their gateway bridge never change.
+        // But that of a fixed address moves between nodes, and the overlay's bridge must learn its new port.
+        let is_fixed = container.of_task && container.config.labels.contains_key(ADDRESSES);
         let needed = |e: &&Endpoint| {
             !e.name.is_empty()
                 && !e.awaits_join()
-                && e.driver != Driver::Overlay
+                && (e.driver != Driver::Overlay || is_fixed)
                 && e.network != GATEWAY_BRIDGE
         };
         for endpoint in endpoints.iter().filter(needed) {
@@ -33,7 +37,7 @@ impl NetworkTable {
             let schedule = schedule.ok().flatten().unwrap_or_default();
             let announcer = Announcer {
                 table: Arc::downgrade(&self.inner),
-                container: container.to_owned(),
+                container: container.id.to_owned(),
                 endpoint: endpoint.clone(),
             };
             self.inner.runtime.spawn(async move {

@@ -64,7 +64,7 @@ impl NetworkTable {
                 .iter()
                 .for_each(|endpoint| self.query_plugin_endpoint(endpoint));
             self.drop_gateway(netns, removed);
-            self.announce(container.id, &[&new[..], &joined].concat());
+            self.announce(container, &[&new[..], &joined].concat());
             Ok(after)
         };
         let result = attach();

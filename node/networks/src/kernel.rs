@@ -43,7 +43,7 @@ impl NetworkTable {
         }
         self.enter_overlays(container.id, &netns, endpoints)?;
         self.sync_names(container, endpoints, Some(netns.clone()), None)?;
-        self.announce(container.id, endpoints);
+        self.announce(container, endpoints);
         if endpoints.iter().any(Endpoint::awaits_join) {
             let extended = self.extend(container, &netns, endpoints, None);
             extended.map_err(|e| e.context("failed to set up container networking"))?;

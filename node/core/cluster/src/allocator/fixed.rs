@@ -122,11 +122,12 @@ pub(super) fn take(
     task: &Task,
     network: &Network,
 ) -> Result<Attachment, String> {
-    let (name, holder) = (&network.spec.annotations.name, task.id.as_str());
-    let fixed = addresses::fixed_on(&task.spec, name);
-    if fixed.all().next().is_none() {
-        return pools.take(network, holder);
-    }
+    let fixed = addresses::fixed_on(&task.spec, &network.spec.annotations.name);
+    let Some(first) = fixed.all().next() else {
+        return pools.take(network, task.id.as_str());
+    };
+    // The MAC address follows from this. With a new one, neighbours would send to the last task until their caches expire.
+    let holder = &first.to_string();
     let may_share = |old: &Task| {
         let is_awaited = task.desired == TaskState::Ready && old.slot == task.slot;
         has_fixed(&old.spec) && (is_awaited || !is_wanted(old) && is_on_lost_node(state, old))

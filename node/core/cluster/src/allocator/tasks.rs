@@ -252,6 +252,7 @@ mod tests {
         for task in tasks {
             assert_eq!(task.status.state, TaskState::Assigned, "{task:?}");
             assert_eq!(task.networks[0].address.to_string(), "10.0.0.2");
+            assert_eq!(task.networks[0].mac, old.networks[0].mac);
             assert_eq!(fixed::yields(&leader.0, task, &"net".into()), task.id == old.id);
         }
     }

@@ -113,15 +113,23 @@ fn a_first_start_has_time_and_its_own_name(c: &Cluster) {
     p.docker("service rm health_never");
 }
 
+/// Returns the successor of the container `old`, which must be reachable before the client's neighbour cache expires.
+fn serves_after(hosts: &[Host], old: &str) -> String {
+    let (_, id) = eventually("a new task", LIMIT, || {
+        container(hosts, "fixed_dns").filter(|(_, id)| id != old)
+    });
+    let script = "for to in 172.28.0.2 [fd00:28::53] dns; do timeout 2 wget -qO- http://$to/; done";
+    eventually(
+        "responses at its fixed addresses",
+        Duration::from_secs(15),
+        || (exec(hosts, "fixed_a", script)? == [id.as_str(); 3].join("\n")).then_some(()),
+    );
+    id
+}
+
 fn a_fixed_address_passes_from_task_to_task(c: &Cluster) {
     let p = project(c, "fixed", FIXED);
-    let serves_after = |old: &str| {
-        eventually("a new task at the fixed addresses", LIMIT, || {
-            let (_, id) = container(&c.hosts, "fixed_dns").filter(|(_, id)| id != old)?;
-            let script = "for to in 172.28.0.2 [fd00:28::53] dns; do timeout 2 wget -qO- http://$to/; done";
-            (exec(&c.hosts, "fixed_a", script)? == [id.as_str(); 3].join("\n")).then_some(id)
-        })
-    };
+    let serves_after = |old: &str| serves_after(&c.hosts, old);
     p.expect(DEPLOY, 0, &["bridge.name", "becomes stop-first"]);
     let first = serves_after("");
     p.edit("compose.yaml", "VERSION: one", "VERSION: two");
@@ -158,6 +166,34 @@ fn a_member_follows_its_owner(c: &Cluster) {
     ));
     let (other, _) = joins_after(&second);
     assert_ne!(other.dir(), host.dir());
+}
+
+#[test]
+#[ignore = "waits for a node's grace period: tests/long stacks"]
+fn a_fixed_address_moves_between_nodes() {
+    let mut c = Cluster::form(1, 1);
+    let p = project(&c, "fixed", FIXED);
+    p.edit(
+        "compose.yaml",
+        "[lan]}",
+        "[lan], deploy: {placement: {constraints: [node.role==manager]}}}",
+    );
+    p.expect(DEPLOY, 0, &[]);
+    let first = serves_after(&c.hosts, "");
+    assert_eq!(container(&c.hosts[1..], "fixed_dns").unwrap().1, first);
+    c.hosts[1].crash();
+    let second = serves_after(&c.hosts[..1], &first);
+    c.hosts[1].start();
+    c.await_ready(2);
+    c.hosts[0].docker_ok(&[
+        "service",
+        "update",
+        "-d",
+        "--constraint-add",
+        "node.role==worker",
+        "fixed_dns",
+    ]);
+    serves_after(&c.hosts, &second);
 }
 
 #[test]
