@@ -6,7 +6,7 @@ use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{eventually, run};
 use std::path::PathBuf;
 
-/// Each start appends a line to the shared volume. `web` also has an anonymous one.
+/// Each start appends a line to the shared volume. `web` also has an anonymous one, and `worker` uses its network namespace.
 const FILE: &str = r#"
 x-quick: &quick
   image: IMAGE
@@ -21,6 +21,7 @@ services:
     <<: *quick
     command: sh -c "echo worker >> /data/log; exec sleep 999"
     volumes: ["data:/data"]
+    network_mode: service:web
   report:
     image: IMAGE
     command: sh -c "echo report >> /data/log; echo report >> /out/log"
@@ -79,7 +80,7 @@ fn a_group_moves_and_is_drained_with_its_data() {
     await_data(&c, home, [1, 1, 1]);
 
     let moved = shoal(&c, &format!("service move app_worker.1 {second}"), true);
-    has(&moved, "app_web.1");
+    has(&moved, "app_web.1: moves with app_worker.1, app_report.1");
     shoal(&c, "service run app_report", true);
     await_data(&c, 1 - home, [2, 2, 2]);
 
