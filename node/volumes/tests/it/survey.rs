@@ -1,6 +1,7 @@
 //! What a node reports to a manager that looks for data.
 
 use crate::Node;
+use shoal_node_core_host::binds;
 use shoal_node_core_host::task::volumes::generated_name;
 use shoal_node_drivers_volumes::Mark;
 use shoal_raft_objects::{FoundVolume, VolumeQuery};
@@ -153,4 +154,16 @@ async fn creations_and_removals_are_signalled_after_a_delay() {
         .await
         .unwrap()
         .unwrap();
+}
+
+#[test]
+fn only_known_network_file_systems_are_external() {
+    let table = "1 0 8:1 / / rw - ext4 /dev/sda1 rw\n\
+                 2 1 0:40 / /mnt/nas rw - autofs systemd-1 rw\n\
+                 3 2 0:41 / /mnt/nas rw shared:3 - nfs4 nas:/export rw\n\
+                 4 1 0:42 / /mnt/gluster rw - fuse.glusterfs a:/v rw\n\
+                 5 1 0:43 / /mnt/pool rw - fuse.mergerfs a:b rw\n";
+    let paths = ["/mnt/nas/db", "/mnt/gluster", "/mnt/pool/db", "/mnt/nas2"];
+    let on_network = paths.map(|path| binds::mounted_at(table, path).unwrap().is_network());
+    assert_eq!(on_network, [true, true, false, false]);
 }
