@@ -44,6 +44,7 @@ mod stats;
 mod stop;
 mod storage_probe;
 mod summary;
+mod task_volumes;
 mod top;
 mod update;
 mod usage;
