@@ -105,20 +105,22 @@ fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<(), Fail
 
 /// Keeps a sequence from passing by refusals and waits alone.
 fn deploy_all(operator: &mut Operator<'_>) -> Result<(), Failure> {
-    let is_deployed = operator.deploy(Tool::Shoal, "--detach --prune")?;
-    if !is_deployed && !operator.has_diverged {
+    let mut is_deployed = operator.deploy(Tool::Shoal, "--detach --prune")?;
+    if !is_deployed && operator.has_diverged {
+        operator.choose_copies()?;
+        is_deployed = operator.deploy(Tool::Shoal, "--detach --prune")?;
+    }
+    if !is_deployed {
         let detail = operator.output.clone();
         return Err(Failure {
             kind: "a deploy on a healthy cluster is refused",
             detail,
         });
     }
-    if is_deployed {
-        // A file without `replicas` keeps the number that a step has set.
-        let all = Role::ALL.map(|role| format!("{}=1", operator.project.service(role)));
-        operator.run(Tool::Docker, &format!("service scale --detach {}", all.join(" ")))?;
-    }
-    operator.settle(!is_deployed)
+    // A file without `replicas` keeps the number that a step has set.
+    let all = Role::ALL.map(|role| format!("{}=1", operator.project.service(role)));
+    operator.run(Tool::Docker, &format!("service scale --detach {}", all.join(" ")))?;
+    operator.settle(false)
 }
 
 fn number<T: std::str::FromStr>(variable: &str, default: T) -> T {

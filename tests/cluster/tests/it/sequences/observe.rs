@@ -35,7 +35,16 @@ fn text(value: &Value) -> &str {
 
 impl Operator<'_> {
     fn get(&self, path: &str) -> Result<Value, String> {
-        match request(&self.cluster.hosts[self.via].socket(), "GET", path, None) {
+        let start = Instant::now();
+        let answer = request(&self.cluster.hosts[self.via].socket(), "GET", path, None);
+        if start.elapsed() > WAIT_MIN {
+            println!(
+                "    GET {path} took {:.0?} on host{}",
+                start.elapsed(),
+                self.via + 1
+            );
+        }
+        match answer {
             Ok(answer) if answer.status == 200 => Ok(answer.json()),
             Ok(answer) => Err(format!("GET {path}: {}", answer.text())),
             Err(error) => Err(format!("GET {path}: {error}")),
@@ -82,9 +91,18 @@ impl Operator<'_> {
         });
         let unavailable = self.unavailable_nodes()?;
         self.unavailable.extend(&unavailable);
+        let writes = |role| self.acks[earlier..].iter().any(|ack| ack.role == role);
+        let both_write = writes(Role::Api) && writes(Role::Worker);
         self.check_records(&sticky)?;
         self.unavailable = unavailable;
         settled?.iter().for_each(|wait| println!("    {wait}"));
+        let [api, worker] = [Role::Api, Role::Worker].map(|role| &self.logs[role as usize].host);
+        if both_write && api != worker && !self.has_diverged {
+            return Err(Failure {
+                kind: "the users of one volume are apart",
+                detail: format!("{api} and {worker}"),
+            });
+        }
         Ok(())
     }
 

@@ -33,7 +33,7 @@ pub struct Operator<'a> {
     pub via: usize,
     /// The nodes that were down or drained when the step began.
     pub unavailable: BTreeSet<usize>,
-    /// A sticky service has left data behind, so a volume may have several copies.
+    /// Data was left behind or deleted, so a volume may have several copies.
     pub has_diverged: bool,
     /// The output of the last command.
     pub output: String,
@@ -245,9 +245,32 @@ impl<'a> Operator<'a> {
             if matches!(kind, Prune::AllVolumes) && held[role as usize] && !self.has_copy(self.via, role) {
                 println!("    the user has deleted the records of {role:?}");
                 self.logs[role as usize].abandon(Records::new());
+                self.has_diverged = true;
             }
         }
         Ok(done)
+    }
+
+    /// Answers the question which copy is current. If the users of one volume were apart, the worker's records are given up.
+    pub fn choose_copies(&mut self) -> Result<(), Failure> {
+        let stack = self.project.stack.clone();
+        self.run(Tool::Shoal, &format!("stack rm {stack}"))?;
+        self.settle(true)?;
+        for (role, volume) in [(Role::Db, "own"), (Role::Api, "common")] {
+            let last = self.host(Place(role, 0));
+            let node = (last..last + 3)
+                .map(|node| node % 3)
+                .find(|node| self.has_copy(*node, role));
+            let Some(node) = node else { continue };
+            self.run(
+                Tool::Shoal,
+                &format!("volume use host{}/{stack}_{volume}", node + 1),
+            )?;
+            if role == Role::Api && !self.has_copy(node, Role::Worker) {
+                self.logs[Role::Worker as usize].abandon(Records::new());
+            }
+        }
+        Ok(())
     }
 
     /// One node at a time, so that the managers keep their quorum.

@@ -77,7 +77,13 @@ pub fn generate(seed: u64, count: usize) -> Vec<Step> {
         let action = if rng.random_range(0..repairs.len() + 3) < repairs.len() {
             repairs.remove(rng.random_range(0..repairs.len()))
         } else {
-            let action = choose(&mut rng);
+            let is_one_down = repairs.iter().any(|repair| matches!(repair, Action::Up));
+            let action = loop {
+                match choose(&mut rng) {
+                    Action::Down(..) if is_one_down => {}
+                    action => break action,
+                }
+            };
             repairs.extend(repair(action));
             action
         };
