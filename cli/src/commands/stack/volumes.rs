@@ -81,6 +81,7 @@ pub async fn print_generated(s: &Session, stack: &Stack, planned: &[PlannedVolum
         print(&[PlannedVolume {
             name: record.name,
             node: record.node,
+            new: true,
             ..PlannedVolume::default()
         }]);
     }

@@ -34,7 +34,7 @@ async fn look(manager: &Manager, at_all: bool) -> Result<()> {
     for (node, query) in survey::of_unconfirmed(&state) {
         super::survey(manager, &query, Some(&node)).await?;
     }
-    for writes in survey::forget_removed_nodes(&manager.ledger.state()).chunks(PROPOSAL_WRITES_MAX) {
+    for writes in survey::forget_unused(&manager.ledger.state()).chunks(PROPOSAL_WRITES_MAX) {
         manager.ledger.write(writes.to_vec()).await?;
     }
     Ok(())

@@ -88,7 +88,11 @@ impl<'a> Replica<'a> {
     pub(super) fn place(&self, name: &VolumeName) -> Place {
         let state = self.state;
         let Some(last) = self.last_node(name) else {
-            return self.choose(copies(state, name));
+            let all = copies(state, name);
+            return match self.adopted_on(name, &all) {
+                Some(node) => Place::Known(node.clone()),
+                None => self.choose(all),
+            };
         };
         let record = records::get(state, &name.at(state, last), last);
         let is_valid = record.is_none_or(|record| {
@@ -107,6 +111,22 @@ impl<'a> Replica<'a> {
             Place::Among(mut nodes) if nodes.len() == 1 => Place::Known(nodes.remove(0)),
             other => other,
         }
+    }
+
+    /// Each node names the anonymous volumes of its last task of a replica, so of new names the newest task's are right.
+    fn adopted_on(&self, name: &VolumeName, all: &[Arc<Volume>]) -> Option<&NodeId> {
+        if !name.generated || all.iter().any(|copy| copy.state != CopyState::Found) {
+            return None;
+        }
+        let tasks = self.state.tasks_of_slot(&self.task.service_id, self.task.slot);
+        let last = tasks
+            .filter(|task| task.status.container.is_some())
+            .max_by(|a, b| by_age(a, b))?;
+        last.status
+            .container
+            .as_ref()?
+            .writes_volume
+            .then_some(&last.node_id)
     }
 
     fn choose(&self, mut all: Vec<Arc<Volume>>) -> Place {

@@ -8,6 +8,7 @@
 //! answers a deploy with a [`plan()`].
 
 mod copies;
+mod inputs;
 mod names;
 mod placement;
 mod plan;

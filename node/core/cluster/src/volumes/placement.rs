@@ -317,10 +317,14 @@ pub(crate) fn preferred(state: &State, task: &Task) -> Vec<Vec<NodeId>> {
         .collect()
 }
 
-/// The nodes where a strict task that nothing binds would find a copy that is not its own, each with the reason.
+/// The nodes where a task that nothing binds would lack its input, or find a copy that is not its own, each with the reason.
 pub(crate) fn excluded(state: &State, task: &Task) -> BTreeMap<NodeId, String> {
     let replica = Replica::of(state, task);
     let mut nodes = BTreeMap::new();
+    if replica.inputs().next().is_some() {
+        let all = state.nodes().iter();
+        nodes.extend(all.filter_map(|node| Some((node.id.clone(), replica.missing_input(&node.id)?))));
+    }
     for name in replica.names().iter().filter(|_| replica.is_strict()) {
         for copy in copies(state, name) {
             let advice = match copy.state {

@@ -10,7 +10,7 @@ use crate::scheduler::filter::Pipeline;
 use crate::scheduler::{Load, load_of, load_without};
 use crate::task::occupies;
 use shoal_api_types::labels::{ServiceOptions, VOLUME_AFFINITY};
-use shoal_api_types::swarm::{PlannedVolume, VolumeFinding, VolumePlan, VolumePlanRequest};
+use shoal_api_types::swarm::{ModeKind, PlannedVolume, VolumeFinding, VolumePlan, VolumePlanRequest};
 use shoal_raft_objects::{CopyState, Node, NodeId, NodeState, Now, Proposal, ServiceSpec, Task, TaskState};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -84,6 +84,7 @@ pub fn plan(
     members
         .iter()
         .for_each(|member| planner.judge(draft.state(), member));
+    planner.note_other_services(draft.state());
     let volumes = planner
         .volumes
         .into_iter()
@@ -315,7 +316,8 @@ impl Planner<'_> {
             .flatten()
             .for_each(|task| add(&mut load, task));
         group.iter().all(|member| {
-            let admits = Pipeline::new(&member.task).admits(node, &load);
+            let admits = Pipeline::new(&member.task).admits(node, &load)
+                && member.replica(state).missing_input(&node.id).is_none();
             add(&mut load, &member.task);
             admits
         })
@@ -351,6 +353,14 @@ impl Planner<'_> {
         let binding = replica.locate();
         if let Some(binding) = &binding {
             self.judge_binding(member, binding);
+            if let [node] = &binding.nodes[..]
+                && let Some(missing) = replica.missing_input(&node.id)
+            {
+                self.notes.insert(finding(
+                    member,
+                    format!("{missing}, and none where the service runs: {binding}"),
+                ));
+            }
         }
         for name in replica.names().iter().filter(|name| name.mounted) {
             let place = replica.place(name);
@@ -396,6 +406,47 @@ impl Planner<'_> {
                     .entry(key)
                     .or_default()
                     .insert(member.spec.name.clone());
+            }
+        }
+    }
+
+    /// Notes on the services that are no members: global ones that mount a member's volume, and pruned ones that leave data.
+    fn note_other_services(&mut self, state: &State) {
+        let names: BTreeSet<&str> = self.volumes.keys().map(|(name, ..)| name.as_str()).collect();
+        let mut note = |service: &ServiceSpec, message| {
+            let service = service.name.clone();
+            self.notes.insert(VolumeFinding { service, message });
+        };
+        let services = self.request.services.iter();
+        for spec in services.filter(|spec| matches!(spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob))
+        {
+            if let Some(name) = super::sources(&spec.task_template).find(|name| names.contains(name)) {
+                note(
+                    spec,
+                    format!(
+                        "the service is global, so on all nodes but one it sees another, empty volume {name}"
+                    ),
+                );
+            }
+        }
+        let Some(first) = self.request.services.first() else {
+            return;
+        };
+        for pruned in &self.request.pruned {
+            let prefix = format!("{pruned}.");
+            for copy in state
+                .volumes()
+                .with_prefix(&prefix)
+                .filter(|copy| copy.state == CopyState::Current)
+            {
+                note(
+                    first,
+                    format!(
+                        "no service will have the data of {pruned}'s anonymous volume: to keep using it, mount the external volume {} of {}",
+                        copy.name,
+                        describe(state, copy)
+                    ),
+                );
             }
         }
     }

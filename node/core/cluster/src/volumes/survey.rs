@@ -31,6 +31,7 @@ pub fn of_services<'a>(
                 break;
             }
             services.extend(replica.generates_names().then(|| spec.name.clone()));
+            names.extend(replica.inputs().map(str::to_owned));
             // A name with the node in it is found by the nodes' regular reports.
             names.extend(
                 replica
@@ -85,10 +86,22 @@ pub fn of_unconfirmed(state: &State) -> BTreeMap<NodeId, VolumeQuery> {
     queries
 }
 
-/// Deletes the records of removed nodes, except those of data that was in use: only a user gives that up.
-pub fn forget_removed_nodes(state: &State) -> Vec<Write> {
+/// Deletes the records of removed nodes, except those of data that was in use: only a user gives that up. Also deletes those
+/// of paths that were only found and that no service names any more.
+pub fn forget_unused(state: &State) -> Vec<Write> {
+    let mounts = state
+        .services()
+        .iter()
+        .flat_map(|service| service.spec.task_template.mounts());
+    let named: BTreeSet<&str> = mounts.map(|mount| mount.source.trim_end_matches('/')).collect();
+    let is_unnamed = |record: &Volume| {
+        record.name.starts_with('/')
+            && matches!(record.state, CopyState::Found | CopyState::External)
+            && !named.contains(record.name.as_str())
+            && state.clock().since(record.meta.changed) > RESERVATION
+    };
     let gone = state.volumes().iter().filter(|record| {
-        state.node(&record.node).is_none()
+        (state.node(&record.node).is_none() || is_unnamed(record))
             && record.state != CopyState::Current
             && users(state, record).next().is_none()
     });
@@ -132,7 +145,12 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
         {
             match found.get(name) {
                 Some(found) => match before_rejoining(state, node, found) {
-                    Some(old) => writes.extend(records::hand_over(state, (name, &old.node), (name, node))),
+                    Some(old) => {
+                        let mut new = changed(state, name, node, CopyState::Current);
+                        new.last_user.clone_from(&old.last_user);
+                        writes.extend(records::mark(state, name, &old.node, CopyState::Removed));
+                        writes.extend(records::store(state, new));
+                    }
                     None => writes.extend(present(state, node, found)),
                 },
                 None => writes.extend(absent(state, name, node)),

@@ -361,6 +361,23 @@ fn volumes_on_two_nodes_stop_a_strict_service() {
 }
 
 #[test]
+fn a_reader_runs_where_its_path_has_files() {
+    let mut world = World::new();
+    let mut reader = spec("reader", STRICT, "/srv/media", 2);
+    reader.labels.insert("shoal.compose".into(), "true".into());
+    reader
+        .task_template
+        .container_spec
+        .as_mut()
+        .expect("a container")
+        .mounts[0]
+        .read_only = true;
+    world.find("/srv/media", &["n3"]);
+    world.deploy(reader);
+    assert_eq!(world.places("reader"), "n3 n3");
+}
+
+#[test]
 fn system_paths_hold_no_data() {
     for path in [
         "/",
@@ -376,7 +393,7 @@ fn system_paths_hold_no_data() {
         "/var/lib/postgresql",
         "/var/lib/docker-data",
         "/tmp/project/data",
-        "/etcd",
+        "/etc/letsencrypt",
     ] {
         assert!(!super::is_system_path(path), "{path}");
     }
