@@ -46,6 +46,7 @@ async fn roll_back(s: &Session, m: &ArgMatches, stack: &str, lock: &Lock) -> Res
             .iter()
             .map(|undo| Watched::new(&undo.spec.name, !undo.is_previous()));
         watch::until_ready(s, m, stack, watched.collect(), false).await?;
+        super::files::print_warnings(s, stack).await;
         println!("Stack {stack} is rolled back");
     }
     Ok(0)

@@ -14,7 +14,7 @@ use shoal_api_client::{Body, Target, query};
 use shoal_api_types::Timestamp;
 use shoal_api_types::event::EventMessage;
 use shoal_node_core_compose::project_files::{ENTRIES_MAX, PathKind};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
@@ -29,8 +29,8 @@ pub struct ComposeUse {
     is_local: bool,
     /// The writable binds of Compose's containers.
     bound: BTreeSet<PathBuf>,
-    /// The volumes that bind a path: name and path.
-    devices: BTreeSet<(String, String)>,
+    /// The path that each volume binds, perhaps in another checkout.
+    pub devices: BTreeMap<String, String>,
     /// When the project's containers existed, in nanoseconds, as far as the node's events reach back.
     ran: Option<RangeInclusive<i64>>,
 }
@@ -77,7 +77,10 @@ impl ComposeUse {
         self.bound = binds.map(|mount| mount["Source"].text().into()).collect();
         let volumes: Json = s.client.get("/volumes").await?;
         let volumes = volumes["Volumes"].as_array().into_iter().flatten();
-        let devices = volumes.filter(|volume| volume["Options"]["device"].is_string());
+        let devices = volumes.filter(|volume| {
+            volume["Options"]["o"].text().contains("bind")
+                && volume["Options"]["device"].text().starts_with('/')
+        });
         self.devices = devices
             .map(|volume| {
                 (
@@ -111,10 +114,8 @@ impl ComposeUse {
         Ok(())
     }
 
-    pub fn has_data(&self, source: &str, volume: Option<&str>, kind: PathKind) -> bool {
-        if self.bound.contains(Path::new(source))
-            || volume.is_some_and(|name| self.devices.contains(&(name.into(), source.into())))
-        {
+    pub fn has_data(&self, source: &str, kind: PathKind) -> bool {
+        if self.bound.contains(Path::new(source)) {
             return true;
         }
         match self.is_local {

@@ -154,8 +154,15 @@ impl Files for Client {
         let requested = self
             .project_path(source)
             .is_some_and(|path| self.in_place.contains(&path));
-        (requested || self.used.has_data(source, volume, self.kind(source))).then(|| OnNode {
+        let own = (requested || self.used.has_data(source, self.kind(source))).then(|| {
+            let path = normalized(&self.packer.directory.join(source));
+            path.to_string_lossy().into_owned()
+        });
+        Some(OnNode {
             node_id: self.used.node_id.clone(),
+            path: volume
+                .and_then(|name| self.used.devices.get(name).cloned())
+                .or(own)?,
             requested,
         })
     }

@@ -22,7 +22,7 @@ const REMEDY: &str = "remove it, or list it in .shoalignore";
 const EPOCH: u64 = 1_577_836_800;
 
 pub struct Packer {
-    directory: PathBuf,
+    pub directory: PathBuf,
     ignored: Patterns,
 }
 

@@ -120,10 +120,7 @@ async fn confirm(m: &ArgMatches, archives: &[&Archive]) -> Result<()> {
 }
 
 /// Only the node knows what a task has changed in a volume.
-pub async fn print_warnings(s: &Session, stack: &str, outbox: &Outbox) {
-    if outbox.archives.is_empty() {
-        return;
-    }
+pub async fn print_warnings(s: &Session, stack: &str) {
     let tasks = api::up_to_date_tasks(s, stack).await.unwrap_or_default();
     let mut newest = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.status.container_status.is_some()) {

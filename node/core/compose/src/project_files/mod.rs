@@ -38,6 +38,8 @@ pub enum PathKind {
 
 pub struct OnNode {
     pub node_id: String,
+    /// The source, or the device that the volume has on the node.
+    pub path: String,
     /// The user said so.
     pub requested: bool,
 }

@@ -9,6 +9,7 @@ use crate::{Finding, Findings, STACK_LABEL, Service};
 use shoal_api_types::labels::PROJECT_FILES;
 use shoal_api_types::mount::{ImageOptions, Mount, MountType, VolumeOptions};
 use shoal_api_types::swarm::ServiceSpec;
+use shoal_node_core_cluster::volumes::is_system_path;
 use shoal_node_core_host::binds::clean;
 use shoal_node_core_host::project_files::{self, NO_FILES, Reference, TOP};
 use std::collections::BTreeMap;
@@ -307,11 +308,15 @@ impl<'a> Writer<'a> {
         )) = self.places.holder(&bind.path)
         {
             user.ties.push(format!("node.id=={id}"));
-        } else if let Some(last) = user.deployed.and_then(|old| constraints(old).last()) {
-            // A record holds a writer. Only the constraint of an earlier `--data-node` holds a reader.
-            let is_tie = last.starts_with("node.id==")
-                || (last.starts_with("node.hostname==") && !self.places.is_written(&bind.path));
-            user.ties.extend(is_tie.then(|| last.clone()));
+        } else {
+            // Without a record of the path, only the constraint of an earlier `--data-node` holds the service.
+            let has_record =
+                self.places.is_written(&bind.path) && bind.declared().is_none() && !is_system_path(&host);
+            let is_tie = |rule: &&String| {
+                rule.starts_with("node.id==") || (rule.starts_with("node.hostname==") && !has_record)
+            };
+            let old = user.deployed.map_or(&[][..], constraints);
+            user.ties.extend(old.iter().rfind(is_tie).cloned());
         }
         match old {
             Some(old) if old.source == bind.mount.source && bound_device(&old).is_some() => Mount {

@@ -5,7 +5,6 @@
 
 use super::paths::{self, ancestors, inside, overlap};
 use super::{Files, PathKind};
-use crate::groups::bound_device;
 use crate::{Cluster, Stack};
 use shoal_api_types::mount::{Mount, MountType};
 use shoal_api_types::swarm::{CopyState, ServiceSpec, VolumeRecord};
@@ -19,14 +18,19 @@ pub struct Bind {
     pub mount: Mount,
 }
 
+/// Compose leaves a relative `device` as it is, unless the volume names the driver `local`.
 pub fn bound_path(mount: &Mount) -> Option<String> {
-    match mount.kind {
-        MountType::Bind => Some(mount.source.clone()),
-        _ => Some(paths::join(
-            bound_device(mount)?,
-            &mount.volume_options.as_ref()?.subpath,
-        )),
+    if mount.kind == MountType::Bind {
+        return Some(mount.source.clone());
     }
+    let volume = mount.volume_options.as_ref()?;
+    let options = &volume.driver_config.as_ref()?.options;
+    let is_bind = options
+        .get("o")?
+        .split(',')
+        .any(|option| matches!(option, "bind" | "rbind"));
+    let device = options.get("device").filter(|_| is_bind)?;
+    Some(paths::join(device, &volume.subpath))
 }
 
 impl Bind {
@@ -114,7 +118,15 @@ impl<'a> Places<'a> {
             let place = match (places.recorded_path(&stack.name, bind, &records), on_node) {
                 (Some(path), _) if !is_requested => Place::Host { path, node_id: None },
                 (_, Some(found)) => Place::Host {
-                    path: bind.source.clone(),
+                    path: match bind
+                        .mount
+                        .volume_options
+                        .as_ref()
+                        .filter(|_| found.path != bind.source)
+                    {
+                        Some(volume) => paths::join(&found.path, &volume.subpath),
+                        None => found.path,
+                    },
                     node_id: Some(found.node_id),
                 },
                 _ => continue,
@@ -155,7 +167,7 @@ impl<'a> Places<'a> {
             .iter()
             .flat_map(|spec| spec.task_template.mounts().map(move |mount| (spec, mount)));
         let found = mounts.filter_map(|(spec, mount)| {
-            let host = bound_path(mount)?;
+            let host = bound_path(mount).filter(|path| path.starts_with('/'))?;
             let is_same = spec.name == service && mount.target == bind.mount.target;
             let fits = paths::fits(&host, &bind.path) || (is_same && bind.path.ends_with('.'));
             let is_it = host == bind.source || (fits && !self.absolute.contains(&mount.source));

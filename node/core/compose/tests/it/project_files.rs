@@ -55,6 +55,7 @@ impl Files for Client {
     fn on_node(&self, source: &str, _: Option<&str>) -> Option<OnNode> {
         (source == self.on_node).then(|| OnNode {
             node_id: "b".into(),
+            path: source.into(),
             requested: false,
         })
     }
