@@ -46,7 +46,7 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
         return Ok(0);
     }
     let ready = watch::until_ready(s, m, &stack.name, watched, on(m, "quiet")).await;
-    files::print_warnings(s, &stack.name, &outbox).await;
+    files::print_warnings(s, &stack.name).await;
     ready?;
     if !on(m, "quiet") {
         volumes::print_generated(s, &stack, &planned).await;
@@ -214,6 +214,10 @@ async fn write_services(
         manage::await_stopped(s, &stack.name, blocks).await?;
     }
     for step in &plan.steps {
+        // A job that was waiting for its dependencies may have started during the writes.
+        if step.spec.mode.is_job() && matches!(step.action, Action::RunAgain | Action::Retry) {
+            watch::until_jobs_end(s, m, &stack.name, &[step.spec.name.clone()].into()).await?;
+        }
         if step.action != Action::Keep && written.insert(step.spec.name.clone()) {
             say(m, diff::headline(step));
         }

@@ -13,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 
 const WAIT_INTERVAL: Duration = Duration::from_millis(500);
 /// A lock that cannot be released expires.
-const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Clone)]
 pub struct Lock {

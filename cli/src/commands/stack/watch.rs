@@ -99,7 +99,7 @@ pub async fn until_jobs_end(
         let name = &job.spec.name;
         if super::timeout(m).is_some_and(|timeout| began.elapsed() >= timeout) {
             bail!(
-                "the job {name} is still running, and no service was changed: wait for it, or end it with `shoal service rm {name}`"
+                "the job {name} is still running: repeat the command when it has ended, or end it with `shoal service rm {name}`"
             );
         }
         if announced != *name {

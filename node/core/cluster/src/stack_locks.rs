@@ -68,6 +68,12 @@ impl StackLocks {
             }
             _ => now.after(STACK_LOCK_LEASE),
         };
+        // A renewal that was on its way must not undo the release.
+        let token = if action == LockAction::Release {
+            String::new()
+        } else {
+            token
+        };
         let holder = holder.replace(char::is_control, " ");
         self.locks.insert(stack.into(), Lock { token, holder, until });
         if self.locks.len() > LOCKS_MAX
@@ -115,6 +121,7 @@ mod tests {
             (1, 18, "b", Wait, true),
             (1, 19, "b", Release, true),
             (1, 19, "a", Renew, false),
+            (1, 19, "b", Renew, false),
             (1, 19, "c", Wait, true),
         ]);
     }

@@ -27,9 +27,8 @@ fn restarts(project: &Project<'_>, services: &[Service]) {
             .map(|service| service.key.as_str()),
     );
     if !keys.is_empty() {
-        project.root.get("services").note(format!(
-            "without `restart`, a task starts again even after exit status 0, unlike under Compose ({keys}): set restart: \"no\" \
-             to run it once"
+        project.root.at("services.*.restart").note(format!(
+            "without it a task starts again even after exit status 0, unlike under Compose ({keys}): set \"no\" to run it once"
         ));
     }
 }

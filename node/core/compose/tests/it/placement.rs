@@ -191,6 +191,20 @@ fn replicas_that_have_a_copy_each_keep_it() {
 }
 
 #[test]
+fn a_new_volume_cannot_join_data_of_two_nodes() {
+    let (cluster, stack) = (
+        cluster(),
+        stack(&format!("a: {{image: i, {V}}}, b: {{image: i, {V}}}")),
+    );
+    for (second, new, refusals, notes) in [("a", true, 0, 0), ("b", true, 1, 0), ("b", false, 0, 1)] {
+        let line = |(service, node)| json!({"Name": "p_v", "Node": node, "New": new, "Services": [service]});
+        let planned = from_value(json!({"Volumes": ([("p_a", "a"), ("p_b", second)].map(line))})).unwrap();
+        let found = volumes::findings(&plan(&stack, &cluster, &[], false), &planned);
+        assert_eq!((found.refusals.len(), found.notes.len()), (refusals, notes));
+    }
+}
+
+#[test]
 fn older_managers_get_only_what_needs_no_group() {
     let older = |file: &str| {
         let mut stack = stack(file);
