@@ -258,6 +258,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
             launcher,
             networks: networks.clone(),
             volumes: volumes.clone(),
+            images: images.clone(),
             views: views.clone(),
             events: events.clone(),
             preparer: Arc::new(preparer),

@@ -7,6 +7,7 @@ use super::{Containers, image_config, mounts};
 use crate::blocking::blocking;
 use crate::error::{Result, invalid, io};
 use crate::roots::Roots;
+use crate::project_files;
 use crate::state::{MountRecord, Record, Registry, Run, attributes};
 use crate::volumes::{Fill, VolumeTable};
 use crate::{clock, files, ids};
@@ -103,6 +104,7 @@ impl Creator {
         }
         let image = image_id.as_ref().unwrap_or(&config.image);
         let image = crate::images::find_for(&self.images, image, platform.as_ref())?;
+        project_files::refuse_to_run(&image)?;
         warnings.extend(crate::images::admit(&self.trust, &config.image, &image).await?);
         if platform.is_none() {
             warnings.extend(crate::images::foreign(&image));
@@ -283,7 +285,9 @@ impl Creator {
         layer?;
         for mount in record.mounts.iter().filter(|m| !m.layer.is_empty()) {
             let image = crate::images::find(&self.images, &mount.image)?;
-            crate::images::admit(&self.trust, &mount.point.name, &image).await?;
+            if !project_files::are_own(record, &image) {
+                crate::images::admit(&self.trust, &mount.point.name, &image).await?;
+            }
             let layer = self.images.prepare(&mount.layer, &image).await;
             layer.map_err(crate::images::error)?;
         }
@@ -296,6 +300,7 @@ impl Creator {
         }
         crate::rootfs::make_working_dir(&self.roots, record).await;
         if !fill.is_empty() {
+            project_files::prepare_copy_up(&self.images, &self.volumes, record).await?;
             let tmp = self.actors.directories.tmp.clone();
             crate::volumes::fill(&self.volumes, &self.roots.of(record)?, fill, tmp).await?;
         }
