@@ -47,6 +47,11 @@ pub(crate) fn obstacle(state: &State, task: &Task, node: &NodeId) -> Option<Stri
     })
 }
 
+/// A task that is shut down while it waits has a state past `Assigned` too, but never had its volumes.
+fn was_admitted(task: &Task) -> bool {
+    is_assigned(task) && (task.status.state != TaskState::Shutdown || task.status.container.is_some())
+}
+
 impl<'a> Replica<'a> {
     /// The first task on `node` that `counts` and that may not write together with this replica.
     pub(super) fn rival(&self, node: &NodeId, counts: impl Fn(&Task) -> bool) -> Option<Rival<'a>> {
@@ -108,10 +113,10 @@ impl<'a> Replica<'a> {
     /// Whether `task` is the last of its replica that got a node, and is not being removed.
     fn is_last(&self, task: &Task) -> bool {
         let mut all = replica_tasks(self.state, task);
-        is_assigned(task)
+        was_admitted(task)
             && task.desired != TaskState::Remove
             && !all.any(|other| {
-                is_assigned(other) && other.desired != TaskState::Remove && by_age(other, task).is_gt()
+                was_admitted(other) && other.desired != TaskState::Remove && by_age(other, task).is_gt()
             })
     }
 
@@ -142,7 +147,7 @@ impl<'a> Replica<'a> {
             name.is_among(&self.written(task))
                 && self.is_last(task)
                 && replica_tasks(state, other.task).any(|theirs| {
-                    is_assigned(theirs)
+                    was_admitted(theirs)
                         && theirs.node_id == task.node_id
                         && name.is_among(&other.written(theirs))
                 })

@@ -272,3 +272,16 @@ fn no_sequence_loses_a_record_or_adds_a_writer() {
         "the sequences did little: {seen:?}"
     );
 }
+
+#[test]
+fn tasks_that_only_waited_have_shared_nothing() {
+    let steps = [
+        (Step::Deploy(Tool::Shoal), 4_000),
+        (Step::Rename { prune: true }, 0),
+        (Step::InterruptedDeploy(1), 5_000),
+        (Step::Rename { prune: false }, 500),
+        (Step::Deploy(Tool::Docker), 5_000),
+        (Step::Deploy(Tool::Tied(1)), 5_000),
+    ];
+    play(352, &File::default(), &steps).unwrap_or_else(|story| panic!("{story}"));
+}
