@@ -128,6 +128,10 @@ impl Log {
         self.replaced.extend(std::mem::replace(&mut self.acked, records));
     }
 
+    pub fn abandon_writer(&mut self) {
+        self.abandoned.extend(self.acked.last().cloned());
+    }
+
     /// The user has asked for a loss: the file continues from `records`, whatever they are.
     pub fn abandon(&mut self, records: Records) {
         self.abandoned.extend(std::mem::replace(&mut self.acked, records));

@@ -91,6 +91,8 @@ impl Operator<'_> {
         });
         let unavailable = self.unavailable_nodes()?;
         self.unavailable.extend(&unavailable);
+        // Includes the last records of tasks that the final attempt found stopped.
+        self.acks.extend(self.pipe.take());
         let writes = |role| self.acks[earlier..].iter().any(|ack| ack.role == role);
         let both_write = writes(Role::Api) && writes(Role::Worker);
         self.check_records(&sticky)?;
@@ -119,7 +121,8 @@ impl Operator<'_> {
     ) -> Result<Vec<String>, String> {
         let (tasks, nodes) = (self.get("/tasks")?, self.nodes()?);
         let is_on = |task: &Value, node: &Value| task["NodeID"] == node["ID"];
-        let reachable = items(&tasks).filter(|task| !self.down.is_some_and(|down| is_on(task, &nodes[down])));
+        let is_out_of_reach = |task: &Value| self.down.is_some_and(|down| is_on(task, &nodes[down]));
+        let reachable = items(&tasks).filter(|task| !is_out_of_reach(task));
         let running: Vec<_> = reachable
             .filter(|task| task["Status"]["State"] == "running")
             .collect();
@@ -154,6 +157,14 @@ impl Operator<'_> {
             if service["Spec"]["Mode"]["Replicated"]["Replicas"] == 0
                 || running.iter().any(|task| task["ServiceID"] == service["ID"])
             {
+                continue;
+            }
+            // A task outlives its daemon, and is not replaced for a minute.
+            if items(&tasks).any(|task| {
+                task["ServiceID"] == service["ID"]
+                    && is_out_of_reach(task)
+                    && writers.contains(text(&task["ID"]))
+            }) {
                 continue;
             }
             let replica = &explanation["Waiting"][0];

@@ -221,6 +221,10 @@ impl<'a> Operator<'a> {
         );
         let done = self.run(Tool::Shoal, &line)?;
         if done {
+            // A task on a node that is down may still write to the copy that the user has now replaced.
+            if self.down == Some(self.host(Place(Role::Db, 0))) {
+                self.logs[Role::Db as usize].abandon_writer();
+            }
             self.logs[Role::Db as usize].restore(self.backup.clone().unwrap_or_default());
         }
         self.scale(Role::Db, 1)?;
