@@ -107,6 +107,7 @@ impl<V: Volume> Merge<'_, V> {
         let mut conflicts = self.removals(&mut plan)?;
         let removed: BTreeSet<String> = plan.remove.iter().cloned().collect();
         let (mut made, mut new_binaries) = (BTreeSet::new(), BTreeSet::new());
+        let mut databases = BTreeMap::new();
         for (path, new) in self.new {
             let (old, is_root) = (self.sent.get(path), path == self.root);
             if old == Some(new) && !is_root {
@@ -117,6 +118,22 @@ impl<V: Volume> Merge<'_, V> {
                 true => None,
                 false => self.volume.entry(path)?,
             };
+            // Such as the write-ahead log of the client's copy of a database.
+            let is_unwritten = found
+                .as_ref()
+                .is_none_or(|found| old.is_some_and(|old| found.same_content(old)));
+            if new.binary && !is_root && is_unwritten && !old.is_some_and(|old| old.same_content(new)) {
+                let is_database = match databases.get(parent(path)) {
+                    Some(known) => *known,
+                    None => self.has_changed_binary(parent(path))?,
+                };
+                databases.insert(parent(path), is_database);
+                if is_database {
+                    new_binaries.insert(parent(path));
+                    plan.kept.push(path.clone());
+                    continue;
+                }
+            }
             let mut write = |attributes| {
                 plan.write.push((path.clone(), attributes));
                 made.extend(new.is_directory().then_some(path.as_str()));
@@ -220,6 +237,25 @@ impl<V: Volume> Merge<'_, V> {
             }
         }
         Ok(conflicts)
+    }
+
+    /// Whether a task has changed a binary file that was sent to this directory.
+    fn has_changed_binary(&self, directory: &str) -> io::Result<bool> {
+        let prefix = format!("{directory}/");
+        let below = self
+            .sent
+            .range(prefix.clone()..)
+            .take_while(|(path, _)| path.starts_with(&prefix));
+        for (path, old) in below.filter(|(path, old)| old.binary && parent(path) == directory) {
+            if self
+                .volume
+                .entry(path)?
+                .is_some_and(|found| !found.same_content(old))
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Whether no task has added or changed anything in a directory.

@@ -9,6 +9,7 @@ use futures_util::{StreamExt, stream};
 use shoal_api_backend::{BoxStream, Bytes, Class, VolumeData};
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
 use shoal_node_core_host::lifecycle::Phase;
+use shoal_node_core_host::project_files::TOP;
 use shoal_node_drivers_archive as archive;
 use shoal_node_drivers_volumes::{Mark, Staged};
 use std::collections::BTreeMap;
@@ -151,6 +152,16 @@ impl VolumeTable {
     ) -> Result<()> {
         let old_labels = self.replaceable(name, replace)?.map(|old| old.labels);
         self.check_not_pending(name)?;
+        if old_labels
+            .as_ref()
+            .is_some_and(|labels| labels.contains_key(shoal_api_types::labels::PROJECT_FILES))
+            && staged.path().join(TOP).symlink_metadata().is_err()
+        {
+            return Err(Error::invalid(format!(
+                "it holds a project's folder as {TOP:?}, which the archive lacks: pack the folder with \
+                 `tar -C FOLDER --transform 's,^\\.,{TOP},S' -cf FILE .`"
+            )));
+        }
         let is_new = old_labels.is_none();
         self.driver()
             .publish(staged, old_labels.unwrap_or(labels), None)

@@ -121,6 +121,16 @@ fn two_databases_are_never_mixed() {
 }
 
 #[test]
+fn no_binary_file_joins_a_database_that_a_task_changed() {
+    let volume = Volume::new();
+    volume.deploy("db=~1");
+    volume.task_writes("db=~task");
+    let before = volume.files();
+    assert!(volume.deploy("db=~1 db-wal=~2").contains("db-wal"));
+    assert_eq!(volume.files(), before);
+}
+
+#[test]
 fn a_checkout_without_the_data_deletes_none() {
     for (sent, written, other) in [
         ("a=1 b=~1", "", ""),

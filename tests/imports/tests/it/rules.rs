@@ -121,6 +121,10 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "a large archive that a user may look for: FILE.part until it is whole",
             ),
             (
+                "node/seeding/src/",
+                "files in a volume that tasks can change, so each is reached by descriptor",
+            ),
+            (
                 "node/conditions/src/disk.rs",
                 "a test write, whose duration shows whether the disk hangs",
             ),
