@@ -11,6 +11,8 @@ x-client: &client
   environment:
     PGHOST: db
   secrets: [db_password]
+  # They inherit the image's VOLUME, and keep nothing in it.
+  x-shoal: {volumes: {affinity: none}}
   depends_on:
     migrate: {condition: service_completed_successfully}
 
@@ -28,9 +30,6 @@ services:
       interval: 2s
       start_period: 2m
       start_interval: 1s
-    deploy:
-      labels:
-        shoal.volumes.affinity: strict
 
   # Others wait for its completion, which makes it a job.
   migrate:

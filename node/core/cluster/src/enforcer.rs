@@ -25,7 +25,7 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template) {
         Some(StopReason::Constraints)
-    } else if crate::moves::evicts(state, task) || crate::volumes::is_outdated(state, task) {
+    } else if crate::moves::evicts(state, task) || crate::volumes::is_misplaced(state, task) {
         Some(StopReason::Moved)
     } else if is_unstarted
         && task.slot != 0

@@ -9,6 +9,7 @@ mod logs;
 mod moves;
 mod networks;
 mod node;
+mod project_files;
 mod secrets_and_configs;
 mod service;
 mod service_actions;

@@ -1,11 +1,10 @@
 //! Keeps a stack's project files on several nodes, so that the loss of one strands no service.
 
+use super::Resolver;
 use super::queries::{query, request};
-use crate::control::Control;
 use crate::feature_level::{self, Scope};
 use crate::ledger::Ledger;
-use async_trait::async_trait;
-use shoal_api_backend::{Class, Error, ProjectFiles, Result};
+use shoal_api_backend::{Class, Error, Result};
 use shoal_api_types::swarm::ProjectFileCopies;
 use shoal_api_wire::dispatcher::ImageQueryKind::{Fetch, Local};
 use shoal_node_core_cluster::images::{nodes_to_query, standby_nodes};
@@ -19,64 +18,58 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const COPY_TIMEOUT: Duration = Duration::from_secs(15);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-#[async_trait]
-impl ProjectFiles for Control {
-    async fn replicate_project_files(&self, stack: &str, digest: &str) -> Result<ProjectFileCopies> {
-        let id = Reference::new(stack, digest).map_err(Error::invalid)?.image_id();
-        let resolver = &self.manager.images;
-        require_level(&resolver.ledger).await?;
-        let state = resolver.ledger.state();
-        let ask = async |kind, nodes: &[NodeId]| {
-            let nodes = nodes.iter().map(ToString::to_string).collect();
-            query(resolver, &request(kind, &id, nodes, QUERY_TIMEOUT)).await
-        };
-        let nodes: Vec<NodeId> = nodes_to_query(&state, &id)
-            .iter()
-            .map(|node| node.id.clone())
-            .collect();
-        let reports = ask(Local, &nodes).await;
-        let holders = reports.iter().filter(|(_, report)| !report.images.is_empty());
-        let is_offered = holders.clone().any(|(_, report)| !report.private);
-        let mut holders: Vec<NodeId> = holders.map(|(node, _)| node.clone()).collect();
-        if holders.is_empty() {
-            return Err(Error::new(
-                Class::NotFound,
-                format!("no node has the project files {digest}"),
-            ));
-        }
-        let mut warnings = Vec::new();
-        let mut pending = Vec::new();
-        if is_offered {
-            pending = standby_nodes(&state, &reports);
-            ask(Fetch, &pending).await;
-        } else if state.nodes().len() > 1 {
-            warnings.push(
-                "other nodes cannot copy the files, because cluster-access is false on their node".into(),
-            );
-        }
-        let deadline = Instant::now() + COPY_TIMEOUT;
-        while !pending.is_empty() && Instant::now() < deadline {
-            sleep(POLL_INTERVAL).await;
-            let reports = ask(Local, &pending).await;
-            let has_copy =
-                |node: &mut NodeId| reports.get(node).is_some_and(|report| !report.images.is_empty());
-            holders.extend(pending.extract_if(.., has_copy));
-        }
-        let names = |nodes: &[NodeId]| -> Vec<String> {
-            let nodes = nodes.iter().filter_map(|node| state.node(node));
-            nodes.map(|node| node.display_name().to_string()).collect()
-        };
-        if !pending.is_empty() {
-            warnings.push(format!(
-                "the standby copy on {} is not complete yet",
-                names(&pending).join(", ")
-            ));
-        }
-        Ok(ProjectFileCopies {
-            nodes: names(&holders),
-            warnings,
-        })
+pub(crate) async fn replicate(resolver: &Resolver, stack: &str, digest: &str) -> Result<ProjectFileCopies> {
+    let id = Reference::new(stack, digest).map_err(Error::invalid)?.image_id();
+    require_level(&resolver.ledger).await?;
+    let state = resolver.ledger.state();
+    let ask = async |kind, nodes: &[NodeId]| {
+        let nodes = nodes.iter().map(ToString::to_string).collect();
+        query(resolver, &request(kind, &id, nodes, QUERY_TIMEOUT)).await
+    };
+    let nodes: Vec<NodeId> = nodes_to_query(&state, &id)
+        .iter()
+        .map(|node| node.id.clone())
+        .collect();
+    let reports = ask(Local, &nodes).await;
+    let holders = reports.iter().filter(|(_, report)| !report.images.is_empty());
+    let is_offered = holders.clone().any(|(_, report)| !report.private);
+    let mut holders: Vec<NodeId> = holders.map(|(node, _)| node.clone()).collect();
+    if holders.is_empty() {
+        return Err(Error::new(
+            Class::NotFound,
+            format!("no node has the project files {digest}"),
+        ));
     }
+    let mut warnings = Vec::new();
+    let mut pending = Vec::new();
+    if is_offered {
+        pending = standby_nodes(&state, &reports);
+        ask(Fetch, &pending).await;
+    } else if state.nodes().len() > 1 {
+        warnings
+            .push("other nodes cannot copy the files, because cluster-access is false on their node".into());
+    }
+    let deadline = Instant::now() + COPY_TIMEOUT;
+    while !pending.is_empty() && Instant::now() < deadline {
+        sleep(POLL_INTERVAL).await;
+        let reports = ask(Local, &pending).await;
+        let has_copy = |node: &mut NodeId| reports.get(node).is_some_and(|report| !report.images.is_empty());
+        holders.extend(pending.extract_if(.., has_copy));
+    }
+    let names = |nodes: &[NodeId]| -> Vec<String> {
+        let nodes = nodes.iter().filter_map(|node| state.node(node));
+        nodes.map(|node| node.display_name().to_string()).collect()
+    };
+    if !pending.is_empty() {
+        warnings.push(format!(
+            "the standby copy on {} is not complete yet",
+            names(&pending).join(", ")
+        ));
+    }
+    Ok(ProjectFileCopies {
+        nodes: names(&holders),
+        warnings,
+    })
 }
 
 /// Refuses project files of another stack, and any while a node could not use them.

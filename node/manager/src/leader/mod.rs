@@ -35,7 +35,9 @@ pub(crate) async fn run(manager: Arc<Manager>) {
                 addresses::run(&manager, over.clone()),
                 crate::images::background::run(&manager.images, over.clone()),
                 crate::moves::run(&manager),
-                manager.stop.run_until_cancelled(crate::volumes::background::run(&manager)),
+                manager
+                    .stop
+                    .run_until_cancelled(crate::volumes::background::run(&manager)),
                 reverted_logs::run(&manager, over.clone()),
                 roles::run(&manager, over.clone()),
                 peer_health::run(&manager, over.clone())

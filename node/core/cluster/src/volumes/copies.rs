@@ -89,8 +89,11 @@ impl<'a> Replica<'a> {
         let state = self.state;
         let Some(last) = self.last_node(name) else {
             let all = copies(state, name);
+            let is_empty = |copy: &Arc<Volume>| copy.state == CopyState::Found && copy.empty;
             return match self.adopted_on(name, &all) {
+                Some(node) if all.iter().any(|copy| copy.node == *node && is_empty(copy)) => Place::Anywhere,
                 Some(node) => Place::Known(node.clone()),
+                None if name.generated && all.iter().all(is_empty) => Place::Anywhere,
                 None => self.choose(all),
             };
         };

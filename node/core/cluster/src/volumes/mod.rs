@@ -22,7 +22,7 @@ pub(crate) use copies::is_external;
 pub(crate) use names::{VolumeName, sources};
 pub use names::{is_local, is_system_path};
 pub(crate) use placement::{
-    Binding, binding, describe, excluded, is_outdated, is_ruled_out, last_user, preferred,
+    Binding, binding, describe, excluded, is_misplaced, is_ruled_out, last_user, preferred,
 };
 pub use plan::{note_silent_nodes, plan, warnings, warnings_of_unused};
 pub(crate) use shoal_api_types::labels::Affinity;

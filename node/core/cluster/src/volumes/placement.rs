@@ -345,12 +345,21 @@ pub(crate) fn excluded(state: &State, task: &Task) -> BTreeMap<NodeId, String> {
     nodes
 }
 
-/// Whether a strict task runs with a copy that a user has given up, as may happen while its node is down.
-pub(crate) fn is_outdated(state: &State, task: &Task) -> bool {
-    if !occupies(task) || task.slot == 0 || !super::may_have_data(task) {
+/// Whether a strict task runs with a copy that a user has given up, as may happen while its node is down, or on another node than
+/// the volume that it has begun to follow.
+pub(crate) fn is_misplaced(state: &State, task: &Task) -> bool {
+    if !occupies(task) || task.slot == 0 {
         return false;
     }
     let replica = Replica::of(state, task);
+    if let Some(followed) = replica.options.follow.filter(|_| replica.is_strict())
+        && !records::is_moving(state, followed)
+        && let Some(binding) = replica.locate().filter(|binding| binding.cause != Cause::Split)
+        && binding.nodes.iter().any(|node| node.is_schedulable())
+        && binding.nodes.iter().all(|node| node.id != task.node_id)
+    {
+        return true;
+    }
     let is_given_up = |name: &VolumeName| {
         let text = name.at(state, &task.node_id);
         let record = records::get(state, &text, &task.node_id);

@@ -3,13 +3,13 @@
 use super::copies::{Place, copies};
 use super::placement::{Cause, describe};
 use super::survey::Reports;
-use super::{Affinity, Replica, VolumeName, prototypes, records};
+use super::{Affinity, Replica, VolumeName, network_owner, prototypes, records};
 use crate::constraint;
 use crate::draft::Draft;
 use crate::scheduler::filter::Pipeline;
 use crate::scheduler::{Load, load_of, load_without};
 use crate::task::occupies;
-use shoal_api_types::labels::{ServiceOptions, VOLUME_AFFINITY};
+use shoal_api_types::labels::{ServiceOptions, Shared, VOLUME_AFFINITY, VOLUME_SHARED};
 use shoal_api_types::swarm::{ModeKind, PlannedVolume, VolumeFinding, VolumePlan, VolumePlanRequest};
 use shoal_raft_objects::{CopyState, Node, NodeId, NodeState, Now, Proposal, ServiceSpec, Task, TaskState};
 use shoal_raft_store::State;
@@ -178,6 +178,31 @@ fn finding(member: &Member<'_>, message: String) -> VolumeFinding {
     }
 }
 
+/// The reason why `member` would wait for ever if its group's new data were created on `node`. Members that already have
+/// separate copies keep them.
+fn separation(state: &State, group: &[&Member<'_>], member: &Member<'_>, node: &Node) -> Option<String> {
+    let (replica, place) = (member.replica(state), node.display_name());
+    let Some(binding) = replica
+        .locate()
+        .filter(|binding| binding.cause != Cause::Reservation)
+    else {
+        return (!constraint::satisfies(node, &member.task.spec)).then(|| {
+            format!("the placement excludes {place}, which has data that the service's group shares: move that first with `shoal volume move`")
+        });
+    };
+    let is_new = |name: &VolumeName| {
+        !name.per_replica && matches!(replica.place(name), Place::Anywhere | Place::Reserved(_))
+    };
+    let shares_network = network_owner(&member.task.spec).is_some()
+        || group
+            .iter()
+            .any(|other| network_owner(&other.task.spec) == Some(&member.spec.name));
+    let is_apart = !binding.nodes.is_empty() && !binding.allows(node);
+    (is_apart && (shares_network || replica.names().iter().any(is_new))).then(|| {
+        format!("{binding}, but the service must run with others on {place}: move it there first with `shoal volume move NODE/VOLUME {place}`")
+    })
+}
+
 impl Planner<'_> {
     /// The data node answers the question which copy is current.
     fn settle_copies(&self, draft: &mut Draft<'_>, group: &[&Member<'_>]) {
@@ -204,6 +229,11 @@ impl Planner<'_> {
         let Some(node) = self.choose_node(draft.state(), group) else {
             return;
         };
+        for member in group {
+            let obstacle = separation(draft.state(), group, member, &node);
+            self.refusals
+                .extend(obstacle.map(|message| finding(member, message)));
+        }
         for member in group {
             self.planned
                 .entry(node.id.clone())
@@ -258,11 +288,28 @@ impl Planner<'_> {
                 .or_else(|| self.best(state, group, common.iter().copied()));
             return best.or(first.nodes.first().cloned());
         }
-        if self.data_node.is_some() {
-            return self.data_node.clone();
+        let allows = |node: &&Arc<Node>| {
+            group
+                .iter()
+                .all(|member| constraint::satisfies(node, &member.task.spec))
+        };
+        if let Some(node) = self.data_node.iter().find(allows) {
+            return Some(node.clone());
+        } else if let Some(node) = &self.data_node {
+            let message = format!(
+                "the constraints exclude the data node {}, so the data goes elsewhere",
+                node.display_name()
+            );
+            self.notes.insert(finding(group[0], message));
         }
+        let tasks = group
+            .iter()
+            .flat_map(|member| state.tasks_of_service(&member.task.service_id));
+        let running = tasks
+            .filter(|task| occupies(task) && !is_single)
+            .filter_map(|task| state.node(&task.node_id));
         let earlier = reserved.iter().flat_map(|(_, binding)| &binding.nodes);
-        let mut wished = self.preferred.iter().chain(earlier);
+        let mut wished = self.preferred.iter().chain(earlier).chain(running);
         if let Some(node) = wished.find(|node| self.fits(state, group, node)) {
             return Some(node.clone());
         } else if is_single {
@@ -362,8 +409,25 @@ impl Planner<'_> {
                 ));
             }
         }
+        let node = binding.as_ref().and_then(|binding| binding.nodes.first());
+        if member
+            .spec
+            .update_config
+            .as_ref()
+            .is_some_and(|config| config.order == "start-first")
+            && let Some(name) =
+                replica.exclusive_volume(&node.map(|node| node.id.clone()).unwrap_or_default())
+        {
+            self.notes.insert(finding(member, format!(
+                "updates are stop-first, because two tasks would write to volume {}; {VOLUME_SHARED}=replicas allows that",
+                name.shown(None)
+            )));
+        }
         for name in replica.names().iter().filter(|name| name.mounted) {
             let place = replica.place(name);
+            if name.generated && matches!(place, Place::Anywhere) {
+                continue;
+            }
             let mut nodes = match &place {
                 Place::External(nodes) => nodes.clone(),
                 other => other.nodes(),
@@ -552,10 +616,9 @@ impl Planner<'_> {
         let container = found
             .and_then(|found| found.writers.first())
             .filter(|_| name.writes && running_on != Some(node));
-        let container = container.filter(|_| replica.options.shared != shoal_api_types::labels::Shared::All).map(|container| {
+        let container = container.filter(|_| replica.options.shared != Shared::All).map(|container| {
             format!(
-                "container {container} writes to volume {text} on {place}: stop it first (`docker compose down`), or if they can share it, label the service {}=true",
-                shoal_api_types::labels::VOLUME_SHARED
+                "container {container} writes to volume {text} on {place}: stop it first (`docker compose down`), or if they can share it, label the service {VOLUME_SHARED}=true"
             )
         });
         let findings = if replica.is_strict() {

@@ -80,7 +80,7 @@ pub(super) fn changed(state: &State, name: &str, node: &NodeId, to: CopyState) -
     if let Some(node) = state.node(node) {
         record.hostname.clone_from(&node.description.hostname);
     }
-    record.empty &= to == CopyState::Found;
+    record.empty &= to == record.state;
     record.state = to;
     record
 }
@@ -186,11 +186,13 @@ impl Replica<'_> {
         let text = name.at(state, &task.node_id);
         let container = task.status.container.as_ref();
         let has_run = container.is_some();
+        let is_empty = name.generated && get(state, &text, &task.node_id).is_some_and(|record| record.empty);
         let may_have_run = has_run || matches!(task.status.state, TaskState::Failed | TaskState::Orphaned);
         let is_sure =
             !name.generated || container.is_some_and(|status| status.generated_volumes.contains(&text));
         let to = match get(state, &text, &task.node_id).map(|record| record.state) {
             _ if is_external(state, name, &task.node_id) => return None,
+            Some(Found) if is_empty && !occupies(task) => return None,
             Some(Current | Found) if has_run => Current,
             Some(Reserved) if may_have_run => Current,
             None if has_run && is_sure => Current,
@@ -275,8 +277,8 @@ fn check_idle<'a>(
         return Err("it is being moved: wait for that, or cancel the move".into());
     }
     let mut tasks = copies.flat_map(|copy| users(state, copy));
-    // One that is about to be refused for a missing volume must not block the remedy.
-    let has_started = |task: &Task| task.status.state >= TaskState::Ready;
+    // One that is about to be refused for a missing path must not block the remedy.
+    let has_started = |task: &Task| task.status.state >= TaskState::Ready || !name.starts_with('/');
     match tasks.find(|task| occupies(task) && has_started(task) && !is_on_lost_node(state, task)) {
         Some(task) => Err(format!(
             "task {} uses the copy on {}: scale its service to 0 first",

@@ -3,6 +3,7 @@
 use super::records::{self, changed, users};
 use super::{Affinity, Replica, prototypes};
 use crate::task::{is_wanted, occupies};
+use shoal_node_core_host::task::volumes::generated_for;
 use shoal_raft_objects::{
     CopyState, FoundVolume, Kind, NodeId, NodeState, ServiceSpec, TaskState, Volume, VolumeQuery,
     VolumeStorage, Write,
@@ -74,7 +75,9 @@ pub fn of_unconfirmed(state: &State) -> BTreeMap<NodeId, VolumeQuery> {
     for record in state.volumes().iter() {
         let node = state.node(&record.node);
         if let Some(node) = node.filter(|node| node.status.state == NodeState::Ready)
-            && (record.state == CopyState::Reserved || !is_reported(state, &record.name, &node.id))
+            && (record.state == CopyState::Reserved
+                || record.empty
+                || !is_reported(state, &record.name, &node.id))
         {
             queries
                 .entry(node.id.clone())
@@ -182,8 +185,12 @@ fn before_rejoining<'a>(state: &'a State, id: &NodeId, found: &'a FoundVolume) -
 fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
     use CopyState::*;
     let old = records::get(state, &found.name, node);
+    // Many images declare a VOLUME that their programs never use.
+    let is_unused = found.empty && generated_for(&found.name).is_some();
+    let is_idle = || old.is_some_and(|old| !users(state, old).any(|task| occupies(task)));
     let to = match old.map(|old| old.state) {
         _ if found.external => External,
+        Some(Current) if is_unused && is_idle() => Found,
         Some(Released) => Released,
         // After `volume use`, a restore with --force is all that the original needs.
         Some(Current) => Current,
@@ -196,8 +203,8 @@ fn present(state: &State, node: &NodeId, found: &FoundVolume) -> Option<Write> {
         _ => Found,
     };
     let mut record = changed(state, &found.name, node, to);
+    record.empty = (to == Found && found.empty) || is_unused;
     if to == Found {
-        record.empty = found.empty;
         record.identity = found.identity.chars().take(128).collect();
     }
     records::store(state, record)

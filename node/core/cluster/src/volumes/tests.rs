@@ -93,7 +93,10 @@ impl World {
                 };
                 let status = TaskStatus {
                     state,
-                    container: (state == TaskState::Running).then(ContainerStatus::default),
+                    container: (state == TaskState::Running).then(|| ContainerStatus {
+                        writes_volume: true,
+                        ..ContainerStatus::default()
+                    }),
                     ..TaskStatus::default()
                 };
                 let task = task.id.clone();
@@ -358,6 +361,79 @@ fn volumes_on_two_nodes_stop_a_strict_service() {
     world.find("two", &["n2"]);
     world.deploy(spec("db", STRICT, "one two", 1));
     world.expect_waiting("db", "volume one is on n1, but volume two is on n2");
+}
+
+#[test]
+fn a_deploy_that_would_join_data_of_two_nodes_is_refused() {
+    let mut world = World::new();
+    for (name, node) in [("a", "n1"), ("b", "n2")] {
+        world.find(name, &[node]);
+        world.deploy(spec(name, STRICT, name, 1));
+    }
+    let mut member = spec("b", GROUP, "b", 1);
+    let container = member.task_template.container_spec.as_mut().expect("a container");
+    container.labels.insert("shoal.network-of".into(), "a".into());
+    let mut elsewhere = spec("c", GROUP, "new", 1);
+    elsewhere.task_template.placement =
+        serde_json::from_value(json!({"Constraints": ["node.hostname==n3"]})).expect("a placement");
+    for other in [spec("b", GROUP, "b new", 1), member, elsewhere] {
+        let refusals = world.plan(&[spec("a", GROUP, "a new", 1), other], "").refusals;
+        assert!(
+            refusals
+                .iter()
+                .any(|refusal| refusal.message.contains("volume move")),
+            "{refusals:?}"
+        );
+    }
+    world.deploy(spec("idle", STRICT, "", 1));
+    assert_eq!(world.places("idle"), "n3");
+    world.deploy(spec("idle", "affinity=strict group=a follow=b", "", 1));
+    assert_eq!(world.places("idle"), "n2");
+}
+
+#[test]
+fn only_an_anonymous_volume_with_files_holds_its_replica() {
+    for (empty, expected) in [(true, "n1"), (false, "is on n3")] {
+        let (mut world, name) = (World::new(), "web.1.data-0123abcd");
+        let mut web = spec("web", STRICT, "", 1);
+        web.labels.insert("shoal.compose".into(), "true".into());
+        let query = survey::of_services(&world.state, [&web]).expect("a query");
+        let find = |world: &mut World, empty| {
+            let found = FoundVolume {
+                name: name.into(),
+                empty,
+                ..FoundVolume::default()
+            };
+            world.write(survey::apply(
+                &world.state,
+                &query,
+                &[("n3".into(), vec![found])].into(),
+            ));
+            world.settle();
+        };
+        find(&mut world, false);
+        world.deploy(web);
+        world.set("n3", Availability::Drain);
+        world.expect_waiting("web", "is on n3");
+        find(&mut world, empty);
+        world.expect_waiting("web", expected);
+    }
+}
+
+#[test]
+fn a_waiting_replica_does_not_block_the_update_of_others() {
+    let mut world = World::new();
+    let mut web = spec("web", STRICT, "d{{.Task.Slot}}", 2);
+    world.deploy(web.clone());
+    world.set("n1", Availability::Drain);
+    web.task_template.force_update = 1;
+    world.deploy(web);
+    let mut running = world
+        .state
+        .tasks()
+        .iter()
+        .filter(|task| task.status.state == TaskState::Running);
+    assert_eq!(running.next().map(|task| task.spec.force_update), Some(1));
 }
 
 #[test]

@@ -4,7 +4,7 @@
 //! both hold one were admitted together, perhaps by an earlier release, and neither waits for the other.
 
 use super::copies::is_external;
-use super::{Affinity, Replica, VolumeName, may_have_data};
+use super::{Affinity, Replica, VolumeName, may_have_data, records};
 use crate::orchestrator::replica_tasks;
 use crate::task::{by_age, is_assigned, occupies};
 use shoal_api_types::labels::{Shared, VOLUME_SHARED};
@@ -19,11 +19,7 @@ pub(super) struct Rival<'a> {
 
 /// Whether the task must not run beside another task of its own replica.
 pub(crate) fn is_exclusive(state: &State, task: &Task) -> bool {
-    let replica = Replica::of(state, task);
-    let is_local = |name: &VolumeName| !is_external(state, name, &task.node_id);
-    replica.is_strict()
-        && replica.options.shared == Shared::No
-        && replica.names().iter().any(|name| name.writes && is_local(name))
+    Replica::of(state, task).exclusive_volume(&task.node_id).is_some()
 }
 
 /// The reason why `task` must not be assigned to `node` yet. Every task waits for those of a removed service to stop.
@@ -53,6 +49,20 @@ fn was_admitted(task: &Task) -> bool {
 }
 
 impl<'a> Replica<'a> {
+    /// A volume on `node` that only one of the replica's tasks may have at a time.
+    pub(super) fn exclusive_volume(&self, node: &NodeId) -> Option<VolumeName> {
+        if !self.is_strict() || self.options.shared != Shared::No {
+            return None;
+        }
+        let state = self.state;
+        let is_unused = |name: &VolumeName| {
+            name.generated
+                && records::get(state, &name.at(state, node), node).is_some_and(|record| record.empty)
+        };
+        let mut names = self.names().into_iter();
+        names.find(|name| name.writes && !is_external(state, name, node) && !is_unused(name))
+    }
+
     /// The first task on `node` that `counts` and that may not write together with this replica.
     pub(super) fn rival(&self, node: &NodeId, counts: impl Fn(&Task) -> bool) -> Option<Rival<'a>> {
         let (state, task) = (self.state, self.task);

@@ -6,12 +6,16 @@ use crate::scheduler::filter::{Pipeline, disk};
 use crate::scheduler::load_of;
 use crate::task::prototype;
 use crate::volumes;
+use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{Service, Task, TaskState};
 use shoal_raft_store::State;
 
 /// Returns the reason why the slot's turn has to wait.
 pub(crate) fn postponement(state: &State, service: &Service, slot: &Slot) -> Option<String> {
     slot.wanted().find_map(|task| {
+        if let Some(binding) = awaited_data(state, service, task) {
+            return Some(binding.to_string());
+        }
         let node = state.node(&task.node_id)?;
         if node_loss::delay(state, task).is_some() {
             return Some(format!("node {} is down", node.display_name()));
@@ -25,6 +29,20 @@ pub(crate) fn postponement(state: &State, service: &Service, slot: &Slot) -> Opt
             )
         })
     })
+}
+
+/// A strict replica whose data is on a node that takes no task would hold its lane, and with it the other replicas.
+fn awaited_data(state: &State, service: &Service, task: &Task) -> Option<volumes::Binding> {
+    let is_scaled = matches!(service.spec.mode.kind(), ModeKind::Replicated { replicas: 2.. });
+    if !is_scaled || !task.node_id.is_empty() || volumes::affinity(state, task) != volumes::Affinity::Strict {
+        return None;
+    }
+    let next = Task {
+        spec: service.spec.task_template.clone().into(),
+        ..task.clone()
+    };
+    let binding = volumes::binding(state, &next)?;
+    (binding.is_for_data() && !binding.nodes.iter().any(|node| node.is_schedulable())).then_some(binding)
 }
 
 fn fits_elsewhere(state: &State, service: &Service, slot: &Slot) -> bool {

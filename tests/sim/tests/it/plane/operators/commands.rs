@@ -231,8 +231,6 @@ impl Model {
         self.store(writes);
         let records = self.disk(at)[name].records.clone();
         self.acknowledged.insert(name.into(), records);
-        // A task whose start has not been reported yet does not block the choice, but has to stop at once.
-        self.world.settle();
         for task in self.users(name).into_iter().filter(|task| task.node_id != *at) {
             let was_lost = !self.is_reachable(&task.node_id);
             let is_stopping = self
