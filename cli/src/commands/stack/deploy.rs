@@ -11,7 +11,9 @@ use clap::ArgMatches;
 use http::HeaderMap;
 use shoal_api_types::swarm::{PlannedVolume, Service, Task};
 use shoal_node_core_compose::progress::Watched;
-use shoal_node_core_compose::{Action, Cluster, Findings, Plan, Stack, Step, fit, jobs, plan, translate};
+use shoal_node_core_compose::{
+    Action, Cluster, Findings, Plan, Stack, Step, fit, jobs, plan, translate, undo,
+};
 use std::collections::BTreeSet;
 
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
@@ -29,7 +31,7 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
     lock.confirm().await?;
     let planned = api::retry(async || reserve_volumes(s, m, &stack).await).await?;
     if !on(m, "quiet") {
-        volumes::print(&planned);
+        volumes::print(&stack, &planned);
     }
     api::retry(async || write_resources(s, m, &stack).await)
         .await
@@ -241,6 +243,9 @@ async fn write_service(s: &Session, step: &Step<'_>, login: HeaderMap) -> Result
             .as_ref()
             .is_some_and(|status| status.state == "paused")
     };
+    let first = step
+        .deployed
+        .and_then(|old| undo::before_takeover(&old.spec, &step.spec));
     match (step.action, step.deployed) {
         (Action::Keep, _) if login.is_empty() => Ok(()),
         (Action::Keep, Some(service)) => api::renew_login(s, service, login).await,
@@ -253,6 +258,11 @@ async fn write_service(s: &Session, step: &Step<'_>, login: HeaderMap) -> Result
         }
         (Action::Retry, Some(service)) if is_paused(service) && service.previous_spec.is_some() => {
             api::roll_back(s, service).await?;
+            let service = s.client.get(&format!("/services/{}", service.id)).await?;
+            api::write(s, Some(&service), &step.spec, login).await
+        }
+        (Action::Restart, Some(service)) if first.is_some() => {
+            api::write(s, Some(service), &first.unwrap_or_default(), HeaderMap::new()).await?;
             let service = s.client.get(&format!("/services/{}", service.id)).await?;
             api::write(s, Some(&service), &step.spec, login).await
         }

@@ -1,7 +1,7 @@
 //! `stack diff`, and the lines that name a change.
 
 use super::project::Project;
-use super::{deploy, images, paint, volumes};
+use super::{deploy, files, images, paint, volumes};
 use crate::app::Session;
 use crate::commands::build::view::Colour;
 use crate::commands::parse::on;
@@ -13,7 +13,7 @@ use std::fmt::Display;
 
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let project = Project::load(m)?;
-    let (mut stack, mut cluster, _) = deploy::load(s, m, &project).await?;
+    let (mut stack, mut cluster, outbox) = deploy::load(s, m, &project).await?;
     images::resolve(s, m, &project, &mut stack, true).await?;
     let missing = stack
         .networks
@@ -46,7 +46,8 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         lines.push(headline(step));
         lines.extend(step.changes.iter().map(|change| format!("    {change}")));
     }
-    volumes::print(&planned);
+    volumes::print(&stack, &planned);
+    files::note_size(&outbox);
     match lines.is_empty() {
         true => println!("No changes to stack {}", stack.name),
         false => println!("{}", lines.join("\n")),

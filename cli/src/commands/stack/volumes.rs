@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 use clap::ArgMatches;
 use shoal_api_client::{Error, query};
 use shoal_api_types::swarm::{CopyState, PlannedVolume, VolumePlan, VolumePlanRequest};
-use shoal_node_core_compose::{Cluster, Plan, Stack, Target, volumes};
+use shoal_node_core_compose::{Cluster, Plan, Stack, Target, project_files, volumes};
 
 pub async fn target(s: &Session, m: &ArgMatches, stack: &str) -> Result<Target> {
     let lacks_records = match send(s, stack, &VolumePlanRequest::default()).await {
@@ -48,10 +48,13 @@ pub async fn send(s: &Session, stack: &str, request: &VolumePlanRequest) -> Resu
     s.client.submit(&path, request).await
 }
 
-pub fn print(planned: &[PlannedVolume]) {
-    planned
-        .iter()
-        .for_each(|volume| println!("{}", volumes::line(volume)));
+pub fn print(stack: &Stack, planned: &[PlannedVolume]) {
+    for volume in planned {
+        println!(
+            "{}",
+            volumes::line(volume, project_files::seeds(stack, &volume.name))
+        );
+    }
 }
 
 /// The volumes that nodes have named since `planned`. Only a node knows which ones an image declares.
@@ -77,12 +80,21 @@ pub async fn print_generated(s: &Session, stack: &Stack, planned: &[PlannedVolum
                 .any(|service| Some(service.spec.name.as_str()) == owner)
             && planned.iter().all(|volume| volume.name != record.name)
     });
+    if !all.is_empty() {
+        eprintln!(
+            "note: a replica waits for the node of its anonymous volumes; if they hold no data, the label \
+             shoal.volumes.affinity=none lets it fail over"
+        );
+    }
     for record in all {
-        print(&[PlannedVolume {
-            name: record.name,
-            node: record.node,
-            new: true,
-            ..PlannedVolume::default()
-        }]);
+        print(
+            stack,
+            &[PlannedVolume {
+                name: record.name,
+                node: record.node,
+                new: true,
+                ..PlannedVolume::default()
+            }],
+        );
     }
 }

@@ -81,6 +81,8 @@ pub struct Content {
     pub kind: ContentKind,
     pub external: bool,
     pub spec: SecretSpec,
+    /// The read-only bind of a project's file that it stands for.
+    pub bind: Option<shoal_api_types::mount::Mount>,
 }
 
 impl Content {

@@ -59,8 +59,9 @@ pub fn findings(plan: &Plan<'_>, volumes: &VolumePlan) -> Findings {
         refusals: volumes.refusals.iter().map(convert).collect(),
         notes: volumes.notes.iter().map(convert).collect(),
     };
+    // An earlier release, or a label that released one member, has separated a group. Each member stays with its own data.
     let mut first: BTreeMap<&str, &PlannedVolume> = BTreeMap::new();
-    for volume in &volumes.volumes {
+    for volume in volumes.volumes.iter().filter(|volume| !volume.new) {
         let is_grouped = |name: &&String| {
             step(name).is_some_and(|step| ServiceOptions::of(&step.spec.labels).group.is_some())
         };
@@ -68,18 +69,7 @@ pub fn findings(plan: &Plan<'_>, volumes: &VolumePlan) -> Findings {
             continue;
         };
         let (name, other) = (&volume.name, &first.entry(&volume.name).or_insert(volume).node);
-        if *other == volume.node {
-            continue;
-        }
-        if volume.new {
-            let message = format!(
-                "the users of {name} must run on one node, but have their other data on {other} and on {}: bring it together \
-                 first, with `shoal volume move NODE/VOLUME TARGET`",
-                volume.node
-            );
-            findings.refusals.insert(Finding::new(key(service), message));
-        } else {
-            // An earlier release, or a label that released one member, has separated them. Each stays with its own data.
+        if *other != volume.node {
             let message = format!(
                 "the users of {name} have separate copies, on {other} and {}: to join them, stop them and run `shoal volume use NODE/{name}`",
                 volume.node
@@ -90,17 +80,22 @@ pub fn findings(plan: &Plan<'_>, volumes: &VolumePlan) -> Findings {
     findings
 }
 
-/// `volume NAME: on NODE`, or `volume NAME: new and empty`.
-pub fn line(volume: &PlannedVolume) -> String {
+/// `volume NAME: on NODE`, or `volume NAME: new and empty`. A new one that is `seeded` is not empty.
+pub fn line(volume: &PlannedVolume, seeded: bool) -> String {
     let kind = if volume.name.starts_with('/') {
         "path"
     } else {
         "volume"
     };
+    let new = if seeded {
+        "new, from the project"
+    } else {
+        "new and empty"
+    };
     let state = match (volume.new, volume.node.as_str()) {
         (false, node) => format!("on {node}"),
-        (true, "") => "new and empty".into(),
-        (true, node) => format!("new and empty ({node})"),
+        (true, "") => new.into(),
+        (true, node) => format!("{new} ({node})"),
     };
     format!("{kind} {}: {state}", volume.name)
 }

@@ -4,7 +4,7 @@ mod compose_use;
 mod pack;
 mod send;
 
-pub use send::{print_warnings, send};
+pub use send::{note_size, print_warnings, send};
 
 use super::api;
 use super::project::Project;

@@ -20,18 +20,13 @@ const PARALLEL: usize = 4;
 
 /// It precedes all writes, so a failure leaves the running stack as it is.
 pub async fn send(s: &Session, m: &ArgMatches, stack: &str, outbox: &Outbox) -> Result<()> {
-    let distinct: BTreeMap<&str, &Archive> = outbox
-        .archives
-        .iter()
-        .map(|archive| (&*archive.packed.digest, archive))
-        .collect();
     let failed = |archive: &Archive| {
         format!(
             "{}: could not send {}, and nothing was deployed",
             archive.key, archive.path
         )
     };
-    let asked = stream::iter(distinct.into_values()).map(async |archive| {
+    let asked = stream::iter(distinct(outbox)).map(async |archive| {
         let found = api::retry(async || replicate(s, stack, archive).await).await;
         anyhow::Ok(found.with_context(|| failed(archive))?.then_some(archive))
     });
@@ -52,6 +47,14 @@ pub async fn send(s: &Session, m: &ArgMatches, stack: &str, outbox: &Outbox) -> 
         Ok(())
     });
     uploads.buffer_unordered(PARALLEL).try_collect().await
+}
+
+fn distinct(outbox: &Outbox) -> Vec<&Archive> {
+    let all = outbox
+        .archives
+        .iter()
+        .map(|archive| (&archive.packed.digest, archive));
+    all.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 fn path(route: &str, stack: &str, archive: &Archive) -> String {
@@ -91,20 +94,38 @@ fn warn(archive: &Archive, copies: &ProjectFileCopies) {
     }
 }
 
-async fn confirm(m: &ArgMatches, archives: &[&Archive]) -> Result<()> {
+fn size(bytes: u64) -> String {
+    binary_size(bytes as f64)
+}
+
+/// Says how large the archives are, if a deploy asks before it sends them.
+fn excess(archives: &[&Archive]) -> Option<String> {
     let total: u64 = archives.iter().map(|archive| archive.packed.bytes).sum();
-    let largest = archives.iter().max_by_key(|archive| archive.packed.bytes);
-    let Some(largest) = largest.filter(|_| total > ASK_BYTES && !on(m, "allow-large-files")) else {
+    let largest = archives.iter().max_by_key(|archive| archive.packed.bytes)?;
+    (total > ASK_BYTES).then(|| {
+        format!(
+            "{}: {} has {}, and the deploy would send {} in all",
+            largest.key,
+            largest.path,
+            size(largest.packed.bytes),
+            size(total)
+        )
+    })
+}
+
+/// For `diff`, which cannot ask the nodes what they have: that would make them copy it.
+pub fn note_size(outbox: &Outbox) {
+    let mut new = distinct(outbox);
+    new.retain(|archive| !archive.is_deployed);
+    if let Some(fact) = excess(&new) {
+        eprintln!("note: {fact}: unless a node has the files, it asks first or needs --allow-large-files");
+    }
+}
+
+async fn confirm(m: &ArgMatches, archives: &[&Archive]) -> Result<()> {
+    let Some(fact) = excess(archives).filter(|_| !on(m, "allow-large-files")) else {
         return Ok(());
     };
-    let size = |bytes: u64| binary_size(bytes as f64);
-    let fact = format!(
-        "{}: {} has {}, and the deploy would send {} in all",
-        largest.key,
-        largest.path,
-        size(largest.packed.bytes),
-        size(total)
-    );
     let refusal = anyhow!(
         "{fact}, which is more than {}; nothing was deployed: pass --allow-large-files, or list what tasks do not need in .shoalignore",
         size(ASK_BYTES)

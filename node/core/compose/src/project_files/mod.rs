@@ -1,15 +1,19 @@
 //! Replaces the binds of a project's folders and files with mounts that work on any node.
 //!
 //! A read-only bind becomes the mount of an archive, a writable one a volume that the archive seeds, and data that is on a node
-//! already stays a bind. `places` decides which; `mounts` writes the result; `takeover` spares an earlier release's tasks.
+//! already stays a bind. `places` decides which; `leaving` guards written data; `mounts` writes the result; `takeover` spares an earlier release's tasks.
 
+mod leaving;
 mod mounts;
 mod paths;
 mod places;
+mod recorded;
+mod single;
 pub(crate) mod takeover;
 
 use crate::{Cluster, Findings, Stack};
 use shoal_api_types::swarm::VolumeRecord;
+use shoal_node_core_host::project_files::of_mount;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use shoal_node_core_host::project_files::{BYTES_MAX, ENTRIES_MAX, TOP, WHITEOUT};
@@ -71,6 +75,8 @@ pub struct Archive {
     pub path: String,
     pub request: PackRequest,
     pub packed: Packed,
+    /// A deployed service has it, so a node has too.
+    pub is_deployed: bool,
 }
 
 /// The paths that the services bind, directly or through a volume's `driver_opts`.
@@ -79,7 +85,17 @@ pub fn sources(stack: &Stack) -> BTreeSet<String> {
         .services
         .iter()
         .flat_map(|service| service.spec.task_template.mounts());
-    mounts.filter_map(places::bound_path).collect()
+    let singles = stack.contents.iter().filter_map(|content| content.bind.as_ref());
+    mounts.chain(singles).filter_map(places::bound_path).collect()
+}
+
+/// Whether a volume starts with files of the project.
+pub fn seeds(stack: &Stack, volume: &str) -> bool {
+    let mut mounts = stack
+        .services
+        .iter()
+        .flat_map(|service| service.spec.task_template.mounts());
+    mounts.any(|mount| mount.source == volume && of_mount(mount).is_some())
 }
 
 /// Rewrites the mounts of `stack`, and returns the archives that the cluster must have before its services are written.
@@ -89,15 +105,32 @@ pub fn attach(
     cluster: &Cluster,
     records: &[VolumeRecord],
 ) -> (Vec<Archive>, Findings) {
-    let places = places::Places::find(stack, files, cluster, records);
-    let mut writer = mounts::Writer::new(&stack.name, files, &places);
+    let name = stack.name.clone();
+    let recorded = recorded::Recorded {
+        stack: &name,
+        records,
+    };
+    let places = places::Places::find(stack, files, cluster, recorded);
+    let mut writer = mounts::Writer::new(&name, files, &places);
+    writer.findings = single::settle(stack, files, &places, cluster);
     for service in &mut stack.services {
         let deployed = cluster.service(&service.spec.name).map(|service| &service.spec);
         let before = service.spec.task_template.mounts().cloned().collect::<Vec<_>>();
         writer.rewrite(service, deployed);
-        if let Some(note) = deployed.and_then(|deployed| takeover::mark(service, &before, deployed)) {
-            writer.findings.notes.insert(note);
-        }
+        let Some(deployed) = deployed else {
+            continue;
+        };
+        writer
+            .findings
+            .notes
+            .extend(takeover::mark(service, &before, deployed));
+        let binds: Vec<_> = before
+            .iter()
+            .filter_map(|mount| places::Bind::of(mount, files))
+            .collect();
+        let left = leaving::check(service, &binds, deployed, &places, files, recorded);
+        writer.findings.refusals.extend(left.refusals);
+        writer.findings.notes.extend(left.notes);
     }
     writer.finish()
 }

@@ -1,5 +1,6 @@
 //! The mounts that stand for one service's binds of project paths.
 
+use super::leaving::{FOLDER_LABEL, release};
 use super::paths::{self, inside, join, shown};
 use super::places::{Bind, Place, Places};
 use super::{ASK_BYTES, Archive, Files, PackRequest, PathKind};
@@ -34,6 +35,7 @@ struct User<'a> {
     targets: BTreeMap<String, bool>,
     /// Constraints that keep it with paths that it uses in place.
     ties: Vec<String>,
+    labels: Vec<(String, String)>,
 }
 
 impl User<'_> {
@@ -67,12 +69,12 @@ impl<'a> Writer<'a> {
             deployed,
             targets: targets(&service.spec, self.files),
             ties: Vec::new(),
+            labels: Vec::new(),
         };
         let container = service.spec.task_template.container_spec.get_or_insert_default();
         let mut added = Vec::new();
         for mount in &mut container.mounts {
             let Some(bind) = Bind::of(mount, self.files) else {
-                self.check_same_data(&user, mount);
                 continue;
             };
             let nested = self.nested(&mut user, &bind);
@@ -89,26 +91,14 @@ impl<'a> Writer<'a> {
             }
         }
         container.mounts.extend(added);
+        for (key, value) in user.labels {
+            service.spec.labels.insert(key, value);
+        }
         for tie in user.ties {
             if !constraints(&service.spec).contains(&tie) {
                 constraints_mut(&mut service.spec).push(tie);
             }
         }
-    }
-
-    /// The output of `docker compose config` has lost the paths as they were written, and must not make a folder a node's path.
-    fn check_same_data(&mut self, user: &User<'_>, mount: &Mount) {
-        let old = user.deployed_mount(&mount.target);
-        let Some(old) = old.filter(|old| mount.kind == MountType::Bind && project_files::seed(old).is_some())
-        else {
-            return;
-        };
-        let message = format!(
-            "{} is a path of the node, but the data of {} is in the volume {}: deploy the project from its own files, or \
-             remove the service first to leave that data behind",
-            mount.source, mount.target, old.source
-        );
-        self.findings.refusals.insert(Finding::new(&user.key, message));
     }
 
     /// Binds for what is in `outer` but stored elsewhere, so that the task sees one tree.
@@ -172,24 +162,39 @@ impl<'a> Writer<'a> {
     }
 
     fn mount(&mut self, user: &mut User<'_>, bind: &Bind) -> Result<Mount, String> {
+        if let Some(why) = self.places.refused.get(&bind.path) {
+            return Err(why.clone());
+        }
         if let Some(host) = self.host_path(user, bind) {
             return Ok(self.in_place(user, bind, host));
         }
-        let Some((folder, place)) = self.places.shown_by(bind, self.files) else {
+        let Some((folder, Place::Volume { name, exists })) = self.places.shown_by(bind, self.files) else {
             return self.read_only(user, bind);
         };
-        let name = paths::volume_name(self.stack, folder);
+        if *name != paths::volume_name(self.stack, folder) {
+            user.labels.push((format!("{FOLDER_LABEL}{name}"), folder.into()));
+            self.note(
+                user,
+                bind,
+                format!("keeps the volume {name}, which it had under another path"),
+            );
+        }
+        if !self.places.is_written(&bind.path) {
+            let how = release(name);
+            self.note(user, bind, format!("keeps the volume {name} with what tasks wrote; to read it from the project on any node, {how}"));
+        }
         if self
             .files
             .on_node(&bind.source, None)
             .is_some_and(|found| found.requested)
         {
             return Err(format!(
-                "--in-place would leave its data behind, which is in the volume {name}"
+                "--in-place would leave its data behind, which is in the volume {name}: omit the option, or {}",
+                release(name)
             ));
         }
         let kind = self.files.kind(&bind.source);
-        if folder == bind.path && *place == (Place::Volume { exists: false }) {
+        if folder == bind.path && !exists {
             let hint = match kind {
                 PathKind::Missing => "does not exist, and becomes an empty folder in",
                 PathKind::File => "has no :ro, so the service stays with its copy in",
@@ -202,7 +207,7 @@ impl<'a> Writer<'a> {
             // A checkout without the data restarts nothing.
             PathKind::Missing => {
                 let old = user.deployed_mount(&bind.mount.target).filter(|old| {
-                    old.source == name
+                    old.source == *name
                         && old
                             .volume_options
                             .as_ref()
@@ -227,7 +232,7 @@ impl<'a> Writer<'a> {
             .is_some_and(|options| !options.no_copy);
         Ok(Mount {
             kind: MountType::Volume,
-            source: name,
+            source: name.clone(),
             target: bind.mount.target.clone(),
             read_only: bind.mount.read_only,
             volume_options: Some(VolumeOptions {
@@ -261,13 +266,6 @@ impl<'a> Writer<'a> {
                     "does not exist, and the deployed service has it: restore it, or remove the mount".into(),
                 );
             }
-        }
-        if let Some(old) = old.filter(|old| project_files::seed(old).is_some() && !old.read_only) {
-            let message = format!(
-                "is read from the project now; what tasks wrote stays in the volume {}",
-                old.source
-            );
-            self.note(user, bind, message);
         }
         Ok(Mount {
             kind: MountType::Image,
@@ -347,14 +345,20 @@ impl<'a> Writer<'a> {
         for note in &packed.notes {
             self.findings.notes.insert(Finding::new(&user.key, note));
         }
-        let reference = Reference::new(self.stack, &packed.digest)?.to_string();
-        self.archives.entry(request.clone()).or_insert(Archive {
-            key: user.key.clone(),
-            path: shown(&bind.path),
-            request,
-            packed,
-        });
-        Ok(reference)
+        let reference = Reference::new(self.stack, &packed.digest)?;
+        let mut deployed = user.deployed.iter().flat_map(|spec| spec.task_template.mounts());
+        let is_deployed = deployed.any(|mount| project_files::of_mount(mount).as_ref() == Some(&reference));
+        self.archives
+            .entry(request.clone())
+            .or_insert(Archive {
+                key: user.key.clone(),
+                path: shown(&bind.path),
+                request,
+                packed,
+                is_deployed: false,
+            })
+            .is_deployed |= is_deployed;
+        Ok(reference.to_string())
     }
 
     fn note(&mut self, user: &User<'_>, bind: &Bind, text: String) {

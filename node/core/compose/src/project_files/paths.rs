@@ -45,13 +45,23 @@ pub fn shown(path: &str) -> String {
     }
 }
 
+/// Without the `.`, `..` or `~` that it begins with.
+fn names(path: &str) -> Vec<&str> {
+    path.split('/')
+        .skip_while(|name| matches!(*name, "." | ".." | "~"))
+        .collect()
+}
+
 /// Whether the node's path `host` may be `path` in another checkout. Nothing tells that of the project's own folder.
 pub fn fits(host: &str, path: &str) -> bool {
-    let names: Vec<&str> = path
-        .split('/')
-        .skip_while(|name| matches!(*name, "." | ".." | "~"))
-        .collect();
+    let names = names(path);
     !names.is_empty() && host.ends_with(&format!("/{}", names.join("/")))
+}
+
+/// Whether both may be one folder, seen from two project directories.
+pub fn is_respelled(a: &str, b: &str) -> bool {
+    let (a, b) = (names(a), names(b));
+    a.is_empty() == b.is_empty() && (a.ends_with(&b) || b.ends_with(&a))
 }
 
 /// Stored data depends on this name.

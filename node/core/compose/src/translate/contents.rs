@@ -45,6 +45,7 @@ pub(super) fn declared(project: &Project<'_>) -> Vec<Content> {
                 kind,
                 external,
                 spec,
+                bind: None,
             });
         }
     }
@@ -135,9 +136,10 @@ pub(super) fn attach_file(
     container: &mut ContainerSpec,
 ) -> Option<Content> {
     let target = mount.get("target").text().unwrap_or_default();
-    let is_private =
-        file.mode & 0o004 == 0 || [".env", ".key", ".pem"].iter().any(|end| target.ends_with(end));
-    let (kind, bytes_max) = match is_private {
+    let source = mount.get("source").text().unwrap_or_default();
+    // A larger `.pem` is a bundle of certificates, which earlier releases sent as a config.
+    let by_source = is_private(source, file.mode) && file.data.len() <= SECRET_BYTES_MAX;
+    let (kind, bytes_max) = match by_source || is_private(target, file.mode) {
         true => (ContentKind::Secret, SECRET_BYTES_MAX),
         false => (ContentKind::Config, FILE_BYTES_MAX),
     };
@@ -152,10 +154,6 @@ pub(super) fn attach_file(
     if let Err(why) = fill(mount, kind, &mut spec, &file.data) {
         mount.refuse(why);
     }
-    mount.note(format!(
-        "{} is sent as a {kind}",
-        mount.get("source").text().unwrap_or_default()
-    ));
     let file = SecretFile {
         name: target.into(),
         uid: file.owner.0.to_string(),
@@ -168,7 +166,15 @@ pub(super) fn attach_file(
         kind,
         external: false,
         spec,
+        bind: Some(typed(
+            mount,
+            json!({"Type": "bind", "Source": source, "Target": target, "ReadOnly": true}),
+        )),
     })
+}
+
+pub(crate) fn is_private(path: &str, mode: u32) -> bool {
+    mode & 0o004 == 0 || [".env", ".key", ".pem"].iter().any(|end| path.ends_with(end))
 }
 
 /// The name of the secret or config that stands for a file. It must not depend on where the project is checked out.

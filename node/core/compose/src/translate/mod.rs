@@ -26,7 +26,7 @@ use shoal_api_types::swarm::Node;
 use shoal_node_core_cluster::validate;
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use contents::file_object_name;
+pub(crate) use contents::{file_object_name, is_private};
 
 /// The size of the largest config.
 pub const FILE_BYTES_MAX: usize = 1000 << 10;

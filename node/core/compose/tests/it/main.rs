@@ -7,6 +7,7 @@ mod progress;
 mod project_files;
 mod settings;
 mod translate;
+mod written_data;
 
 use serde_json::{from_value, json};
 use shoal_api_types::swarm::Service;
@@ -18,7 +19,7 @@ struct Client;
 impl Sources for Client {
     fn file(&self, path: &str) -> Result<File, String> {
         match path {
-            "/p/app.conf" => Ok(File {
+            "/p/app.conf" | "/p/open.pem" => Ok(File {
                 data: b"a".into(),
                 mode: 0o644,
                 owner: (70, 70),

@@ -191,20 +191,6 @@ fn replicas_that_have_a_copy_each_keep_it() {
 }
 
 #[test]
-fn a_new_volume_cannot_join_data_of_two_nodes() {
-    let (cluster, stack) = (
-        cluster(),
-        stack(&format!("a: {{image: i, {V}}}, b: {{image: i, {V}}}")),
-    );
-    for (second, new, refusals, notes) in [("a", true, 0, 0), ("b", true, 1, 0), ("b", false, 0, 1)] {
-        let line = |(service, node)| json!({"Name": "p_v", "Node": node, "New": new, "Services": [service]});
-        let planned = from_value(json!({"Volumes": ([("p_a", "a"), ("p_b", second)].map(line))})).unwrap();
-        let found = volumes::findings(&plan(&stack, &cluster, &[], false), &planned);
-        assert_eq!((found.refusals.len(), found.notes.len()), (refusals, notes));
-    }
-}
-
-#[test]
 fn older_managers_get_only_what_needs_no_group() {
     let older = |file: &str| {
         let mut stack = stack(file);
@@ -265,6 +251,20 @@ fn a_rollback_makes_no_second_writer() {
         refusal.starts_with("p_a, p_b: would use the same data"),
         "{refusal}"
     );
+}
+
+#[test]
+fn an_automatic_rollback_of_a_takeover_keeps_the_labels() {
+    let file = format!("a: {{image: j, deploy: {{update_config: {{failure_action: rollback}}}}, {V}}}");
+    let cluster = tied(&format!("a: {{image: i, {V}}}"));
+    let (old, new) = (&cluster.services[0].spec, &specs(&stack(&file), &cluster, &[])[0]);
+    let first = undo::before_takeover(old, new).unwrap();
+    assert_eq!(
+        first.task_template.container_spec,
+        old.task_template.container_spec
+    );
+    assert_eq!(label(&first, GROUP), label(new, GROUP));
+    assert_eq!(undo::before_takeover(&first, new), None);
 }
 
 #[test]

@@ -7,30 +7,35 @@ use shoal_node_core_compose::project_files::{Archive, Files, OnNode, PackRequest
 use shoal_node_core_compose::{Action, Cluster, plan};
 
 #[derive(Default)]
-struct Deploy {
-    cluster: Cluster,
-    records: Vec<VolumeRecord>,
-    client: Client,
-    archives: Vec<Archive>,
-    refusals: String,
+pub struct Deploy {
+    pub cluster: Cluster,
+    pub records: Vec<VolumeRecord>,
+    pub client: Client,
+    pub archives: Vec<Archive>,
+    pub refusals: String,
+    pub notes: String,
 }
 
 #[derive(Default)]
-struct Client {
+pub struct Client {
     version: usize,
-    missing: &'static str,
+    /// Sources or project paths, with spaces between them.
+    pub missing: &'static str,
     on_node: &'static str,
     link: &'static str,
 }
 
 impl Files for Client {
     fn project_path(&self, source: &str) -> Option<String> {
+        if let Some(outside) = source.strip_prefix("/up/") {
+            return Some(format!("../{outside}"));
+        }
         let path = source.strip_prefix("/p").or(source.strip_prefix("/q"))?;
         Some(path.strip_prefix('/').unwrap_or(".").into())
     }
 
     fn kind(&self, source: &str) -> PathKind {
-        if source == self.missing {
+        if self.missing.split(' ').any(|missing| missing == source) {
             PathKind::Missing
         } else {
             PathKind::Folder
@@ -78,7 +83,7 @@ fn services(short: &str) -> String {
 }
 
 impl Deploy {
-    fn new() -> Self {
+    pub fn new() -> Self {
         Self {
             cluster: cluster(),
             ..Self::default()
@@ -86,7 +91,7 @@ impl Deploy {
     }
 
     /// With a service as a release that sent no folders wrote it, with `--data-node b`.
-    fn after_earlier_release(short: &str) -> Self {
+    pub fn after_earlier_release(short: &str) -> Self {
         let mut translated = stack(&services(short));
         let mut deploy = Self::new();
         for service in &mut translated.services {
@@ -105,6 +110,18 @@ impl Deploy {
         deploy
     }
 
+    /// As `docker stack deploy` does it.
+    pub fn run_docker(&mut self, short: &str) {
+        for service in stack(&services(short)).services {
+            let previous = self
+                .cluster
+                .service(&service.spec.name)
+                .map(|old| old.spec.clone());
+            self.store(service.spec);
+            self.cluster.services.last_mut().unwrap().previous_spec = previous;
+        }
+    }
+
     fn store(&mut self, spec: ServiceSpec) {
         self.cluster
             .services
@@ -117,11 +134,12 @@ impl Deploy {
     }
 
     /// Returns whether a task restarts.
-    fn run(&mut self, short: &str) -> bool {
+    pub fn run(&mut self, short: &str) -> bool {
         let mut stack = stack(&services(short));
         let findings;
         (self.archives, findings) = attach(&mut stack, &self.client, &self.cluster, &self.records);
         self.refusals = text(&findings.refusals);
+        self.notes = text(&findings.notes);
         if !self.refusals.is_empty() {
             return false;
         }
@@ -133,11 +151,11 @@ impl Deploy {
         restarts
     }
 
-    fn spec(&self, name: &str) -> &ServiceSpec {
+    pub fn spec(&self, name: &str) -> &ServiceSpec {
         &self.cluster.service(&format!("p_{name}")).unwrap().spec
     }
 
-    fn mounts(&self, name: &str) -> String {
+    pub fn mounts(&self, name: &str) -> String {
         let mounts = self.spec(name).task_template.mounts().map(|mount| {
             let source = mount.source.split(':').next().unwrap();
             let subpath = mount
