@@ -4,6 +4,7 @@
 
 use crate::app::Session;
 use crate::commands::parse::filters_of;
+use crate::commands::stack::project::Project;
 use crate::commands::upload::walk;
 use crate::json::JsonExt;
 use anyhow::Result;
@@ -20,6 +21,7 @@ use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+const PROJECT: &str = "com.docker.compose.project";
 const WORKING_DIR: &str = "com.docker.compose.project.working_dir";
 
 #[derive(Default)]
@@ -33,10 +35,12 @@ pub struct ComposeUse {
     pub devices: BTreeMap<String, String>,
     /// When the project's containers existed, in nanoseconds, as far as the node's events reach back.
     ran: Option<RangeInclusive<i64>>,
+    /// Where a project of this name ran last, if it never ran in this directory.
+    pub other_checkout: Option<String>,
 }
 
 impl ComposeUse {
-    pub async fn find(s: &Session, directory: &Path) -> Result<ComposeUse> {
+    pub async fn find(s: &Session, project: &Project) -> Result<ComposeUse> {
         let info: Json = s.client.get("/info").await?;
         let mut found = ComposeUse {
             node_id: info["Swarm"]["NodeID"].text().into(),
@@ -46,7 +50,7 @@ impl ComposeUse {
         // Events are streamed until then, so it must not be in the node's future.
         let now: Timestamp = serde_json::from_value(info["SystemTime"].clone())?;
         match found
-            .query(s, directory, &format!("{}.{:09}", now.seconds, now.nanoseconds))
+            .query(s, project, &format!("{}.{:09}", now.seconds, now.nanoseconds))
             .await
         {
             // The user's role cannot bind a node's path either.
@@ -62,7 +66,8 @@ impl ComposeUse {
         }
     }
 
-    async fn query(&mut self, s: &Session, directory: &Path, now: &str) -> Result<()> {
+    async fn query(&mut self, s: &Session, project: &Project, now: &str) -> Result<()> {
+        let directory = project.directory.as_path();
         let label = format!("label={WORKING_DIR}");
         let filters = filters_of(std::slice::from_ref(&label))?;
         let containers: Vec<Json> = s
@@ -111,6 +116,10 @@ impl ComposeUse {
             .min()
             .zip(times.max())
             .map(|(first, last)| first..=last);
+        let name = project.name.to_lowercase();
+        let mut labels = events.iter().map(|event| &event.actor.attributes);
+        let last = labels.rfind(|labels| self.ran.is_none() && labels.get(PROJECT) == Some(&name));
+        self.other_checkout = last.and_then(|labels| labels.get(WORKING_DIR).cloned());
         Ok(())
     }
 

@@ -66,7 +66,7 @@ pub async fn attach(
     }
     let (mut used, mut records) = (ComposeUse::default(), Vec::new());
     if !paths.is_empty() {
-        used = api::retry(async || ComposeUse::find(s, &project.directory).await).await?;
+        used = api::retry(async || ComposeUse::find(s, project).await).await?;
         records = api::retry(async || volume_records(s).await).await?;
     }
     let packer = Arc::new(Packer::new(&project.directory)?);
@@ -148,6 +148,10 @@ impl Files for Client {
         let mut packed = self.packed.borrow_mut();
         let digest = || self.packer.digest(request).map_err(|error| format!("{error:#}"));
         packed.entry(request.clone()).or_insert_with(digest).clone()
+    }
+
+    fn other_checkout(&self) -> Option<&str> {
+        self.used.other_checkout.as_deref()
     }
 
     fn on_node(&self, source: &str, volume: Option<&str>) -> Option<OnNode> {

@@ -29,6 +29,8 @@ pub trait Files {
     fn pack(&self, request: &PackRequest) -> Result<Packed, String>;
     /// Whether the connected node has data in this path. `volume` is the name of a volume that binds it.
     fn on_node(&self, source: &str, volume: Option<&str>) -> Option<OnNode>;
+    /// Another directory from which Compose ran a project of this name on the connected node.
+    fn other_checkout(&self) -> Option<&str>;
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

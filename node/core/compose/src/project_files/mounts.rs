@@ -183,15 +183,31 @@ impl<'a> Writer<'a> {
             let how = release(name);
             self.note(user, bind, format!("keeps the volume {name} with what tasks wrote; to read it from the project on any node, {how}"));
         }
-        if self
-            .files
-            .on_node(&bind.source, None)
-            .is_some_and(|found| found.requested)
-        {
+        let on_node = self.files.on_node(&bind.source, None);
+        if on_node.as_ref().is_some_and(|found| found.requested) {
             return Err(format!(
                 "--in-place would leave its data behind, which is in the volume {name}: omit the option, or {}",
                 release(name)
             ));
+        }
+        if let Some(found) = on_node.filter(|_| *exists && !bind.mount.read_only) {
+            let text = format!(
+                "keeps the volume {name}, although Compose used {} on the connected node; to use that instead of the volume, {}",
+                found.path,
+                release(name)
+            );
+            self.note(user, bind, text);
+        }
+        if let Some(other) = self
+            .files
+            .other_checkout()
+            .filter(|_| !exists && !bind.mount.read_only)
+        {
+            let text = format!(
+                "starts without what Compose wrote when it ran the project in {other}; to use that, deploy from there. If {name} exists by then, {}",
+                release(name)
+            );
+            self.note(user, bind, text);
         }
         let kind = self.files.kind(&bind.source);
         if folder == bind.path && !exists {

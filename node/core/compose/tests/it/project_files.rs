@@ -21,7 +21,8 @@ pub struct Client {
     version: usize,
     /// Sources or project paths, with spaces between them.
     pub missing: &'static str,
-    on_node: &'static str,
+    pub on_node: &'static str,
+    pub other_checkout: Option<&'static str>,
     link: &'static str,
 }
 
@@ -55,6 +56,10 @@ impl Files for Client {
                 .collect(),
             ..Packed::default()
         })
+    }
+
+    fn other_checkout(&self) -> Option<&str> {
+        self.other_checkout
     }
 
     fn on_node(&self, source: &str, _: Option<&str>) -> Option<OnNode> {

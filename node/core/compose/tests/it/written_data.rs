@@ -124,6 +124,21 @@ fn another_folder_gets_a_note_and_an_unclear_one_is_refused() {
 }
 
 #[test]
+fn compose_s_data_in_another_checkout_is_named_and_can_be_returned_to() {
+    let mut deploy = Deploy::new();
+    deploy.client.other_checkout = Some("/p");
+    deploy.run("a=/q/data:/d");
+    has(&deploy.notes, "ran the project in /p");
+    wrote(&mut deploy, "p_bind.data");
+    (deploy.client.other_checkout, deploy.client.on_node) = (None, "/p/data");
+    assert!(!deploy.run("a=/p/data:/d"));
+    has(&deploy.notes, "although Compose used /p/data");
+    deploy.records[0].state = CopyState::Released;
+    deploy.run("a=/p/data:/d");
+    assert_eq!(deploy.mounts("a"), "/p/data:/d");
+}
+
+#[test]
 fn a_reader_of_a_file_sees_what_a_task_writes() {
     let file = "a=/p/app.conf:/f b=/p/app.conf:/f:ro";
     let mut deploy = Deploy::new();
