@@ -73,6 +73,16 @@ pub fn resulting<'a>(services: &[&'a Service], undos: &'a [Undo<'_>]) -> Vec<&'a
     services.iter().map(spec).collect()
 }
 
+/// The spec to write before `new`, if `new` takes a service over and the daemon may roll it back by itself. Such a rollback must
+/// not return to a spec that leaves the data unprotected.
+pub fn before_takeover(deployed: &ServiceSpec, new: &ServiceSpec) -> Option<ServiceSpec> {
+    let rolls_back = new
+        .update_config
+        .as_ref()
+        .is_some_and(|config| config.failure_action == "rollback");
+    (rolls_back && is_compose(new) && !is_compose(deployed)).then(|| target(new, deployed, true))
+}
+
 fn target(current: &ServiceSpec, previous: &ServiceSpec, keep_groups: bool) -> ServiceSpec {
     let mut spec = previous.clone();
     if !is_compose(current) {
