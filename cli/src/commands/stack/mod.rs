@@ -29,7 +29,10 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["stack", "up"]],
             about: "Build a Compose project, deploy it to the cluster and wait for the result",
             args: |c| {
-                let large = switch("allow-large-files", "Send more than 100 MiB of project files without asking");
+                let large = switch(
+                    "allow-large-files",
+                    "Send more than 100 MiB of project files without asking",
+                );
                 wait_args(project_args(c).arg(large)).arg(switch(
                     "with-registry-auth",
                     "Store this client's registry logins with the services",

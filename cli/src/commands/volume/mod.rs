@@ -97,13 +97,20 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[],
             about: "Delete anonymous volumes that no container uses",
             args: |c| {
-                prune::args(c)
-                    .arg(switch("all", "Also delete named volumes that no container or service uses").short('a'))
+                prune::args(c).arg(
+                    switch(
+                        "all",
+                        "Also delete named volumes that no container or service uses",
+                    )
+                    .short('a'),
+                )
             },
             run: |s, m| {
                 Box::pin(async move {
                     let warning = match on(m, "all") {
-                        true => "This will remove every local volume that no container or service uses, named or not.",
+                        true => {
+                            "This will remove every local volume that no container or service uses, named or not."
+                        }
                         false => {
                             "This will remove anonymous local volumes not used by at least one container."
                         }

@@ -90,7 +90,11 @@ impl Images {
 }
 
 /// Stores a layer as it comes, unless images know none that is packed like that, and says what it is.
-pub(crate) fn spool(store: &ImageStore, lease: &mut Lease, source: impl BufRead + Send) -> Result<Descriptor> {
+pub(crate) fn spool(
+    store: &ImageStore,
+    lease: &mut Lease,
+    source: impl BufRead + Send,
+) -> Result<Descriptor> {
     let unreadable = |e: io::Error| Error::InvalidParameter(format!("cannot read the archive: {e}"));
     let mut source = keepable(source).map_err(unreadable)?;
     let mut blob = BlobWriter::new(store)?;

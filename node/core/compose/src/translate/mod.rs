@@ -160,7 +160,9 @@ impl<'a> Project<'a> {
     fn external_volumes(&self) -> Vec<String> {
         let all = self.root.get("volumes").entries().into_iter();
         let external = all.filter(|(_, volume)| volume.get("external").is_true());
-        external.map(|(key, _)| self.object_name("volumes", key)).collect()
+        external
+            .map(|(key, _)| self.object_name("volumes", key))
+            .collect()
     }
 
     /// Like `object_name`, for an object that `user` refers to.

@@ -14,7 +14,9 @@ pub mod storage_error;
 mod template;
 pub mod volumes;
 
-pub use container::{OWN_NETWORKS, TASK_ID, TaskNetworks, check, exposed_ports, grace_seconds, image_name, request};
+pub use container::{
+    OWN_NETWORKS, TASK_ID, TaskNetworks, check, exposed_ports, grace_seconds, image_name, request,
+};
 pub use files::{TaskFile, files};
 pub use template::volume_name;
 
