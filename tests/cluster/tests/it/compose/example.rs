@@ -47,7 +47,8 @@ fn one_file_runs_under_compose_and_on_three_nodes() {
 
     shop.edit("web/index.cgi", "Hello", "Greetings");
     shop.expect("diff", 0, &["shop_web: restarts"]);
-    assert_eq!(shop.restarted_by(|| shop.expect(DEPLOY, 0, &[])), ["shop_web"]);
+    let restarted = shop.restarted_by(|| shop.expect(DEPLOY, 0, &[]));
+    assert_eq!(restarted, ["shop_migrate", "shop_web"]);
     await_page(&c.hosts[1], "", "Greetings from the shop: 1 ordered");
     shop.expect("rm shop", 0, &[]);
     assert!(times[1] < times[0] + Duration::from_secs(1));
