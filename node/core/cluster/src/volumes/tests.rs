@@ -437,6 +437,19 @@ fn a_waiting_replica_does_not_block_the_update_of_others() {
 }
 
 #[test]
+fn leaving_a_project_folder_s_volume_is_warned_of() {
+    let mut world = World::new();
+    world.deploy(spec("db", GROUP, "shop_bind.data", 1));
+    for (sources, count) in [("/checkout/data", 1), ("shop_bind.data", 0)] {
+        let mut plain = spec("db", "", sources, 1);
+        plain
+            .labels
+            .insert("com.docker.stack.namespace".into(), "shop".into());
+        assert_eq!(super::warnings_of_unused(&world.state, &plain).len(), count);
+    }
+}
+
+#[test]
 fn a_reader_runs_where_its_path_has_files() {
     let mut world = World::new();
     let mut reader = spec("reader", STRICT, "/srv/media", 2);
