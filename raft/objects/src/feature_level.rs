@@ -19,8 +19,9 @@ impl FeatureLevel {
     pub const V3: FeatureLevel = FeatureLevel(3);
     pub const V4: FeatureLevel = FeatureLevel(4);
     pub const V5: FeatureLevel = FeatureLevel(5);
+    pub const V6: FeatureLevel = FeatureLevel(6);
     /// The level of this build.
-    pub const CURRENT: FeatureLevel = FeatureLevel::V5;
+    pub const CURRENT: FeatureLevel = FeatureLevel::V6;
 }
 
 /// The levels that a cluster has made use of. They only rise, and a build below them is not admitted.
