@@ -1,8 +1,8 @@
 //! What a connection of another node may ask for.
 
-use crate::forward::is_cluster_call;
 use http::Method;
 use shoal_api_backend::{Containers, Error, Result};
+use shoal_node_core_access::{Server, classify};
 
 const TASK_LABEL: &str = "com.docker.swarm.task.id";
 
@@ -22,26 +22,21 @@ pub enum Access {
 impl Access {
     /// The path has no version any more.
     pub(crate) async fn check(self, method: &Method, path: &str, containers: &dyn Containers) -> Result<()> {
-        let parts: Vec<&str> = path.split('/').skip(1).collect();
-        let allowed = match (self, &parts[..]) {
-            (Access::Cluster, _) => is_cluster_call(method, path),
-            (Access::Engine, ["containers" | "exec" | "images" | "volumes", ..]) => true,
-            (Access::Engine, ["shoal", "volumes" | "transfers", ..]) => true,
-            (Access::Engine, ["events" | "version" | "networks", ..]) => method == Method::GET,
-            (Access::Engine, ["shoal", "status" | "history"]) => method == Method::GET,
-            (Access::Engine, ["shoal", "users", "-", "endpoint"]) => method == Method::GET,
-            // A node that may run containers here can read the log's files anyway.
-            (Access::Engine, ["shoal", "audit"]) => method == Method::GET,
-            (Access::TaskLogs, ["containers", name, "logs"]) if method == Method::GET => {
-                let container = containers.inspect(name, false).await?;
-                container.config.labels.contains_key(TASK_LABEL)
-            }
+        let allowed = match (self, classify(method.as_str(), path)) {
             (Access::Denied, _) => {
                 return Err(Error::forbidden(
                     "the node's engine is closed to other nodes (cluster-access is false)",
                 ));
             }
-            _ => false,
+            // A newer node learns that this one lacks the route.
+            (_, None) => return Err(Error::not_found("page not found")),
+            (Access::Cluster, Some(found)) => found.rule.server != Server::Node,
+            (Access::Engine, Some(found)) => found.rule.for_nodes,
+            (Access::TaskLogs, Some(found)) if found.rule.pattern == "/containers/{id}/logs" => {
+                let container = containers.inspect(&found.name(), false).await?;
+                container.config.labels.contains_key(TASK_LABEL)
+            }
+            (Access::TaskLogs, _) => false,
         };
         if !allowed {
             tracing::warn!(

@@ -22,26 +22,6 @@ const FORWARDED: &str = "x-shoal-forwarded";
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// Whether a call is about the cluster rather than this daemon. The path has no version any more.
-pub(crate) fn is_cluster_call(method: &Method, path: &str) -> bool {
-    let mut parts = path.split('/').skip(1);
-    match (parts.next().unwrap_or_default(), parts.next()) {
-        ("swarm", None) => method == Method::GET,
-        ("swarm", Some("update" | "join-token" | "unlockkey" | "networks" | "doctor")) => true,
-        ("shoal", Some("nodes" | "project-files" | "services" | "stack-locks" | "volume-records")) => true,
-        ("shoal", Some("trust")) => parts.next() == Some("policy") && method != Method::GET,
-        ("shoal", Some("users")) => matches!(*method, Method::POST | Method::DELETE),
-        ("nodes" | "services" | "tasks" | "secrets" | "configs", _) => true,
-        _ => false,
-    }
-}
-
-/// Whether a cluster call reads the log of a service or task.
-pub(crate) fn is_log(method: &Method, path: &str) -> bool {
-    let parts: Vec<&str> = path.split('/').skip(1).collect();
-    method == Method::GET && matches!(parts[..], ["services" | "tasks", _, "logs"])
-}
-
 /// Asks a manager over `duplex` for what this daemon itself has to know to answer its client. Answers the body; a refusal
 /// is an error in the manager's words.
 pub async fn ask(

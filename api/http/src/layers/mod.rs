@@ -17,6 +17,7 @@ use axum::body::Body;
 use axum::response::{IntoResponse, Response};
 use futures_util::future::BoxFuture;
 use shoal_api_backend::Route;
+use shoal_node_core_access::{Server, classify};
 use tower::ServiceExt;
 
 type Request = http::Request<Body>;
@@ -116,15 +117,13 @@ async fn other_node(request: Request, next: Next<'_>) -> Answer {
 async fn leader(request: Request, next: Next<'_>) -> Answer {
     let (method, path) = (request.method(), request.uri().path());
     let forwarding = &next.router.backends.forwarding;
-    // A host without a swarm keeps its own users.
     let users = next.router.backends.users.as_deref();
-    let is_for_host = || path.starts_with("/shoal/users") && users.is_none_or(|users| users.is_standalone());
-    let route = if next.origin.peer.is_some() || !forward::is_cluster_call(method, path) || is_for_host() {
-        Route::Local
-    } else if forward::is_log(method, path) {
-        forwarding.route_log().await
-    } else {
-        forwarding.route().await
+    let route = match classify(method.as_str(), path).map(|found| found.rule.server) {
+        _ if next.origin.peer.is_some() => Route::Local,
+        None | Some(Server::Node) => Route::Local,
+        Some(Server::LeaderOrHost) if users.is_none_or(|users| users.is_standalone()) => Route::Local,
+        Some(Server::Leader | Server::LeaderOrHost) => forwarding.route().await,
+        Some(Server::Manager) => forwarding.route_log().await,
     };
     match route {
         Route::Local => next.run(request).await,

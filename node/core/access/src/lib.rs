@@ -26,7 +26,7 @@ mod volumes;
 
 pub use admit::{Denied, Verdict, admit, admit_stack};
 pub use changes::changed_fields;
-pub use rule::{Check, Match, Reply, Rule, classify};
+pub use rule::{Check, Match, Reply, Rule, Server, classify};
 pub use stacks::{STACK_LABEL, is_limited, stack_of};
 pub use subject::Subject;
 pub use table::RULES;

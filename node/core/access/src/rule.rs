@@ -20,6 +20,25 @@ pub struct Rule {
     pub audited: bool,
     pub check: Check,
     pub reply: Reply,
+    pub server: Server,
+    /// Whether a node with access to this node's engine may call the route. Never so for membership, builds or plugins.
+    pub for_nodes: bool,
+    /// For the manual: the names of the query's parameters, separated by spaces.
+    pub query: &'static str,
+    /// For the manual; empty for Docker's routes.
+    pub purpose: &'static str,
+}
+
+/// The node that runs a route's handler. Other nodes forward the request to it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Server {
+    /// The node that the client called, or the one that has the container in the path.
+    Node,
+    Leader,
+    /// As `Leader`, but a host that is in no swarm serves the route itself.
+    LeaderOrHost,
+    /// Any manager.
+    Manager,
 }
 
 /// The check of a request beyond its role. An admin passes all of them.

@@ -1,8 +1,10 @@
-//! The one table from route to role. A route that is not listed is for admins only.
+//! The one definition of each route: its role, the node that serves it, and its row in docs/labels.md.
+//! A route that is not listed is for admins only, and is never forwarded.
 
 use crate::rule::Check::{AllStacks, Build, Create, Enter, InStack, Owned, Plan, Update, Visible};
 use crate::rule::Reply::{Document, Events, List, ListIn, Processes, Records};
-use crate::rule::{Check, Reply, Rule};
+use crate::rule::Server::{Leader, LeaderOrHost, Manager};
+use crate::rule::{Check, Reply, Rule, Server};
 use shoal_api_types::access::Role::{self, Admin, Deployer, Discovery, Operator, Viewer};
 
 type Text = &'static str;
@@ -12,67 +14,71 @@ type Text = &'static str;
 pub static RULES: &[Rule] = &[
     get("/_ping", "system", "ping", Discovery),
     call("HEAD", "/_ping", "system", "ping", Discovery).unaudited(),
-    get("/version", "system", "version", Discovery),
+    get("/version", "system", "version", Discovery).for_nodes(),
     get("/info", "system", "info", Discovery).reply(Document),
-    get("/events", "system", "events", Discovery).reply(Events),
+    get("/events", "system", "events", Discovery).reply(Events).for_nodes(),
     get("/system/df", "system", "df", Viewer).check(AllStacks).reply(Document),
     post("/auth", "registry", "login", Deployer),
     get("/distribution/{*name}/json", "registry", "inspect", Deployer),
 
-    get("/containers/json", "container", "list", Discovery).reply(List),
-    get("/containers/{id}/json", "container", "inspect", Discovery).check(Visible).reply(Document),
-    get("/containers/{id}/logs", "container", "logs", Viewer).check(Owned),
-    get("/containers/{id}/stats", "container", "stats", Viewer).check(Owned),
-    get("/containers/{id}/top", "container", "top", Viewer).check(Owned).reply(Processes),
-    post("/containers/{id}/wait", "container", "wait", Viewer).check(Owned).unaudited(),
-    post("/containers/{id}/start", "container", "start", Operator).check(Owned),
-    post("/containers/{id}/stop", "container", "stop", Operator).check(Owned),
-    post("/containers/{id}/restart", "container", "restart", Operator).check(Owned),
-    post("/containers/{id}/kill", "container", "kill", Operator).check(Owned),
-    post("/containers/{id}/pause", "container", "pause", Operator).check(Owned),
-    post("/containers/{id}/unpause", "container", "unpause", Operator).check(Owned),
-    post("/containers/{id}/exec", "container", "exec", Operator).check(Enter),
-    post("/containers/{id}/attach", "container", "attach", Operator).check(Enter),
-    get("/containers/{id}/attach/ws", "container", "attach", Operator).check(Enter).audited(),
-    post("/containers/{id}/resize", "container", "resize", Operator).check(Enter).unaudited(),
-    delete("/containers/{id}", "container", "remove", Deployer).check(Owned),
-    post("/containers/create", "container", "create", Admin),
-    post("/containers/prune", "container", "prune", Admin),
-    post("/containers/{id}/rename", "container", "rename", Admin),
-    post("/containers/{id}/update", "container", "update", Admin),
-    get("/containers/{id}/changes", "container", "diff", Admin),
-    get("/containers/{id}/export", "container", "export", Admin).audited(),
-    call("HEAD", "/containers/{id}/archive", "container", "stat", Admin).unaudited(),
-    get("/containers/{id}/archive", "container", "copy-from", Admin).audited(),
-    call("PUT", "/containers/{id}/archive", "container", "copy-to", Admin),
-    post("/containers/{id}/move", "container", "move", Admin),
-    post("/containers/{id}/move-out", "container", "move-out", Admin),
-    get("/containers/{id}/data", "container", "export-data", Admin).audited(),
-    call("PUT", "/containers/{id}/data", "container", "import-data", Admin),
+    get("/containers/json", "container", "list", Discovery).reply(List).for_nodes(),
+    get("/containers/{id}/json", "container", "inspect", Discovery).check(Visible).reply(Document).for_nodes(),
+    get("/containers/{id}/logs", "container", "logs", Viewer).check(Owned).for_nodes(),
+    get("/containers/{id}/stats", "container", "stats", Viewer).check(Owned).for_nodes(),
+    get("/containers/{id}/top", "container", "top", Viewer).check(Owned).reply(Processes).for_nodes(),
+    post("/containers/{id}/wait", "container", "wait", Viewer).check(Owned).unaudited().for_nodes(),
+    post("/containers/{id}/start", "container", "start", Operator).check(Owned).for_nodes(),
+    post("/containers/{id}/stop", "container", "stop", Operator).check(Owned).for_nodes(),
+    post("/containers/{id}/restart", "container", "restart", Operator).check(Owned).for_nodes(),
+    post("/containers/{id}/kill", "container", "kill", Operator).check(Owned).for_nodes(),
+    post("/containers/{id}/pause", "container", "pause", Operator).check(Owned).for_nodes(),
+    post("/containers/{id}/unpause", "container", "unpause", Operator).check(Owned).for_nodes(),
+    post("/containers/{id}/exec", "container", "exec", Operator).check(Enter).for_nodes(),
+    post("/containers/{id}/attach", "container", "attach", Operator).check(Enter).for_nodes(),
+    get("/containers/{id}/attach/ws", "container", "attach", Operator).check(Enter).audited().for_nodes(),
+    post("/containers/{id}/resize", "container", "resize", Operator).check(Enter).unaudited().for_nodes(),
+    delete("/containers/{id}", "container", "remove", Deployer).check(Owned).for_nodes(),
+    post("/containers/create", "container", "create", Admin).for_nodes(),
+    post("/containers/prune", "container", "prune", Admin).for_nodes(),
+    post("/containers/{id}/rename", "container", "rename", Admin).for_nodes(),
+    post("/containers/{id}/update", "container", "update", Admin).for_nodes(),
+    get("/containers/{id}/changes", "container", "diff", Admin).for_nodes(),
+    get("/containers/{id}/export", "container", "export", Admin).audited().for_nodes(),
+    call("HEAD", "/containers/{id}/archive", "container", "stat", Admin).unaudited().for_nodes(),
+    get("/containers/{id}/archive", "container", "copy-from", Admin).audited().for_nodes(),
+    call("PUT", "/containers/{id}/archive", "container", "copy-to", Admin).for_nodes(),
+    post("/containers/{id}/move", "container", "move", Admin).for_nodes()
+        .doc("node keep sharedMounts", "[moves a container](across-nodes.md#moving-a-container) to another node"),
+    post("/containers/{id}/move-out", "container", "move-out", Admin).for_nodes()
+        .doc("node keep sharedMounts", "between nodes: has the container's node conduct a move"),
+    get("/containers/{id}/data", "container", "export-data", Admin).audited().for_nodes()
+        .doc("mount", "between nodes: a tar of the volume at that path, or for `/` of the container's own layer"),
+    call("PUT", "/containers/{id}/data", "container", "import-data", Admin).for_nodes()
+        .doc("mount", "between nodes: unpacks such a tar"),
     post("/commit", "container", "commit", Admin),
-    get("/containers/{id}/checkpoints", "checkpoint", "list", Admin),
-    post("/containers/{id}/checkpoints", "checkpoint", "create", Admin),
-    delete("/containers/{id}/checkpoints/{checkpoint}", "checkpoint", "remove", Admin),
+    get("/containers/{id}/checkpoints", "checkpoint", "list", Admin).for_nodes(),
+    post("/containers/{id}/checkpoints", "checkpoint", "create", Admin).for_nodes(),
+    delete("/containers/{id}/checkpoints/{checkpoint}", "checkpoint", "remove", Admin).for_nodes(),
 
-    post("/exec/{id}/start", "exec", "start", Operator).check(Enter),
-    post("/exec/{id}/resize", "exec", "resize", Operator).check(Enter).unaudited(),
-    get("/exec/{id}/json", "exec", "inspect", Operator).check(Enter).reply(Document),
+    post("/exec/{id}/start", "exec", "start", Operator).check(Enter).for_nodes(),
+    post("/exec/{id}/resize", "exec", "resize", Operator).check(Enter).unaudited().for_nodes(),
+    get("/exec/{id}/json", "exec", "inspect", Operator).check(Enter).reply(Document).for_nodes(),
 
-    get("/images/json", "image", "list", Viewer).reply(List),
-    get("/images/{*name}/json", "image", "inspect", Viewer).check(Visible).reply(Document),
-    get("/images/{*name}/history", "image", "history", Viewer).check(Visible).reply(Document),
+    get("/images/json", "image", "list", Viewer).reply(List).for_nodes(),
+    get("/images/{*name}/json", "image", "inspect", Viewer).check(Visible).reply(Document).for_nodes(),
+    get("/images/{*name}/history", "image", "history", Viewer).check(Visible).reply(Document).for_nodes(),
     // Provenance holds the build's arguments.
-    get("/images/{*name}/attestations", "image", "attestations", Admin),
-    get("/images/search", "image", "search", Admin),
-    get("/images/get", "image", "save", Admin).audited(),
-    get("/images/{*name}/get", "image", "save", Admin).audited(),
+    get("/images/{*name}/attestations", "image", "attestations", Admin).for_nodes(),
+    get("/images/search", "image", "search", Admin).for_nodes(),
+    get("/images/get", "image", "save", Admin).audited().for_nodes(),
+    get("/images/{*name}/get", "image", "save", Admin).audited().for_nodes(),
     // All stacks share a node's image names, so whoever sets one chooses the code that others run.
-    post("/images/create", "image", "pull", Admin),
-    post("/images/load", "image", "load", Admin),
-    post("/images/prune", "image", "prune", Admin),
-    post("/images/{*name}/tag", "image", "tag", Admin),
-    post("/images/{*name}/push", "image", "push", Admin),
-    delete("/images/{*name}", "image", "remove", Admin),
+    post("/images/create", "image", "pull", Admin).for_nodes(),
+    post("/images/load", "image", "load", Admin).for_nodes(),
+    post("/images/prune", "image", "prune", Admin).for_nodes(),
+    post("/images/{*name}/tag", "image", "tag", Admin).for_nodes(),
+    post("/images/{*name}/push", "image", "push", Admin).for_nodes(),
+    delete("/images/{*name}", "image", "remove", Admin).for_nodes(),
 
     post("/build", "build", "run", Deployer).check(Build),
     post("/build/cancel", "build", "cancel", Admin),
@@ -80,90 +86,121 @@ pub static RULES: &[Rule] = &[
     post("/grpc", "build", "connect", Admin),
     post("/session", "build", "session", Admin),
 
-    get("/networks", "network", "list", Discovery).reply(List),
-    get("/networks/", "network", "list", Discovery).reply(List),
-    get("/networks/{id}", "network", "inspect", Discovery).check(Visible).reply(Document),
-    get("/shoal/networks/doctor", "network", "doctor", Viewer).check(AllStacks),
-    get("/swarm/doctor", "network", "doctor", Viewer).check(AllStacks),
+    get("/networks", "network", "list", Discovery).reply(List).for_nodes(),
+    get("/networks/", "network", "list", Discovery).reply(List).for_nodes(),
+    get("/networks/{id}", "network", "inspect", Discovery).check(Visible).reply(Document).for_nodes(),
+    get("/shoal/networks/doctor", "network", "doctor", Viewer).check(AllStacks)
+        .doc("all", "[checks cluster networks](networks.md#troubleshooting) on this node, or on all nodes"),
+    get("/swarm/doctor", "network", "doctor", Viewer).check(AllStacks).served(Leader)
+        .doc("", "between nodes: collects every node's network check"),
     post("/networks/create", "network", "create", Deployer).check(Create),
     delete("/networks/{id}", "network", "remove", Deployer).check(Owned),
     post("/networks/prune", "network", "prune", Admin),
     post("/networks/{id}/connect", "network", "connect", Admin),
     post("/networks/{id}/disconnect", "network", "disconnect", Admin),
-    get("/swarm/networks", "network", "list", Admin),
-    get("/swarm/networks/{id}", "network", "inspect", Admin),
-    post("/swarm/networks/create", "network", "create", Admin),
-    delete("/swarm/networks/{id}", "network", "remove", Admin),
+    get("/swarm/networks", "network", "list", Admin).served(Leader)
+        .doc("filters", "between nodes: lists the cluster's networks"),
+    get("/swarm/networks/{id}", "network", "inspect", Admin).served(Leader)
+        .doc("verbose", "between nodes: returns a cluster network"),
+    post("/swarm/networks/create", "network", "create", Admin).served(Leader)
+        .doc("", "between nodes: creates a cluster network"),
+    delete("/swarm/networks/{id}", "network", "remove", Admin).served(Leader)
+        .doc("", "between nodes: removes a cluster network"),
 
-    get("/volumes", "volume", "list", Viewer).reply(ListIn("Volumes")),
-    get("/volumes/{*name}", "volume", "inspect", Viewer).check(Visible).reply(Document),
-    delete("/volumes/{*name}", "volume", "remove", Deployer).check(Owned),
-    post("/volumes/create", "volume", "create", Admin),
-    post("/volumes/prune", "volume", "prune", Admin),
-    call("PUT", "/volumes/{name}", "volume", "update", Admin),
-    get("/shoal/volumes/{name}/backup", "volume", "backup", Admin).audited(),
-    post("/shoal/volumes/{name}/restore", "volume", "restore", Admin),
-    post("/shoal/project-files", "image", "store-project-files", Deployer).check(InStack),
-    post("/shoal/project-files/replicate", "image", "replicate-project-files", Deployer).check(InStack),
-    get("/shoal/volume-records", "volume", "list-records", Viewer).reply(Records),
-    post("/shoal/volume-records/plan", "volume", "plan", Deployer).check(Plan),
-    post("/shoal/volume-records/use", "volume", "use", Admin),
-    get("/shoal/volume-records/moves", "volume", "list-moves", Admin),
-    post("/shoal/volume-records/moves", "volume", "move", Admin),
-    delete("/shoal/volume-records/moves", "volume", "cancel-move", Admin),
-    post("/shoal/volume-records/release", "volume", "release", Admin),
-    post("/shoal/transfers/step", "transfer", "step", Admin),
-    post("/shoal/transfers/send", "transfer", "send", Admin),
-    post("/shoal/transfers/receive", "transfer", "receive", Admin),
+    get("/volumes", "volume", "list", Viewer).reply(ListIn("Volumes")).for_nodes(),
+    get("/volumes/{*name}", "volume", "inspect", Viewer).check(Visible).reply(Document).for_nodes(),
+    delete("/volumes/{*name}", "volume", "remove", Deployer).check(Owned).for_nodes(),
+    post("/volumes/create", "volume", "create", Admin).for_nodes(),
+    post("/volumes/prune", "volume", "prune", Admin).for_nodes(),
+    call("PUT", "/volumes/{name}", "volume", "update", Admin).for_nodes(),
+    get("/shoal/volumes/{name}/backup", "volume", "backup", Admin).audited().for_nodes()
+        .doc("node live", "returns a [backup](moving-data.md#backup-and-restore) of the volume"),
+    post("/shoal/volumes/{name}/restore", "volume", "restore", Admin).for_nodes()
+        .doc("node force", "creates or replaces the volume from the tar in the body"),
+    post("/shoal/project-files", "image", "store-project-files", Deployer).check(InStack).served(Leader)
+        .doc("stack digest", "stores the tar of [a project's folder](project-files.md), and has other nodes copy it"),
+    post("/shoal/project-files/replicate", "image", "replicate-project-files", Deployer).check(InStack).served(Leader)
+        .doc("stack digest", "has other nodes copy that tar; 404 if no node has it"),
+    get("/shoal/volume-records", "volume", "list-records", Viewer).reply(Records).served(Leader)
+        .doc("name", "lists [the records of volumes](volumes.md); with a name, queries the nodes first. These routes return 501 while a manager is older than 0.4.0"),
+    post("/shoal/volume-records/plan", "volume", "plan", Deployer).check(Plan).served(Leader)
+        .doc("stack", "takes `Services`, `Pruned`, `External`, `DataNode` and `PreferredNode`; returns the `Volumes`, `Refusals` and `Notes` of a deploy. `Reserve` stores each group's node"),
+    post("/shoal/volume-records/use", "volume", "use", Admin).served(Leader)
+        .doc("name node", "makes that copy the current one"),
+    get("/shoal/volume-records/moves", "volume", "list-moves", Admin).served(Leader)
+        .doc("", "lists the moves of the last hour"),
+    post("/shoal/volume-records/moves", "volume", "move", Admin).served(Leader)
+        .doc("name node target force", "[moves a volume with its group](moving-data.md#moving-a-volume)"),
+    delete("/shoal/volume-records/moves", "volume", "cancel-move", Admin).served(Leader)
+        .doc("name", "cancels a volume's move"),
+    post("/shoal/volume-records/release", "volume", "release", Admin).served(Leader)
+        .doc("name node", "releases that copy, or without `node` all copies"),
+    post("/shoal/transfers/step", "transfer", "step", Admin).for_nodes()
+        .doc("", "between nodes: runs one step of a move"),
+    post("/shoal/transfers/send", "transfer", "send", Admin).for_nodes()
+        .doc("", "between nodes: reads a move's data from its source"),
+    post("/shoal/transfers/receive", "transfer", "receive", Admin).for_nodes()
+        .doc("", "between nodes: writes a move's data to its target"),
 
-    get("/services", "service", "list", Discovery).reply(List),
-    get("/services/{id}", "service", "inspect", Discovery).check(Visible).reply(Document),
-    get("/services/{id}/explain", "service", "explain", Viewer).check(Owned).reply(Document),
-    get("/services/{id}/logs", "service", "logs", Viewer).check(Owned),
-    post("/services/{id}/update", "service", "update", Operator).check(Update),
-    post("/shoal/services/{id}/run", "service", "run", Operator).check(Owned),
-    post("/shoal/services/{id}/rebalance", "service", "rebalance", Operator).check(Owned),
-    post("/shoal/stack-locks/{stack}", "stack", "lock", Operator).check(InStack).unaudited(),
-    post("/services/create", "service", "create", Deployer).check(Create),
-    delete("/services/{id}", "service", "remove", Deployer).check(Owned),
+    get("/services", "service", "list", Discovery).reply(List).served(Leader),
+    get("/services/{id}", "service", "inspect", Discovery).check(Visible).reply(Document).served(Leader),
+    get("/services/{id}/explain", "service", "explain", Viewer).check(Owned).reply(Document).served(Leader)
+        .doc("", "[reports why tasks do not run](services.md#why-a-task-does-not-run)"),
+    get("/services/{id}/logs", "service", "logs", Viewer).check(Owned).served(Manager),
+    post("/services/{id}/update", "service", "update", Operator).check(Update).served(Leader),
+    post("/shoal/services/{id}/run", "service", "run", Operator).check(Owned).served(Leader)
+        .doc("replace", "[starts a run of a job](schedules.md#runs) and returns it; 409 while one has not ended"),
+    post("/shoal/services/{id}/rebalance", "service", "rebalance", Operator).check(Owned).served(Leader)
+        .doc("", "[starts a rebalance](rebalancing.md) unless the body sets `DryRun`; returns `Moves` or an `Obstacle`. `After` lists moves of other services to take as done"),
+    post("/shoal/stack-locks/{stack}", "stack", "lock", Operator).check(InStack).unaudited().served(Leader)
+        .doc("", "[locks a stack](stacks.md#two-commands-at-once) for 10 s. Takes `Action` (`take`, `wait`, `renew`, `release`), `Token` and `Holder`; 409 if another token has the lock"),
+    post("/services/create", "service", "create", Deployer).check(Create).served(Leader),
+    delete("/services/{id}", "service", "remove", Deployer).check(Owned).served(Leader),
     // A move chooses the host of a service that may have access to it, and deletes volumes.
-    post("/shoal/services/{id}/move", "service", "move", Admin),
-    delete("/shoal/services/{id}/move", "service", "cancel-move", Admin),
+    post("/shoal/services/{id}/move", "service", "move", Admin).served(Leader)
+        .doc("", "[moves a replica with its volumes](moving-data.md). Takes `Slot`, `Node` and `Force`; `explain` reports it under `Moves`"),
+    delete("/shoal/services/{id}/move", "service", "cancel-move", Admin).served(Leader)
+        .doc("slot", "cancels a replica's move"),
 
-    get("/tasks", "task", "list", Discovery).reply(List),
-    get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document),
-    get("/tasks/{id}/logs", "task", "logs", Viewer).check(Owned),
+    get("/tasks", "task", "list", Discovery).reply(List).served(Leader),
+    get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document).served(Leader),
+    get("/tasks/{id}/logs", "task", "logs", Viewer).check(Owned).served(Manager),
 
-    get("/secrets", "secret", "list", Viewer).reply(List),
-    get("/secrets/{id}", "secret", "inspect", Viewer).check(Visible).reply(Document),
-    post("/secrets/create", "secret", "create", Deployer).check(Create),
-    post("/secrets/{id}/update", "secret", "update", Deployer).check(Update),
-    delete("/secrets/{id}", "secret", "remove", Deployer).check(Owned),
+    get("/secrets", "secret", "list", Viewer).reply(List).served(Leader),
+    get("/secrets/{id}", "secret", "inspect", Viewer).check(Visible).reply(Document).served(Leader),
+    post("/secrets/create", "secret", "create", Deployer).check(Create).served(Leader),
+    post("/secrets/{id}/update", "secret", "update", Deployer).check(Update).served(Leader),
+    delete("/secrets/{id}", "secret", "remove", Deployer).check(Owned).served(Leader),
 
-    get("/configs", "config", "list", Viewer).reply(List),
-    get("/configs/{id}", "config", "inspect", Viewer).check(Visible).reply(Document).audited(),
-    post("/configs/create", "config", "create", Deployer).check(Create),
-    post("/configs/{id}/update", "config", "update", Deployer).check(Update),
-    delete("/configs/{id}", "config", "remove", Deployer).check(Owned),
+    get("/configs", "config", "list", Viewer).reply(List).served(Leader),
+    get("/configs/{id}", "config", "inspect", Viewer).check(Visible).reply(Document).audited().served(Leader),
+    post("/configs/create", "config", "create", Deployer).check(Create).served(Leader),
+    post("/configs/{id}/update", "config", "update", Deployer).check(Update).served(Leader),
+    delete("/configs/{id}", "config", "remove", Deployer).check(Owned).served(Leader),
 
-    get("/nodes", "node", "list", Discovery),
-    get("/nodes/{id}", "node", "inspect", Discovery),
-    post("/nodes/{id}/update", "node", "update", Admin),
-    get("/shoal/nodes/{id}/bound-replicas", "node", "bound-replicas", Admin),
-    post("/shoal/nodes/{id}/move-volumes", "node", "move-volumes", Admin),
-    delete("/nodes/{id}", "node", "remove", Admin),
+    get("/nodes", "node", "list", Discovery).served(Leader),
+    get("/nodes/{id}", "node", "inspect", Discovery).served(Leader),
+    post("/nodes/{id}/update", "node", "update", Admin).served(Leader),
+    get("/shoal/nodes/{id}/bound-replicas", "node", "bound-replicas", Admin).served(Leader)
+        .doc("", "lists the replicas and jobs that can run only on the node, because it has their data"),
+    post("/shoal/nodes/{id}/move-volumes", "node", "move-volumes", Admin).served(Leader)
+        .doc("force", "begins up to 32 moves off the node, and lists those in progress"),
+    delete("/nodes/{id}", "node", "remove", Admin).served(Leader),
 
     // The response holds the join tokens.
-    get("/swarm", "swarm", "inspect", Admin).audited(),
-    get("/swarm/unlockkey", "swarm", "unlock-key", Admin).audited(),
+    get("/swarm", "swarm", "inspect", Admin).audited().served(Leader),
+    get("/swarm/unlockkey", "swarm", "unlock-key", Admin).audited().served(Leader),
     post("/swarm/init", "swarm", "init", Admin),
     post("/swarm/join", "swarm", "join", Admin),
     post("/swarm/leave", "swarm", "leave", Admin),
-    post("/swarm/update", "swarm", "update", Admin),
-    post("/swarm/join-token", "swarm", "join-token", Admin),
+    post("/swarm/update", "swarm", "update", Admin).served(Leader),
+    post("/swarm/join-token", "swarm", "join-token", Admin).served(Leader)
+        .doc("", "[creates a join token](cluster-security.md#join-tokens) from `Role`, `Labels` and `TTL`"),
     post("/swarm/unlock", "swarm", "unlock", Admin),
-    post("/shoal/swarm/backup", "swarm", "backup", Admin),
-    post("/shoal/swarm/restore", "swarm", "restore", Admin),
+    post("/shoal/swarm/backup", "swarm", "backup", Admin)
+        .doc("stale", "[streams a backup](recovery.md#api) of the cluster"),
+    post("/shoal/swarm/restore", "swarm", "restore", Admin)
+        .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](recovery.md#api)"),
 
     get("/plugins", "plugin", "list", Admin),
     get("/plugins/privileges", "plugin", "privileges", Admin),
@@ -177,24 +214,41 @@ pub static RULES: &[Rule] = &[
     post("/plugins/{*name}/upgrade", "plugin", "upgrade", Admin),
     delete("/plugins/{*name}", "plugin", "remove", Admin),
 
-    get("/shoal/trust/policy", "trust", "inspect", Admin),
-    call("PUT", "/shoal/trust/policy", "trust", "update", Admin),
-    delete("/shoal/trust/policy", "trust", "remove", Admin),
-    post("/shoal/trust/verify", "trust", "verify", Admin).unaudited(),
+    get("/shoal/trust/policy", "trust", "inspect", Admin)
+        .doc("", "returns the node's [trust policies](trust.md) as `Cluster` and `Host`"),
+    call("PUT", "/shoal/trust/policy", "trust", "update", Admin).served(Leader)
+        .doc("", "sets the cluster's policy"),
+    delete("/shoal/trust/policy", "trust", "remove", Admin).served(Leader)
+        .doc("", "removes the cluster's policy"),
+    post("/shoal/trust/verify", "trust", "verify", Admin).unaudited()
+        .doc("", "checks `Image` (with optional `ImageID`, `Policy` and `X-Registry-Auth`); returns `ImageID`, `Trusted`, `Refused` and `Reason`"),
 
-    get("/shoal/whoami", "user", "whoami", Discovery),
-    get("/shoal/users", "user", "list", Admin),
-    post("/shoal/users", "user", "add", Admin),
-    post("/shoal/users/{name}/update", "user", "update", Admin),
-    delete("/shoal/users/{name}", "user", "remove", Admin),
-    get("/shoal/users/-/endpoint", "user", "endpoint", Admin),
-    get("/shoal/audit", "audit", "read", Admin),
+    get("/shoal/whoami", "user", "whoami", Discovery)
+        .doc("", "returns [the caller](users.md#api)"),
+    get("/shoal/users", "user", "list", Admin)
+        .doc("", "lists the [users](users.md#api)"),
+    post("/shoal/users", "user", "add", Admin).served(LeaderOrHost)
+        .doc("", "adds a user"),
+    post("/shoal/users/{name}/update", "user", "update", Admin).served(LeaderOrHost)
+        .doc("", "changes a user's grant"),
+    delete("/shoal/users/{name}", "user", "remove", Admin).served(LeaderOrHost)
+        .doc("", "removes a user"),
+    get("/shoal/users/-/endpoint", "user", "endpoint", Admin).for_nodes()
+        .doc("revision", "returns the address at which the node serves users"),
+    // A node that may run containers here can read the log's files anyway.
+    get("/shoal/audit", "audit", "read", Admin).for_nodes()
+        .doc("node since until user object stack outcome limit", "returns the [audit log](audit.md#api)"),
 
-    get("/shoal/metrics/targets", "metrics", "targets", Discovery),
-    get("/shoal/status", "metrics", "status", Viewer),
-    get("/shoal/history", "metrics", "history", Viewer).reply(ListIn("Containers")),
-    post("/shoal/ui/links", "dashboard", "link", Viewer),
-    post("/shoal/ui/tunnel", "dashboard", "connect", Viewer).unaudited(),
+    get("/shoal/metrics/targets", "metrics", "targets", Discovery)
+        .doc("", "lists the nodes for [Prometheus' service discovery](monitoring.md#service-discovery)"),
+    get("/shoal/status", "metrics", "status", Viewer).for_nodes()
+        .doc("node", "returns [each node's view of its health](monitoring.md#status)"),
+    get("/shoal/history", "metrics", "history", Viewer).reply(ListIn("Containers")).for_nodes()
+        .doc("node service stack container points end", "returns [an hour of resource usage](monitoring.md#history)"),
+    post("/shoal/ui/links", "dashboard", "link", Viewer)
+        .doc("", "creates a one-time link to [the dashboard](dashboard.md#api); returns `Code` and `URL`"),
+    post("/shoal/ui/tunnel", "dashboard", "connect", Viewer).unaudited()
+        .doc("", "upgrades the connection to carry a browser's requests to the dashboard"),
 ];
 
 const fn call(method: Text, pattern: Text, kind: Text, action: Text, role: Role) -> Rule {
@@ -207,6 +261,10 @@ const fn call(method: Text, pattern: Text, kind: Text, action: Text, role: Role)
         audited: true,
         check: Check::None,
         reply: Reply::Opaque,
+        server: Server::Node,
+        for_nodes: false,
+        query: "",
+        purpose: "",
     }
 }
 
@@ -231,6 +289,23 @@ impl Rule {
     const fn unaudited(mut self) -> Self {
         self.audited = false;
         self
+    }
+
+    const fn served(self, server: Server) -> Self {
+        Self { server, ..self }
+    }
+
+    const fn for_nodes(mut self) -> Self {
+        self.for_nodes = true;
+        self
+    }
+
+    const fn doc(self, query: Text, purpose: Text) -> Self {
+        Self {
+            query,
+            purpose,
+            ..self
+        }
     }
 
     const fn check(self, check: Check) -> Self {

@@ -3,6 +3,7 @@
 mod building;
 mod data;
 mod deploying;
+mod manual;
 mod operating;
 mod reading;
 
