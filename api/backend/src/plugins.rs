@@ -7,7 +7,7 @@ use bytes::Bytes;
 use shoal_api_types::Filters;
 use shoal_api_types::auth::AuthConfig;
 use shoal_api_types::message::JsonMessage;
-use shoal_api_types::plugin::{Plugin, PluginPrivilege};
+use shoal_api_types::plugin::{Plugin, PluginPrivilege, RemotePlugin};
 use std::time::Duration;
 
 /// An installation or an upgrade from a registry.
@@ -32,7 +32,7 @@ pub trait Plugins: Send + Sync + 'static {
     async fn inspect(&self, name: &str) -> Result<Plugin>;
     /// The id of the service that installed it, if one did.
     async fn service_of(&self, name: &str) -> Result<Option<String>>;
-    async fn privileges(&self, remote: &str, auth: Option<AuthConfig>) -> Result<Vec<PluginPrivilege>>;
+    async fn inspect_remote(&self, remote: &str, auth: Option<AuthConfig>) -> Result<RemotePlugin>;
     /// Installs it, disabled.
     async fn pull(&self, request: PullPlugin) -> Result<BoxStream<Result<JsonMessage>>>;
     /// Replaces a disabled plugin's files and configuration, and keeps its id, name and settings. For a service it also takes

@@ -19,6 +19,16 @@ pub struct Plugin {
     pub settings: PluginSettings,
 }
 
+/// `GET /shoal/plugins/remote`: the version that a registry has under a name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RemotePlugin {
+    /// Of the manifest, or of the index if there is one.
+    pub digest: String,
+    pub config: PluginConfig,
+    pub privileges: Vec<PluginPrivilege>,
+}
+
 /// A plugin's `config.json`. Read it with [`crate::decode`]: real files spell the keys in any case.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -10,7 +10,7 @@ use shoal_api_backend::{BoxStream, Bytes, Error, Plugins, PullPlugin, Result};
 use shoal_api_types::Filters;
 use shoal_api_types::auth::AuthConfig;
 use shoal_api_types::message::JsonMessage;
-use shoal_api_types::plugin::{Plugin, PluginPrivilege};
+use shoal_api_types::plugin::{Plugin, RemotePlugin};
 use shoal_node_core_plugin::{config, privileges};
 use std::time::Duration;
 
@@ -40,9 +40,13 @@ impl Plugins for Manager {
         Ok(self.find(name)?.record.service.clone())
     }
 
-    async fn privileges(&self, remote: &str, auth: Option<AuthConfig>) -> Result<Vec<PluginPrivilege>> {
+    async fn inspect_remote(&self, remote: &str, auth: Option<AuthConfig>) -> Result<RemotePlugin> {
         let remote = Remote::resolve(&install::parse(remote)?, auth, self.config.host.registries()).await?;
-        Ok(privileges::required(&remote.config))
+        Ok(RemotePlugin {
+            digest: remote.digest.to_string(),
+            privileges: privileges::required(&remote.config),
+            config: remote.config,
+        })
     }
 
     async fn pull(&self, request: PullPlugin) -> Result<BoxStream<Result<JsonMessage>>> {

@@ -31,10 +31,11 @@ pub(crate) async fn install(runner: &TaskRunner, task: &Task, spec: &PluginSpec)
         env: spec.env.clone(),
     };
     let installed = find(runner, task, spec).await?;
-    // A task that only replaces a failed one must not interrupt the plugin.
+    // An upgrade interrupts the plugin. Only an update fetches a tag again, and a digest never changes.
+    let fetches_again = task.by_update && spec.digest().is_none();
     if installed
         .as_ref()
-        .is_some_and(|plugin| !task.by_update && is_current(plugin, spec))
+        .is_some_and(|plugin| !fetches_again && is_current(plugin, spec))
     {
         return Ok(());
     }

@@ -26,6 +26,7 @@ pub(super) fn routes() -> Routes {
         .route("/plugins/pull", post(pull))
         .route("/plugins/create", post(create))
         .route("/plugins/{*name}", get(inspect).post(act).delete(remove))
+        .route("/shoal/plugins/remote", get(inspect_remote))
         .route_layer(from_fn(super::on_behalf_of_client))
 }
 
@@ -35,8 +36,14 @@ async fn list(State(api): Api, params: Params) -> Answer {
 
 async fn privileges(State(api): Api, params: Params, headers: HeaderMap) -> Answer {
     let auth = body::registry_auth(&headers);
+    let remote = api.plugins.inspect_remote(params.get("remote"), auth).await?;
+    Ok(reply::json(&remote.privileges))
+}
+
+async fn inspect_remote(State(api): Api, params: Params, headers: HeaderMap) -> Answer {
+    let auth = body::registry_auth(&headers);
     Ok(reply::json(
-        &api.plugins.privileges(params.get("remote"), auth).await?,
+        &api.plugins.inspect_remote(params.get("remote"), auth).await?,
     ))
 }
 

@@ -36,6 +36,11 @@ pub struct GrantedPrivilege {
 }
 
 impl PluginSpec {
+    /// The fixed version. Without one, each node fetches what the tag names at that time.
+    pub fn digest(&self) -> Option<&str> {
+        self.remote.split_once('@').map(|(_, digest)| digest)
+    }
+
     pub fn local_name(&self) -> &str {
         match self.name.as_str() {
             "" => self.remote.split('@').next().unwrap_or_default(),

@@ -203,6 +203,7 @@ pub static RULES: &[Rule] = &[
         .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](recovery.md#api)"),
 
     get("/plugins", "plugin", "list", Admin),
+    get("/shoal/plugins/remote", "plugin", "resolve", Admin),
     get("/plugins/privileges", "plugin", "privileges", Admin),
     get("/plugins/{*name}/json", "plugin", "inspect", Admin),
     post("/plugins/pull", "plugin", "install", Admin),

@@ -68,6 +68,28 @@ pub fn for_service(config: &PluginConfig, assignments: &[String]) -> Result<Plug
     Ok(settings)
 }
 
+/// The `NAME` of `NAME=value` or `NAME.field=value`.
+pub fn name_of(assignment: &str) -> &str {
+    let key = assignment.split('=').next().unwrap_or_default();
+    match key.rsplit_once('.') {
+        Some((name, "value" | "source" | "path")) => name,
+        _ => key,
+    }
+}
+
+/// Splits a service's `stored` assignments that `given` does not replace: those that the version `new` accepts, and the rest.
+pub fn carried_over(
+    stored: &[String],
+    given: &[String],
+    new: Option<&PluginConfig>,
+) -> (Vec<String>, Vec<String>) {
+    stored
+        .iter()
+        .filter(|old| given.iter().all(|other| name_of(other) != name_of(old)))
+        .cloned()
+        .partition(|old| new.is_none_or(|config| for_service(config, std::slice::from_ref(old)).is_ok()))
+}
+
 /// The new version's defaults, with each change of the user's that the new version still allows.
 pub fn upgraded(old: &PluginConfig, current: &PluginSettings, new: &PluginConfig) -> PluginSettings {
     let defaults = initial(old);

@@ -1,7 +1,7 @@
 //! No plugin is installed, and no registry has one.
 
 use super::*;
-use shoal_api_types::plugin::{Plugin, PluginPrivilege};
+use shoal_api_types::plugin::{Plugin, RemotePlugin};
 
 fn missing<T>(name: &str) -> Result<T> {
     Err(Error::not_found(format!("plugin {name:?} not found")))
@@ -18,7 +18,7 @@ impl Plugins for Fake {
     async fn service_of(&self, name: &str) -> Result<Option<String>> {
         missing(name)
     }
-    async fn privileges(&self, remote: &str, _: Option<AuthConfig>) -> Result<Vec<PluginPrivilege>> {
+    async fn inspect_remote(&self, remote: &str, _: Option<AuthConfig>) -> Result<RemotePlugin> {
         missing(remote)
     }
     async fn pull(&self, request: PullPlugin) -> Result<BoxStream<Result<JsonMessage>>> {
