@@ -4,11 +4,19 @@ use crate::stack::dependencies;
 use crate::{Action, Cluster, Finding, Network, Plan, STACK_LABEL, Stack, Step};
 use shoal_node_core_cluster::validate;
 use shoal_node_core_host::{ipam, volume_options};
+use shoal_node_core_schedule::cron;
 use std::collections::BTreeMap;
 
 pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> Vec<Finding> {
     let mut refusals = port_conflicts(plan, cluster);
     refusals.extend(plan.steps.iter().filter_map(service_conflict));
+    refusals.extend(plan.steps.iter().filter_map(|step| {
+        let why = cron::check_days(&step.spec, step.deployed.map(|old| &old.spec)).err()?;
+        Some(Finding::new(
+            format!("services.{}.deploy.labels", step.service.key),
+            why,
+        ))
+    }));
     refusals.extend(subnet_conflicts(stack, cluster));
     refusals.extend(
         stack

@@ -132,6 +132,31 @@ fn parse(expression: &str) -> Result<Cron, String> {
         .map_err(|error| format!("{FORM} ({error})"))
 }
 
+/// Refuses day fields that crontab(5) reads differently: there, both must match if one begins with `*`. An expression that is
+/// `stored` already keeps its meaning.
+pub fn check_days(spec: &ServiceSpec, stored: Option<&ServiceSpec>) -> Result<(), String> {
+    let is_new = |expression: &&String| stored.is_none_or(|old| old.labels.get(LABEL) != Some(*expression));
+    let Some(expression) = spec.labels.get(LABEL).filter(is_new) else {
+        return Ok(());
+    };
+    let [.., day, _, weekday] = expression.split_whitespace().collect::<Vec<_>>()[..] else {
+        return Ok(());
+    };
+    // `+` asks for both to match.
+    let either_matches = !weekday.starts_with('+')
+        && [day, weekday]
+            .iter()
+            .all(|field| !matches!(field.split(',').next(), Some("*" | "?")));
+    if either_matches && (day.starts_with('*') || weekday.starts_with('*')) {
+        let why = format!(
+            "a crontab runs it when both the day {day} and the weekday {weekday} match, Shoal when either does. \
+             Write SUN#1 for a month's first Sunday, +{weekday} if both must match, or a range instead of * if either may"
+        );
+        return Err(invalid(LABEL, expression, why));
+    }
+    Ok(())
+}
+
 /// A step begins again with each hour, day or month: `*/90 * * * *` would run hourly.
 fn check_steps(expression: &str) -> Result<(), String> {
     const VALUES_FROM_LAST_FIELD: [u32; 6] = [7, 12, 31, 24, 60, 60];

@@ -84,3 +84,26 @@ fn any_graph_gives_an_order_or_a_real_cycle() {
         }
     }
 }
+
+#[test]
+fn days_that_a_crontab_reads_differently_are_refused_unless_stored() {
+    for expression in ["0 3 1-7 * */7", "0 3 */2 * MON", "0 0 3 */2 * */2"] {
+        let spec = job(&format!("cron={expression}"));
+        let refusal = cron::check_days(&spec, Some(&job("cron=@daily"))).expect_err(expression);
+        assert!(refusal.contains("SUN#1"), "{refusal}");
+        assert_eq!(check(&spec).and(cron::check_days(&spec, Some(&spec))), Ok(()));
+    }
+    // 1970 began on a Thursday.
+    for (days, first) in [
+        ("*/2 * *", 1),
+        ("* * */7", 4),
+        ("* * SUN#1", 4),
+        ("1-7 * +*/7", 4),
+        ("1-31/2 * MON", 1),
+    ] {
+        let spec = job(&format!("cron=0 3 {days}"));
+        assert_eq!(cron::check_days(&spec, None), Ok(()));
+        let next = cron::Schedule::of(&spec).unwrap().unwrap().next_after(0).unwrap();
+        assert_eq!(next / 86_400 + 1, first, "{days}");
+    }
+}

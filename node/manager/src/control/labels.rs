@@ -60,6 +60,7 @@ pub(super) async fn require_levels(
 /// Describes what was accepted in a service's spec and has no effect, or may have none.
 pub(super) fn service_warnings(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Slice<String> {
     let mut warnings = labels::service_warnings(spec);
+    warnings.extend(shoal_node_core_schedule::cron::check_days(spec, None).err());
     for key in [LOCAL_FIRST, PROXY_PROTOCOL] {
         let Some(value) = spec.labels.get(key) else {
             continue;
