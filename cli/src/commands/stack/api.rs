@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use http::{HeaderMap, Method};
 use serde::de::DeserializeOwned;
 use shoal_api_client::{Body, Error};
+use shoal_api_types::access::Role;
 use shoal_api_types::swarm::{Service, ServiceSpec, Task};
 use shoal_node_core_compose::{Cluster, STACK_LABEL};
 use std::time::{Duration, Instant};
@@ -44,6 +45,14 @@ fn is_transient(error: &anyhow::Error) -> bool {
 /// Whether a daemon of an earlier release has refused a route of Shoal's own. To it, a route that it lacks is for admins.
 pub fn is_unavailable(error: &Error) -> bool {
     matches!(error.status(), Some(403 | 404 | 501))
+}
+
+pub async fn is_admin(s: &Session) -> Result<bool> {
+    match s.client.whoami().await {
+        // A daemon without roles.
+        Err(error) if error.status() == Some(404) => Ok(true),
+        me => Ok(me?.grant.role == Role::Admin),
+    }
 }
 
 pub async fn cluster(s: &Session) -> Result<Cluster> {

@@ -10,9 +10,10 @@ use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
 use shoal_api_types::swarm::{PlannedVolume, Service, Task};
+use shoal_node_core_access::confine::host_access;
 use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::{
-    Action, Cluster, Findings, Plan, Stack, Step, fit, jobs, plan, translate, undo,
+    Action, Cluster, Finding, Findings, Plan, Stack, Step, fit, jobs, plan, translate, undo,
 };
 use std::collections::BTreeSet;
 
@@ -91,6 +92,7 @@ async fn read(s: &Session, stack: &Stack) -> Result<(Cluster, Vec<Task>)> {
 async fn reserve_volumes(s: &Session, m: &ArgMatches, stack: &Stack) -> Result<Vec<PlannedVolume>> {
     let (cluster, tasks) = read(s, stack).await?;
     let mut plan = plan(stack, &cluster, &tasks, on(m, "prune"));
+    refuse_admins_services(s, &mut plan).await?;
     let planned = volumes::ask(s, stack, &mut plan, &cluster, true).await?;
     // The first check has printed the notes.
     plan.findings.notes.clear();
@@ -120,8 +122,33 @@ pub async fn check<'a>(
             }
         }
     }
+    api::retry(async || refuse_admins_services(s, &mut plan).await).await?;
     let planned = api::retry(async || volumes::ask(s, stack, &mut plan, cluster, false).await).await?;
     Ok((plan, planned))
+}
+
+/// The setting of the deployed service because of which this user may not write it.
+async fn needs_admin(s: &Session, step: &Step<'_>) -> Result<Option<String>> {
+    match step
+        .deployed
+        .and_then(|old| host_access(&old.spec).into_iter().next())
+    {
+        Some(setting) if !api::is_admin(s).await? => Ok(Some(setting)),
+        _ => Ok(None),
+    }
+}
+
+/// The daemon would refuse these writes only after the earlier ones.
+async fn refuse_admins_services(s: &Session, plan: &mut Plan<'_>) -> Result<()> {
+    for step in plan.steps.iter().filter(|step| step.action != Action::Keep) {
+        if let Some(setting) = needs_admin(s, step).await? {
+            plan.findings.refusals.insert(Finding {
+                key: format!("services.{}", step.service.key),
+                message: format!("changing a service with {setting} needs the admin role"),
+            });
+        }
+    }
+    Ok(())
 }
 
 /// Fails with the refusals, or prints the notes.
@@ -248,6 +275,13 @@ async fn write_service(s: &Session, step: &Step<'_>, login: HeaderMap) -> Result
         .and_then(|old| undo::before_takeover(&old.spec, &step.spec));
     match (step.action, step.deployed) {
         (Action::Keep, _) if login.is_empty() => Ok(()),
+        (Action::Keep, _) if needs_admin(s, step).await?.is_some() => {
+            eprintln!(
+                "note: services.{}: keeps its registry login, because only an admin may change it",
+                step.service.key
+            );
+            Ok(())
+        }
         (Action::Keep, Some(service)) => api::renew_login(s, service, login).await,
         (Action::Retry, Some(job)) if job.spec.mode.is_job() => {
             if !login.is_empty() {

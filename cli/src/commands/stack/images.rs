@@ -1,6 +1,7 @@
 //! Builds a stack's images on the connected node. Services name them by id, so a service restarts only if its image changed.
 
 use super::api;
+use super::local_images::LocalImages;
 use super::project::Project;
 use crate::app::Session;
 use crate::commands::build::screen::Screen;
@@ -15,10 +16,9 @@ use http::Method;
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Body, Target};
 use shoal_api_types::Timestamp;
-use shoal_api_types::access::Role;
 use shoal_api_types::stack_images::scoped_name;
 use shoal_api_types::swarm::ServiceExplanation;
-use shoal_node_core_compose::{Build, Service, Stack};
+use shoal_node_core_compose::{Build, Service, Stack, images};
 use std::collections::BTreeMap;
 use std::process::Stdio;
 
@@ -31,14 +31,16 @@ pub async fn resolve(
     dry_run: bool,
 ) -> Result<()> {
     let mut built = BTreeMap::new();
-    let scope = scope(s, stack).await?;
-    let scope = scope.as_deref();
+    let is_admin = api::retry(async || api::is_admin(s).await).await?;
+    let local = &api::retry(async || LocalImages::open(s, is_admin).await).await?;
+    // A deployer's builds are confined to the stack.
+    let scope = (!is_admin).then_some(stack.name.as_str());
     for service in &mut stack.services {
         let Some(build) = &service.build else { continue };
         let quiet = on(m, "quiet");
         service.exact_image = if on(m, "no-build") {
-            match refreshed(s, m, service).await? {
-                None => built_id(s, service.image(), scope).await?,
+            match refreshed(s, local, m, service).await? {
+                None => built_id(local, service.image(), scope).await?,
                 image => image,
             }
         } else if build.needs_compose && scope.is_some() {
@@ -57,7 +59,7 @@ pub async fn resolve(
                 eprintln!("Building {}", service.key);
             }
             let id = match build.needs_compose {
-                true => build_by_compose(s, project, service, quiet).await,
+                true => build_by_compose(s, local, project, service, quiet).await,
                 false => build_directly(s, project, service, build, scope, dry_run, quiet).await,
             };
             Some(id.with_context(|| {
@@ -80,64 +82,83 @@ pub async fn resolve(
         let name = service.image();
         if let Some(id) = built.get(name.trim_end_matches(":latest")) {
             service.exact_image.clone_from(id);
-        } else if let Some(image) = refreshed(s, m, service).await? {
+        } else if let Some(image) = refreshed(s, local, m, service).await? {
             service.exact_image = Some(image);
         } else if text(m, "resolve-image").is_none() {
-            service.exact_image = api::retry(async || rebuilt(s, service).await).await?;
+            service.exact_image = api::retry(async || rebuilt(s, local, service).await).await?;
+        }
+    }
+    for service in &mut stack.services {
+        let was_built = !on(m, "no-build") && built.contains_key(service.image().trim_end_matches(":latest"));
+        if !was_built
+            && let Some(stored) = api::retry(async || stored_spelling(s, local, service).await).await?
+        {
+            service.exact_image = Some(stored);
         }
     }
     Ok(())
 }
 
-/// The stack to which the builds are confined, if the user is a deployer.
-async fn scope(s: &Session, stack: &Stack) -> Result<Option<String>> {
-    if stack.services.iter().all(|service| service.build.is_none()) {
+/// The image in the service's spec, if that is the wanted one. Writing another spelling of it would replace the tasks.
+async fn stored_spelling(s: &Session, local: &LocalImages<'_>, service: &Service) -> Result<Option<String>> {
+    let Some(newest) = &service.exact_image else {
         return Ok(None);
-    }
-    let role = match s.client.whoami().await {
-        // A daemon without roles.
-        Err(error) if error.status() == Some(404) => Role::Admin,
-        me => me?.grant.role,
     };
-    Ok((role < Role::Admin).then(|| stack.name.clone()))
+    let Some(deployed) = explain(s, service).await? else {
+        return Ok(None);
+    };
+    let id = local.id(newest).await?;
+    Ok(images::is_deployed(service.image(), newest, id.as_deref(), &deployed).then_some(deployed.image))
+}
+
+async fn explain(s: &Session, service: &Service) -> Result<Option<ServiceExplanation>> {
+    match s
+        .client
+        .get(&format!("/services/{}/explain", service.spec.name))
+        .await
+    {
+        Err(error) if error.status() == Some(404) => Ok(None),
+        found => Ok(Some(found?)),
+    }
 }
 
 /// The image that an earlier build left under `name`.
-async fn built_id(s: &Session, name: &str, scope: Option<&str>) -> Result<Option<String>> {
+async fn built_id(local: &LocalImages<'_>, name: &str, scope: Option<&str>) -> Result<Option<String>> {
     if let Some(stack) = scope
-        && let Some(id) = local_id(s, &scoped_name(stack, name)).await?
+        && let Some(id) = local.id(&scoped_name(stack, name)).await?
     {
         return Ok(Some(id));
     }
-    local_id(s, name).await
+    local.id(name).await
 }
 
 /// The newest image of the service's image name, if the file or the command asks for that at each deploy.
-async fn refreshed(s: &Session, m: &ArgMatches, service: &Service) -> Result<Option<String>> {
+async fn refreshed(
+    s: &Session,
+    local: &LocalImages<'_>,
+    m: &ArgMatches,
+    service: &Service,
+) -> Result<Option<String>> {
     let name = service.image();
     let always = text(m, "resolve-image").map_or(service.always_pull, |when| when == "always");
     if !always || name.contains('@') {
         return Ok(None);
     }
-    let found = newest(s, service).await.map(Some);
+    let found = newest(s, local, service).await.map(Some);
     found.with_context(|| format!("services.{}.image: could not resolve {name}", service.key))
 }
 
 /// The image that a user built under the service's image name on this node, if it is newer than the deployed one.
-async fn rebuilt(s: &Session, service: &Service) -> Result<Option<String>> {
-    let Some(image) = local(s, service.image())
+async fn rebuilt(s: &Session, local: &LocalImages<'_>, service: &Service) -> Result<Option<String>> {
+    let Some(image) = local
+        .inspect(service.image())
         .await?
         .filter(|image| image["RepoDigests"][0].is_null())
     else {
         return Ok(None);
     };
-    let deployed: ServiceExplanation = match s
-        .client
-        .get(&format!("/services/{}/explain", service.spec.name))
-        .await
-    {
-        Err(error) if error.status() == Some(404) => return Ok(None),
-        found => found?,
+    let Some(deployed) = explain(s, service).await? else {
+        return Ok(None);
     };
     let id = image["Id"].text();
     let same_name = deployed.image.starts_with("sha256:") || deployed.image.starts_with(service.image());
@@ -154,7 +175,8 @@ async fn rebuilt(s: &Session, service: &Service) -> Result<Option<String>> {
         return Ok(None);
     };
     let created = |image: &Json| serde_json::from_value::<Timestamp>(image["Created"].clone()).ok();
-    if local(s, old)
+    if local
+        .inspect(old)
         .await?
         .is_some_and(|old| created(&old) < created(&image))
     {
@@ -225,7 +247,13 @@ async fn build_directly(
         .await
 }
 
-async fn build_by_compose(s: &Session, project: &Project, service: &Service, quiet: bool) -> Result<String> {
+async fn build_by_compose(
+    s: &Session,
+    local: &LocalImages<'_>,
+    project: &Project,
+    service: &Service,
+    quiet: bool,
+) -> Result<String> {
     let mut connection = vec!["--host".to_owned(), s.client.target().to_string()];
     if let Target::Tcp { tls: Some(tls), .. } = s.client.target() {
         connection.push(if tls.verify { "--tlsverify" } else { "--tls" }.into());
@@ -246,31 +274,22 @@ async fn build_by_compose(s: &Session, project: &Project, service: &Service, qui
         .run(&connection, &args, || Stdio::from(std::io::stderr()))?
         .status;
     ensure!(status.success(), "`docker compose build` ended with {status}");
-    local_id(s, service.image())
+    local
+        .id(service.image())
         .await?
         .context("`docker compose build` left no image on the node: select the default builder")
 }
 
-async fn local(s: &Session, name: &str) -> Result<Option<Json>> {
-    match s.client.get(&format!("/images/{name}/json")).await {
-        Err(error) if matches!(error.status(), Some(403 | 404)) => Ok(None),
-        image => Ok(Some(image?)),
-    }
-}
-
-async fn local_id(s: &Session, name: &str) -> Result<Option<String>> {
-    Ok(local(s, name).await?.map(|image| image["Id"].text().into()))
-}
-
 /// The image that was built or loaded on this node, or else the registry's.
-async fn newest(s: &Session, service: &Service) -> Result<String> {
+async fn newest(s: &Session, local: &LocalImages<'_>, service: &Service) -> Result<String> {
     let name = service
         .spec
         .task_template
         .container_spec
         .as_ref()
         .map_or("", |container| &container.image);
-    if let Some(image) = local(s, name)
+    if let Some(image) = local
+        .inspect(name)
         .await?
         .filter(|image| image["RepoDigests"][0].is_null())
     {

@@ -1,10 +1,11 @@
 //! `shoal stack …`. The decisions are in `node/core/compose`; these modules run Compose, call the API and print.
 
-pub(super) mod api;
+pub(super) pub(super) mod api;
 mod deploy;
 mod diff;
 mod files;
 mod images;
+mod local_images;
 mod lock;
 mod logs;
 mod manage;

@@ -203,7 +203,7 @@ pub static RULES: &[Rule] = &[
         .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](recovery.md#api)"),
 
     get("/plugins", "plugin", "list", Admin),
-    get("/shoal/plugins/remote", "plugin", "resolve", Admin),
+    get("/shoal/plugins/remote", "plugin", "resolve", Admin).doc("remote", "returns the digest, configuration and privileges of a [plugin](plugins.md#plugins-in-a-swarm) in its registry"),
     get("/plugins/privileges", "plugin", "privileges", Admin),
     get("/plugins/{*name}/json", "plugin", "inspect", Admin),
     post("/plugins/pull", "plugin", "install", Admin),

@@ -74,13 +74,17 @@ fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
     let task = &mut spec.task_template;
     task.runtime.clear();
     for mut attachment in std::mem::take(&mut task.networks) {
+        // A stored spec has the network's id, and a new one its name.
         let network = cluster
             .networks
             .iter()
-            .find(|network| network.id == attachment.target);
+            .find(|network| network.id == attachment.target)
+            .or_else(|| cluster.network(&attachment.target));
         if network.is_some_and(|network| network.labels.get(SHARED_WITH).is_some()) {
             attachment.aliases.retain(|alias| *alias != short_name);
         }
+        attachment.aliases.sort();
+        attachment.aliases.dedup();
         let name = network.map_or(&attachment.target, |network| &network.name);
         add(
             format!("{TEMPLATE}Networks.{name}"),
@@ -90,6 +94,10 @@ fn fields(spec: &ServiceSpec, cluster: &Cluster) -> BTreeMap<String, Json> {
     let container = task.container_spec.get_or_insert_default();
     container.isolation.clear();
     container.hosts.sort();
+    container.capability_add.sort();
+    container.capability_drop.sort();
+    container.groups.sort();
+    container.ulimits.sort_by(|a, b| a.name.cmp(&b.name));
     container
         .privileges
         .take_if(|privileges| *privileges == Default::default());

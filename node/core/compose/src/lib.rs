@@ -12,6 +12,7 @@ pub mod diff;
 mod document;
 pub mod fit;
 mod groups;
+pub mod images;
 pub mod jobs;
 mod loopback;
 mod names;

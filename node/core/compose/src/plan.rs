@@ -184,7 +184,7 @@ fn carry_over(service: &Service, old: &ServiceSpec, new: &mut ServiceSpec) {
     let image = &mut task.container_spec.get_or_insert_default().image;
     // `service update --image` changes the image and leaves the label.
     let same_name = old.labels.get(IMAGE_LABEL) == new.labels.get(IMAGE_LABEL)
-        && (running.starts_with("sha256:") || familiar(running) == familiar(image));
+        && crate::images::may_stand_for(running, image);
     if same_name && service.exact_image.is_none() && !image.contains('@') {
         running.clone_into(image);
     }
@@ -197,11 +197,4 @@ fn carry_over(service: &Service, old: &ServiceSpec, new: &mut ServiceSpec) {
     {
         platforms.clone_from(&placement.platforms);
     }
-}
-
-/// Without the digest and Docker Hub's prefixes.
-fn familiar(image: &str) -> &str {
-    let name = image.split('@').next().unwrap_or(image);
-    name.trim_start_matches("docker.io/")
-        .trim_start_matches("library/")
 }

@@ -6,7 +6,8 @@ mod container;
 mod service;
 
 pub use container::{check_container, check_exec, check_process};
-pub(crate) use service::{ULIMITS, host_access};
+pub(crate) use service::ULIMITS;
+pub use service::host_access;
 
 use crate::stacks::STACK_LABEL;
 use shoal_api_types::access::Role;

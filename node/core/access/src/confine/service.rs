@@ -38,7 +38,7 @@ const SYSCTLS: [&str; 10] = [
 pub(crate) const ULIMITS: [&str; 5] = ["nofile", "nproc", "stack", "fsize", "cpu"];
 
 /// Describes each setting of `spec` that only an admin may use.
-pub(crate) fn host_access(spec: &ServiceSpec) -> Vec<String> {
+pub fn host_access(spec: &ServiceSpec) -> Vec<String> {
     let ServiceSpec {
         name: _,
         labels,

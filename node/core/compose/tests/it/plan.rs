@@ -1,5 +1,6 @@
 use crate::{cluster, deploy, stack, text};
-use shoal_node_core_compose::{Action, Cluster, fit, plan, revision};
+use shoal_api_types::swarm::{ResolvedImage, ServiceExplanation};
+use shoal_node_core_compose::{Action, Cluster, fit, images, plan, revision};
 
 #[test]
 fn changes_are_shown_with_their_effect() {
@@ -182,4 +183,58 @@ fn a_label_that_the_daemon_adds_for_a_deployer_is_no_change() {
         plan(&stack(file), &cluster, &[], false).steps[0].action,
         Action::Keep
     );
+}
+
+#[test]
+fn the_daemons_spelling_of_a_spec_is_no_change() {
+    let mut cluster = cluster();
+    let shared = serde_json::json!([{"Id": "n1", "Name": "p_default", "Scope": "swarm", "Labels": {"shoal.shared-with": "p"}}]);
+    cluster.networks = serde_json::from_value(shared).unwrap();
+    let file = "a: {image: i, cap_drop: [CHOWN, KILL], networks: {default: {aliases: [p_x, p_y]}}}}, networks: {default: {}";
+    deploy(&mut cluster, file, 1);
+    let task = &mut cluster.services[0].spec.task_template;
+    task.networks[0].target = "n1".into();
+    task.networks[0].aliases = vec!["p_y".into(), "p_x".into()];
+    let container = task.container_spec.as_mut().unwrap();
+    container.capability_drop.reverse();
+    container.image = "i".into();
+    assert_eq!(plan(&stack(file), &cluster, &[], false).steps[0].changes, []);
+}
+
+#[test]
+fn a_deployed_image_is_recognised_by_digest_or_id() {
+    for (stored, running, newest, expected) in [
+        ("i:1", &["sha256:d"][..], "i:1@sha256:d", true),
+        ("i:1", &["sha256:id"], "i:1@sha256:d", true),
+        ("i:1", &["sha256:id", "sha256:d"], "sha256:id", true),
+        ("sha256:id", &["sha256:id"], "i:1@sha256:d", true),
+        ("i:1", &["sha256:d"], "i:1@sha256:new", false),
+        ("i:1", &["sha256:built", "sha256:d"], "i:1@sha256:d", false),
+        ("i:0", &["sha256:d"], "i:1@sha256:d", false),
+        ("i:1", &[], "i:1@sha256:d", false),
+    ] {
+        let resolved = |image: &&str| ResolvedImage {
+            image: (*image).into(),
+            ..Default::default()
+        };
+        let deployed = ServiceExplanation {
+            image: stored.into(),
+            resolved_image: running.iter().map(resolved).collect(),
+            ..Default::default()
+        };
+        let found = images::is_deployed("i:1", newest, Some("sha256:id"), &deployed);
+        assert_eq!(found, expected, "{stored} {running:?} {newest}");
+    }
+}
+
+#[test]
+fn ambiguous_days_are_refused_only_in_a_new_schedule() {
+    let (mut cluster, file) = (
+        cluster(),
+        "a: {image: i, deploy: {labels: {shoal.cron: '0 3 1-7 * */7'}}}",
+    );
+    let refusals = |cluster: &Cluster| text(&plan(&stack(file), cluster, &[], false).findings.refusals);
+    assert!(refusals(&cluster).contains("SUN#1"));
+    deploy(&mut cluster, file, 1);
+    assert_eq!(refusals(&cluster), "");
 }

@@ -6,7 +6,7 @@ use shoal_tests_harness::{User, eventually, run};
 use std::fs;
 use std::time::Duration;
 
-const DEPLOY: &str = "stack deploy --timeout 2m";
+pub(super) const DEPLOY: &str = "stack deploy --timeout 2m";
 
 /// `image` is the name of an image that others use.
 const APP: &str = r#"
@@ -32,9 +32,9 @@ volumes: {data: }
 const DOCKERFILE: &str =
     "FROM IMAGE\nCOPY page /page\nRUN --mount=type=cache,target=/c cat /page >> /c/all; cp /c/all /cached\n";
 
-struct Client<'a> {
-    project: Project<'a>,
-    user: &'a User,
+pub(super) struct Client<'a> {
+    pub(super) project: Project<'a>,
+    pub(super) user: &'a User,
 }
 
 impl<'a> Client<'a> {
@@ -63,14 +63,14 @@ impl<'a> Client<'a> {
     }
 
     #[track_caller]
-    fn ok(&self, line: &str) -> String {
+    pub(super) fn ok(&self, line: &str) -> String {
         let (succeeded, text) = self.shoal(line);
         assert!(succeeded, "{line}: {text}");
         text
     }
 
     #[track_caller]
-    fn refused(&self, line: &str, reason: &str) {
+    pub(super) fn refused(&self, line: &str, reason: &str) {
         let (succeeded, text) = self.shoal(line);
         assert!(
             !succeeded && text.contains(reason),

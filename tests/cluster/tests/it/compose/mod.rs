@@ -10,6 +10,7 @@ mod networking;
 mod node_volumes;
 mod project_files;
 mod takeover;
+mod unchanged;
 
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, run, run_ok};
