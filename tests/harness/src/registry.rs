@@ -125,6 +125,25 @@ impl Registry {
         if self.tls { "https" } else { "http" }
     }
 
+    /// Runs `work` while the manifests can be read and the layers cannot.
+    pub fn without_layers(&self, work: impl FnOnce()) {
+        const GZIP: [u8; 2] = [0x1f, 0x8b];
+        let blobs = crate::run_ok(
+            Command::new("find")
+                .arg(&self.dir)
+                .args(["-type", "f", "-name", "data"]),
+        );
+        let is_layer = |path: &&str| std::fs::read(path).expect("a blob").starts_with(&GZIP);
+        let layers: Vec<&str> = blobs.lines().filter(is_layer).collect();
+        for path in &layers {
+            std::fs::rename(path, format!("{path}.hidden")).expect("a layer");
+        }
+        work();
+        for path in &layers {
+            std::fs::rename(format!("{path}.hidden"), path).expect("a layer");
+        }
+    }
+
     /// How many blobs it has stored, manifests among them.
     pub fn blobs(&self) -> usize {
         let found = crate::run(

@@ -58,16 +58,21 @@ pub async fn granted_privileges(s: &Session, m: &ArgMatches, remote: &str) -> Re
         .client
         .json_with(Method::GET, &path, Body::Empty, auth(remote))
         .await?;
+    grant(m, remote, required.as_slice())?;
+    Ok(required.into_vec())
+}
+
+pub fn grant(m: &ArgMatches, remote: &str, required: &[PluginPrivilege]) -> Result<()> {
     if !required.is_empty() && !on(m, "grant-all-permissions") {
         println!("Plugin {remote} needs these privileges:");
-        for privilege in &required {
+        for privilege in required {
             println!(" - {}: {:?}", privilege.name, privilege.value.as_slice());
         }
         if !confirm("Grant them?")? {
             bail!("the privileges of plugin {remote} were not granted");
         }
     }
-    Ok(required.into_vec())
+    Ok(())
 }
 
 async fn install(s: &Session, m: &ArgMatches) -> Result<u8> {

@@ -24,9 +24,11 @@ enum Verdict {
 /// With a bar where there is a terminal. `rollback`: going back is what was asked for.
 pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Result<()> {
     let terminal = std::io::stdout().is_terminal() && !quiet;
-    let filters = json!({"id": [id]}).to_string();
+    // Lists leave out plugins by default.
+    let runtimes = ["container", "plugin"];
+    let filters = json!({"id": [id], "runtime": runtimes}).to_string();
     let services = query("/services", &[("status", "true"), ("filters", &filters)]);
-    let filters = json!({"service": [id], "_up-to-date": ["true"]}).to_string();
+    let filters = json!({"service": [id], "_up-to-date": ["true"], "runtime": runtimes}).to_string();
     let tasks = query("/tasks", &[("filters", &filters)]);
     let mut failed_before = false;
     let mut held = String::new();

@@ -186,3 +186,12 @@ fn malformed_configurations_and_settings_never_panic() {
         assert_eq!(current.mounts[1..], config.mounts[1..]);
     });
 }
+
+#[test]
+fn a_services_upgrade_keeps_the_settings_that_still_exist() {
+    let config = crate::config::parse(br#"{"entrypoint": ["/p"], "interface": {"socket": "p.sock", "types": ["docker.volumedriver/1.0"]}, "env": [{"name": "A"}, {"name": "B"}]}"#).unwrap();
+    let stored = ["A=1", "B=2", "GONE=3"].map(String::from);
+    let (kept, dropped) = crate::settings::carried_over(&stored, &["B.value=4".into()], Some(&config));
+    assert_eq!(kept, ["A=1"]);
+    assert_eq!(dropped, ["GONE=3"]);
+}

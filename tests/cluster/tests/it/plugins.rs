@@ -3,7 +3,7 @@
 use crate::run_options::{await_error, shoal};
 use serde_json::json;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Guests, Host, Registry, eventually, run_ok};
+use shoal_tests_harness::{Guests, Host, Registry, eventually, run, run_ok};
 use std::process::Command;
 use std::time::Duration;
 
@@ -14,23 +14,28 @@ fn docker(host: &Host, line: &str) -> String {
     host.docker_ok(&line.split(' ').collect::<Vec<_>>())
 }
 
-/// Pushes the recording plugin, which runs this machine's Python.
-fn push(host: &Host, name: &str) {
+/// Pushes the recording plugin, which runs this machine's Python. The version `broken` does not start.
+fn push(host: &Host, name: &str, version: &str) {
     let script = "import os, sys; print(os.path.realpath(sys.executable), os.path.realpath(sys.base_prefix))";
     let found = run_ok(Command::new("python3").args(["-c", script]));
     let (python, prefix) = found.split_once(' ').expect("two paths");
     let bind =
         |path: &str| json!({"type": "bind", "source": path, "destination": path, "options": ["rbind", "ro"]});
     let config = json!({
+        "description": version,
         "entrypoint": [python, "-ISB", "/recorder.py", "/run/docker/plugins/rec.sock", "/journal", "/", "LogDriver,secretprovider"],
         "interface": {"socket": "rec.sock", "types": ["docker.logdriver/1.0", "docker.secretprovider/1.0"]},
         "env": [{"name": "COLOUR", "value": "red", "settable": ["value"]}],
         "mounts": [bind("/usr"), bind(prefix)],
     });
-    let (source, root) = (host.dir().join("source"), host.dir().join("source/rootfs"));
+    let source = host.dir().join(format!("source-{version}"));
+    let root = source.join("rootfs");
     std::fs::create_dir_all(&root).expect("a directory");
     std::fs::write(source.join("config.json"), config.to_string()).expect("a file");
-    let recorder = include_str!("../../../differential/plugins/recorder.py");
+    let recorder = match version {
+        "broken" => "raise SystemExit(1)",
+        _ => include_str!("../../../differential/plugins/recorder.py"),
+    };
     std::fs::write(root.join("recorder.py"), recorder).expect("a file");
     for name in ["lib", "lib64"] {
         std::os::unix::fs::symlink(format!("usr/{name}"), root.join(name)).expect("a link");
@@ -56,7 +61,7 @@ fn a_cluster_plugin_is_installed_used_upgraded_and_removed() {
     });
     let registry = registry.expect("SHOAL_TEST_REGISTRY names docker-registry");
     let remote = registry.name("rec:1");
-    push(manager, &remote);
+    push(manager, &remote, "one");
 
     let create = "service create -d --no-resolve-image --stop-signal KILL";
     docker(
@@ -117,4 +122,65 @@ fn a_cluster_plugin_is_installed_used_upgraded_and_removed() {
     shoal(manager, "plugin rm --cluster rec");
     await_plugins(manager, "");
     await_plugins(&late, "");
+}
+
+#[test]
+fn a_failed_upgrade_is_shown_resumed_and_rolled_back() {
+    let c = Cluster::form_with(1, 1, INSECURE);
+    let manager = &c.hosts[0];
+    let registry = Registry::start_at(&manager.address, Guests::Everybody, |program| {
+        manager.command(program)
+    });
+    let registry = registry.expect("SHOAL_TEST_REGISTRY names docker-registry");
+    let remote = registry.name("rec:1");
+    let install = format!("plugin install --cluster --grant-all-permissions --alias rec {remote}");
+    let fails = |line: &str, phrase: &str| {
+        let output = run(&mut manager.shoal_command(&line.split(' ').collect::<Vec<_>>()));
+        let text = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            !output.status.success() && text.contains(phrase),
+            "{line}: {text}"
+        );
+    };
+    let all_run = |expected: &str| {
+        for host in &c.hosts {
+            let found = docker(
+                host,
+                "plugin inspect -f {{.Config.Description}}{{.Settings.Env}}{{.Enabled}} rec",
+            );
+            assert_eq!(found, format!("{expected}[COLOUR=blue]true"));
+        }
+    };
+    push(manager, &remote, "one");
+    shoal(manager, &format!("{install} COLOUR=blue"));
+    shoal(manager, &install);
+    all_run("one");
+    fails(
+        &format!("{install} COLOR=green"),
+        "not found in the plugin configuration",
+    );
+
+    push(manager, &remote, "two");
+    registry.without_layers(|| fails(&install, "shoal service rollback plugin-rec"));
+    eventually("one node has retried, and the other waits", LIMIT, || {
+        let states = shoal(manager, "plugin ls --cluster --format {{.State}},{{.Error}}");
+        (states.contains("enabled,") && states.contains("outdated,the upgrade is paused")).then_some(())
+    });
+    let versions = shoal(manager, "plugin ls --cluster --format {{.Digest}}");
+    assert_ne!(versions.lines().next(), versions.lines().nth(1));
+    shoal(manager, &install);
+    all_run("two");
+
+    // The second attempt must not become the version to return to.
+    push(manager, &remote, "broken");
+    for _ in 0..2 {
+        fails(&install, "shoal service rollback plugin-rec");
+        eventually("the upgrade pauses", LIMIT, || {
+            shoal(manager, "plugin ls --cluster")
+                .contains("paused")
+                .then_some(())
+        });
+    }
+    shoal(manager, "service rollback plugin-rec");
+    all_run("two");
 }
