@@ -1,6 +1,6 @@
 //! `shoal stack …`. The decisions are in `node/core/compose`; these modules run Compose, call the API and print.
 
-pub(super) pub(super) mod api;
+pub(super) mod api;
 mod deploy;
 mod diff;
 mod files;
