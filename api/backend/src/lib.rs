@@ -68,7 +68,7 @@ pub struct ApiVersion {
 
 impl ApiVersion {
     pub const MIN: Self = Self::new(1, 24);
-    pub const MAX: Self = Self::new(1, 55);
+    pub const MAX: Self = Self::new(1, 57);
     pub const fn new(major: u16, minor: u16) -> Self {
         Self { major, minor }
     }

@@ -18,7 +18,7 @@ use tokio::io::AsyncRead;
 use tokio_util::io::ReaderStream;
 
 /// The newest API that this client speaks.
-const API_MAX: (u32, u32) = (1, 55);
+const API_MAX: (u32, u32) = (1, 57);
 /// An error's body is a sentence; whatever is longer is cut.
 const ERROR_BYTES_MAX: usize = 64 << 10;
 
@@ -45,18 +45,21 @@ pub struct Client {
     connector: Connector,
     target: Target,
     version: String,
+    /// Until then requests name no version, which an older daemon would refuse.
+    is_version_agreed: bool,
     /// With every request.
     headers: HeaderMap,
 }
 
 impl Client {
-    /// Reads certificates; connects only when something is asked. Speaks the newest API until [`Client::negotiate`].
+    /// Reads certificates; connects only when something is asked. Speaks the daemon's API until [`Client::negotiate`].
     pub fn new(target: Target) -> Result<Client> {
         let connector = Connector::new(target.clone())?;
         Ok(Client {
             connector,
             target,
             version: format!("{}.{}", API_MAX.0, API_MAX.1),
+            is_version_agreed: false,
             headers: HeaderMap::new(),
         })
     }
@@ -75,6 +78,7 @@ impl Client {
     /// Speaks exactly this API, whatever the daemon's is.
     pub fn speak(&mut self, version: &str) {
         self.version = version.to_owned();
+        self.is_version_agreed = true;
     }
 
     pub fn target(&self) -> &Target {
@@ -92,7 +96,7 @@ impl Client {
             .split_once('.')
             .and_then(|(_, m)| m.parse::<u32>().ok());
         if spoken.is_some_and(|m| m > minor) {
-            self.version = format!("1.{minor}");
+            self.speak(&format!("1.{minor}"));
         }
     }
 
@@ -109,10 +113,11 @@ impl Client {
             let parsed = theirs
                 .split_once('.')
                 .and_then(|(a, b)| Some((a.parse::<u32>().ok()?, b.parse::<u32>().ok()?)));
-            if parsed.is_some_and(|v| v < API_MAX) {
-                self.version = theirs.to_owned();
+            if let Some((1, minor)) = parsed {
+                self.at_most(minor);
             }
         }
+        self.is_version_agreed = true;
         Ok(response.headers().clone())
     }
 
@@ -236,7 +241,10 @@ impl Client {
     }
 
     fn versioned(&self, path: &str) -> String {
-        format!("/v{}{path}", self.version)
+        match self.is_version_agreed {
+            true => format!("/v{}{path}", self.version),
+            false => path.to_owned(),
+        }
     }
 
     async fn call(

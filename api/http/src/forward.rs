@@ -18,6 +18,10 @@ use std::time::Duration;
 /// Marks a request that was passed on; for people who read traces. What counts is the connection it came on.
 const FORWARDED: &str = "x-shoal-forwarded";
 
+/// The newest version that every released build serves. Later ones only add to it, so such a request is forwarded without a
+/// version, and gets the other node's newest.
+const VERSION_OF_ALL_NODES: ApiVersion = ApiVersion::new(1, 55);
+
 /// For [`ask`].
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 64 << 20;
@@ -131,7 +135,7 @@ fn prepare(request: &mut Request<Body>, version: Option<ApiVersion>) -> io::Resu
         .uri()
         .path_and_query()
         .map_or("/", |target| target.as_str());
-    let target = match version {
+    let target = match version.filter(|version| *version <= VERSION_OF_ALL_NODES) {
         Some(version) => format!("/v{version}{target}"),
         None => target.to_owned(),
     };
@@ -170,4 +174,23 @@ fn unreachable(reason: io::Error) -> Error {
     tracing::warn!(%reason, "could not forward a request to a manager");
     Error::from_source(Class::Unavailable, reason)
         .context("rpc error: code = Unavailable desc = could not reach a manager of the swarm")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_version_is_forwarded_that_older_nodes_refuse() {
+        for (minor, target) in [
+            (44, "/v1.44/tasks?a=b"),
+            (55, "/v1.55/tasks?a=b"),
+            (56, "/tasks?a=b"),
+            (57, "/tasks?a=b"),
+        ] {
+            let mut request = Request::get("/tasks?a=b").body(Body::empty()).unwrap();
+            prepare(&mut request, Some(ApiVersion::new(1, minor))).unwrap();
+            assert_eq!(request.uri(), target);
+        }
+    }
 }

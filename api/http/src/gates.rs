@@ -220,6 +220,9 @@ pub(crate) fn info(mut info: Info, version: ApiVersion) -> Value {
 }
 
 pub(crate) fn event(event: &mut EventMessage, version: ApiVersion) {
+    if !version.at_least(57) && event.action == "die" {
+        event.actor.attributes.to_mut().remove("restarting");
+    }
     // Copies of newer members, kept for clients that never learned those.
     if !version.at_least(52) && matches!(event.kind.as_str(), "container" | "image") {
         event.status.clone_from(&event.action);

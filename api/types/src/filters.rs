@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub const CONTAINERS: &[&str] = &[
     "ancestor",
+    "annotation",
     "before",
     "exited",
     "id",

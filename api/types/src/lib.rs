@@ -42,6 +42,6 @@ pub use go::{Dict, Empty, Slice, decode};
 pub use time::Timestamp;
 
 /// The newest Engine API version that this contract describes.
-pub const API_VERSION: &str = "1.55";
+pub const API_VERSION: &str = "1.57";
 /// The oldest Engine API version that is answered.
 pub const MIN_API_VERSION: &str = "1.24";

@@ -22,7 +22,7 @@ pub fn command() -> Command {
             env!("CARGO_PKG_VERSION"),
             ", commit ",
             env!("SHOAL_COMMIT"),
-            ", API 1.55"
+            ", API 1.57"
         ))
         .disable_version_flag(true)
         .arg(

@@ -2,7 +2,7 @@
 
 use crate::client::{Client, json};
 use crate::image;
-use shoal_api_backend::{CreateContainer, Result};
+use shoal_api_backend::{ApiVersion, CreateContainer, Error, Result};
 use shoal_api_http::escaped;
 use shoal_api_types::container::CreateResponse;
 
@@ -27,6 +27,9 @@ pub(crate) async fn with_image(
 }
 
 pub(crate) async fn on(target: &Client, create: &CreateContainer) -> Result<CreateResponse> {
+    if create.request.host_config.umask.is_some() {
+        require_umask(target).await?;
+    }
     let platform = create
         .platform
         .as_ref()
@@ -37,4 +40,17 @@ pub(crate) async fn on(target: &Client, create: &CreateContainer) -> Result<Crea
         escaped(&platform.unwrap_or_default())
     );
     json(target.post(&path, &create.request).await?).await
+}
+
+/// An older node would ignore the field.
+async fn require_umask(target: &Client) -> Result<()> {
+    let shown: serde_json::Value = target.get("/version").await?;
+    let version = shown["ApiVersion"].as_str().unwrap_or_default();
+    match version.parse::<ApiVersion>() {
+        Ok(version) if version.at_least(56) => Ok(()),
+        _ => Err(Error::invalid(format!(
+            "a umask needs API 1.56, and node {} has {version}; upgrade that node",
+            target.node.name
+        ))),
+    }
 }

@@ -68,7 +68,7 @@ async fn cluster_calls_are_passed_on_whole() {
     let nodes = daemon.get("/v1.44/nodes").await;
     assert_eq!(nodes.status, 200);
     assert_eq!(nodes.json(), crate::wire::golden("node_list"));
-    assert_eq!(nodes.header("Api-Version"), Some("1.55"));
+    assert_eq!(nodes.header("Api-Version"), Some("1.57"));
     assert_eq!(nodes.head.matches("Date:").count(), 1, "{}", nodes.head);
     // Version, headers and body arrive as they were sent.
     let body = json!({"Name": "s", "Mode": {"ReplicatedJob": {}}}).to_string();

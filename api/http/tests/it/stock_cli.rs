@@ -39,7 +39,7 @@ async fn the_stock_cli_understands_us() {
         ],
     )
     .await;
-    assert_eq!(version, "0.1.0 1.55\n");
+    assert_eq!(version, "0.1.0 1.57\n");
     let info = docker(
         &daemon,
         &[

@@ -3,7 +3,7 @@ use crate::wire::Daemon;
 #[tokio::test]
 async fn the_prefix_is_optional_and_bounded() {
     let daemon = Daemon::start().await;
-    for path in ["/version", "/v1.24/version", "/v1.40/version", "/v1.55/version"] {
+    for path in ["/version", "/v1.24/version", "/v1.40/version", "/v1.57/version"] {
         assert_eq!(daemon.get(path).await.status, 200, "{path}");
     }
     let old = daemon.get("/v1.23/version").await;
@@ -17,7 +17,7 @@ async fn the_prefix_is_optional_and_bounded() {
         (new.status, new.message().as_str()),
         (
             400,
-            "client version 1.99 is too new. Maximum supported API version is 1.55"
+            "client version 1.99 is too new. Maximum supported API version is 1.57"
         )
     );
     for path in [
@@ -51,7 +51,7 @@ async fn every_reply_says_who_answers() {
         ("POST", "/containers/forever/start"),
     ] {
         let reply = daemon.call(method, path, "", "").await;
-        assert_eq!(reply.header("Api-Version"), Some("1.55"), "{method} {path}");
+        assert_eq!(reply.header("Api-Version"), Some("1.57"), "{method} {path}");
         assert_eq!(reply.header("Ostype"), Some("linux"));
         assert_eq!(reply.header("Server"), Some("Docker/0.1.0 (linux)"));
         assert_eq!(reply.header("Docker-Experimental"), Some("false"));

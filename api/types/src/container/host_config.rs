@@ -70,6 +70,9 @@ pub struct HostConfig {
     pub readonly_paths: Slice<String>,
     #[serde(skip_serializing_if = "empty")]
     pub init: Option<bool>,
+    /// Of every process of the container; nil is 022.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub umask: Option<u32>,
 }
 embeds!(HostConfig: resources);
 

@@ -213,6 +213,7 @@ impl<'a> Filter<'a> {
             && filters.matches("status", phase.as_str())
             && filters.matches("health", health)
             && filters.matches_labels("label", label)
+ && filters.matches_labels("annotation", |key| record.host.annotations.get(key).map(String::as_str))
             && (!filters.contains("label!") || !filters.matches_labels("label!", label))
             && any("exited", &|c| {
                 phase == Phase::Exited && c.parse() == Ok(view.state.exit_code)

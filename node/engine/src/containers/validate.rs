@@ -118,6 +118,11 @@ impl Checks {
         if host.shm_size < 0 {
             return Err(invalid("SHM size can not be less than 0"));
         }
+        if let Some(umask) = host.umask.filter(|umask| *umask > 0o777) {
+            return Err(invalid(format!(
+                "invalid umask 0{umask:o}: the range is 0 to 0777"
+            )));
+        }
         if !(-1000..=1000).contains(&host.oom_score_adj) {
             return Err(invalid(format!(
                 "Invalid value {}, range for oom score adj is [-1000, 1000]",

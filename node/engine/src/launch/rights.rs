@@ -78,6 +78,7 @@ impl Confinement {
             // A privileged exec gets all capabilities, and stays in the profile of its container.
             apparmor: self.apparmor(record),
             rlimits,
+            umask: host.umask,
             oom_score_adj: i32::try_from(host.oom_score_adj).unwrap_or(0),
         })
     }

@@ -58,7 +58,7 @@ fn tls_with_a_client_certificate_works_and_without_is_refused() {
         command.args(["version", "--format", "{{.Server.APIVersion}}"]);
         command
     };
-    assert_eq!(run_ok(&mut client(true)), "1.55");
+    assert_eq!(run_ok(&mut client(true)), "1.57");
     let curl = |extra: &[&str]| {
         run(host
             .command("curl")

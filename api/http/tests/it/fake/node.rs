@@ -74,7 +74,7 @@ impl System for Fake {
     async fn version(&self) -> Result<Version> {
         let mut version: Version = decode_value(golden("version")).unwrap();
         version.version = "0.1.0".into();
-        version.api_version = "1.55".into();
+        version.api_version = "1.57".into();
         Ok(version)
     }
     async fn info(&self) -> Result<Info> {

@@ -88,6 +88,7 @@ impl Findings {
             runtime: _,
             isolation: _,
             init: _,
+            umask: _,
         } = host;
         self.add_if(*privileged, "all privileges");
         self.add_unless("the capability", cap_add, is_default_capability);

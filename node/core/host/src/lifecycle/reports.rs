@@ -97,14 +97,23 @@ pub(super) fn exited(mut s: State, rules: &Rules, end: End, now: Now) -> Answer 
         effects.push(Effect::Emit(Action::Oom));
     }
     effects.push(Effect::Release);
-    effects.push(Effect::Emit(Action::Die { exit_code, ran_ms }));
+    let then = s.stopping.as_ref().map(|stop| stop.then);
+    let restarting = !s.remove_on_exit
+        && match then {
+            Some(then) => then == Then::Start,
+            None => !s.manually_stopped && rules.policy.restarts(exit_code, s.restart_count),
+        };
+    effects.push(Effect::Emit(Action::Die {
+        exit_code,
+        ran_ms,
+        restarting,
+    }));
     if s.remove_on_exit {
         s.phase = Phase::Removing;
         effects.push(Effect::Delete { volumes: false });
         return Ok((s, effects));
     }
     let stopping = s.stopping.take();
-    let then = stopping.as_ref().map(|stop| stop.then);
     match then {
         Some(Then::Start) => {
             s.stopping = stopping;
@@ -117,7 +126,7 @@ pub(super) fn exited(mut s: State, rules: &Rules, end: End, now: Now) -> Answer 
             effects.push(Effect::Persist);
             return Ok((s, effects));
         }
-        None if !s.manually_stopped && rules.policy.restarts(exit_code, s.restart_count) => {
+        None if restarting => {
             arm_restart(&mut s, ran_ms, now.tick);
             effects.push(Effect::Persist);
             return Ok((s, effects));

@@ -105,8 +105,14 @@ pub enum Input {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Action {
     Start,
-    Kill { signal: i32 },
-    Die { exit_code: i32, ran_ms: i64 },
+    Kill {
+        signal: i32,
+    },
+    Die {
+        exit_code: i32,
+        ran_ms: i64,
+        restarting: bool,
+    },
     Oom,
     Stop,
     Restart,

@@ -85,7 +85,8 @@ fn a_plain_run_ends_exited() {
             Effect::Release,
             Effect::Emit(Action::Die {
                 exit_code: 3,
-                ran_ms: 50
+                ran_ms: 50,
+                restarting: false
             }),
             Effect::Persist
         ]
@@ -339,7 +340,8 @@ fn a_wall_clock_that_is_set_moves_no_timer() {
         let (s, effects) = step(&running(&rules), &rules, ended, set_at(50)).expect("legal");
         assert!(effects.contains(&Effect::Emit(Action::Die {
             exit_code: 1,
-            ran_ms: 50
+            ran_ms: 50,
+            restarting: true
         })));
         assert_eq!(s.wake_at(), Some(at(150).tick));
         let (_, due) = step(&s, &rules, Input::Tick, set_at(150)).expect("legal");

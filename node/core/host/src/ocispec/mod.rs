@@ -166,6 +166,8 @@ pub struct Rights {
     /// (name without `RLIMIT_` in lower case, soft, hard); -1 is unlimited.
     pub rlimits: Vec<(String, i64, i64)>,
     pub oom_score_adj: i32,
+    /// `None` is the runtime's default.
+    pub umask: Option<u32>,
 }
 
 #[derive(Debug, thiserror::Error)]

@@ -59,6 +59,9 @@ pub fn process(p: &Process) -> Result<OciProcess, Error> {
         .no_new_privileges(rights.no_new_privileges)
         .oom_score_adj(rights.oom_score_adj)
         .build()?;
+    let mut user = process.user().clone();
+    user.set_umask(rights.umask);
+    process.set_user(user);
     process.set_apparmor_profile(rights.apparmor.clone());
     if let Some([rows, columns]) = p.console_size.filter(|_| p.tty) {
         let size = BoxBuilder::default().height(rows).width(columns).build()?;

@@ -162,11 +162,18 @@ impl Actor {
                 attributes.insert("signal".into(), signal.to_string());
                 "kill"
             }
-            Action::Die { exit_code, ran_ms } => {
+            Action::Die {
+                exit_code,
+                ran_ms,
+                restarting,
+            } => {
                 // Only what ran dies, and only what ran had mounted.
                 self.services.volumes().told(false, &self.record.mount_points());
                 attributes.insert("exitCode".into(), exit_code.to_string());
                 attributes.insert("execDuration".into(), (ran_ms / 1000).to_string());
+                if restarting {
+                    attributes.insert("restarting".into(), "true".into());
+                }
                 "die"
             }
             Action::Oom => {
