@@ -18,6 +18,7 @@ pub mod conditions;
 pub mod cpuset;
 pub mod devices;
 pub mod dns;
+pub mod docker_paths;
 pub mod env;
 pub mod gpus;
 pub mod health;
