@@ -30,3 +30,8 @@ rm /run/shoal/apparmor-profile
 systemctl restart shoald
 fails "an outdated profile is replaced" docker run --rm --security-opt systempaths=unconfined busybox \
   sh -c 'echo 1 >/proc/sys/net/ipv4/ip_forward'
+
+# The label that processes get under kernel.apparmor_restrict_unprivileged_unconfined, which this kernel lacks.
+# shellcheck disable=SC2016 # the container's shell expands it
+succeeds "processes with a stacked label signal each other" docker run --rm --security-opt 'apparmor=docker-default//&unconfined' busybox \
+  sh -ec 'grep "//&" /proc/self/attr/current; sleep 1000 & kill $!'

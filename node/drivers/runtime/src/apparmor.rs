@@ -23,7 +23,8 @@ const ABI_RULE: &str = "abi <abi/3.0>,\n";
 const ADMIN_PROFILES: [&str; 2] = ["/etc/apparmor.d/docker-default", "/etc/apparmor.d/docker"];
 
 /// What a container may do to the host's files in /proc and /sys is for its own mounts to say; this says it again for
-/// one that mounts them anew. Among themselves its processes may signal and trace each other.
+/// one that mounts them anew. Among themselves its processes may signal and trace each other, also where the kernel stacks the
+/// profile (`docker-default//&unconfined` under `kernel.apparmor_restrict_unprivileged_unconfined`).
 ///
 /// Socket families are denied here as well as by seccomp, which cannot see the arguments of `socketcall`.
 const PROFILE: &str = "\
@@ -41,6 +42,8 @@ profile docker-default flags=(attach_disconnected,mediate_deleted) {
   signal (receive) peer={runc,crun},
   signal (send,receive) peer=docker-default,
   ptrace (read,readby,trace,tracedby) peer=docker-default,
+  signal (send,receive) peer=docker-default//&*,
+  ptrace (read,readby,trace,tracedby) peer=docker-default//&*,
 
   deny mount,
   deny network alg,

@@ -145,6 +145,10 @@ impl NewProcess {
             self.env.push(home);
         }
         sys::new_session_keyring().map_err(doing("create a session keyring"))?;
+        // Without CAP_MAC_OVERRIDE some kernels stack the profile on the current label instead of replacing it.
+        if let (Some(profile), Some(file)) = (&self.apparmor, &self.apparmor_file) {
+            apparmor::confine(file.as_fd(), profile)?;
+        }
         // Without no_new_privs a filter can only be loaded while CAP_SYS_ADMIN is still there.
         if let (Some(seccomp), false) = (&self.seccomp, self.no_new_privileges) {
             seccomp.install().map_err(doing("load the seccomp filter"))?;
@@ -174,9 +178,6 @@ impl NewProcess {
                      breakout detected",
                 ));
             }
-        }
-        if let (Some(profile), Some(file)) = (&self.apparmor, &self.apparmor_file) {
-            apparmor::confine(file.as_fd(), profile)?;
         }
         rustix::process::umask(Mode::from_raw_mode(self.umask));
         // Cleared by the change of user, so it is set here: the process dies with its shim.
