@@ -382,7 +382,7 @@ fn build(mut p: Prepared, socket: BorrowedFd<'_>) -> Result<NewProcess> {
     let mut proc = None;
     let mut closing = Vec::new();
     for mount in p.mounts {
-        proc = mount.attach(root, &mut closing)?.or(proc);
+        proc = mount.attach(root, proc.as_ref(), &mut closing)?.or(proc);
     }
     if let Some(nodes) = &p.nodes {
         devices::make(root, nodes, p.bind_devices)?;

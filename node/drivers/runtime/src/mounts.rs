@@ -215,16 +215,22 @@ impl PreparedMount {
     }
 
     /// Attach it below `root`. A procfs at /proc is given back. Fresh file systems that are to be read-only go to `closing`:
-    /// there may have to be mount points in them for other mounts.
-    pub fn attach(self, root: BorrowedFd<'_>, closing: &mut Vec<OwnedFd>) -> Result<Option<OwnedFd>> {
+    /// there may have to be mount points in them for other mounts. `proc` is the procfs that an earlier call returned.
+    pub fn attach(
+        self,
+        root: BorrowedFd<'_>,
+        proc: Option<&OwnedFd>,
+        closing: &mut Vec<OwnedFd>,
+    ) -> Result<Option<OwnedFd>> {
         let (source, destination) = (self.source.clone(), self.destination.clone());
-        self.attach_within(root, closing)
+        self.attach_within(root, proc, closing)
             .map_err(|e| failed(&source, &destination, e))
     }
 
     fn attach_within(
         self,
         root: BorrowedFd<'_>,
+        proc: Option<&OwnedFd>,
         closing: &mut Vec<OwnedFd>,
     ) -> Result<Option<OwnedFd>, Errno> {
         let Self {
@@ -267,7 +273,7 @@ impl PreparedMount {
                     // move_mount would only say EINVAL.
                     return Err(Errno::NOTDIR);
                 }
-                refuse_proc(target.as_fd(), &destination)?;
+                refuse_proc(target.as_fd(), &destination, proc)?;
                 let [own, all] = attributes_of(&options);
                 attributes::attach(tree.as_fd(), target.as_fd(), &[peers, own, all])?;
                 Ok(None)
@@ -421,9 +427,15 @@ const PROC_ALLOWED: &[&str] = &[
 
 /// A bind mount inside /proc could redirect what later writes there are meant for (CVE-2019-16884): the descriptor
 /// tells where the target really lies, whatever its path looked like.
-fn refuse_proc(target: BorrowedFd<'_>, destination: &Path) -> Result<(), Errno> {
-    const PROC_SUPER_MAGIC: i64 = 0x9fa0;
-    let inside = rustix::fs::fstatfs(target)?.f_type as i64 == PROC_SUPER_MAGIC;
+/// Another procfs, such as the host's below a bind of `/`, has another device number and may be covered.
+fn refuse_proc(target: BorrowedFd<'_>, destination: &Path, proc: Option<&OwnedFd>) -> Result<(), Errno> {
+    let inside = match proc {
+        Some(proc) => rustix::fs::fstat(target)?.st_dev == rustix::fs::fstat(proc)?.st_dev,
+        None => {
+            destination.starts_with("/proc")
+                && rustix::fs::fstatfs(target)?.f_type == rustix::fs::PROC_SUPER_MAGIC
+        }
+    };
     if inside
         && !PROC_ALLOWED
             .iter()

@@ -235,3 +235,26 @@ fn binds_of_what_is_missing_and_of_the_whole_host() {
     }
     e.ok(&["rm", "-f", &agent]);
 }
+
+#[test]
+fn only_the_containers_own_proc_refuses_binds() {
+    let e = Engine::start();
+    let metricbeat = ["-v", "/:/hostfs:ro", "-v", "/proc:/hostfs/proc:ro"];
+    assert_eq!(e.sh(&metricbeat, "cat /hostfs/proc/sys/kernel/ostype"), "Linux");
+    let folder = Folder::new(&e);
+    std::os::unix::fs::symlink("/proc/sys", folder.at("link")).unwrap();
+    let bind = |target: &str| format!("{}:{target}", folder.0.display());
+    for target in ["/proc/sys", "/in/link"] {
+        let (code, _, error) = e.code(&[
+            "run",
+            "--rm",
+            "-v",
+            &bind("/in"),
+            "-v",
+            &bind(target),
+            IMAGE,
+            "true",
+        ]);
+        assert!(code != 0 && error.contains("error mounting"), "{target}: {error}");
+    }
+}
