@@ -8,6 +8,7 @@ use shoal_api_types::network::{ConfigReference, Ipam, IpamConfig, Network as Sho
 use shoal_api_types::{Dict, Slice, swarm as api};
 use shoal_node_core_cluster::allocator::SubnetRequest;
 use shoal_node_core_host::bridgeopts;
+use shoal_node_core_host::overlay::mtu::requested_options;
 use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::{Network, NetworkSpec};
 use std::collections::BTreeMap;
@@ -144,7 +145,7 @@ fn subnets(network: &Network) -> Slice<IpamConfig> {
 }
 
 fn options(network: &Network) -> BTreeMap<String, String> {
-    let mut options = network.spec.driver_options.clone();
+    let mut options = requested_options(&network.spec);
     if let Some(vni) = network.vni {
         options.insert(VXLAN_IDS.into(), vni.to_string());
     }
@@ -157,7 +158,7 @@ pub fn attached(network: &Network) -> api::SwarmNetwork {
     let mut shown = json!({
         "Name": spec.annotations.name,
         "Labels": annotations(&spec.annotations).labels,
-        "DriverConfiguration": {"Name": spec.driver, "Options": spec.driver_options},
+        "DriverConfiguration": {"Name": spec.driver, "Options": requested_options(spec)},
         "IPAMOptions": {"Driver": {"Name": "default"}, "Configs": subnets(network)},
         "Scope": "swarm",
     });

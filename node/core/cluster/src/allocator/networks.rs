@@ -2,6 +2,7 @@
 
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
 use shoal_api_types::labels::IPAM_CAPACITY;
+use shoal_node_core_host::overlay::mtu;
 use shoal_raft_objects::{Network, NetworkId, NetworkSpec, Subnet};
 use shoal_raft_store::State;
 use std::net::{IpAddr, Ipv6Addr};
@@ -75,6 +76,7 @@ pub fn network(
     let (six, four): (Vec<&SubnetRequest>, Vec<&SubnetRequest>) =
         requests.iter().partition(|request| request.subnet.contains(':'));
     spec.ipv6 |= !six.is_empty();
+    mtu::subtract_headers(&mut spec);
     let unnamed = SubnetRequest::default();
     let four = if four.is_empty() { vec![&unnamed] } else { four };
     let six = if six.is_empty() && spec.ipv6 {

@@ -20,6 +20,7 @@ mod ingress;
 mod known;
 mod layout;
 mod monitor;
+pub mod mtu;
 mod names;
 mod paths;
 mod plan;
@@ -38,14 +39,12 @@ pub use plan::{OverlayPlan, Problem, Segment};
 pub use probes::{Outcome, Probe, Station};
 pub use shoal_raft_objects::network_entry::EndpointEntry;
 pub use shoal_raft_objects::{Attachment, Condition, NodeId};
-pub use tunnel::{Key, Tunnel, WIREGUARD_BYTES, tunnel_name, write_key};
+pub use tunnel::{Key, Tunnel, tunnel_name, write_key};
 
 use crate::netplan::LINK_NAME_BYTES_MAX;
 
 /// What a packet costs on its way between nodes: outer Ethernet, IPv4, UDP and VXLAN headers.
 pub const VXLAN_BYTES: u32 = 50;
-const UNDERLAY_MTU: u32 = 1500;
-const MTU: u32 = UNDERLAY_MTU - VXLAN_BYTES;
 
 /// What the names of this daemon's overlay interfaces begin with.
 pub fn link_prefixes(sid: &str) -> [String; 2] {

@@ -3,8 +3,8 @@
 use super::balance::Balance;
 use super::ingress::{self, Ingress};
 use super::known::Known;
-use super::tunnel::{self, Tunnel, WIREGUARD_BYTES, read_key, tunnel_name};
-use super::{MTU, link_names};
+use super::tunnel::{self, Tunnel, read_key, tunnel_name};
+use super::{link_names, mtu};
 use ipnet::{Ipv4Net, Ipv6Net};
 use shoal_raft_objects::network::{mac_of, six};
 use shoal_raft_objects::{Attachment, Network, NodeId};
@@ -150,13 +150,6 @@ fn segment(sid: &str, me: &NodeId, network: &Network, known: Known<'_>) -> Resul
     let subnet: Ipv4Net = range.subnet.parse().map_err(|_| unreadable(&range.subnet))?;
     let gateway: Ipv4Addr = range.gateway.parse().map_err(|_| unreadable(&range.gateway))?;
     let (bridge, vxlan) = link_names(sid, vni);
-    let asked = network.spec.driver_options.get("com.docker.network.driver.mtu");
-    let asked: Option<u32> = asked.and_then(|mtu| mtu.parse().ok());
-    let mtu = match sealed {
-        false => asked.unwrap_or(MTU),
-        // The kernel gives a VXLAN interface no more than what it is bound to has left.
-        true => asked.unwrap_or(u32::MAX).min(MTU - WIREGUARD_BYTES),
-    };
     let attachment = own.attachments.iter().find(|p| p.network == network.id);
     let mut segment = Segment {
         id: network.id.to_string(),
@@ -167,7 +160,7 @@ fn segment(sid: &str, me: &NodeId, network: &Network, known: Known<'_>) -> Resul
         bridge,
         vxlan,
         vni,
-        mtu,
+        mtu: mtu::of_containers(&network.spec),
         local,
         port: own.port,
         tunnel: sealed.then(|| tunnel_name(sid)),

@@ -15,9 +15,6 @@ use std::net::Ipv4Addr;
 /// A public key of Curve25519.
 pub type Key = [u8; 32];
 
-/// What WireGuard adds: outer IPv4 and UDP headers, its own header and the authenticator.
-pub const WIREGUARD_BYTES: u32 = 60;
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tunnel {
     pub link: String,
@@ -62,7 +59,7 @@ pub(super) fn of<'s>(
     let others = known.peers().filter(|peer| peer.node != *me);
     Some(Tunnel {
         link: tunnel_name(sid),
-        mtu: super::UNDERLAY_MTU - WIREGUARD_BYTES,
+        mtu: super::mtu::TUNNEL,
         port: port(first.port),
         peers: others
             .filter_map(|peer| Some((read_key(&peer.key)?, known.addr(&peer.node)?)))
