@@ -6,6 +6,9 @@
 //! ```
 //! They go directly before the chain's default. Rules that an administrator wrote (`ufw route deny`, `DOCKER-USER`) and those
 //! that protect Docker's containers so keep their effect. They match only bridges of Shoal, and stay when the daemon stops.
+//!
+//! Docker 28 and later also drop new connections to their bridges by name, and leave those rules behind. The second rule goes
+//! before them too, for a bridge of ours that has such a name.
 
 use std::process::{Command, Stdio};
 
@@ -17,6 +20,7 @@ use crate::netlink::{Message, Request, Socket};
 use crate::nft::{APPEND, ChainName, begin_batch, end_batch, rule_handle};
 
 pub(super) const TABLE: &str = "filter";
+const DOCKER_CHAIN: &str = "DOCKER";
 const SIDES: [Side; 2] = [Side::Source, Side::Destination];
 
 pub(super) fn forward_chain(family: u8) -> ChainName<'static> {
@@ -54,8 +58,7 @@ pub(super) fn allow(socket: &mut Socket, chain: ChainName<'_>) -> Result<bool> {
         chain.delete_rule(&mut request, handle);
     }
     for side in SIDES {
-        let rule = Expressions::new().iptables_group(side, CONTAINERS_GROUP);
-        let rule = rule.count().verdict(Verdict::Accept).finish();
+        let rule = accept_rule(side);
         match default.and_then(|at| rule_handle(&rules[at])) {
             Some(handle) => chain.insert_rule_before(&mut request, handle, &rule),
             None => chain.add_rule(&mut request, APPEND, &rule),
@@ -64,6 +67,39 @@ pub(super) fn allow(socket: &mut Socket, chain: ChainName<'_>) -> Result<bool> {
     end_batch(&mut request);
     socket.transact(&mut request, |_| format!("add accept rules to chain {chain}"))?;
     Ok(true)
+}
+
+/// Accepts packets to our bridges in the chains where Docker's iptables and nftables backends drop those to unpublished ports.
+pub(super) fn precede_dockers_drop(socket: &mut Socket, family: u8) -> Result<()> {
+    for (table, chain) in [
+        (TABLE, DOCKER_CHAIN),
+        ("docker-bridges", "filter-forward-in__docker0"),
+        ("docker-bridges", "filter-forward-in__docker_gwbridge"),
+    ] {
+        let chain = ChainName { family, table, chain };
+        let rules = chain.rules(socket)?;
+        // Docker appends its drops, so one before our rule is an administrator's.
+        if !rules.iter().any(drops) || rules.iter().any(|rule| own_side(rule).is_some()) {
+            continue;
+        }
+        let mut request = Request::new();
+        begin_batch(&mut request);
+        chain.add_rule(&mut request, 0, &accept_rule(Side::Destination));
+        end_batch(&mut request);
+        socket.transact(&mut request, |_| format!("add an accept rule to chain {chain}"))?;
+    }
+    Ok(())
+}
+
+fn accept_rule(side: Side) -> Vec<u8> {
+    let rule = Expressions::new().iptables_group(side, CONTAINERS_GROUP);
+    rule.count().verdict(Verdict::Accept).finish()
+}
+
+fn drops(rule: &Message) -> bool {
+    expression::of_rule(rule)
+        .filter(|(name, _)| *name == "immediate")
+        .any(|(_, data)| verdict(data).and_then(|verdict| verdict.u32_be(1)) == Some(Verdict::Drop as u32))
 }
 
 /// Whether the rule jumps to the chain in which ufw logs a packet as blocked, before it applies its default.
@@ -95,44 +131,63 @@ fn own_side(rule: &Message) -> Option<Side> {
 /// Appends the rules with the host's `iptables-legacy`: that kernel interface can only replace a whole table, under a lock file
 /// that belongs to the program. Returns whether IPv4 packets reach the rules.
 pub(super) fn allow_legacy(ip6tables: bool) -> Result<bool> {
-    let tables6 = std::fs::read_to_string("/proc/thread-self/net/ip6_tables_names").unwrap_or_default();
-    let six = ip6tables && tables6.lines().any(|table| table == TABLE);
-    for program in std::iter::once("iptables-legacy").chain(six.then_some("ip6tables-legacy")) {
+    for program in legacy_programs(ip6tables) {
         for side in ["--src-group", "--dst-group"] {
-            let run = |action: &str| {
-                Command::new(program)
-                    .args(["--wait", "2", action, "FORWARD", "-m", GROUP_MATCH, side])
-                    .args([&CONTAINERS_GROUP.to_string(), "-j", "ACCEPT"])
-                    .stdin(Stdio::null())
-                    .output()
-                    .map_err(|e| Error::io(format!("run {program}"), e))
-            };
-            if run("--check")?.status.success() {
-                continue;
-            }
-            let appended = run("--append")?;
-            if !appended.status.success() {
-                let reason = String::from_utf8_lossy(&appended.stderr);
-                return Err(Error::Invalid(format!(
-                    "add an accept rule with {program}: {}",
-                    reason.trim()
-                )));
-            }
+            add_legacy(program, "--append", "FORWARD", side)?;
         }
     }
-    let listed = Command::new("iptables-legacy")
-        .args(["--wait", "2", "--list-rules", "FORWARD"])
+    let listed = run_legacy("iptables-legacy", &["--list-rules", "FORWARD"])?;
+    Ok(reaches_own_rules(&listed))
+}
+
+/// As [`precede_dockers_drop`], with `iptables-legacy`.
+pub(super) fn precede_dockers_legacy_drop(ip6tables: bool) -> Result<()> {
+    for program in legacy_programs(ip6tables) {
+        // Fails on a host without the program or the chain.
+        let listed = run_legacy(program, &["--list-rules", DOCKER_CHAIN]).unwrap_or_default();
+        if listed.lines().any(|rule| rule.ends_with("-j DROP")) {
+            add_legacy(program, "--insert", DOCKER_CHAIN, "--dst-group")?;
+        }
+    }
+    Ok(())
+}
+
+/// Lists the programs whose table is loaded. Running another would load its table.
+fn legacy_programs(ip6tables: bool) -> impl Iterator<Item = &'static str> {
+    std::iter::once(("iptables-legacy", "ip"))
+        .chain(ip6tables.then_some(("ip6tables-legacy", "ip6")))
+        .filter_map(|(program, family)| {
+            let tables =
+                std::fs::read_to_string(format!("/proc/thread-self/net/{family}_tables_names")).ok()?;
+            tables.lines().any(|table| table == TABLE).then_some(program)
+        })
+}
+
+/// Adds one of our rules, unless the chain has it.
+fn add_legacy(program: &str, action: &str, chain: &str, side: &str) -> Result<()> {
+    let group = CONTAINERS_GROUP.to_string();
+    let run = |action: &str| {
+        run_legacy(
+            program,
+            &[action, chain, "-m", GROUP_MATCH, side, &group, "-j", "ACCEPT"],
+        )
+    };
+    run("--check").or_else(|_| run(action)).map(drop)
+}
+
+fn run_legacy(program: &str, arguments: &[&str]) -> Result<String> {
+    let what = || format!("run {program} {}", arguments.join(" "));
+    let output = Command::new(program)
+        .args(["--wait", "2"])
+        .args(arguments)
         .stdin(Stdio::null())
         .output()
-        .map_err(|e| Error::io("run iptables-legacy", e))?;
-    if !listed.status.success() {
-        let reason = String::from_utf8_lossy(&listed.stderr);
-        return Err(Error::Invalid(format!(
-            "list rules with iptables-legacy: {}",
-            reason.trim()
-        )));
+        .map_err(|e| Error::io(what(), e))?;
+    if !output.status.success() {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        return Err(Error::Invalid(format!("{}: {}", what(), reason.trim())));
     }
-    Ok(reaches_own_rules(&String::from_utf8_lossy(&listed.stdout)))
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 /// Whether both of our rules come before any that drops everything, in the output of `iptables --list-rules FORWARD`.

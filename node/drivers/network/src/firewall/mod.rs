@@ -46,10 +46,15 @@ impl HostFirewall {
             Ok(active) => opened.extend(active.then_some(chain)),
             Err(error) => result = Err(error),
         };
+        let mut docker = match self.enabled[0] {
+            true => iptables::precede_dockers_legacy_drop(self.enabled[1]),
+            false => Ok(()),
+        };
         for (family, enabled) in [FAMILY_IP, FAMILY_IP6].into_iter().zip(self.enabled) {
             if enabled {
                 let chain = iptables::forward_chain(family);
                 record(chain.to_string(), iptables::allow(&mut socket, chain));
+                docker = docker.and(iptables::precede_dockers_drop(&mut socket, family));
             }
         }
         if self.enabled[0] && legacy_drops() {
@@ -61,7 +66,7 @@ impl HostFirewall {
         });
         record(firewalld::CHAIN.to_string(), trusted);
         *self.opened.lock() = opened;
-        result
+        result.and(docker)
     }
 
     /// Does for one new bridge what [`HostFirewall::allow`] does for all.

@@ -90,3 +90,34 @@ fn forwarding_switched_on_by_shoal_serves_dockers_bridges_too() {
     });
     docker(&host, &format!("run --rm {IMAGE} true"));
 }
+
+#[test]
+fn the_drop_that_docker_28_leaves_closes_no_port() {
+    let iptables = |program: &str| {
+        let rules = [
+            "-N DOCKER",
+            "-N DOCKER-USER",
+            "-A FORWARD -j DOCKER-USER",
+            "-A FORWARD -o docker0 -j DOCKER",
+            "-A DOCKER ! -i docker0 -o docker0 -j DROP",
+        ];
+        let left = rules.map(|rule| format!("{program} -w {rule}")).join("; ");
+        (left, format!("{program} -w -A DOCKER-USER -j DROP"))
+    };
+    let nftables = (
+        "nft 'table ip docker-bridges { chain filter-forward-in__docker0 { counter drop; }; chain filter-FORWARD { \
+         type filter hook forward priority 0; oifname docker0 jump filter-forward-in__docker0; }; }'"
+            .to_owned(),
+        "nft add rule inet shoal-user forward drop".to_owned(),
+    );
+    for (left, users_rule) in [iptables("iptables-nft"), iptables("iptables-legacy"), nftables] {
+        let mut world = World::new();
+        let (mut host, outside) = (world.host(), world.host());
+        sh(&host, &format!("{DOCKER0}; {left}"));
+        start(&mut host);
+        serve(&host);
+        eventually(&left, TIMEOUT, || answers(&host, &outside).then_some(()));
+        sh(&host, &users_rule);
+        assert!(!answers(&host, &outside), "{users_rule}");
+    }
+}
