@@ -11,8 +11,10 @@ use super::{Walk, address, family};
 use crate::expression::octets;
 use crate::netlink::{Message, Request};
 
-/// Who made a route or rule: ours alone are looked at.
+/// Marks our routes, and the rules of earlier releases. It is also the first byte of our marks.
 const PROTOCOL: u8 = 0x5a;
+/// Of our rules: systemd-networkd deletes foreign rules of any other protocol when it configures a link.
+const KERNEL: u8 = libc::RTPROT_KERNEL;
 const ROUTE_HEAD_BYTES: usize = 12;
 const RULE_HEAD_BYTES: usize = 12;
 const RULE_IIFNAME: u16 = 3;
@@ -27,8 +29,8 @@ const CREATE: u16 = libc::NLM_F_CREATE as u16 | libc::NLM_F_REPLACE as u16;
 
 /// A route of ours: table, target, gateway.
 type Route = (u32, IpNet, IpAddr);
-/// A rule of ours: the family, the interface that packets come in by, the mark, which is also the table.
-type Rule = (bool, String, u32);
+/// A rule of ours: the family, the interface that packets come in by, the mark, which is also the table, and the protocol.
+type Rule = (bool, String, u32, u8);
 
 impl Walk<'_> {
     pub(super) fn routes(&mut self, ingress: &Ingress, index: u32) {
@@ -112,22 +114,23 @@ impl Walk<'_> {
         let there: BTreeSet<Rule> = there.iter().filter_map(|m| parse_rule(m, v6)).collect();
         let gone = there
             .iter()
-            .filter(|(_, name, _)| ours(name) || is_orphan(name))
+            .filter(|(_, name, ..)| ours(name) || is_orphan(name))
             .filter(|rule| !planned.contains(*rule));
-        for rule in gone {
-            let mut request = Request::new();
-            write_rule(&mut request, libc::RTM_DELRULE, 0, rule);
-            self.differs(
-                format!("remove rule for mark {:x} on {}", rule.2, rule.1),
-                &mut request,
-            );
-        }
+        // First, so that replacing the rule of an earlier release leaves no gap.
         for rule in planned.difference(&there) {
             let mut request = Request::new();
             let create = libc::NLM_F_CREATE as u16 | libc::NLM_F_EXCL as u16;
             write_rule(&mut request, libc::RTM_NEWRULE, create, rule);
             self.differs(
                 format!("add rule for mark {:x} on {}", rule.2, rule.1),
+                &mut request,
+            );
+        }
+        for rule in gone {
+            let mut request = Request::new();
+            write_rule(&mut request, libc::RTM_DELRULE, 0, rule);
+            self.differs(
+                format!("remove rule for mark {:x} on {}", rule.2, rule.1),
                 &mut request,
             );
         }
@@ -156,7 +159,7 @@ fn planned_rules(ingress: &Ingress) -> impl Iterator<Item = Rule> + '_ {
         families
             .into_iter()
             .flatten()
-            .map(move |v6| (v6, ingress.bridge.clone(), peer.mark))
+            .map(move |v6| (v6, ingress.bridge.clone(), peer.mark, KERNEL))
     })
 }
 
@@ -169,7 +172,7 @@ fn everywhere(v6: bool) -> IpNet {
     IpNet::new_assert(any, 0)
 }
 
-/// A rule of ours (by protocol and priority) for an interface that is not there leads nowhere, whoever made it.
+/// A rule of ours (by mark and priority) for an interface that is not there leads nowhere, whoever made it.
 fn is_orphan(name: &str) -> bool {
     !std::path::Path::new("/proc/sys/net/ipv4/conf")
         .join(name)
@@ -217,19 +220,17 @@ fn write_route(request: &mut Request, kind: u16, flags: u16, route: &Route, inde
 
 fn parse_rule(message: &Message, v6: bool) -> Option<Rule> {
     let attributes = message.attributes(RULE_HEAD_BYTES);
-    let ours = attributes.get(RULE_PROTOCOL)?.first() == Some(&PROTOCOL);
+    let protocol = *attributes.get(RULE_PROTOCOL)?.first()?;
+    let mark = attributes.u32(RULE_FWMARK)?;
+    let ours = matches!(protocol, PROTOCOL | KERNEL) && mark.to_be_bytes()[0] == PROTOCOL;
     let priority = attributes.u32(RULE_PRIORITY) == Some(PRIORITY);
     if !ours || !priority {
         return None;
     }
-    Some((
-        v6,
-        attributes.text(RULE_IIFNAME)?.to_owned(),
-        attributes.u32(RULE_FWMARK)?,
-    ))
+    Some((v6, attributes.text(RULE_IIFNAME)?.to_owned(), mark, protocol))
 }
 
-fn write_rule(request: &mut Request, kind: u16, flags: u16, (v6, name, mark): &Rule) {
+fn write_rule(request: &mut Request, kind: u16, flags: u16, (v6, name, mark, protocol): &Rule) {
     let mut head = [0; RULE_HEAD_BYTES];
     head[0] = family(*v6);
     head[7] = TO_TABLE;
@@ -239,5 +240,5 @@ fn write_rule(request: &mut Request, kind: u16, flags: u16, (v6, name, mark): &R
         .put_u32(RULE_PRIORITY, PRIORITY)
         .put_u32(RULE_FWMARK, *mark)
         .put_u32(RULE_TABLE, *mark)
-        .put_u8(RULE_PROTOCOL, PROTOCOL);
+        .put_u8(RULE_PROTOCOL, *protocol);
 }
