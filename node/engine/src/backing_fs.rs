@@ -59,6 +59,11 @@ impl BackingFs {
             Ok(has_d_type) => has_d_type,
             // The daemon must start on a full disk, so that users can free space with it.
             Err((_, Errno::NOSPC | Errno::DQUOT)) => true,
+            Err((what, Errno::NODEV)) => {
+                return Err(system(format!(
+                    "could not {what}: the kernel module overlay is missing: load it with modprobe, or boot a kernel that has it"
+                )));
+            }
             Err((what, errno)) => {
                 return Err(system(format!(
                     "the data root {} cannot hold containers: could not {what} on its file system ({name}): {}; \

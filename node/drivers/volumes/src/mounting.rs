@@ -48,7 +48,14 @@ pub(crate) fn attach(wanted: &Mount, path: &Path) -> Result<(), String> {
     };
     let options = CString::new(data.as_str()).map_err(|e| failed(e.into()))?;
     let options = (!data.is_empty()).then_some(options.as_c_str());
-    mount(&wanted.device, path, &wanted.kind, wanted.flags, options).map_err(|e| failed(e.into()))?;
+    mount(&wanted.device, path, &wanted.kind, wanted.flags, options).map_err(|e| match e {
+        rustix::io::Errno::NODEV => format!(
+            "{} (no kernel module provides the file system type {})",
+            failed(e.into()),
+            wanted.kind
+        ),
+        _ => failed(e.into()),
+    })?;
     let more = || -> rustix::io::Result<()> {
         // The kernel looks at a bind's other flags only when it is remounted.
         let others = wanted.flags - (MountFlags::BIND | MountFlags::REC);

@@ -147,10 +147,9 @@ impl Links {
         match made {
             Ok(_) => self.remove(&probe),
             Err(e) if e.errno() == Some(libc::EOPNOTSUPP) => Err(Error::Unsupported(format!(
-                "this host's kernel has no {} interfaces (CONFIG_{}): the {} driver cannot be used here",
+                "this host's kernel has no {0} interfaces (module {0}, CONFIG_{1}): the {0} driver cannot be used here",
                 kind.name(),
                 kind.name().to_uppercase(),
-                kind.name()
             ))),
             // The parent does not take one now (it is busy with another kind), but the kernel knows what it is.
             Err(e) if e.errno() == Some(libc::EBUSY) => Ok(()),

@@ -104,6 +104,12 @@ impl Request {
         &self.bytes
     }
 
+    /// The bytes of one message of a finished request.
+    pub fn message(&self, at: usize) -> Option<&[u8]> {
+        let end = self.starts.get(at + 1).copied().unwrap_or(self.bytes.len());
+        self.bytes.get(*self.starts.get(at)?..end)
+    }
+
     /// Content of the only message from its attributes on: expressions are built apart and put into a rule.
     pub fn into_attributes(mut self) -> Vec<u8> {
         self.close();

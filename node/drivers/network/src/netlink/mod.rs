@@ -2,6 +2,7 @@
 
 mod decode;
 mod encode;
+mod modules;
 mod socket;
 
 pub(crate) use decode::{Attributes, Message};

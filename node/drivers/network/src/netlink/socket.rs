@@ -8,7 +8,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SendFlags, SocketFlags, SocketType, netlink};
 
-use super::{Attributes, Message, Request};
+use super::{Attributes, Message, Request, modules};
 use crate::error::{Error, Result};
 
 const ANSWER_MS_MAX: u64 = 5_000;
@@ -23,6 +23,7 @@ const F_DUMP_INTERRUPTED: u16 = 0x10;
 const F_DUMP: u16 = 0x300;
 const F_ACK_HAS_TEXT: u16 = 0x200;
 const ACK_ATTRIBUTE_TEXT: u16 = 1;
+const ACK_ATTRIBUTE_OFFSET: u16 = 2;
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Family {
@@ -34,6 +35,7 @@ pub(crate) enum Family {
 #[derive(Debug)]
 pub(crate) struct Socket {
     fd: OwnedFd,
+    family: Family,
     sequence: u32,
     buffer: Vec<u8>,
 }
@@ -54,9 +56,15 @@ impl Socket {
             SocketFlags::CLOEXEC,
             protocol,
         )
-        .map_err(|e| Error::io(what, e))?;
+        .map_err(|e| match (family, e) {
+            (Family::Netfilter, Errno::PROTONOSUPPORT) => {
+                Error::Unsupported(format!("{what}: {}", modules::advice("nfnetlink")))
+            }
+            _ => Error::io(what, e),
+        })?;
         let socket = Socket {
             fd,
+            family,
             sequence: 1,
             buffer: Vec::new(),
         };
@@ -123,7 +131,8 @@ impl Socket {
                 match message.kind {
                     NLMSG_ERROR => {
                         open -= 1;
-                        if let Some(error) = refused(&message, || name(at)) {
+                        if let Some(error) = refused(self.family, request.message(at), &message, || name(at))
+                        {
                             match &refusal {
                                 Some((before, _)) if *before < at => {}
                                 _ => refusal = Some((at, error)),
@@ -170,7 +179,7 @@ impl Socket {
                     echoed.push(message);
                     continue;
                 }
-                let error = refused(&message, || name(at));
+                let error = refused(self.family, request.message(at), &message, || name(at));
                 // An answer to the beginning speaks of the whole batch, and then no other comes.
                 let ends = at == last || (at == 0 && error.is_some());
                 refusal = refusal.or(error);
@@ -197,21 +206,25 @@ impl Socket {
                     }
                     interrupted |= message.flags & F_DUMP_INTERRUPTED != 0;
                     match message.kind {
-                        NLMSG_DONE => match refused(&message, || what.to_owned()) {
-                            Some(error) if error.errno() != Some(libc::EINTR) => return Err(error),
-                            Some(_) => {
-                                interrupted = true;
-                                break 'reading;
+                        NLMSG_DONE => {
+                            match refused(self.family, request.message(0), &message, || what.to_owned()) {
+                                Some(error) if error.errno() != Some(libc::EINTR) => return Err(error),
+                                Some(_) => {
+                                    interrupted = true;
+                                    break 'reading;
+                                }
+                                None => break 'reading,
                             }
-                            None => break 'reading,
-                        },
-                        NLMSG_ERROR => match refused(&message, || what.to_owned()) {
-                            Some(error) if error.errno() != Some(libc::EINTR) => return Err(error),
-                            _ => {
-                                interrupted = true;
-                                break 'reading;
+                        }
+                        NLMSG_ERROR => {
+                            match refused(self.family, request.message(0), &message, || what.to_owned()) {
+                                Some(error) if error.errno() != Some(libc::EINTR) => return Err(error),
+                                _ => {
+                                    interrupted = true;
+                                    break 'reading;
+                                }
                             }
-                        },
+                        }
                         _ => messages.push(message),
                     }
                 }
@@ -338,20 +351,31 @@ pub(crate) fn attach_filter(socket: BorrowedFd<'_>, program: &[libc::sock_filter
     }
 }
 
-/// What an answer refuses, if it does: its error number and the kernel's words for it.
-fn refused(message: &Message, what: impl FnOnce() -> String) -> Option<Error> {
+/// What an answer refuses, if it does: its error number and the kernel's words for it, or the missing module.
+fn refused(
+    family: Family,
+    request: Option<&[u8]>,
+    message: &Message,
+    what: impl FnOnce() -> String,
+) -> Option<Error> {
     let errno = message.u32(0).unwrap_or(0) as i32;
     if errno == 0 {
         return None;
     }
     // Behind the number stands the header of our request, then attributes.
-    let said = (message.flags & F_ACK_HAS_TEXT != 0 && message.kind == NLMSG_ERROR)
-        .then(|| {
-            Attributes(message.body.get(20..).unwrap_or_default())
-                .text(ACK_ATTRIBUTE_TEXT)
-                .map(str::to_owned)
-        })
-        .flatten();
+    let has_details = message.flags & F_ACK_HAS_TEXT != 0 && message.kind == NLMSG_ERROR;
+    let details = Attributes(message.body.get(20..).filter(|_| has_details).unwrap_or_default());
+    let text = details.text(ACK_ATTRIBUTE_TEXT);
+    let request = request.and_then(|bytes| Message::split(bytes).pop());
+    let module = request.and_then(|request| match family {
+        Family::Route => modules::of_link(&request, text),
+        Family::Netfilter => modules::of_netfilter(&request, -errno, details.u32(ACK_ATTRIBUTE_OFFSET)),
+        Family::Generic => None,
+    });
+    let said = module
+        .as_deref()
+        .map(modules::advice)
+        .or_else(|| text.map(str::to_owned));
     Some(Error::Refused {
         what: what(),
         source: io::Error::from_raw_os_error(-errno),

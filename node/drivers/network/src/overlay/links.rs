@@ -228,7 +228,7 @@ impl Walk<'_> {
     }
 }
 
-/// Explains an error that means another program has the network's VXLAN id or port.
+/// Explains an error that means another program has the network's VXLAN id or port, or that the kernel has no VXLAN.
 fn conflict(segment: &Segment, error: &crate::Error) -> Option<String> {
     let Segment { name, vni, port, .. } = segment;
     match error.errno()? {
@@ -238,6 +238,7 @@ fn conflict(segment: &Segment, error: &crate::Error) -> Option<String> {
         libc::EADDRINUSE => Some(format!(
             "network {name}: the data path port {port}/udp is in use by another program on this host"
         )),
+        libc::EOPNOTSUPP => Some(format!("network {name}: {error}")),
         _ => None,
     }
 }
