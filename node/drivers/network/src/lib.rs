@@ -37,6 +37,6 @@ pub use links::{
 };
 pub use netns::Netns;
 pub use nft::{Nft, Touched, USER_TABLE, Watch, delete_orphans, ensure_user_chains, table_name};
-pub use ports::{HostPort, PortGuard, Ports, has_v6, is_bound};
+pub use ports::{HostPort, PortGuard, Ports, has_v6};
 pub use prepared::PreparedNamespaces;
 pub use resolver::{Names, Resolver, Resolvers};

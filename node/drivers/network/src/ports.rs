@@ -238,21 +238,6 @@ impl PortGuard {
     }
 }
 
-/// Whether a program of the host serves this IPv4 port, or reserves it as Docker does for a published one.
-pub fn is_bound(protocol: Protocol, port: u16) -> bool {
-    let kind = match protocol {
-        Protocol::Tcp => SocketType::STREAM,
-        Protocol::Udp => SocketType::DGRAM,
-        Protocol::Sctp => return false,
-    };
-    let Ok(socket) = rustix::net::socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, None) else {
-        return false;
-    };
-    // Closed connections that linger do not count.
-    let _ = sockopt::set_socket_reuseaddr(&socket, protocol == Protocol::Tcp);
-    bind(&socket, &SocketAddr::from(([0, 0, 0, 0], port))) == Err(Errno::ADDRINUSE)
-}
-
 /// Whether this host speaks IPv6 at all.
 pub fn has_v6() -> bool {
     std::net::TcpListener::bind((std::net::Ipv6Addr::LOCALHOST, 0)).is_ok()

@@ -1,6 +1,6 @@
 //! The userland proxy: connections to a published IPv6 port that no nftables rule can lead on, since the container has no IPv6 or
-//! they come by ::1. The daemon takes them and passes them on. Connections last as long as both ends and this daemon do; the container sees this
-//! host as its client.
+//! they come by ::1 or from a link-local address. The daemon takes them and passes them on.
+//! Connections last as long as both ends and this daemon do; the container sees this host as its client.
 
 use std::collections::HashMap;
 use std::future::poll_fn;
@@ -141,7 +141,7 @@ where
 }
 
 /// Whatever ends it is seen by both ends, as on any connection.
-pub(crate) async fn connection(mut client: TcpStream, target: Option<SocketAddr>) {
+async fn connection(mut client: TcpStream, target: Option<SocketAddr>) {
     let tried = async {
         let container = TcpStream::connect(target?);
         tokio::time::timeout(CONNECT, container).await.ok()?.ok()
@@ -172,11 +172,10 @@ impl Drop for Answers {
 type Clients = Mutex<HashMap<SocketAddr, Answers>>;
 
 /// Passes on what comes, to where `lead` says for its sender, and brings the answers back.
-pub(crate) async fn datagrams(
-    door: Arc<Door<UdpSocket>>,
-    lead: impl Fn(SocketAddr) -> Option<SocketAddr> + Send,
-) {
+async fn datagrams(door: Arc<Door<UdpSocket>>, lead: impl Fn(SocketAddr) -> Option<SocketAddr> + Send) {
     let clients = Arc::new(Clients::default());
+    // Most ports never get a datagram this way, and need no buffer.
+    let _ = poll_fn(|cx| door.poll(|socket| socket.poll_recv_ready(cx))).await;
     let mut bytes = vec![0; DATAGRAM_BYTES_MAX];
     loop {
         let mut read = ReadBuf::new(&mut bytes);

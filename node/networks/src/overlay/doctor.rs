@@ -5,9 +5,7 @@ use super::container_rules::ContainerRules;
 use crate::cleanup::STALE_VETH_DELAY;
 use crate::table::NetworkTable;
 use shoal_api_backend::{Error, Result};
-use shoal_node_core_host::netplan::Protocol;
-use shoal_node_core_host::overlay::{Layout, Vip};
-use shoal_node_drivers_network::is_bound;
+use shoal_node_core_host::overlay::Layout;
 use shoal_node_drivers_network::overlay::send_probes;
 use std::sync::Arc;
 
@@ -90,32 +88,15 @@ impl OverlayNetworks {
 impl NetworkTable {
     /// Describes the VXLAN ids and ports that cluster networks share with other programs of this host.
     pub(crate) fn overlay_conflicts(&self) -> Vec<String> {
-        let state = &self.inner.overlay;
-        let ingress = state.now.lock().plan().and_then(|plan| plan.ingress.clone());
-        let ports = ingress.iter().flat_map(|ingress| {
-            ingress
-                .balance
-                .iter()
-                .map(|(port, _)| port)
-                .chain(ingress.relayed.keys())
-        });
-        let mut conflicts = port_conflicts(ports);
-        conflicts.extend(state.driver.unusable().into_values());
-        conflicts
-    }
-}
-
-/// A service's port is redirected before any socket of the host sees it, also one that Docker publishes.
-pub(super) fn port_conflicts<'v>(ports: impl Iterator<Item = &'v Vip>) -> Vec<String> {
-    let bound = ports.filter_map(|vip| {
-        let Vip::Port(number, port) = *vip else { return None };
-        let protocol = [Protocol::Tcp, Protocol::Udp].into_iter().find(|p| p.number() == number)?;
-        is_bound(protocol, port).then(|| {
+        let driver = &self.inner.overlay.driver;
+        // A service's port is redirected before any socket of the host sees it, also one that Docker publishes.
+        let ports = driver.busy_ports().into_iter().take(PORTS_SHOWN_MAX);
+        let ports = ports.map(|(protocol, port)| {
             format!(
                 "port {port}/{protocol} is published by a service and also in use by a container or program on this host, \
                  which no longer receives traffic on that port"
             )
-        })
-    });
-    bound.take(PORTS_SHOWN_MAX).collect()
+        });
+        ports.chain(driver.unusable().into_values()).collect()
+    }
 }

@@ -152,10 +152,7 @@ impl OverlayNetworks {
         if state.now.lock().layout.is_some() {
             table.resume_resolvers(LoadedNames::Cluster);
         }
-        table.log_conflicts(&match &changes {
-            Some(changes) => doctor::port_conflicts(changes.ports.iter()),
-            None => state.driver.unusable().into_values().collect(),
-        });
+        table.log_conflicts(&table.overlay_conflicts());
         done
     }
 

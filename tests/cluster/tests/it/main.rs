@@ -18,6 +18,7 @@ mod failures;
 mod faults;
 mod foreground;
 mod form;
+mod host_network;
 mod host_shutdown;
 mod image_access;
 mod image_policy;

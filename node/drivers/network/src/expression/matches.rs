@@ -104,6 +104,12 @@ impl Expressions {
             .compare(EQUAL, &std::net::Ipv6Addr::LOCALHOST.octets())
     }
 
+    /// fe80::/10, from which the kernel forwards nothing.
+    pub fn source_link_local(self) -> Self {
+        let first = std::net::Ipv6Addr::new(0xfe80, 0, 0, 0, 0, 0, 0, 0);
+        self.source_in(IpNet::new_assert(first.into(), 10))
+    }
+
     /// 127.0.0.0/8
     pub fn source_loopback(self) -> Self {
         self.family(false)

@@ -113,6 +113,8 @@ pub(super) fn published() -> Vec<Rule> {
         // Asked once for each connection, not for each map.
         let others = Expressions::new().target_elsewhere().verdict(Verdict::Accept);
         list.add(chain, "only for this host".into(), others);
+        let link_local = Expressions::new().source_link_local().verdict(Verdict::Accept);
+        list.add(chain, "link-local clients use the proxy".into(), link_local);
         for map in &MAPS {
             let way = Expressions::new().family(map.v6);
             // The kernel sends nothing from ::1 over a bridge: whoever asks there is refused at once.

@@ -63,6 +63,7 @@ impl Overlays {
                     let led = ports.iter();
                     follow::to_targets(led.filter_map(|vip| Some((*vip, ingress.balance.get(vip)?))));
                 }
+                self.sockets.lock().change(ingress, ports.into_iter());
                 walk.found.extend(found);
                 true
             }

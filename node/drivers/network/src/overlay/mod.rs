@@ -20,12 +20,14 @@ mod probe;
 mod relay;
 mod routes;
 mod ruleset;
+mod sockets;
 mod table;
 mod tunnel;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use parking_lot::Mutex;
+use shoal_node_core_host::netplan::Protocol;
 use shoal_node_core_host::overlay::{Key, OverlayPlan, link_prefixes};
 
 use crate::error::{Error, Result};
@@ -33,6 +35,7 @@ use crate::expression::address;
 use crate::netlink::{Family, Socket};
 use bypass::Bypass;
 use relay::Relays;
+use sockets::Sockets;
 use table::Tables;
 use tunnel::Path;
 
@@ -52,6 +55,7 @@ pub struct Overlays {
     seal: Mutex<Tables>,
     path: Mutex<Path>,
     relays: Mutex<Relays>,
+    sockets: Mutex<Sockets>,
     bypass: Mutex<Bypass>,
     /// The interfaces, as they were found or made last; nothing when not all is as planned.
     known: Mutex<Option<Known>>,
@@ -73,6 +77,7 @@ impl Overlays {
             seal: Mutex::new(Tables::open(ruleset::seal_table(sid))?),
             path: Mutex::new(Path::open(sid)?),
             relays: Mutex::default(),
+            sockets: Mutex::default(),
             bypass: Mutex::new(Bypass::open(sid)?),
             known: Mutex::default(),
             unusable: Mutex::default(),
@@ -92,6 +97,11 @@ impl Overlays {
     /// Returns the networks whose VXLAN id or port another program of this host has, by id, with the reason.
     pub fn unusable(&self) -> BTreeMap<String, String> {
         self.unusable.lock().clone()
+    }
+
+    /// Returns the services' ports that another program or a container of this host has bound.
+    pub fn busy_ports(&self) -> BTreeSet<(Protocol, u16)> {
+        self.sockets.lock().busy()
     }
 
     /// The public key of this host's encrypted path; nothing where the kernel has no such path.
@@ -183,16 +193,19 @@ impl Overlays {
         let rules = ingress.map(|ingress| {
             let mut relays = self.relays.lock();
             let balance = walk.relays(ingress, &mut relays);
-            let here = walk.relay_here(&mut relays);
             let counts = &mut self.tables.lock().counts;
             counts.take_up(&balance);
-            ruleset::ingress(ingress, &balance, counts, here)
+            ruleset::ingress(ingress, &balance, counts)
         });
         if ingress.is_none() {
             self.relays.lock().end();
         }
         let before = walk.found.len();
-        walk.table(&self.tables, rules.as_ref(), recheck);
+        let written = walk.table(&self.tables, rules.as_ref(), recheck);
+        if change {
+            // Without the rules a client would wait at a socket that never accepts.
+            self.sockets.lock().converge(ingress.filter(|_| written));
+        }
         if let Some(ingress) = ingress.filter(|_| change && walk.found.len() > before) {
             follow::to_targets(ingress.balance.iter());
         }

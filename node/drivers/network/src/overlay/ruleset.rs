@@ -5,10 +5,9 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use shoal_node_core_host::netplan::Protocol;
-use shoal_node_core_host::overlay::{Balance, Ingress, Tunnel};
+use shoal_node_core_host::overlay::{Balance, Ingress, Tunnel, Vip};
 
 use super::maps::{Counts, Keys, balance_sets, idle_name, table_name};
-use super::relay::Here;
 use crate::expression::{Direction, Expressions, Verdict};
 
 const PREROUTING: u32 = 0;
@@ -89,9 +88,8 @@ pub(super) struct Ruleset {
     pub chains: Vec<Chain>,
 }
 
-/// Published ports, where they lead (`balance`), and how answers find back. What comes to `::1` goes to a port of `here` there:
-/// the kernel lets nothing of that address leave the host and come back.
-pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts, here: Here) -> Ruleset {
+/// Published ports, where they lead (`balance`), and how answers find back.
+pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts) -> Ruleset {
     let bridge = &ingress.bridge;
     let mut sets = balance_sets(balance, counts, Keys::Ports, false);
     if ingress.address6.is_some() {
@@ -148,15 +146,11 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts, her
             .flat_map(|v6| counts.walk(*v6).map(move |n| (n, *v6)));
         tables.map(|(count, v6)| new().balance_port(&table_name(count, v6), count, v6).finish())
     };
-    let published = std::iter::once(others()).chain(redirect());
-    let relays = [(TCP, here.streams), (UDP, here.datagrams)].into_iter();
-    let relays =
-        relays.filter_map(|(protocol, port)| Some((protocol, port.filter(|_| ingress.address6.is_some())?)));
-    let relays = relays.flat_map(|to| counts.walk(true).map(move |count| (to, count)));
-    let relays = relays.map(|((protocol, port), count)| {
-        let rule = new().target_is_loopback6().protocol(protocol);
-        rule.relay_port(&table_name(count, true), count, port).finish()
-    });
+    let mut published = vec![others()];
+    if ingress.address6.is_some() {
+        published.extend(unforwardable(ingress, balance));
+    }
+    published.extend(redirect());
     let chains = vec![
         // A client may have two connections from one port, to two nodes, that lead to one task: for the task they would be
         // one. Connections are told apart by the node that they came in by, and the second one gets another port.
@@ -183,16 +177,8 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts, her
                     .finish(),
             ],
         ),
-        Chain::new("published", "nat", (PREROUTING, BEFORE_DNAT), published.collect()),
-        Chain::new(
-            "published-here",
-            "nat",
-            (OUTPUT, BEFORE_DNAT),
-            std::iter::once(others())
-                .chain(relays)
-                .chain(redirect())
-                .collect(),
-        ),
+        Chain::new("published", "nat", (PREROUTING, BEFORE_DNAT), published.clone()),
+        Chain::new("published-here", "nat", (OUTPUT, BEFORE_DNAT), published),
         // Tasks reach nothing of the host and nothing beyond it over the ingress network, and nobody reaches a task over it
         // but by a published port.
         Chain::new(
@@ -239,6 +225,24 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts, her
         ),
     ];
     Ruleset { sets, chains }
+}
+
+/// Leaves to the port's own socket what the kernel cannot forward: traffic to `::1` and from link-local addresses.
+fn unforwardable(ingress: &Ingress, balance: &Balance) -> Vec<Vec<u8>> {
+    let link_local = || Expressions::new().source_link_local();
+    // Through that socket, the PROXY header would name a neighbour as 127.0.0.1.
+    let relayed = ingress.relayed.keys().filter_map(|vip| {
+        let Vip::Port6(TCP, port) = *vip else { return None };
+        let relay = balance.get(vip)?.first()?;
+        Some(
+            link_local()
+                .target_port(Protocol::Tcp, port)
+                .redirect_to(relay.address, relay.port),
+        )
+    });
+    let proxied =
+        [link_local(), Expressions::new().target_is_loopback6()].map(|rule| rule.verdict(Verdict::Accept));
+    relayed.chain(proxied).map(Expressions::finish).collect()
 }
 
 pub(super) fn seal_table(sid: &str) -> String {

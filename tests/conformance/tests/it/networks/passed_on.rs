@@ -201,3 +201,21 @@ fn a_container_without_ipv6_is_published_at_it_all_the_same() {
     assert_eq!(told.trim(), "0.0.0.0:18340");
     host.docker_ok(&["rm", "-f", "four"]);
 }
+
+#[test]
+fn a_port_answers_link_local_clients() {
+    use super::shell::{docker, sh, start};
+    let mut world = shoal_tests_harness::World::new();
+    let (mut host, neighbour) = (world.host(), world.host());
+    sh(&host, "ip address add fe80::1/64 dev eth0 nodad");
+    sh(&neighbour, "ip address add fe80::2/64 dev eth0 nodad");
+    start(&mut host);
+    docker(&host, "network create --ipv6 six");
+    docker(
+        &host,
+        &format!("run -d --network six -p 8080:80 {IMAGE} httpd -f -h /www"),
+    );
+    for client in [&host, &neighbour] {
+        await_end(client, "http://[fe80::1%25eth0]:8080/", 0);
+    }
+}

@@ -1,0 +1,93 @@
+//! Cluster networks and the host around them: its sockets, link-local addresses, routing rules and MTU.
+
+use crate::mesh::*;
+use shoal_tests_cluster::Cluster;
+use shoal_tests_harness::{Host, eventually, run_ok};
+
+fn sh(host: &Host, script: &str) -> String {
+    run_ok(host.command("sh").args(["-ec", script]))
+}
+
+fn await_sockets(host: &Host, count: usize) {
+    eventually(&format!("{count} sockets listen"), LIMIT, || {
+        let sockets = sh(host, "ss -Hlntu sport = 8080 or sport = 5353");
+        (sockets.lines().count() == count).then_some(())
+    });
+}
+
+#[test]
+fn a_services_ports_have_listening_sockets() {
+    let mut cluster = Cluster::form(1, 0);
+    servers(
+        &cluster,
+        "web",
+        1,
+        &["-p", "8080:80", "-p", "5353:53/udp", "--stop-signal=KILL"],
+    );
+    let host = &mut cluster.hosts[0];
+    await_sockets(host, 4);
+    assert!(!host.log().contains("also in use"));
+    host.kill();
+    host.start();
+    await_sockets(host, 4);
+    eventually("the service is removed", LIMIT, || {
+        host.docker(&["service", "rm", "web"])
+            .status
+            .success()
+            .then_some(())
+    });
+    await_sockets(host, 0);
+}
+
+#[test]
+fn a_services_port_answers_link_local_clients() {
+    let mut cluster = Cluster::form(1, 0);
+    let neighbour = cluster.world.host();
+    let host = &cluster.hosts[0];
+    sh(host, "ip address add fe80::1/64 dev eth0 nodad");
+    sh(&neighbour, "ip address add fe80::2/64 dev eth0 nodad");
+    servers(&cluster, "web", 1, &["-p", "8080:80"]);
+    for client in [host, &neighbour] {
+        eventually("the port answers", LIMIT, || {
+            ask(client, "[fe80::1%25eth0]", 8080)
+        });
+    }
+}
+
+/// systemd-networkd deletes rules of any other protocol.
+#[test]
+fn routing_rules_have_the_protocol_kernel() {
+    let cluster = Cluster::form(1, 1);
+    let host = &cluster.hosts[0];
+    let only_rule = || {
+        let rules = sh(host, "ip -details rule show priority 20000");
+        let (rule, _) = rules.strip_prefix("20000:")?.split_once("proto kernel")?;
+        (rules.lines().count() == 1).then(|| rule.to_owned())
+    };
+    let rule = eventually("the peer has a rule", LIMIT, only_rule);
+    sh(host, &format!("ip rule add priority 20000 {rule} protocol 90"));
+    eventually("an earlier release's rule is removed", LIMIT, only_rule);
+}
+
+#[test]
+fn the_mtu_option_is_that_between_nodes() {
+    const MTU: &str = "com.docker.network.driver.mtu";
+    let cluster = Cluster::form(1, 0);
+    let host = &cluster.hosts[0];
+    host.docker_ok(&[
+        "network",
+        "create",
+        "-d",
+        "overlay",
+        "-o",
+        &format!("{MTU}=1450"),
+        "mesh",
+    ]);
+    cluster.sleepers(0, "app", 1, &["--network", "mesh"]);
+    let links = exec(host, "app", "ip link").expect("the links");
+    assert!(links.contains("mtu 1400"), "{links}");
+    assert_eq!(
+        host.api("GET", "/networks/mesh", None).json()["Options"][MTU],
+        "1450"
+    );
+}
