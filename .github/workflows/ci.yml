@@ -39,7 +39,10 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: apt-get update && apt-get install -y --no-install-recommends g++-aarch64-linux-gnu
+      - run: rustup target add aarch64-unknown-linux-gnu
       - run: deploy/package
+      - run: ls target/package/*_arm64.deb
       - uses: actions/upload-artifact@v4
         with:
           name: packages

@@ -2,6 +2,7 @@
 //! and on a path that does not exist.
 
 mod allowed;
+mod build_env;
 mod licences;
 mod rules;
 
