@@ -165,6 +165,18 @@ pub trait Containers: Send + Sync + 'static {
     async fn resize(&self, id: &str, size: TerminalSize) -> Result<()>;
     async fn top(&self, id: &str, ps_args: &str) -> Result<TopResponse>;
     async fn prune(&self, filters: Filters) -> Result<PruneReport>;
+    /// Replaces the container by one of the image that its image name means now. It continues if the future is dropped.
+    async fn recreate(&self, _id: &str) -> Result<CreateResponse> {
+        Err(crate::Error::not_implemented("recreating a container"))
+    }
+    /// Sees the same files as `archive_get`.
+    async fn list_files(&self, _id: &str, _path: &str) -> Result<shoal_api_types::files::Directory> {
+        Err(crate::Error::not_implemented("listing files"))
+    }
+    /// The content of a regular file.
+    async fn read_file(&self, _id: &str, _path: &str) -> Result<BoxStream<Result<Bytes>>> {
+        Err(crate::Error::not_implemented("reading a file"))
+    }
 
     async fn update(&self, id: &str, config: UpdateConfig) -> Result<UpdateResponse>;
     async fn changes(&self, id: &str) -> Result<Vec<FilesystemChange>>;

@@ -98,6 +98,14 @@ pub trait Images: Send + Sync + 'static {
     }
     async fn remove(&self, name: &str, options: RemoveImage) -> Result<Vec<ImageDeleteItem>>;
     async fn prune(&self, filters: Filters) -> Result<ImagePruneReport>;
+    /// The ids of the images that a prune of all would delete.
+    async fn unused(&self) -> Result<Vec<String>> {
+        Err(crate::Error::not_implemented("listing unused images"))
+    }
+    /// Prunes the image with this full id and no other.
+    async fn prune_one(&self, _id: &str) -> Result<()> {
+        Err(crate::Error::not_implemented("pruning one image"))
+    }
 
     async fn push(
         &self,

@@ -4,7 +4,8 @@ use crate::error::Result;
 use crate::stream::BoxStream;
 use async_trait::async_trait;
 use bytes::Bytes;
-use shoal_api_types::swarm::{MoveRequest, MoveStatus};
+use shoal_api_types::files::Directory;
+use shoal_api_types::swarm::{DrainPlan, MoveRequest, MoveStatus};
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
 
 /// A move is stored when a call returns, and continues without its client.
@@ -22,6 +23,8 @@ pub trait ReplicaMoves: Send + Sync {
     async fn list_moves(&self) -> Result<Vec<MoveStatus>>;
     /// The replicas and jobs that can run only on the node, because it has their data.
     async fn bound_replicas(&self, node: &str) -> Result<Vec<String>>;
+    /// Changes nothing.
+    async fn plan_drain(&self, node: &str, move_volumes: bool, force: bool) -> Result<DrainPlan>;
 }
 
 /// The contents of this node's local volumes.
@@ -31,6 +34,9 @@ pub trait VolumeData: Send + Sync {
     async fn backup(&self, name: &str, live: bool) -> Result<BoxStream<Result<Bytes>>>;
     /// Creates or fills the volume, completely or not at all. `replace` allows one that has files.
     async fn restore(&self, name: &str, replace: bool, tar: BoxStream<Result<Bytes>>) -> Result<()>;
+    async fn list_files(&self, name: &str, path: &str) -> Result<Directory>;
+    /// The content of a regular file.
+    async fn read_file(&self, name: &str, path: &str) -> Result<BoxStream<Result<Bytes>>>;
     async fn step(&self, transfer: Transfer, action: TransferAction) -> Result<TransferReport>;
     async fn send(&self, transfer: Transfer, pass: Pass) -> Result<BoxStream<Result<Bytes>>>;
     /// The data is durable when this returns.

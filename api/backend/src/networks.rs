@@ -16,6 +16,10 @@ pub trait Networks: Send + Sync + 'static {
     async fn connect(&self, id: &str, request: NetworkConnectRequest) -> Result<()>;
     async fn disconnect(&self, id: &str, request: NetworkDisconnectRequest) -> Result<()>;
     async fn prune(&self, filters: Filters) -> Result<NetworkPruneReport>;
+    /// The ids of the networks that a prune would delete, except those of stopped containers.
+    async fn unused(&self) -> Result<Vec<String>> {
+        Err(crate::Error::not_implemented("listing unused networks"))
+    }
     /// What differs between what this host should have of the cluster's networks and what its kernel has, in words. Not
     /// Docker's.
     async fn examine(&self) -> Result<Vec<String>>;

@@ -135,6 +135,10 @@ pub trait ServiceActions: Send + Sync {
     /// Starts a run of a job. `replace` stops a run that has not ended.
     async fn run_job(&self, id: &str, replace: bool) -> Result<JobRun>;
     async fn rebalance_service(&self, id: &str, request: RebalanceRequest) -> Result<RebalancePlan>;
+    /// Keeps the spec that a rollback returns to.
+    async fn command_service(&self, _id: &str, _command: ServiceCommand) -> Result<()> {
+        Err(crate::Error::not_implemented("stopping or starting a service"))
+    }
     async fn lock_stack(&self, _stack: &str, _request: StackLockRequest) -> Result<()> {
         Err(crate::Error::not_implemented("locking a stack"))
     }
@@ -175,6 +179,10 @@ pub trait Secrets: Send + Sync {
     async fn create_secret(&self, spec: SecretSpec) -> Result<String>;
     async fn update_secret(&self, id: &str, version: u64, spec: SecretSpec) -> Result<()>;
     async fn remove_secret(&self, id: &str) -> Result<()>;
+    /// Compares the data only.
+    async fn compare_secret(&self, _id: &str, _spec: SecretSpec) -> Result<SecretComparison> {
+        Err(crate::Error::not_implemented("comparing a secret"))
+    }
 }
 
 #[async_trait]

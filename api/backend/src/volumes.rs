@@ -15,6 +15,10 @@ pub trait Volumes: Send + Sync + 'static {
     async fn remove(&self, name: &str, force: bool) -> Result<()>;
     /// Only anonymous ones, unless the filters say `all`.
     async fn prune(&self, filters: Filters) -> Result<VolumePruneReport>;
+    /// The names of the volumes that a prune of all would delete.
+    async fn unused(&self) -> Result<Vec<String>> {
+        Err(Error::not_implemented("listing unused volumes"))
+    }
     fn data(&self) -> Result<&dyn VolumeData> {
         Err(Error::not_implemented("access to a volume's contents"))
     }

@@ -27,6 +27,9 @@ pub struct ExecCreateRequest {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct ExecStartRequest {
+    /// From the parameter `hangUp`: the processes get SIGHUP when the client's input ends.
+    #[serde(skip)]
+    pub hang_up: bool,
     pub detach: bool,
     pub tty: bool,
     #[serde(skip_serializing_if = "empty")]

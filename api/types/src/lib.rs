@@ -14,6 +14,7 @@ pub mod dashboard;
 pub mod durations;
 pub mod event;
 pub mod exec;
+pub mod files;
 pub mod filters;
 pub mod glob;
 pub mod go;
@@ -34,6 +35,7 @@ pub mod text;
 pub mod time;
 pub mod transfer;
 pub mod trust;
+pub mod unused;
 pub mod users;
 pub mod volume;
 

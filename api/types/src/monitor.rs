@@ -28,6 +28,8 @@ pub struct NodeStatus {
     /// Of the file system with the data root.
     pub disk_free_bytes: u64,
     pub disk_total_bytes: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub usage: Option<HostUsage>,
     pub warnings: Vec<String>,
 }
 
@@ -93,4 +95,18 @@ pub struct TargetGroup {
     /// `host:port`
     pub targets: Vec<String>,
     pub labels: BTreeMap<String, String>,
+}
+
+/// The load of the whole host, including programs outside of containers.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct HostUsage {
+    #[serde(rename = "CPUs")]
+    pub cpus: usize,
+    /// In cores.
+    #[serde(rename = "CPU")]
+    pub cpu: f32,
+    pub memory_total_bytes: u64,
+    /// Without the caches that the kernel can reclaim.
+    pub memory_used_bytes: u64,
 }

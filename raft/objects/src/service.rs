@@ -92,6 +92,12 @@ pub struct Service {
     /// For jobs: bumped whenever the job is to run again.
     pub job_iteration: u64,
     pub last_execution: Option<Time>,
+    /// A user has stopped it: it has no tasks, whatever its spec says. Needs `FeatureLevel::V6` on all managers, as `restarted` does.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
+    /// The last change of `spec` was a restart, whose failure must not bring back `previous_spec`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restarted: bool,
 }
 
 impl Service {

@@ -18,6 +18,7 @@ pub enum StopReason {
     Rebalanced,
     Moved,
     RunEnded,
+    ServiceStopped,
     /// Stored by a later build.
     #[serde(other)]
     Unknown,
@@ -39,6 +40,7 @@ impl StopReason {
             Self::Rebalanced => "the service was rebalanced",
             Self::Moved => "a move of the replica began or ended",
             Self::RunEnded => "the job's run was ended or superseded",
+            Self::ServiceStopped => "the service was stopped",
             Self::Unknown => "unknown to this version",
         }
     }

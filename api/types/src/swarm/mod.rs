@@ -4,6 +4,7 @@ mod allow_list;
 mod cluster;
 mod common;
 mod container_spec;
+mod drain_plan;
 mod explanation;
 mod node;
 mod orchestration;
@@ -30,6 +31,7 @@ pub use container_spec::{
     AppArmorOpts, ConfigFile, ConfigReference, ContainerSpec, CredentialSpec, DnsConfig, Privileges,
     SeLinuxContext, SeccompOpts, SecretFile, SecretReference,
 };
+pub use drain_plan::{DrainOutcome, DrainPlan, DrainedReplica};
 pub use explanation::{NodeVerdict, ServiceExplanation, WaitingReplica};
 pub use node::{
     EngineDescription, ManagerStatus, Node, NodeAbsence, NodeCondition, NodeDescription, NodeHold,
@@ -37,12 +39,12 @@ pub use node::{
 };
 pub use orchestration::{
     DependencyState, DependencyStatus, JobRun, RebalanceMove, RebalancePlan, RebalanceRequest,
-    RebalanceState, RebalanceStatus, RunState, ScheduleStatus,
+    RebalanceState, RebalanceStatus, RunState, ScheduleStatus, ServiceCommand,
 };
 pub use plugin_spec::{GrantedPrivilege, PluginSpec};
 pub use project_files::ProjectFileCopies;
 pub use replica_move::{MovePhase, MoveRequest, MoveStatus};
-pub use secret::{Config, ConfigSpec, Secret, SecretSpec};
+pub use secret::{Config, ConfigSpec, Secret, SecretComparison, SecretSpec};
 pub use service::{
     Endpoint, EndpointSpec, JobStatus, ModeKind, PortConfig, ReplicatedJob, ReplicatedMode, Service,
     ServiceCreateResponse, ServiceMode, ServiceSpec, ServiceStatus, ServiceUpdateResponse, UpdateConfig,

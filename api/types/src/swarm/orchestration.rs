@@ -128,3 +128,21 @@ pub enum RebalanceState {
     Completed,
     Stopped,
 }
+
+/// `POST /shoal/services/{id}/stop`, `start` and `restart`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ServiceCommand {
+    Stop,
+    Start,
+    Restart,
+}
+
+impl ServiceCommand {
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Stop => "stop",
+            Self::Start => "start",
+            Self::Restart => "restart",
+        }
+    }
+}

@@ -61,3 +61,10 @@ pub struct ConfigSpec {
     pub templating: Option<Driver>,
 }
 embeds!(ConfigSpec: annotations);
+
+/// The response of `POST /shoal/secrets/{id}/compare`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SecretComparison {
+    pub same: bool,
+}

@@ -26,6 +26,9 @@ pub struct Service {
     pub service_status: Option<ServiceStatus>,
     #[serde(skip_serializing_if = "empty")]
     pub job_status: Option<JobStatus>,
+    /// Not Docker's: a user has stopped the service. Its spec is unchanged.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stopped: bool,
 }
 
 /// The same value travels from the request through Raft to the node: see [`stored`](super::stored).
@@ -209,6 +212,9 @@ pub struct UpdateStatus {
     #[serde(skip_serializing_if = "empty")]
     #[serde(serialize_with = "crate::os_error::serialize")]
     pub message: String,
+    /// Not Docker's: the update waits for dependencies, and continues by itself even if it is `paused`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub held: bool,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -64,6 +64,8 @@ pub fn respecified(row: &mut Service, wanted: &Service, at: At) {
         row.previous_image = std::mem::replace(&mut row.image, image);
     }
     row.spec_version = spec_version;
+    row.stopped &= wanted.stopped;
+    row.restarted = false;
     row.update_status = wanted.update_status.clone().filter(|status| {
         status.state == UpdateState::RollbackStarted && row.update_status != wanted.update_status
     });
