@@ -32,6 +32,11 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
     notes.extend(version_notes::<Secret>(state, service));
     notes.extend(version_notes::<Config>(state, service));
     notes.extend(growth_note(state, service, slots.len() as u64));
+    notes.extend(
+        service
+            .stopped
+            .then(|| "The service is stopped: `shoal service start` starts it.".into()),
+    );
     notes.extend(rebalance::note(state, service));
     let dependencies = depends::statuses(state, service);
     let (wanted, ended): (Vec<_>, Vec<_>) = slots.iter().partition(|slot| slot.wanted().next().is_some());
@@ -182,7 +187,7 @@ fn growth_note(state: &State, service: &Service, slots: u64) -> Option<String> {
     let ModeKind::Replicated { replicas } = service.spec.mode.kind() else {
         return None;
     };
-    (replicas > slots && growth::allowed(state, service, slots, replicas) == 0).then(|| {
+    (!service.stopped && replicas > slots && growth::allowed(state, service, slots, replicas) == 0).then(|| {
         let missing = replicas - slots;
         format!("{missing} replicas have no task yet: too many tasks wait for a node, or the service is at a limit.")
     })

@@ -37,6 +37,11 @@ pub(crate) fn ended_by_itself(task: &Task) -> bool {
     )
 }
 
+/// It was ended by a stop of its whole service.
+pub(crate) fn was_stopped(task: &Task) -> bool {
+    task.stop_reason == Some(StopReason::ServiceStopped)
+}
+
 pub(crate) fn is_assigned(task: &Task) -> bool {
     task.status.state >= TaskState::Assigned
 }

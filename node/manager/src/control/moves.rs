@@ -7,10 +7,10 @@ use crate::ids::Ids;
 use crate::ledger::WriteError;
 use async_trait::async_trait;
 use shoal_api_backend::{Error, ReplicaMoves, Result};
-use shoal_api_types::swarm::{MoveRequest, MoveStatus};
+use shoal_api_types::swarm::{DrainPlan, MoveRequest, MoveStatus};
 use shoal_node_core_cluster::moves;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{FeatureLevel, NodeId, NodeState, Refusal, ReplicaMove};
+use shoal_raft_objects::{FeatureLevel, Node, NodeId, NodeState, Refusal, ReplicaMove};
 
 #[async_trait]
 impl ReplicaMoves for Control {
@@ -57,16 +57,7 @@ impl ReplicaMoves for Control {
     async fn evacuate_node(&self, node: &str, force: bool) -> Result<Vec<MoveStatus>> {
         let state = self.manager.ledger.current().await?;
         let source = self.find_node(&state, node)?;
-        if !force && source.status.state == NodeState::Ready {
-            for (replica, container) in moves::containers_with_volumes(&state, &source.id) {
-                let checked = crate::moves::check_container(&self.manager, &source.id, container).await;
-                let context = format!(
-                    "could not move the volumes of {}: {replica}",
-                    source.display_name()
-                );
-                checked.map_err(|error| error.context(context))?;
-            }
-        }
+        self.check_anonymous_volumes(&state, &source, force).await?;
         self.survey_source(&source.id, None).await?;
         self.change_moves(|state, all| {
             let node = self.find_node(state, node)?;
@@ -115,6 +106,27 @@ impl ReplicaMoves for Control {
         Ok(self.manager.moves.statuses(&state, None, ledger.now().clock))
     }
 
+    async fn plan_drain(&self, node: &str, move_volumes: bool, force: bool) -> Result<DrainPlan> {
+        let (state, now) = (self.manager.ledger.current().await?, self.manager.ledger.now());
+        let node = self.find_node(&state, node)?;
+        let refusal = match move_volumes {
+            true => self.check_anonymous_volumes(&state, &node, force).await.err(),
+            false => None,
+        };
+        let mut plan = moves::plan_drain(
+            &state,
+            &node,
+            move_volumes && refusal.is_none(),
+            force,
+            now,
+            &mut Ids,
+        );
+        if let Some(error) = refusal {
+            plan.refusal = error.message;
+        }
+        Ok(plan)
+    }
+
     async fn bound_replicas(&self, node: &str) -> Result<Vec<String>> {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, node)?;
@@ -123,6 +135,20 @@ impl ReplicaMoves for Control {
 }
 
 impl Control {
+    async fn check_anonymous_volumes(&self, state: &State, source: &Node, force: bool) -> Result<()> {
+        if !force && source.status.state == NodeState::Ready {
+            for (replica, container) in moves::containers_with_volumes(state, &source.id) {
+                let checked = crate::moves::check_container(&self.manager, &source.id, container).await;
+                let context = format!(
+                    "could not move the volumes of {}: {replica}",
+                    source.display_name()
+                );
+                checked.map_err(|error| error.context(context))?;
+            }
+        }
+        Ok(())
+    }
+
     async fn survey_source(&self, source: &NodeId, volume: Option<&str>) -> Result<()> {
         if crate::volumes::enable(&self.manager).await? {
             let query = moves::survey_query(&self.manager.ledger.current().await?, source, volume);

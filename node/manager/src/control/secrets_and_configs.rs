@@ -21,7 +21,7 @@ use shoal_raft_objects::{
 
 macro_rules! secrets_and_configs {
     ($Trait:ident, $list:ident, $one:ident, $create:ident, $update:ident, $remove:ident,
-     $Object:ident, $Id:ident, $Spec:ident, $convert:ident, $from:ident, $table:ident) => {
+     $Object:ident, $Id:ident, $Spec:ident, $convert:ident, $from:ident, $table:ident $(, $compare:ident)?) => {
         #[async_trait]
         impl $Trait for Control {
             async fn $list(&self, filters: Filters) -> Result<Vec<api::$Object>> {
@@ -72,6 +72,13 @@ macro_rules! secrets_and_configs {
                     .await
             }
 
+            $(async fn $compare(&self, id: &str, spec: api::$Spec) -> Result<api::SecretComparison> {
+                let state = self.manager.ledger.current().await?;
+                let known: &$Object = find(&state, id)?;
+                let same = convert::$from(&spec)?.data == known.spec.data;
+                Ok(api::SecretComparison { same })
+            })?
+
             async fn $remove(&self, id: &str) -> Result<()> {
                 let state = self.manager.ledger.current().await?;
                 let writes = removal::<$Object>(&state, find(&state, id)?)?;
@@ -94,7 +101,8 @@ secrets_and_configs!(
     SecretSpec,
     secret,
     secret_from,
-    secrets
+    secrets,
+    compare_secret
 );
 secrets_and_configs!(
     Configs,

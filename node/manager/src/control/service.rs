@@ -78,10 +78,13 @@ impl Services for Control {
             "previous" => old.as_ref().and_then(|old| old.previous_spec.as_ref()),
             _ => Some(&spec).filter(|spec| within_limits(spec, None).is_ok()),
         };
-        let about_data = match next {
+        let mut notes = match next {
             Some(next) => crate::volumes::before_write(&self.manager, next).await?,
             None => Vec::new(),
         };
+        if old.as_ref().is_some_and(|old| old.stopped) {
+            notes.push("the service was stopped, and this update starts it".into());
+        }
         let decide = |state| self.change(state, id, &options, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
         Ok(api::ServiceUpdateResponse {
@@ -91,7 +94,7 @@ impl Services for Control {
                     _ => labels::service_warnings(&spec, old.as_ref().map(|old| &old.spec)),
                 },
                 warning,
-                about_data,
+                notes,
             ),
         })
     }
@@ -159,6 +162,8 @@ impl Control {
     ) -> Result<Write> {
         let service = find_service(&state, id)?;
         let mut changed = Service::clone(&service);
+        // Docker's clients know no other way to start it, and wait for its tasks after an update.
+        changed.stopped = false;
         match options.rollback.as_str() {
             "" | "none" => {
                 let auth = convert::pull_auth(

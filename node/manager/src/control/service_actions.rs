@@ -1,4 +1,4 @@
-//! `/shoal/services/{id}/run` and `rebalance`, the locks of stacks, and the checks of the labels that order, schedule and rebalance services.
+//! `/shoal/services/{id}/…`, the locks of stacks, and the checks of the labels that order, schedule and rebalance services.
 
 use super::Control;
 use super::service::find_service;
@@ -8,8 +8,8 @@ use crate::feature_level::{self, Scope};
 use crate::ledger::{Ledger, WriteError};
 use async_trait::async_trait;
 use shoal_api_backend::{Error, Result, ServiceActions};
-use shoal_api_types::swarm::{JobRun, RebalancePlan, RebalanceRequest, StackLockRequest};
-use shoal_node_core_cluster::orchestrator::{depends, rebalance, runs};
+use shoal_api_types::swarm::{JobRun, RebalancePlan, RebalanceRequest, ServiceCommand, StackLockRequest};
+use shoal_node_core_cluster::orchestrator::{depends, rebalance, runs, stopping};
 use shoal_node_core_cluster::stack_locks;
 use shoal_node_core_schedule as schedule;
 use shoal_raft_consensus::State;
@@ -26,12 +26,31 @@ impl ServiceActions for Control {
                 let message = format!("could not run service {}: {refusal}", job.spec.name);
                 match refusal {
                     runs::Refusal::NotAJob | runs::Refusal::NoTasks => Error::invalid(message),
-                    runs::Refusal::Running(_) => Error::conflict(message),
+                    runs::Refusal::Running(_) | runs::Refusal::Stopped => Error::conflict(message),
                 }
             })?;
             let run = runs::list(&state, &started).pop().unwrap_or_default();
             if try_store(ledger, started, "running a job on request").await? {
                 return Ok(run);
+            }
+        }
+    }
+
+    async fn command_service(&self, id: &str, command: ServiceCommand) -> Result<()> {
+        let (ledger, verb) = (&self.manager.ledger, command.name());
+        let feature = format!("`service {verb}`");
+        loop {
+            let state = ledger.current().await?;
+            let service = find_service(&state, id)?;
+            let next = stopping::request(&state, &service, command, ledger.now()).map_err(|why| {
+                Error::invalid(format!("could not {verb} service {}: {why}", service.spec.name))
+            })?;
+            if next == *service {
+                return Ok(());
+            }
+            feature_level::require(ledger, Scope::Managers, FeatureLevel::V6, &feature).await?;
+            if try_store(ledger, next, &feature).await? {
+                return Ok(());
             }
         }
     }

@@ -78,7 +78,11 @@ pub fn service(service: &Service, status: Option<api::ServiceStatus>, insert_def
         spec: spec(&service.spec, insert_defaults),
         previous_spec: service.previous_spec.as_ref().map(|s| spec(s, insert_defaults)),
         endpoint: endpoint(service),
-        update_status: service.update_status.as_ref().map(update_status),
+        update_status: service
+            .update_status
+            .as_ref()
+            .map(|status| update_status(status, depends::has_hold_status(service))),
+        stopped: service.stopped,
         service_status: status,
         job_status: is_job.then(|| api::JobStatus {
             job_iteration: api::Version {
@@ -171,6 +175,7 @@ pub fn counts(state: &State, service: &Service) -> api::ServiceStatus {
         }
     }
     counts.desired_tasks = match service.spec.mode.kind() {
+        _ if service.stopped => 0,
         ModeKind::Replicated { replicas } => replicas,
         ModeKind::ReplicatedJob { max_concurrent, .. } => max_concurrent,
         // One for each node that may run it: exactly those that the orchestrator wants.
@@ -205,12 +210,13 @@ fn state_word(state: UpdateState) -> &'static str {
     }
 }
 
-fn update_status(status: &UpdateStatus) -> api::UpdateStatus {
+fn update_status(status: &UpdateStatus, held: bool) -> api::UpdateStatus {
     api::UpdateStatus {
         state: state_word(status.state).to_owned(),
         started_at: status.started_at.map(timestamp),
         completed_at: status.completed_at.map(timestamp),
         message: status.message.clone(),
+        held,
     }
 }
 

@@ -47,6 +47,7 @@ fn label(reason: StopReason) -> &'static str {
         StopReason::Rebalanced => "rebalanced",
         StopReason::Moved => "moved",
         StopReason::RunEnded => "run-ended",
+        StopReason::ServiceStopped => "service-stopped",
         StopReason::Unknown => "unknown",
     }
 }

@@ -21,6 +21,7 @@
 
 mod companions;
 mod drain;
+mod drain_plan;
 mod group;
 mod handover;
 mod machine;
@@ -31,6 +32,7 @@ mod target;
 
 pub(crate) use companions::{evicts, hold};
 pub use drain::{bound_replicas, containers_with_volumes, evacuate};
+pub use drain_plan::plan_drain;
 pub(crate) use machine::advance;
 pub use plan::{cancel, cancel_volume, request, request_volume, source_of, survey_query};
 pub use status::{status, statuses};
@@ -117,6 +119,12 @@ fn includes_replica(moving: &ReplicaMove, service: &ServiceId, slot: u64) -> boo
     let mut companions = moving.companions.iter();
     (&moving.service, moving.slot) == (service, slot)
         || companions.any(|companion| (&companion.service, companion.slot) == (service, slot))
+}
+
+pub(crate) fn is_moving(state: &State, service: &ServiceId) -> bool {
+    all(state)
+        .iter()
+        .any(|moving| home(moving).is_some() && includes_service(moving, service))
 }
 
 fn includes_service(moving: &ReplicaMove, service: &ServiceId) -> bool {

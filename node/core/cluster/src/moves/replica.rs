@@ -54,6 +54,7 @@ impl Replica {
         let leader = state.service(&moving.service);
         match leader {
             None if moving.slot != 0 => return Some("the service was removed".into()),
+            Some(service) if service.stopped => return Some("the service was stopped".into()),
             Some(service) if service.spec.mode.kind() == (ModeKind::Replicated { replicas: 0 }) => {
                 return Some("the service was scaled to 0".into());
             }

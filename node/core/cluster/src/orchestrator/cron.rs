@@ -81,7 +81,9 @@ fn follow(job: &mut Service, cursor: &mut ScheduleCursor, schedule: &Schedule<'_
     let due = Time(schedule.latest(first.0 / NANOS, now.wall.0 / NANOS) * NANOS);
     seek(cursor, schedule, due);
     let late = now.wall.since(due);
-    cursor.skip_reason = if late > schedule.catch_up {
+    cursor.skip_reason = if job.stopped {
+        "the service was stopped".into()
+    } else if late > schedule.catch_up {
         format!(
             "it was missed by {}",
             durations::format(Duration::from_secs(late.as_secs()))

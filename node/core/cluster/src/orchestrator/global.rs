@@ -1,7 +1,7 @@
 //! A global service: one task on every node that qualifies.
 
 use super::slot::{self, Slot};
-use super::{Scene, restart, stranded, succession, update};
+use super::{Scene, restart, stopping, stranded, succession, update};
 use crate::constraint;
 use crate::scheduler::filter::platform;
 use crate::step::earliest;
@@ -34,6 +34,9 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
         let new_here = node.spec.availability == Availability::Active && qualifies(service, node);
         if new_here && !occupied.contains(&node.id) && !scene.draft.is_full() {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
+            if let Some(earlier) = stopping::earlier_version(scene.draft.state(), service, &new) {
+                new = task::new(&earlier, 0, node.id.clone(), scene.wall(), scene.ids);
+            }
             succession::hold_back(scene.draft.state(), &mut new);
             scene.draft.create_task(new);
         }

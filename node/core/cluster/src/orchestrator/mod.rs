@@ -16,6 +16,7 @@ mod replicated;
 pub(crate) mod restart;
 pub mod runs;
 mod slot;
+pub mod stopping;
 mod stranded;
 pub(crate) mod succession;
 pub(crate) mod update;
@@ -92,7 +93,7 @@ pub(crate) fn reconcile(
     stranded::settle(draft, &service);
     enforcer::attribute_failures(draft, id);
     // No task is made, or stopped for another, before it is known which image the new one would run.
-    if service.is_image_pending() {
+    if service.is_image_pending() && !service.stopped {
         return wake_at;
     }
     let at = orchestrate(draft, &service, memory, ids)
@@ -122,6 +123,10 @@ fn orchestrate(
         true => cron::advance(scene, service)?,
         false => rebalance::advance(scene, service, &mut memory.balanced)?,
     };
+    if service.stopped {
+        stopping::end_tasks(scene, service);
+        return ControlFlow::Continue(wake_at);
+    }
     let wake_at = earliest(wake_at, depends::gate(scene, service, &mut memory.depends));
     let target = if is_job {
         return ControlFlow::Continue(earliest(wake_at, job::reconcile(scene, service)));

@@ -1,7 +1,7 @@
 //! A replicated service: so many slots, wherever they fit.
 
 use super::slot::{self, Slot};
-use super::{Scene, growth, restart, succession, update};
+use super::{Scene, growth, restart, stopping, succession, update};
 use crate::moves::Reserved;
 use crate::step::earliest;
 use crate::task::{self, shut_down};
@@ -111,6 +111,9 @@ fn scale_up(scene: &mut Scene<'_, '_>, service: &Service, taken: &BTreeSet<u64>,
             scene.wall(),
             scene.ids,
         );
+        if let Some(earlier) = stopping::earlier_version(scene.draft.state(), service, &new) {
+            new = task::new(&earlier, number, NodeId::default(), scene.wall(), scene.ids);
+        }
         succession::hold_back(scene.draft.state(), &mut new);
         scene.draft.create_task(new);
     }

@@ -1,7 +1,7 @@
 //! The runs of a job: starting one, and recording how it ended.
 
 use super::{Slot, restart, slot};
-use crate::task::{ended_by_itself, is_over};
+use crate::task::{ended_by_itself, is_over, was_stopped};
 use shoal_api_types::Timestamp;
 use shoal_api_types::swarm::{JobRun, ModeKind, RunState};
 use shoal_node_core_schedule::cron::{self, Overlap, Schedule};
@@ -22,12 +22,17 @@ pub enum Refusal {
     Running(u64),
     #[error("{NO_TASKS}: scale it to 1")]
     NoTasks,
+    #[error("it is stopped: use `shoal service start` first")]
+    Stopped,
 }
 
 /// The job with a new run that a user has requested.
 pub fn request(state: &State, job: &Service, replace: bool, now: Now) -> Result<Service, Refusal> {
     if !job.spec.mode.is_job() {
         return Err(Refusal::NotAJob);
+    }
+    if job.stopped {
+        return Err(Refusal::Stopped);
     }
     if has_no_tasks(job) {
         return Err(Refusal::NoTasks);
@@ -108,7 +113,9 @@ pub(crate) fn timestamp(time: Time) -> Timestamp {
 pub(super) fn slots(state: &State, job: &Service, iteration: u64) -> Vec<Slot> {
     let tasks = state
         .tasks_of_service(&job.id)
-        .filter(|task| task.job_iteration == Some(iteration));
+        .filter(|task| task.job_iteration == Some(iteration))
+        // It runs again when the job is started.
+        .filter(|task| !(was_stopped(task) && task.desired == TaskState::Remove));
     slot::group(tasks.cloned().collect())
 }
 

@@ -1,7 +1,7 @@
 //! One replica: a slot of a replicated service or a node of a global one, with its tasks past and present.
 
 use super::restart;
-use crate::task::{by_age, is_over, is_wanted};
+use crate::task::{by_age, is_over, is_wanted, was_stopped};
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{NodeId, Service, Task, TaskState};
 use shoal_raft_store::State;
@@ -77,7 +77,8 @@ impl Slot {
 
     /// The newest task, if it has ended by itself and nothing is wanted in this slot any more.
     pub(crate) fn rested(&self) -> Option<&Arc<Task>> {
-        self.newest()
-            .filter(|task| !is_wanted(task) && is_over(task) && task.desired < TaskState::Remove)
+        self.newest().filter(|task| {
+            !is_wanted(task) && is_over(task) && task.desired < TaskState::Remove && !was_stopped(task)
+        })
     }
 }

@@ -1,7 +1,7 @@
 //! Whether a dependency, in its current spec, meets a condition.
 
 use super::graph::{Edge, edges};
-use super::{is_current, is_held};
+use super::{is_current, is_held, is_unreleased};
 use crate::node_loss;
 use crate::orchestrator::{Slot, restart, runs, slot, update};
 use crate::task::{ended_by_itself, is_wanted, waits_for};
@@ -83,8 +83,10 @@ fn judge(state: &State, dependent: &Service, edge: &Edge<'_>) -> DependencyStatu
     };
     if cron::is_scheduled(&service.spec) && edge.condition != Condition::Completed {
         verdict(Met, "")
-    } else if has_left_release(service, dependent) && is_held(state, dependent) {
+    } else if has_left_release(service, dependent) && is_unreleased(state, dependent) {
         verdict(Failed, "it was rolled back")
+    } else if service.stopped && !service.spec.mode.is_job() {
+        verdict(Waiting, "it is stopped: `shoal service start` starts it")
     } else if service.is_image_pending() {
         verdict(Waiting, "its image is being resolved")
     } else if is_held(state, service) {

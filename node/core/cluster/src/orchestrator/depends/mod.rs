@@ -9,7 +9,7 @@ mod graph;
 pub use graph::check_cycles;
 
 use super::{Scene, is_dirty, runs, update};
-use crate::task::{by_age, is_wanted};
+use crate::task::{by_age, is_wanted, was_stopped};
 use graph::{edges, stack};
 use shoal_api_types::swarm::{DependencyState, DependencyStatus, ModeKind, RunState};
 use shoal_node_core_schedule::depends::{self, LABEL};
@@ -81,8 +81,27 @@ impl Memory {
     }
 }
 
-/// Whether the service has dependencies, and its spec or run has not been released yet.
+/// Whether the service gets no task of its spec until its dependencies are met.
 pub fn is_held(state: &State, service: &Service) -> bool {
+    !service.stopped && (is_unreleased(state, service) || is_resuming(state, service))
+}
+
+/// Whether the service has dependencies, and has had no task since it was stopped.
+fn is_resuming(state: &State, service: &Service) -> bool {
+    let tasks = || state.tasks_of_service(&service.id);
+    service.spec.labels.contains_key(LABEL)
+        && matches!(
+            service.spec.mode.kind(),
+            ModeKind::Global | ModeKind::Replicated { replicas: 1.. }
+        )
+        && !tasks().any(|task| is_wanted(task))
+        && tasks()
+            .max_by(|a, b| by_age(a, b))
+            .is_some_and(|task| was_stopped(task))
+}
+
+/// Whether the service has dependencies, and its spec or run has not been released yet.
+fn is_unreleased(state: &State, service: &Service) -> bool {
     // Earlier releases stored the label without knowing it.
     if !service.spec.labels.contains_key(LABEL) || !state.managers_support(FeatureLevel::V3) {
         return false;
@@ -119,7 +138,10 @@ pub fn is_previous_held(state: &State, service: &Service) -> bool {
         image: service.previous_image.clone(),
         ..service.clone()
     };
-    !service.spec.mode.is_job() && is_held(state, service) && is_held(state, &previous)
+    !service.spec.mode.is_job()
+        && !service.stopped
+        && is_unreleased(state, service)
+        && is_unreleased(state, &previous)
 }
 
 pub fn statuses(state: &State, service: &Service) -> Vec<DependencyStatus> {
@@ -162,8 +184,17 @@ pub(super) fn gate(scene: &mut Scene<'_, '_>, service: &Service, memory: &mut Me
     }
     let mut consulted = BTreeSet::new();
     let statuses = condition::statuses(state, service, &mut consulted);
-    let settles_at = memory.settled_at(state, service).filter(|at| *at > scene.now());
-    if settles_at.is_none() && statuses.iter().all(|status| status.state == DependencyState::Met) {
+    // A spec that ran before a stop only keeps the order. It is no update, and a failed dependency does not keep it down.
+    let is_new = is_unreleased(state, service);
+    let settles_at = memory
+        .settled_at(state, service)
+        .filter(|at| is_new && *at > scene.now());
+    let is_passed = |status: &DependencyStatus| match status.state {
+        DependencyState::Met => true,
+        DependencyState::Failed => !is_new,
+        DependencyState::Waiting => false,
+    };
+    if settles_at.is_none() && statuses.iter().all(is_passed) {
         clear_status(scene, service);
         return None;
     }
@@ -180,7 +211,7 @@ pub(super) fn gate(scene: &mut Scene<'_, '_>, service: &Service, memory: &mut Me
         .update_status
         .as_ref()
         .filter(|_| has_hold_status(service));
-    if !service.spec.mode.is_job() && shown.is_none_or(|shown| shown.message != message) {
+    if is_new && !service.spec.mode.is_job() && shown.is_none_or(|shown| shown.message != message) {
         let started_at = shown.map_or(Some(scene.wall()), |shown| shown.started_at);
         let update_status = Some(UpdateStatus {
             state,
@@ -203,7 +234,9 @@ pub(super) fn running_version(state: &State, service: &Service) -> Option<Servic
         .tasks_of_service(&service.id)
         .filter(|task| task.desired < TaskState::Remove);
     let model = tasks.max_by(|a, b| rank(a).cmp(&rank(b)).then_with(|| by_age(a, b)))?;
-    Some(crate::task::version_of(service, model))
+    // After a stop, the old version returns only if the new one cannot start.
+    (!was_stopped(model) || (has_hold_status(service) && update::is_paused(service)))
+        .then(|| crate::task::version_of(service, model))
 }
 
 fn is_current(state: &State, service: &Service, task: &Task) -> bool {
@@ -211,7 +244,7 @@ fn is_current(state: &State, service: &Service, task: &Task) -> bool {
 }
 
 /// An update that has begun has counted its slots.
-fn has_hold_status(service: &Service) -> bool {
+pub fn has_hold_status(service: &Service) -> bool {
     let status = service.update_status.as_ref();
     status.is_some_and(|s| s.slots == 0 && matches!(s.state, UpdateState::Updating | UpdateState::Paused))
 }

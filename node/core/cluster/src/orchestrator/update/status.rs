@@ -97,6 +97,7 @@ pub(super) fn stop(service: &mut Service, action: FailureAction, cause: Cause, w
         status.state = UpdateState::RollbackPaused;
         status.message = format!("rollback paused {due_to}");
     } else if action == FailureAction::Rollback
+        && !service.restarted
         && let Some(previous) = service.previous_spec.take_if(helps)
     {
         let previous_image = service.previous_image.take();
