@@ -266,6 +266,20 @@ impl Networks for AllNetworks {
         }
     }
 
+    async fn unused(&self) -> Result<Vec<String>> {
+        let own = self.engine.unused().await?;
+        let is_manager = self.membership.ping_state() == "active/manager";
+        let mut dangling = Filters::new();
+        dangling.add("dangling", "true");
+        let is_unused = |network: &Network| match network.scope == SWARM {
+            true => is_manager && !network.ingress,
+            // Removing this host's instance of a network would remove the cluster's.
+            false => own.contains(&network.id) && !is_dependent(network),
+        };
+        let listed = self.list(dangling).await?.into_iter();
+        Ok(listed.filter(is_unused).map(|network| network.id).collect())
+    }
+
     async fn prune(&self, filters: Filters) -> Result<NetworkPruneReport> {
         let mut report = self.engine.prune(filters.clone()).await?;
         if !self.is_member().await {

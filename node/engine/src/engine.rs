@@ -214,6 +214,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
         registry: registry.clone(),
         events: events.clone(),
         table: execs::Table::default(),
+        groups: groups.clone(),
         confinement: confinement.clone(),
     };
     let preparer = Preparer {

@@ -70,6 +70,11 @@ impl NameFilter {
     }
 }
 
+/// The record of an overlay network is this node's view of a network that only the cluster removes.
+fn is_never_pruned(record: &NetworkRecord) -> bool {
+    record.is_predefined() || record.config_only || record.driver == Driver::Overlay
+}
+
 impl Networks {
     pub(crate) fn new(table: NetworkTable, registry: Registry, events: Events) -> Self {
         Networks {
@@ -196,14 +201,30 @@ impl api::Networks for Networks {
         METRICS.network_actions.time("disconnect", disconnect).await
     }
 
+    async fn unused(&self) -> Result<Vec<String>> {
+        let views: Vec<_> = self.registry.all().iter().map(|handle| handle.view()).collect();
+        let is_unused = |record: &NetworkRecord| {
+            !is_never_pruned(record)
+                && self.table.on(&record.id).is_empty()
+                && !views
+                    .iter()
+                    .any(|view| view.record.networks.contains_key(&record.name))
+        };
+        Ok(self
+            .table
+            .all()
+            .into_iter()
+            .filter(is_unused)
+            .map(|record| record.id)
+            .collect())
+    }
+
     async fn prune(&self, filters: Filters) -> Result<NetworkPruneReport> {
         let filter = PruneFilter::new(filters)?;
         let mut gone: Vec<String> = Vec::new();
         for record in self.table.all() {
             let label = |key: &str| record.labels.get(key).map(String::as_str);
-            // The record of an overlay network is this node's view of a network that only the cluster removes.
-            let kept = record.is_predefined() || record.config_only || record.driver == Driver::Overlay;
-            if kept || !filter.selects_by(record.created, label) {
+            if is_never_pruned(&record) || !filter.selects_by(record.created, label) {
                 continue;
             }
             let name = record.name.clone();

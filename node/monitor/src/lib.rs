@@ -17,5 +17,6 @@ mod monitor;
 mod server;
 mod slow;
 mod targets;
+mod usage;
 
 pub use monitor::{Config, Monitor};

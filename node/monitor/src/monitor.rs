@@ -7,6 +7,7 @@ use crate::host::{self, Disk};
 use crate::server::{self, Pages};
 use crate::slow::SlowValues;
 use crate::targets;
+use crate::usage::UsageMeter;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_api_backend::{self as api, Error, ReadHistory, Result, Swarm as _, System};
@@ -41,6 +42,7 @@ struct Inner {
     details: Arc<Details>,
     slow: Arc<SlowValues>,
     history: Arc<History>,
+    usage: UsageMeter,
 }
 
 struct Node {
@@ -59,6 +61,7 @@ impl Monitor {
             details: Arc::default(),
             slow: Arc::default(),
             history: Arc::default(),
+            usage: UsageMeter::default(),
             config,
         }))
     }
@@ -163,6 +166,7 @@ impl api::Monitor for Monitor {
             node_id: member.map(|member| member.node_id).unwrap_or_default(),
             disk_free_bytes: disk.free,
             disk_total_bytes: disk.total,
+            usage: self.0.usage.read().await,
             warnings,
         })
     }

@@ -242,6 +242,13 @@ impl api::Volumes for Volumes {
         }
     }
 
+    async fn unused(&self) -> Result<Vec<String>> {
+        let mut all = Filters::new();
+        all.add("all", "true");
+        let (unneeded, _) = self.select_unneeded(&all).await?;
+        Ok(unneeded.into_iter().map(|volume| volume.name).collect())
+    }
+
     async fn prune(&self, filters: Filters) -> Result<VolumePruneReport> {
         self.remove_unneeded(&filters).await
     }

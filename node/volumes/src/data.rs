@@ -1,12 +1,13 @@
 //! The contents of local volumes as streams: backup and restore. A move's requests are handled in `transfer`.
 
 use super::table::{ANONYMOUS, LOCAL, Volume, VolumeTable, error};
+use crate::browse;
 use crate::error::{Error, Result, blocking, io, rejected};
 use crate::locks::Hold;
-use crate::pipe;
+use crate::pipe::{self, produce};
 use async_trait::async_trait;
-use futures_util::{StreamExt, stream};
 use shoal_api_backend::{BoxStream, Bytes, Class, VolumeData};
+use shoal_api_types::files::Directory;
 use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
 use shoal_node_core_host::lifecycle::Phase;
 use shoal_node_core_host::project_files::TOP;
@@ -68,6 +69,14 @@ impl VolumeData for VolumeTable {
         restored
             .await
             .map_err(|e| e.context(format!("could not restore volume {name}")))
+    }
+
+    async fn list_files(&self, name: &str, path: &str) -> Result<Directory> {
+        browse::list(self.open_for_reading(name).await?, path).await
+    }
+
+    async fn read_file(&self, name: &str, path: &str) -> Result<BoxStream<Result<Bytes>>> {
+        browse::read(self.open_for_reading(name).await?, path, CancellationToken::new()).await
     }
 
     async fn step(&self, transfer: Transfer, action: TransferAction) -> Result<TransferReport> {
@@ -197,20 +206,6 @@ impl<F: Fn() -> Result<()>> Write for Checked<F> {
 
 pub(super) fn open(path: &Path) -> Result<File> {
     File::open(path).map_err(io("open", path.display()))
-}
-
-/// Streams what a thread writes, and then its error.
-pub(super) fn produce(
-    cancel: CancellationToken,
-    write: impl FnOnce(pipe::PipeWriter) -> Result<()> + Send + 'static,
-) -> Result<Tar> {
-    let (writer, tar) = pipe::writer(cancel);
-    let written = pipe::thread(move || {
-        write(writer).inspect_err(|error| tracing::warn!(%error, "could not send a volume"))
-    })?;
-    Ok(Box::pin(tar.chain(stream::once(async {
-        written.await.map(|()| Bytes::new())
-    }))))
 }
 
 pub(super) fn archive_error(error: archive::Error) -> Error {

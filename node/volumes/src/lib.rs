@@ -6,6 +6,7 @@
 //! Called by `node/engine`, and through [`Volumes`] by `api/http` and `node/tasks`.
 
 mod api;
+pub mod browse;
 mod containers;
 mod data;
 mod error;

@@ -23,7 +23,8 @@ impl Volumes {
         *self.services.write() = Some(services);
     }
 
-    pub(crate) async fn remove_unneeded(&self, filters: &Filters) -> Result<VolumePruneReport> {
+    /// The volumes to remove, and the names of those that only services keep.
+    pub(crate) async fn select_unneeded(&self, filters: &Filters) -> Result<(Vec<Volume>, BTreeSet<String>)> {
         let bad = |v| {
             Error::invalid(format!(
                 "invalid filter 'all': strconv.ParseBool: parsing {v:?}: invalid syntax"
@@ -40,12 +41,15 @@ impl Volumes {
             wanted && !excluded && filters.matches_labels("label", label) && self.is_unused(&volume.name)
         });
         let needed = self.needed_by_services(&candidates).await?;
+        candidates.retain(|volume| !needed.contains(&volume.name));
+        Ok((candidates, needed))
+    }
+
+    pub(crate) async fn remove_unneeded(&self, filters: &Filters) -> Result<VolumePruneReport> {
+        let (unneeded, needed) = self.select_unneeded(filters).await?;
         let mut deleted: Vec<String> = Vec::new();
         let mut space_reclaimed = 0;
-        for volume in candidates
-            .into_iter()
-            .filter(|volume| !needed.contains(&volume.name))
-        {
+        for volume in unneeded {
             let (driver, name) = (self.table.driver().clone(), volume.name.clone());
             let bytes = blocking(move || Ok(driver.usage(&name).unwrap_or(0)))
                 .await

@@ -3,7 +3,7 @@
 //!
 //! The move of a container uses the same passes without marks: it writes only to the volume of a copy that has never started.
 
-use super::data::{Tar, archive_error, open, produce};
+use super::data::{Tar, archive_error, open};
 use super::table::{ANONYMOUS, LOCAL, VolumeTable, error};
 use crate::containers::Container;
 use crate::error::{Error, Result, blocking, failed};
@@ -184,7 +184,7 @@ impl VolumeTable {
                 table.check_idle(name)?;
             }
             let (top, reading) = (open(&table.path(name))?, Hold::new(&table, name, "copy"));
-            produce(cancel, move |out| {
+            pipe::produce(cancel, move |out| {
                 let _reading = reading;
                 let mirror = mirror.unwrap_or_else(|| Mirror::new(archive::data_bytes(top.as_fd())));
                 let sent = mirror.send(top.as_fd(), (!pass.last).then(SystemTime::now), out);

@@ -8,6 +8,8 @@ use shoal_api_backend as api;
 use shoal_api_backend::*;
 use shoal_api_types::Filters;
 use shoal_api_types::container::*;
+use shoal_api_types::files::Directory;
+use shoal_node_volumes::browse;
 use std::sync::Arc;
 
 #[async_trait]
@@ -39,24 +41,30 @@ impl api::Containers for Containers {
         Containers::inspect(self, id, size).await
     }
     async fn start(&self, id: &str) -> Result<()> {
+        self.refuse_during_recreate(id, "start")?;
         METRICS.actions.time("start", Containers::start(self, id)).await
     }
     async fn stop(&self, id: &str, options: StopContainer) -> Result<()> {
+        self.refuse_during_recreate(id, "stop")?;
         Containers::stop(self, id, options).await
     }
     async fn restart(&self, id: &str, options: StopContainer) -> Result<()> {
+        self.refuse_during_recreate(id, "restart")?;
         Containers::restart(self, id, options).await
     }
     async fn kill(&self, id: &str, signal: &str) -> Result<()> {
+        self.refuse_during_recreate(id, "kill")?;
         Containers::kill(self, id, signal).await
     }
     async fn pause(&self, id: &str) -> Result<()> {
+        self.refuse_during_recreate(id, "pause")?;
         Containers::pause(self, id).await
     }
     async fn unpause(&self, id: &str) -> Result<()> {
         Containers::unpause(self, id).await
     }
     async fn rename(&self, id: &str, name: &str) -> Result<()> {
+        self.refuse_during_recreate(id, "rename")?;
         Containers::rename(self, id, name).await
     }
     async fn remove(&self, id: &str, options: RemoveContainer) -> Result<()> {
@@ -82,6 +90,17 @@ impl api::Containers for Containers {
     }
     async fn prune(&self, filters: Filters) -> Result<PruneReport> {
         Containers::prune(self, filters).await
+    }
+    async fn recreate(&self, id: &str) -> Result<CreateResponse> {
+        Containers::recreate(self, id).await
+    }
+    async fn list_files(&self, id: &str, path: &str) -> Result<Directory> {
+        browse::list(self.place(id).await?, path).await
+    }
+    async fn read_file(&self, id: &str, path: &str) -> Result<BoxStream<Result<Bytes>>> {
+        let root = self.place(id).await?;
+        let ending = root.ending();
+        browse::read(root, path, ending).await
     }
     async fn update(&self, id: &str, config: UpdateConfig) -> Result<UpdateResponse> {
         Containers::update(self, id, config).await

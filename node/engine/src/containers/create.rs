@@ -58,7 +58,7 @@ impl Containers {
                 given.to_string()
             }
         };
-        let done = self.creator.create(&id, &name, pod, request).await;
+        let done = self.creator.create(&id, &name, pod, None, request).await;
         if done.is_err() {
             self.registry.release(&name, &id);
         }
@@ -67,11 +67,13 @@ impl Containers {
 }
 
 impl Creator {
-    async fn create(
+    /// `name` is reserved. A container with a `predecessor` takes over its mounts and networks.
+    pub(super) async fn create(
         &self,
         id: &str,
         name: &str,
         pod: Option<Box<Member>>,
+        predecessor: Option<&Record>,
         request: CreateContainer,
     ) -> Result<CreateResponse> {
         let CreateContainer {
@@ -123,6 +125,7 @@ impl Creator {
         };
         self.name_containers(&mut host_config)?;
         let own_hostname = config.hostname.clone();
+        let requested = (pod.is_none() && !of_task).then(|| Box::new(config.clone()));
         let mut config = match pod {
             Some(_) => image_config::merge_for_pod(config, crate::images::config_of(&image)),
             None => image_config::merge(config, crate::images::config_of(&image)),
@@ -147,7 +150,15 @@ impl Creator {
             // Only warnings: labels also come from images, which the user may be unable to change.
             false => warnings.extend(labels::container_warnings(&config, &host_config)),
         }
-        let resolved = mounts::resolve(self, id, &config, &host_config, read_only_non_recursive).await?;
+        let resolved = mounts::resolve(
+            self,
+            id,
+            &config,
+            &host_config,
+            read_only_non_recursive,
+            predecessor,
+        )
+        .await?;
         let mut record = Record {
             id: id.into(),
             name: name.into(),
@@ -166,7 +177,14 @@ impl Creator {
             pod,
             whole_layer: true,
             inherited: Default::default(),
+            requested,
+            recreate: None,
         };
+        if let Some(old) = predecessor {
+            record.networks.clone_from(&old.networks);
+            record.inherited.clone_from(&old.inherited);
+            record.recreate.clone_from(&old.recreate);
+        }
         record.inherit(&self.checks.defaults);
         let dir = self.actors.directories.containers.join(id);
         if let Err(e) = self.make(&record, &image, &dir, &resolved.fill).await {

@@ -31,6 +31,7 @@ mod mounts;
 mod pause;
 mod prune;
 mod recover;
+mod recreate;
 mod remove;
 mod rename;
 mod resize;

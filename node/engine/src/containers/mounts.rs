@@ -5,7 +5,7 @@ use super::create::Creator;
 use super::mount_checks::{bad, check, typed_tmpfs};
 use crate::error::{Result, invalid};
 use crate::ids;
-use crate::state::MountRecord;
+use crate::state::{MountRecord, Record};
 use crate::volumes::{Fill, LOCAL, VolumeRequest, VolumeTable};
 use shoal_api_types::container::{Config, HostConfig};
 use shoal_api_types::mount::{Mount, MountPoint, MountType};
@@ -28,6 +28,7 @@ pub async fn resolve(
     config: &Config,
     host: &HostConfig,
     read_only_non_recursive: bool,
+    predecessor: Option<&Record>,
 ) -> Result<Resolved> {
     let mut resolver = Resolver {
         creator,
@@ -37,7 +38,11 @@ pub async fn resolve(
         driver: host.volume_driver.clone(),
         read_only_non_recursive,
     };
-    match resolver.all(config, host).await {
+    let done = match predecessor {
+        Some(old) => resolver.take_over(old, config).await,
+        None => resolver.all(config, host).await,
+    };
+    match done {
         Ok(()) => Ok(resolver.out),
         Err(e) => {
             undo(&creator.volumes, id, &resolver.out).await;
@@ -103,13 +108,35 @@ impl Resolver<'_> {
         for mount in host.mounts.iter() {
             self.mount(mount).await?;
         }
+        self.declared_volumes(config, |destination| tmpfs.contains(destination))
+            .await
+    }
+
+    /// A volume that only the new image declares is left out if it would hide a part of an existing mount.
+    async fn take_over(&mut self, old: &Record, config: &Config) -> Result<()> {
+        self.copy(&old.mounts, false);
+        let mounted = old
+            .mounts
+            .iter()
+            .map(|mount| &mount.point.destination)
+            .chain(old.host.tmpfs.keys());
+        let mounted: Vec<String> = mounted.map(|path| binds::clean(path)).collect();
+        self.declared_volumes(config, |destination| {
+            mounted
+                .iter()
+                .any(|path| Path::new(destination).starts_with(path))
+        })
+        .await
+    }
+
+    async fn declared_volumes(&mut self, config: &Config, is_covered: impl Fn(&str) -> bool) -> Result<()> {
         for destination in config.volumes.keys() {
             // An image may name one from its root without saying so: `VOLUME data`.
             let destination = binds::clean(&format!("/{destination}"));
             if destination == "/" {
                 return Err(invalid(format!("invalid volume specification: '{destination}'")));
             }
-            if !self.taken.contains_key(&destination) && !tmpfs.contains(&destination) {
+            if !self.taken.contains_key(&destination) && !is_covered(&destination) {
                 self.bind(Bind {
                     destination,
                     ..Bind::default()
@@ -144,7 +171,12 @@ impl Resolver<'_> {
             .get(reference)
             .map_err(|e| invalid(e.message))?
             .view();
-        for mount in &other.record.mounts {
+        self.copy(&other.record.mounts, read_only);
+        Ok(())
+    }
+
+    fn copy(&mut self, mounts: &[MountRecord], read_only: bool) {
+        for mount in mounts {
             let mut mount = mount.clone();
             mount.point.rw &= !read_only;
             if !mount.layer.is_empty() {
@@ -157,7 +189,6 @@ impl Resolver<'_> {
                 .retain(|m| m.point.destination != mount.point.destination);
             self.out.mounts.push(mount);
         }
-        Ok(())
     }
 
     fn propagation(&self, source: &str, given: &str) -> Result<binds::Propagation> {

@@ -51,6 +51,7 @@ impl Containers {
         for handle in self.registry.all() {
             handle.tell(Input::Boot).await;
         }
+        self.resume_recreates();
     }
 
     /// Containers that ran on while their network was moved to another subnet get an address there.

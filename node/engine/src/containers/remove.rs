@@ -9,6 +9,7 @@ use shoal_node_core_host::lifecycle::{Phase, Refusal};
 impl Containers {
     pub async fn remove(&self, reference: &str, options: RemoveContainer) -> Result<()> {
         let handle = self.registry.get(reference)?;
+        handle.view().record.refuse_during_recreate("remove")?;
         if options.link {
             return self.unlink(&handle, reference).await;
         }

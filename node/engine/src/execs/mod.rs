@@ -3,6 +3,7 @@
 mod detach;
 mod ending;
 mod framing;
+mod input_end;
 mod reading;
 mod session;
 mod table;
@@ -13,6 +14,7 @@ pub use session::kill as kill_session;
 pub use table::{Entry, State, Table};
 
 use crate::blocking::blocking;
+use crate::control_groups::ControlGroups;
 use crate::error::{Result, conflict, failed, internal, invalid, not_found, system};
 use crate::events::Events;
 use crate::ids;
@@ -45,6 +47,7 @@ pub struct Execs {
     pub(crate) registry: Registry,
     pub(crate) events: Events,
     pub(crate) table: Table,
+    pub(crate) groups: ControlGroups,
     pub(crate) confinement: Arc<Confinement>,
 }
 
@@ -175,6 +178,32 @@ impl Execs {
             ),
             other => (126, internal(other)),
         })
+    }
+
+    /// Sends SIGHUP to the exec's processes when the input of `stream` ends.
+    fn hanging_up(&self, id: &str, stream: Box<dyn api::Duplex>) -> Box<dyn api::Duplex> {
+        let (stream, ended) = input_end::watch(stream);
+        let (this, id) = (self.clone(), id.to_owned());
+        tokio::spawn(async move {
+            let _ = ended.await;
+            let Some(Entry {
+                container,
+                state: State::Running(exec),
+                ..
+            }) = this.table.get(&id)
+            else {
+                return;
+            };
+            let sent = blocking(move || {
+                let cgroup = this.groups.of(&this.registry.get(&container)?.view().record)?;
+                session::hang_up(exec.pid, &cgroup.pids().map_err(internal)?);
+                Ok(())
+            });
+            if let Err(error) = sent.await {
+                tracing::warn!(id, %error, "could not hang up an exec");
+            }
+        });
+        stream
     }
 
     fn emit(&self, action: &str, view: &View, exec: &str, cmd: &[String], exit_code: Option<i32>) {
@@ -312,7 +341,11 @@ impl api::Execs for Execs {
         };
         Ok(Attached {
             tty: wants_raw,
-            stream,
+            stream: if request.hang_up {
+                self.hanging_up(id, stream)
+            } else {
+                stream
+            },
         })
     }
 

@@ -9,15 +9,27 @@ const ROUNDS_MAX: u32 = 16;
 /// Kills what is left of the session that `leader` began. `group` lists the processes that it can be in.
 pub fn kill(leader: u32, group: impl Fn() -> Vec<i32>) {
     for _ in 0..ROUNDS_MAX {
-        let killed = group().into_iter().filter(|pid| kill_one(*pid, leader)).count();
+        let killed = group()
+            .into_iter()
+            .filter(|pid| signal_one(*pid, leader, Signal::KILL))
+            .count();
         if killed == 0 {
             return;
         }
     }
 }
 
+/// Signals the session as a closed terminal does. A stopped job is continued, so that it gets the signal.
+pub fn hang_up(leader: u32, group: &[i32]) {
+    for pid in group {
+        if signal_one(*pid, leader, Signal::HUP) {
+            signal_one(*pid, leader, Signal::CONT);
+        }
+    }
+}
+
 /// False when it is not there, dead already, or another session's.
-fn kill_one(pid: i32, leader: u32) -> bool {
+fn signal_one(pid: i32, leader: u32, signal: Signal) -> bool {
     let Some(number) = Pid::from_raw(pid) else {
         return false;
     };
@@ -26,7 +38,7 @@ fn kill_one(pid: i32, leader: u32) -> bool {
         return false;
     };
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    is_member(&stat, leader) && pidfd_send_signal(&process, Signal::KILL).is_ok()
+    is_member(&stat, leader) && pidfd_send_signal(&process, signal).is_ok()
 }
 
 /// By proc_pid_stat(5): alive, and of this session.

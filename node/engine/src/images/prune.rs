@@ -2,13 +2,45 @@
 
 use super::ImagesService;
 use super::filters::excluded;
-use crate::error::{Result, invalid};
+use crate::error::{Result, conflict, invalid};
 use shoal_api_types::image::{ImageDeleteItem, ImagePruneReport};
 use shoal_api_types::{Filters, Slice};
 use shoal_node_drivers_images::{Image, InUse};
 
 impl ImagesService {
-    pub(super) async fn clear(&self, filters: &Filters) -> Result<ImagePruneReport> {
+    /// The images that a prune of all deletes at once. A parent follows when its last child is gone.
+    pub(super) async fn list_unused(&self) -> Vec<String> {
+        let needed = self.needed_by_services().await;
+        let (parents, in_use) = (self.store.parents(), self.in_use());
+        let is_unused = |image: &Image| {
+            !needed.contains(&image.id) && !parents.contains(&image.id) && !self.has_container(image, &in_use)
+        };
+        self.store
+            .list()
+            .into_iter()
+            .filter(is_unused)
+            .map(|image| image.id)
+            .collect()
+    }
+
+    pub(super) async fn clear_one(&self, id: &str) -> Result<()> {
+        let mut all = Filters::new();
+        all.add("dangling", "false");
+        self.clear(&all, Some(id)).await?;
+        match self.store.list().iter().any(|image| image.id == id) {
+            true => Err(conflict(format!(
+                "could not remove image {id}: `shoal image rm` reports why"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    fn has_container(&self, image: &Image, in_use: &[InUse]) -> bool {
+        let platforms = self.store.platforms(image);
+        in_use.iter().any(|user| platforms.contains(&user.image))
+    }
+
+    pub(super) async fn clear(&self, filters: &Filters, only: Option<&str>) -> Result<ImagePruneReport> {
         let bad = |v: String| invalid(format!("invalid filter 'dangling=[{v}]'"));
         let only_untagged = filters.get_bool("dangling").map_err(bad)?.unwrap_or(true);
         let until = crate::filters::until(filters)?.map(|time| i128::from(time.0));
@@ -22,7 +54,8 @@ impl ImagesService {
             let wanted = match image.repo_tags.is_empty() {
                 true => !parents.contains(&image.id),
                 false => !only_untagged,
-            } && until.is_none_or(|until| image.created_nanos <= until);
+            } && until.is_none_or(|until| image.created_nanos <= until)
+                && only.is_none_or(|id| id == image.id);
             if !wanted || excluded(filters, label) || !filters.matches_labels("label", label) {
                 continue;
             }
@@ -41,8 +74,7 @@ impl ImagesService {
                 image: id.clone(),
                 running: false,
             }));
-            let platforms = self.store.platforms(&image);
-            let gone = match in_use.iter().any(|user| platforms.contains(&user.image)) {
+            let gone = match self.has_container(&image, &in_use) {
                 true => self.spare_names(&image, &in_use),
                 // A parent loses its tags, and stays while it has a child.
                 false if parents.contains(&image.id) => image.repo_tags.clone(),

@@ -315,7 +315,15 @@ impl api::Images for ImagesService {
     }
 
     async fn prune(&self, filters: Filters) -> Result<ImagePruneReport> {
-        self.clear(&filters).await
+        self.clear(&filters, None).await
+    }
+
+    async fn unused(&self) -> Result<Vec<String>> {
+        Ok(self.list_unused().await)
+    }
+
+    async fn prune_one(&self, id: &str) -> Result<()> {
+        self.clear_one(id).await
     }
 }
 

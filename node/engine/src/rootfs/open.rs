@@ -14,7 +14,7 @@ use shoal_node_core_host::subids::{Extent, IdMap};
 use shoal_node_drivers_archive::{Base, Mounted, Shift, Tree, View, mounted, within};
 use shoal_node_drivers_runtime as runtime;
 use shoal_node_drivers_shim::Rootfs;
-use std::os::fd::{BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -155,6 +155,12 @@ impl Files {
             }
         }
         Ok(trees)
+    }
+}
+
+impl AsFd for OpenRoot {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.root()
     }
 }
 

@@ -1,5 +1,6 @@
 //! The messages to a container's actor.
 
+use super::record::Record;
 use crate::error::Result;
 use shoal_api_types::container::UpdateConfig;
 use shoal_node_core_host::lifecycle::{Refusal, Then};
@@ -10,6 +11,8 @@ pub type Reply<T> = oneshot::Sender<Result<T>>;
 
 /// How a verb asks the machine, and learns of a refusal.
 pub type Verdict = Result<(), Refusal>;
+
+pub type Edit = Box<dyn FnOnce(&mut Record) -> Result<()> + Send + Sync>;
 
 pub enum Input {
     /// Answered when the process runs, or could not be made.
@@ -46,6 +49,11 @@ pub enum Input {
         update: Box<UpdateConfig>,
         /// Further limits of a pod's container.
         extra: shoal_node_core_pod::ExtraLimits,
+        reply: Reply<()>,
+    },
+    /// Changes the record durably, and nothing else.
+    Edit {
+        edit: Edit,
         reply: Reply<()>,
     },
     /// One of its volumes was renamed.

@@ -13,6 +13,6 @@ pub use handle::{Handle, View};
 pub(crate) use handle::{Inner, Shown};
 pub(crate) use input::{Input, Reply, Verdict};
 pub use owner::Owner;
-pub(crate) use record::{EXIT, HealthRun, MountRecord, Record, Run, attributes};
+pub(crate) use record::{EXIT, HealthRun, MountRecord, Record, Recreate, Run, attributes};
 pub(crate) use registry::{Registry, split_linked};
 pub(crate) use waiting::{Line, Slot, Waiting};

@@ -50,6 +50,26 @@ pub struct Record {
     /// kernel's defaults are, and may need the image's layers to be read.
     pub whole_layer: bool,
     pub inherited: super::inherited::Inherited,
+    /// `config` before the image's defaults were added. Only a user's container has it, and none of an earlier release.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requested: Option<Box<Config>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub recreate: Option<Box<Recreate>>,
+}
+
+/// The journal of a recreate. Each container that takes part has it; that of the old one decides the outcome.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Recreate {
+    /// Container ids.
+    pub old: String,
+    pub new: String,
+    pub name: String,
+    pub was_running: bool,
+    /// The running containers that share a namespace of the old one, in start order.
+    pub sharers: Vec<String>,
+    /// The new container has proved itself.
+    pub committed: bool,
 }
 
 /// A resolved mount.
@@ -108,12 +128,29 @@ impl Record {
     }
 
     pub fn rules(&self) -> Rules {
+        // Only the recreate starts or removes its containers.
+        if self.recreate.is_some() {
+            return Rules {
+                stop_signal: self.stop_signal,
+                ..Rules::default()
+            };
+        }
         let policy = &self.host.restart_policy;
         Rules {
             policy: Policy::parse(&policy.name, policy.maximum_retry_count).unwrap_or_default(),
             auto_remove: self.host.auto_remove,
             stop_signal: self.stop_signal,
             restart_unhealthy: self.asks_for(shoal_node_core_host::labels::RESTART_UNHEALTHY),
+        }
+    }
+
+    pub(crate) fn refuse_during_recreate(&self, verb: &str) -> crate::error::Result<()> {
+        match &self.recreate {
+            None => Ok(()),
+            Some(recreate) => Err(crate::error::conflict(format!(
+                "cannot {verb} container {}: {} is being recreated; try again when that has ended",
+                self.name, recreate.name
+            ))),
         }
     }
 

@@ -15,6 +15,17 @@ use shoal_node_drivers_shim::Exit;
 impl Actor {
     pub(super) async fn handle(&mut self, input: Input) {
         match input {
+            Input::Update { reply, .. } | Input::Connect { reply, .. } | Input::Disconnect { reply, .. }
+                if self.record.recreate.is_some() =>
+            {
+                drop(reply.send(self.record.refuse_during_recreate("change")))
+            }
+            Input::Edit { edit, reply } => {
+                let mut record = (*self.record).clone();
+                let saved = edit(&mut record).and_then(|()| self.keep(record.into()));
+                self.publish();
+                let _ = reply.send(saved);
+            }
             Input::Start(reply) => {
                 let verdict = self.step(lifecycle::Input::Start).await;
                 self.answer_launch(verdict, reply);
