@@ -39,8 +39,9 @@ impl FromRequestParts<Arc<Backends>> for OtherNodes {
     }
 }
 
-/// `/RESOURCE/REFERENCE` and what follows it.
+/// `[/shoal]/RESOURCE/REFERENCE` and what follows it.
 struct Subject<'a> {
+    prefix: &'a str,
     resource: &'a str,
     reference: Cow<'a, str>,
     verb: &'a str,
@@ -48,7 +49,8 @@ struct Subject<'a> {
 
 impl<'a> Subject<'a> {
     fn of(path: &'a str) -> Option<Self> {
-        let (resource, rest) = path.strip_prefix('/')?.split_once('/')?;
+        let prefix = if path.starts_with("/shoal/") { "/shoal" } else { "" };
+        let (resource, rest) = path.strip_prefix(prefix)?.strip_prefix('/')?.split_once('/')?;
         let (reference, verb) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         match (resource, reference, verb) {
             // The node that the client talks to conducts a move.
@@ -56,6 +58,7 @@ impl<'a> Subject<'a> {
             ("containers" | "exec", ..) => {
                 let reference = percent_decode_str(reference).decode_utf8().ok()?;
                 Some(Self {
+                    prefix,
                     resource,
                     reference,
                     verb,
@@ -88,6 +91,7 @@ pub(crate) async fn replay(
 ) -> Answer {
     let asked = request.uri().clone();
     let Some(Subject {
+        prefix,
         resource,
         reference,
         verb,
@@ -96,7 +100,10 @@ pub(crate) async fn replay(
         return Ok(reply::page_not_found());
     };
     let query = asked.query().map_or(String::new(), |query| format!("?{query}"));
-    let target = format!("/{resource}/{}{verb}{query}", escaped(&location.reference));
+    let target = format!(
+        "{prefix}/{resource}/{}{verb}{query}",
+        escaped(&location.reference)
+    );
     *request.uri_mut() = target
         .parse::<Uri>()
         .map_err(|e| Error::from_source(Class::InvalidParameter, e))?;

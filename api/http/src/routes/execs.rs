@@ -50,6 +50,7 @@ async fn start(
     let body = std::mem::replace(request.body_mut(), Body::empty());
     let mut options: ExecStartRequest = body::json_or_default(&headers, body).await?;
     *request.headers_mut() = headers;
+    options.hang_up = Params::of(request.uri()).flag("hangUp");
     if !version.at_least(42) {
         options.console_size = None;
     }

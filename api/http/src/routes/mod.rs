@@ -8,6 +8,7 @@ mod cluster_networks;
 mod containers;
 mod dashboard;
 mod execs;
+mod files;
 mod images;
 mod monitor;
 mod moves;
@@ -15,12 +16,14 @@ mod networks;
 mod nodes;
 mod plugins;
 mod project_files;
+mod recreate;
 mod secrets;
 mod services;
 mod streams;
 mod swarm;
 mod system;
 mod trust;
+mod unused;
 mod users;
 mod volume_data;
 mod volume_records;
@@ -47,6 +50,9 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(containers::routes())
         .merge(streams::routes())
         .merge(execs::routes())
+        .merge(files::routes())
+        .merge(recreate::routes())
+        .merge(unused::routes())
         .merge(moves::routes())
         .merge(images::routes())
         .merge(networks::routes())

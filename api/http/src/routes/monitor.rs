@@ -77,7 +77,7 @@ async fn targets(State(api): Api) -> Answer {
 
 /// The responses of the nodes that `node=` names, each with its node's name. `None` if this node alone is meant, as it
 /// always is in another node's request.
-async fn gather<T: DeserializeOwned>(
+pub(super) async fn gather<T: DeserializeOwned>(
     api: &Backends,
     origin: &Origin,
     params: &Params,

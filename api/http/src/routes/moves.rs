@@ -23,6 +23,7 @@ pub(super) fn routes() -> Routes {
         )
         .route("/shoal/nodes/{id}/move-volumes", post(evacuate_node))
         .route("/shoal/nodes/{id}/bound-replicas", get(bound_replicas))
+        .route("/shoal/nodes/{id}/drain-plan", get(plan_drain))
         .route(
             "/shoal/volume-records/moves",
             get(list_moves).post(move_volume).delete(cancel_volume_move),
@@ -54,6 +55,17 @@ async fn evacuate_node(State(api): Api, Path(id): Path<String>, params: Params) 
 async fn bound_replicas(State(api): Api, Path(id): Path<String>) -> Answer {
     Ok(reply::json(
         &api.swarm.control()?.moves()?.bound_replicas(&id).await?,
+    ))
+}
+
+async fn plan_drain(State(api): Api, Path(id): Path<String>, params: Params) -> Answer {
+    let (move_volumes, force) = (params.flag("moveVolumes"), params.flag("force"));
+    Ok(reply::json(
+        &api.swarm
+            .control()?
+            .moves()?
+            .plan_drain(&id, move_volumes, force)
+            .await?,
     ))
 }
 

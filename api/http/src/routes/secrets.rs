@@ -18,6 +18,7 @@ pub(super) fn routes() -> Routes {
         .route("/secrets/create", post(create_secret))
         .route("/secrets/{id}", get(secret).delete(remove_secret))
         .route("/secrets/{id}/update", post(update_secret))
+        .route("/shoal/secrets/{id}/compare", post(compare_secret))
         .route("/configs", get(configs))
         .route("/configs/create", post(create_config))
         .route("/configs/{id}", get(config).delete(remove_config))
@@ -52,6 +53,13 @@ async fn update_secret(
         .update_secret(&id, params.version("secret")?, spec)
         .await?;
     Ok(reply::ok())
+}
+
+async fn compare_secret(State(api): Api, Path(id): Path<String>, headers: HeaderMap, body: Body) -> Answer {
+    let spec: SecretSpec = body::json(&headers, body).await?;
+    Ok(reply::json(
+        &api.swarm.control()?.compare_secret(&id, spec).await?,
+    ))
 }
 
 async fn remove_secret(State(api): Api, Path(id): Path<String>) -> Answer {

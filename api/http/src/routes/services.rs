@@ -8,12 +8,13 @@ use crate::gates;
 use crate::params::Params;
 use crate::reply::{self, Answer};
 use crate::router::Version;
+use axum::Extension;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{get, post};
 use http::{HeaderMap, StatusCode};
 use shoal_api_backend::UpdateService;
-use shoal_api_types::swarm::ServiceSpec;
+use shoal_api_types::swarm::{ServiceCommand, ServiceSpec};
 
 pub(super) fn routes() -> Routes {
     Routes::new()
@@ -25,6 +26,18 @@ pub(super) fn routes() -> Routes {
         .route("/services/{id}/logs", get(logs))
         .route("/shoal/services/{id}/run", post(run))
         .route("/shoal/services/{id}/rebalance", post(rebalance))
+        .route(
+            "/shoal/services/{id}/stop",
+            post(command).layer(Extension(ServiceCommand::Stop)),
+        )
+        .route(
+            "/shoal/services/{id}/start",
+            post(command).layer(Extension(ServiceCommand::Start)),
+        )
+        .route(
+            "/shoal/services/{id}/restart",
+            post(command).layer(Extension(ServiceCommand::Restart)),
+        )
         .route("/shoal/stack-locks/{stack}", post(lock_stack))
         .route("/tasks", get(tasks))
         .route("/tasks/{id}", get(task))
@@ -46,6 +59,15 @@ async fn inspect(State(api): Api, Path(id): Path<String>, params: Params) -> Ans
             .service(&id, params.flag("insertDefaults"))
             .await?,
     ))
+}
+
+async fn command(
+    State(api): Api,
+    Extension(command): Extension<ServiceCommand>,
+    Path(id): Path<String>,
+) -> Answer {
+    api.swarm.control()?.command_service(&id, command).await?;
+    Ok(reply::no_content())
 }
 
 async fn explain(State(api): Api, Path(id): Path<String>) -> Answer {

@@ -56,7 +56,13 @@ async fn restore(
     Ok(reply::no_content())
 }
 
-async fn call(others: OtherNodes, node: &str, method: Method, path: &str, body: Body) -> Result<Body, Error> {
+pub(super) async fn call(
+    others: OtherNodes,
+    node: &str,
+    method: Method,
+    path: &str,
+    body: Body,
+) -> Result<Body, Error> {
     let remote = others
         .0
         .ok_or_else(|| Error::unavailable("This node is not part of a swarm"))?;

@@ -11,6 +11,7 @@ mod moving;
 mod options;
 mod port;
 pub mod prune;
+mod recreate;
 mod rootfs;
 mod run;
 mod simple;
@@ -37,6 +38,7 @@ pub fn leaves() -> Vec<Leaf> {
         moving::leaf(),
         port::leaf(),
         prune::leaf(),
+        recreate::leaf(),
         stats::leaf(),
         top::leaf(),
         update::leaf(),

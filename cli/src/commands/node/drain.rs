@@ -3,11 +3,13 @@
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::commands::service::moving;
+use crate::format::{Column, Listing};
 use anyhow::{Result, bail};
 use clap::ArgMatches;
 use http::Method;
+use serde_json::json;
 use shoal_api_client::{Body, query};
-use shoal_api_types::swarm::MoveStatus;
+use shoal_api_types::swarm::{DrainPlan, MoveStatus};
 use shoal_api_types::volume::VolumeListResponse;
 
 const HELP: &str = "\
@@ -17,6 +19,7 @@ With it, each local volume that a service needs moves first, as with `shoal serv
 only if all of them have moved. After an interruption or a failure, repeat the command.
 
 Examples:
+  shoal node drain --dry-run node2
   shoal node drain --move-volumes node2
   shoal node update --availability active node2";
 
@@ -29,6 +32,10 @@ pub fn leaf() -> Leaf {
             name(c, "NODE")
                 .arg(switch("move-volumes", "Move the local volumes of services first"))
                 .arg(moving::force().requires("move-volumes"))
+                .arg(switch(
+                    "dry-run",
+                    "Show what would happen to each replica, and change nothing",
+                ))
                 .after_help(HELP)
         },
         run: |s, m| Box::pin(run(s, m)),
@@ -38,6 +45,9 @@ pub fn leaf() -> Leaf {
 async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let name = required(m, "name")?;
     let node = super::resolve_self(s, name).await?;
+    if on(m, "dry-run") {
+        return preview(s, m, &node).await;
+    }
     let path = query(
         &format!("/shoal/nodes/{node}/move-volumes"),
         &[("force", flag(m, "force"))],
@@ -78,6 +88,39 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         Err(error) => eprintln!("WARNING: could not list the volumes that stay on the node: {error}"),
     }
     Ok(0)
+}
+
+async fn preview(s: &Session, m: &ArgMatches, node: &str) -> Result<u8> {
+    let options = [
+        ("moveVolumes", flag(m, "move-volumes")),
+        ("force", flag(m, "force")),
+    ];
+    let plan: DrainPlan = s
+        .client
+        .get(&query(&format!("/shoal/nodes/{node}/drain-plan"), &options))
+        .await?;
+    if !plan.refusal.is_empty() {
+        bail!("the drain would be refused: {}", plan.refusal);
+    }
+    let rows = plan.replicas.iter().map(|replica| {
+        let mut row = json!(replica);
+        row["Volumes"] = replica.volumes.join(", ").into();
+        row
+    });
+    let columns = &[
+        Column("REPLICA", "Name"),
+        Column("OUTCOME", "Outcome"),
+        Column("TO", "Target"),
+        Column("DATA", "Volumes"),
+        Column("REASON", "Reason"),
+    ];
+    Listing {
+        columns,
+        id: "Name",
+        rows: rows.collect(),
+    }
+    .print_as("table")
+    .map(|()| 0)
 }
 
 async fn named_volumes(s: &Session, node: &str) -> Result<Vec<String>> {

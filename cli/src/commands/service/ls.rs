@@ -59,7 +59,11 @@ pub async fn print(s: &Session, m: &ArgMatches, scope: &[String]) -> Result<u8> 
                 .collect();
             let image = x["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"].text();
             let is_scheduled = !x["Spec"]["Labels"][shoal_node_core_schedule::cron::LABEL].is_null();
-            let remark = if is_scheduled { " (scheduled)" } else { "" };
+            let remark = match is_scheduled {
+                _ if x["Stopped"] == true => " (stopped)",
+                true => " (scheduled)",
+                false => "",
+            };
             json!({
                 "ID": id, "Name": x["Spec"]["Name"], "Mode": kind,
                 "Replicas": format!("{}/{}{remark}", count("RunningTasks"), count("DesiredTasks")),

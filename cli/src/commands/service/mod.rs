@@ -11,6 +11,7 @@ mod rebalance;
 mod references;
 mod run_options;
 mod runs;
+pub mod stopping;
 mod summary;
 pub mod tasks;
 mod write;
@@ -26,6 +27,7 @@ use serde_json::Value as Json;
 pub fn leaves() -> Vec<Leaf> {
     let mut all = write::leaves();
     all.extend(runs::leaves());
+    all.extend(stopping::leaves());
     all.extend([
         rebalance::leaf(),
         moving::leaf(),

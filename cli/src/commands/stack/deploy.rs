@@ -6,10 +6,11 @@ use super::{api, diff, files, images, manage, volumes, watch};
 use crate::app::Session;
 use crate::commands::image;
 use crate::commands::parse::{filtered, on, text};
+use crate::commands::service::stopping;
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
-use shoal_api_types::swarm::{PlannedVolume, Service, Task};
+use shoal_api_types::swarm::{PlannedVolume, Service, ServiceCommand, Task};
 use shoal_node_core_access::confine::host_access;
 use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::{
@@ -249,6 +250,13 @@ async fn write_services(
         }
         if step.action != Action::Keep && written.insert(step.spec.name.clone()) {
             say(m, diff::headline(step));
+        }
+        // Any other action starts the service with its new spec.
+        if let (Action::Keep | Action::Retry, Some(stopped)) =
+            (step.action, step.deployed.filter(|old| old.stopped))
+        {
+            stopping::send(s, stopped, ServiceCommand::Start).await?;
+            say(m, diff::started(&step.spec.name));
         }
         let login = match on(m, "with-registry-auth") {
             true => image::auth(step.service.image()),

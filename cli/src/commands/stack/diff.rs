@@ -7,7 +7,7 @@ use crate::commands::build::view::Colour;
 use crate::commands::parse::on;
 use anyhow::Result;
 use clap::ArgMatches;
-use shoal_api_types::swarm::Secret;
+use shoal_api_types::swarm::{Secret, SecretComparison};
 use shoal_node_core_compose::{Action, Content, ContentKind, Step};
 use std::fmt::Display;
 
@@ -26,7 +26,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         let (kind, name) = (content.kind, content.name());
         match cluster.content(kind, name) {
             None => lines.push(created(kind, name)),
-            Some(stored) if has_new_data(s, content, stored).await => {
+            Some(stored) if has_new_data(s, content, stored).await? => {
                 lines.push(paint(Colour::Yellow, &format!("~ {kind} {name}: new content")));
                 cluster.assume_new_version(&stored.id.clone());
             }
@@ -46,6 +46,11 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         lines.push(headline(step));
         lines.extend(step.changes.iter().map(|change| format!("    {change}")));
     }
+    let stopped = plan
+        .steps
+        .iter()
+        .filter(|step| step.deployed.is_some_and(|old| old.stopped));
+    lines.extend(stopped.map(|step| started(&step.spec.name)));
     volumes::print(&stack, &planned);
     files::note_size(&outbox);
     match lines.is_empty() {
@@ -60,27 +65,26 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     })
 }
 
-/// The API never shows a secret, and a digest in a label would let viewers guess it. So this sends an update that cannot
-/// succeed, for version 0 and outside of any stack. The daemon refuses other data before it refuses the version.
-async fn has_new_data(s: &Session, content: &Content, stored: &Secret) -> bool {
+/// The API never shows a secret, and a digest in a label would let viewers guess it. So the daemon compares.
+async fn has_new_data(s: &Session, content: &Content, stored: &Secret) -> Result<bool> {
     if content.kind == ContentKind::Config || content.spec.driver.is_some() {
-        return stored.spec.data != content.spec.data;
+        return Ok(stored.spec.data != content.spec.data);
     }
-    let mut spec = content.spec.clone();
-    spec.annotations.labels = Default::default();
-    let response = s
-        .client
-        .post_json(&format!("/secrets/{}/update?version=0", stored.id), &spec)
-        .await;
-    let refusal = response.err().map(|error| error.to_string()).unwrap_or_default();
-    let differs = refusal.contains("only updates to Labels");
-    if !differs && !refusal.contains("out of sequence") {
-        eprintln!(
-            "note: {}: could not compare the content, which needs the role admin; its users restart if it changed",
-            content.path
-        );
+    let path = format!("/shoal/secrets/{}/compare", stored.id);
+    match s.client.submit::<SecretComparison>(&path, &content.spec).await {
+        Err(error) if super::api::is_unavailable(&error) => {
+            eprintln!(
+                "note: {}: could not compare the content, which needs the role admin and upgraded daemons; its users restart if it changed",
+                content.path
+            );
+            Ok(false)
+        }
+        compared => Ok(!compared?.same),
     }
-    differs
+}
+
+pub fn started(name: &str) -> String {
+    paint(Colour::Green, &format!("~ service {name}: is stopped, starts"))
 }
 
 pub fn created(kind: impl Display, name: &str) -> String {

@@ -11,6 +11,7 @@ mod logs;
 mod manage;
 mod project;
 mod rollback;
+mod stopping;
 mod volumes;
 mod watch;
 
@@ -20,6 +21,7 @@ use crate::commands::container_shared::logs as log_options;
 use crate::commands::parse::*;
 use crate::format::Listing;
 use clap::{Arg, ArgMatches, Command};
+use shoal_api_types::swarm::ServiceCommand;
 use std::io::IsTerminal;
 use std::time::Duration;
 
@@ -92,6 +94,27 @@ pub fn leaves() -> Vec<Leaf> {
             about: "Roll back the services changed by the last deploy",
             args: |c| wait_args(stack_arg(c)),
             run: |s, m| Box::pin(rollback::run(s, m)),
+        },
+        Leaf {
+            path: &["stack", "stop"],
+            also: &[],
+            about: "Stop the services and schedules of a stack, and keep their settings and data",
+            args: |c| stack_arg(c).arg(detach()),
+            run: |s, m| Box::pin(stopping::run(s, m, ServiceCommand::Stop)),
+        },
+        Leaf {
+            path: &["stack", "start"],
+            also: &[],
+            about: "Start a stopped stack in its start order",
+            args: |c| wait_args(stack_arg(c)),
+            run: |s, m| Box::pin(stopping::run(s, m, ServiceCommand::Start)),
+        },
+        Leaf {
+            path: &["stack", "restart"],
+            also: &[],
+            about: "Replace the tasks of a stack's services in turn; jobs do not run again",
+            args: |c| wait_args(stack_arg(c)),
+            run: |s, m| Box::pin(stopping::run(s, m, ServiceCommand::Restart)),
         },
         Leaf {
             path: &["stack", "rm"],

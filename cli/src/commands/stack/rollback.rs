@@ -1,13 +1,13 @@
 //! `stack rollback`.
 
 use super::lock::Lock;
-use super::{api, project, volumes, watch};
+use super::{api, project, stopping, volumes, watch};
 use crate::app::Session;
 use crate::commands::parse::on;
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
-use shoal_api_types::swarm::{Service, VolumePlanRequest};
+use shoal_api_types::swarm::{Service, ServiceCommand, VolumePlanRequest};
 use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::undo::{self, Undo};
 
@@ -41,11 +41,17 @@ async fn roll_back(s: &Session, m: &ArgMatches, stack: &str, lock: &Lock) -> Res
         sent.with_context(|| format!("could not roll back {}", undo.spec.name))?;
         println!("Rolling back {}", undo.spec.name);
     }
+    // A rollback starts a stopped service, which needs the rest of its stack.
+    let was_stopped = undos.iter().any(|undo| undo.service.stopped);
+    let rest = services
+        .iter()
+        .filter(|service| was_stopped && service.stopped && names().all(|name| *name != service.spec.name));
+    let started = stopping::start(s, rest.copied().cloned().collect(), ServiceCommand::Start).await?;
     if !on(m, "detach") {
         let watched = undos
             .iter()
             .map(|undo| Watched::new(&undo.spec.name, !undo.is_previous()));
-        watch::until_ready(s, m, stack, watched.collect(), false).await?;
+        watch::until_ready(s, m, stack, watched.chain(started).collect(), false).await?;
         super::files::print_warnings(s, stack).await;
         println!("Stack {stack} is rolled back");
     }

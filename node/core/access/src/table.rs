@@ -55,6 +55,12 @@ pub static RULES: &[Rule] = &[
         .doc("mount", "between nodes: a tar of the volume at that path, or for `/` of the container's own layer"),
     call("PUT", "/containers/{id}/data", "container", "import-data", Admin).for_nodes()
         .doc("mount", "between nodes: unpacks such a tar"),
+    post("/shoal/containers/{id}/recreate", "container", "recreate", Admin).for_nodes()
+        .doc("pull", "[replaces the container](daily-tasks.md#recreate-a-container) and returns the new `Id`"),
+    get("/shoal/containers/{id}/files", "container", "list-files", Admin).audited().for_nodes()
+        .doc("path", "lists up to 5,000 entries of a directory in the container"),
+    get("/shoal/containers/{id}/file", "container", "read-file", Admin).audited().for_nodes()
+        .doc("path", "returns one regular file of the container"),
     post("/commit", "container", "commit", Admin),
     get("/containers/{id}/checkpoints", "checkpoint", "list", Admin).for_nodes(),
     post("/containers/{id}/checkpoints", "checkpoint", "create", Admin).for_nodes(),
@@ -117,6 +123,10 @@ pub static RULES: &[Rule] = &[
         .doc("node live", "returns a [backup](moving-data.md#backup-and-restore) of the volume"),
     post("/shoal/volumes/{name}/restore", "volume", "restore", Admin).for_nodes()
         .doc("node force", "creates or replaces the volume from the tar in the body"),
+    get("/shoal/volumes/{name}/files", "volume", "list-files", Admin).audited().for_nodes()
+        .doc("node path", "lists up to 5,000 entries of a directory in the volume"),
+    get("/shoal/volumes/{name}/file", "volume", "read-file", Admin).audited().for_nodes()
+        .doc("node path", "returns one regular file of the volume"),
     post("/shoal/project-files", "image", "store-project-files", Deployer).check(InStack).served(Leader)
         .doc("stack digest", "stores the tar of [a project's folder](project-files.md), and has other nodes copy it"),
     post("/shoal/project-files/replicate", "image", "replicate-project-files", Deployer).check(InStack).served(Leader)
@@ -142,6 +152,19 @@ pub static RULES: &[Rule] = &[
     post("/shoal/transfers/receive", "transfer", "receive", Admin).for_nodes()
         .doc("", "between nodes: writes a move's data to its target"),
 
+    get("/shoal/unused/images", "image", "list-unused", Viewer).check(AllStacks).for_nodes()
+        .doc("node", "lists the ids of [unused](daily-tasks.md#unused-images-volumes-and-networks) images"),
+    delete("/shoal/unused/images/{id}", "image", "remove-unused", Admin).for_nodes()
+        .doc("node", "removes the image if it is still unused"),
+    get("/shoal/unused/volumes", "volume", "list-unused", Viewer).check(AllStacks).for_nodes()
+        .doc("node", "lists the ids of [unused](daily-tasks.md#unused-images-volumes-and-networks) volumes"),
+    delete("/shoal/unused/volumes/{id}", "volume", "remove-unused", Admin).for_nodes()
+        .doc("node", "removes the volume if it is still unused"),
+    get("/shoal/unused/networks", "network", "list-unused", Viewer).check(AllStacks).for_nodes()
+        .doc("node", "lists the ids of [unused](daily-tasks.md#unused-images-volumes-and-networks) networks"),
+    delete("/shoal/unused/networks/{id}", "network", "remove-unused", Admin).for_nodes()
+        .doc("node", "removes the network if it is still unused"),
+
     get("/services", "service", "list", Discovery).reply(List).served(Leader),
     get("/services/{id}", "service", "inspect", Discovery).check(Visible).reply(Document).served(Leader),
     get("/services/{id}/explain", "service", "explain", Viewer).check(Owned).reply(Document).served(Leader)
@@ -152,6 +175,12 @@ pub static RULES: &[Rule] = &[
         .doc("replace", "[starts a run of a job](schedules.md#runs) and returns it; 409 while one has not ended"),
     post("/shoal/services/{id}/rebalance", "service", "rebalance", Operator).check(Owned).served(Leader)
         .doc("", "[starts a rebalance](rebalancing.md) unless the body sets `DryRun`; returns `Moves` or an `Obstacle`. `After` lists moves of other services to take as done"),
+    post("/shoal/services/{id}/stop", "service", "stop", Operator).check(Owned).served(Leader)
+        .doc("", "[stops the service](daily-tasks.md#stop-start-and-restart)"),
+    post("/shoal/services/{id}/start", "service", "start", Operator).check(Owned).served(Leader)
+        .doc("", "[starts the service](daily-tasks.md#stop-start-and-restart)"),
+    post("/shoal/services/{id}/restart", "service", "restart", Operator).check(Owned).served(Leader)
+        .doc("", "[restarts the service](daily-tasks.md#stop-start-and-restart)"),
     post("/shoal/stack-locks/{stack}", "stack", "lock", Operator).check(InStack).unaudited().served(Leader)
         .doc("", "[locks a stack](stacks.md#two-commands-at-once) for 10 s. Takes `Action` (`take`, `wait`, `renew`, `release`), `Token` and `Holder`; 409 if another token has the lock"),
     post("/services/create", "service", "create", Deployer).check(Create).served(Leader),
@@ -170,6 +199,9 @@ pub static RULES: &[Rule] = &[
     get("/secrets/{id}", "secret", "inspect", Viewer).check(Visible).reply(Document).served(Leader),
     post("/secrets/create", "secret", "create", Deployer).check(Create).served(Leader),
     post("/secrets/{id}/update", "secret", "update", Deployer).check(Update).served(Leader),
+    // With it a secret can be guessed.
+    post("/shoal/secrets/{id}/compare", "secret", "compare", Admin).served(Leader)
+        .doc("", "returns `Same`: whether the body's `Data` is the secret's"),
     delete("/secrets/{id}", "secret", "remove", Deployer).check(Owned).served(Leader),
 
     get("/configs", "config", "list", Viewer).reply(List).served(Leader),
@@ -183,6 +215,8 @@ pub static RULES: &[Rule] = &[
     post("/nodes/{id}/update", "node", "update", Admin).served(Leader),
     get("/shoal/nodes/{id}/bound-replicas", "node", "bound-replicas", Admin).served(Leader)
         .doc("", "lists the replicas and jobs that can run only on the node, because it has their data"),
+    get("/shoal/nodes/{id}/drain-plan", "node", "drain-plan", Admin).served(Leader)
+        .doc("moveVolumes force", "[previews a drain](daily-tasks.md#preview-a-drain)"),
     post("/shoal/nodes/{id}/move-volumes", "node", "move-volumes", Admin).served(Leader)
         .doc("force", "begins up to 32 moves off the node, and lists those in progress"),
     delete("/nodes/{id}", "node", "remove", Admin).served(Leader),

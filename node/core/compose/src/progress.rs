@@ -98,6 +98,7 @@ pub fn observe(watched: &mut [Watched], seen: &Observation) {
             .iter()
             .find(|service| service.spec.name.eq_ignore_ascii_case(&one.name))
         {
+            Some(service) if service.stopped => (State::Failed, "was stopped".into()),
             Some(service) if one.is_superseded(service) => (State::Failed, SUPERSEDED.into()),
             Some(service) => held(service, seen, &failed).unwrap_or_else(|| one.judge(service, seen, excuse)),
             None => (State::Failed, "was removed".into()),

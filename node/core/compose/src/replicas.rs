@@ -114,6 +114,7 @@ pub(crate) fn update_state(service: &Service) -> &str {
 pub(crate) fn is_paused(service: &Service) -> bool {
     let status = service.update_status.as_ref();
     status.is_some_and(|status| {
-        status.state.ends_with("paused") && !status.message.starts_with("dependency failed")
+        // A leader of an earlier release has only the message.
+        status.state.ends_with("paused") && !status.held && !status.message.starts_with("dependency failed")
     })
 }

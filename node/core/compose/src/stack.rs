@@ -116,6 +116,29 @@ pub(crate) fn dependencies(spec: &ServiceSpec) -> Vec<String> {
         .collect()
 }
 
+/// Groups a stack's services so that each comes before all that it depends on: the order of a stop.
+pub fn waves(
+    mut services: Vec<shoal_api_types::swarm::Service>,
+) -> Vec<Vec<shoal_api_types::swarm::Service>> {
+    let mut waves = Vec::new();
+    while !services.is_empty() {
+        let needed: Vec<String> = services
+            .iter()
+            .flat_map(|service| dependencies(&service.spec))
+            .collect();
+        let free: Vec<_> = services
+            .extract_if(.., |service| !needed.contains(&service.spec.name))
+            .collect();
+        // Only a cycle leaves none free.
+        waves.push(if free.is_empty() {
+            std::mem::take(&mut services)
+        } else {
+            free
+        });
+    }
+    waves
+}
+
 /// Sorts dependencies before their dependents.
 pub(crate) fn sort_by_dependencies<T>(
     items: &mut [T],

@@ -48,7 +48,9 @@ pub(super) async fn describe(
     if kind == "build" {
         record.stack = params.get("stack").to_owned();
     }
-    if let ("volume", "backup" | "restore", Some(node)) = (kind, action, params.text("node")) {
+    if let ("volume", "backup" | "restore" | "list-files" | "read-file", Some(node))
+    | (_, "remove-unused", Some(node)) = (kind, action, params.text("node"))
+    {
         record.object = format!("{node}/{}", record.object);
     }
     if kind == "exec"

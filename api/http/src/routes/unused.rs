@@ -1,0 +1,108 @@
+//! `/shoal/unused/…`. These are no parameters of the prune routes, which an earlier release would ignore and then prune.
+
+use super::monitor::gather;
+use super::volume_data::call;
+use super::{Api, Routes};
+use crate::backends::Backends;
+use crate::connection::Origin;
+use crate::params::Params;
+use crate::remote::OtherNodes;
+use crate::reply::{self, Answer};
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::routing::{delete, get};
+use http::{Method, Uri};
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::unused::{UnusedItem, UnusedList};
+
+#[derive(Clone, Copy)]
+enum Kind {
+    Image,
+    Volume,
+    Network,
+}
+
+pub(super) fn routes() -> Routes {
+    Routes::new()
+        .route("/shoal/unused/images", get(list).layer(Extension(Kind::Image)))
+        .route(
+            "/shoal/unused/images/{id}",
+            delete(remove).layer(Extension(Kind::Image)),
+        )
+        .route("/shoal/unused/volumes", get(list).layer(Extension(Kind::Volume)))
+        .route(
+            "/shoal/unused/volumes/{id}",
+            delete(remove).layer(Extension(Kind::Volume)),
+        )
+        .route(
+            "/shoal/unused/networks",
+            get(list).layer(Extension(Kind::Network)),
+        )
+        .route(
+            "/shoal/unused/networks/{id}",
+            delete(remove).layer(Extension(Kind::Network)),
+        )
+}
+
+async fn unused(api: &Backends, kind: Kind) -> Result<Vec<String>> {
+    match kind {
+        Kind::Image => api.images.unused().await,
+        Kind::Volume => api.volumes.unused().await,
+        Kind::Network => api.networks.unused().await,
+    }
+}
+
+async fn list(
+    State(api): Api,
+    Extension(kind): Extension<Kind>,
+    Extension(origin): Extension<Origin>,
+    uri: Uri,
+    params: Params,
+) -> Answer {
+    let mut merged = UnusedList::default();
+    match gather::<UnusedList>(&api, &origin, &params, uri.path()).await? {
+        None => {
+            let ids = unused(&api, kind).await?.into_iter();
+            merged.items.extend(ids.map(|id| UnusedItem {
+                node: String::new(),
+                id,
+            }));
+        }
+        Some(found) => {
+            merged.missing = found.missing;
+            for (node, list) in found.items {
+                merged.items.extend(list.items.into_iter().map(|item| UnusedItem {
+                    node: node.clone(),
+                    ..item
+                }));
+            }
+        }
+    }
+    Ok(reply::json(&merged))
+}
+
+async fn remove(
+    State(api): Api,
+    Extension(kind): Extension<Kind>,
+    others: OtherNodes,
+    Path(id): Path<String>,
+    uri: Uri,
+    params: Params,
+) -> Answer {
+    if let Some(node) = params.text("node") {
+        drop(call(others, &node, Method::DELETE, uri.path(), Body::empty()).await?);
+        return Ok(reply::no_content());
+    }
+    if !unused(&api, kind).await?.contains(&id) {
+        return Err(
+            Error::conflict(format!("could not remove {id}: it is in use, or does not exist")).into(),
+        );
+    }
+    match kind {
+        Kind::Image => api.images.prune_one(&id).await?,
+        Kind::Volume => api.volumes.remove(&id, false).await?,
+        Kind::Network => api.networks.remove(&id).await?,
+    }
+    Ok(reply::no_content())
+}
