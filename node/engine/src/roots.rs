@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone)]
 pub struct Roots {
     images: Images,
+    pub data_root: PathBuf,
     /// The layer with the mount points that every container needs.
     skeleton: PathBuf,
     /// For temporary mount points.
@@ -20,6 +21,7 @@ impl Roots {
     pub fn new(images: Images, data_root: &Path) -> Self {
         Roots {
             images,
+            data_root: data_root.into(),
             skeleton: data_root.join("skeleton"),
             tmp: data_root.join("tmp"),
         }

@@ -84,7 +84,12 @@ impl Volumes {
 
     /// How many containers use it.
     fn users(&self, name: &str) -> usize {
-        self.table.containers_with(name).len()
+        let mounters = self
+            .table
+            .containers_with(name)
+            .into_iter()
+            .map(|user| user.mounts.container);
+        std::collections::BTreeSet::from_iter(mounters.chain(self.table.binders_of(name))).len()
     }
 
     /// With sizes, for `docker system df`. Blocks.

@@ -3,36 +3,57 @@
 use super::table::{LOCAL, VolumeTable, error};
 use crate::containers::Mounts;
 use crate::error::{Result, blocking};
+use crate::mount_journal::Key;
+use parking_lot::Mutex;
 use shoal_api_types::mount::{MountPoint, MountType};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
-use tokio::sync::Mutex;
+use tokio::time::Instant;
 
 /// How long a plugin that hangs may delay the daemon's start, for each volume.
 const RECOVERY_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
-/// How long the daemon's exit waits for plugins to unmount their volumes.
-const UNMOUNT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(20);
-const UNMOUNT_POLL_INTERVAL: std::time::Duration = std::time::Duration::from_millis(10);
 
-/// Who uses which volume now. One change at a time for each volume: a plugin may be slow.
+/// The state of each volume that was mounted.
 #[derive(Clone, Default)]
-pub struct Users {
-    by_volume: Arc<parking_lot::Mutex<BTreeMap<String, Arc<Mutex<BTreeSet<String>>>>>>,
-    /// Where plugins have put those that are mounted.
-    places: Arc<parking_lot::Mutex<BTreeMap<String, PathBuf>>>,
+pub(crate) struct Users(Arc<Mutex<BTreeMap<Key, Arc<Mounted>>>>);
+
+#[derive(Default)]
+pub(crate) struct Mounted {
+    /// With the path that each got, if it is known. A user leaves without waiting for `turn`, so that a restart's mount never
+    /// overtakes the release before it.
+    pub users: Mutex<BTreeMap<String, Option<PathBuf>>>,
+    /// One change at a time: a plugin may be slow.
+    pub turn: tokio::sync::Mutex<Retries>,
+}
+
+#[derive(Default)]
+pub(crate) struct Retries {
+    /// By the ID of the mount.
+    pub failed: BTreeMap<String, FailedUnmount>,
+    pub has_worker: bool,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct FailedUnmount {
+    pub since: Instant,
+    pub was_received: bool,
 }
 
 impl Users {
-    fn of(&self, volume: &str) -> Arc<Mutex<BTreeSet<String>>> {
-        self.by_volume.lock().entry(volume.into()).or_default().clone()
+    pub fn of(&self, volume: &Key) -> Arc<Mounted> {
+        self.0.lock().entry(volume.clone()).or_default().clone()
+    }
+
+    pub fn volumes(&self) -> Vec<Key> {
+        self.0.lock().keys().cloned().collect()
     }
 }
 
 /// Keeps volumes mounted for something other than a running container. They are released in the background.
 pub struct Lease {
     table: VolumeTable,
-    names: Vec<String>,
+    volumes: BTreeSet<Key>,
     user: String,
     /// A lease may be dropped on a thread without a runtime.
     runtime: tokio::runtime::Handle,
@@ -40,38 +61,62 @@ pub struct Lease {
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let (table, names, user) = (self.table.clone(), self.names.clone(), self.user.clone());
-        self.runtime.spawn(async move {
-            for name in names {
-                table.unmount(&name, &user).await;
-            }
-        });
+        let _runtime = self.runtime.enter();
+        for volume in &self.volumes {
+            self.table.leave(volume, &self.user);
+        }
     }
 }
 
 impl VolumeTable {
-    /// Mounts the volumes of a stopped container. `None` if all are plain directories.
-    pub async fn lease(&self, mounts: &Mounts) -> Result<Option<Lease>> {
-        self.check_unlocked(mounts)?;
-        let mut names = mounts.volumes();
-        names.retain(|name| self.needs_mount(name));
-        if names.is_empty() {
+    /// Mounts a container's volumes for access to its files. For a running one, only those whose path was lost with the
+    /// previous daemon. `None` if there is nothing to mount.
+    pub async fn lease(&self, mounts: &Mounts, is_running: bool) -> Result<Option<Lease>> {
+        let mut volumes = self.to_mount(mounts);
+        if is_running {
+            let is_known = |volume: &Key| {
+                matches!(
+                    self.users().of(volume).users.lock().get(&mounts.container),
+                    Some(Some(_))
+                )
+            };
+            volumes.retain(|volume| !is_known(volume));
+        } else {
+            self.check_unlocked(mounts)?;
+        }
+        if volumes.is_empty() {
             return Ok(None);
         }
         let lease = Lease {
             table: self.clone(),
-            names: names.into_iter().collect(),
+            volumes,
             user: crate::new_id(),
             runtime: tokio::runtime::Handle::current(),
         };
-        for name in &lease.names {
-            self.mount(name, &lease.user).await?;
+        for volume in &lease.volumes {
+            self.mount_for(volume, &lease.user).await?;
         }
         Ok(Some(lease))
     }
 
-    fn needs_mount(&self, name: &str) -> bool {
-        self.foreign().get(name).is_some() || self.driver().is_mount(name)
+    /// `None` for a plain directory. An empty `driver` is the one that the table has for the name.
+    fn key(&self, name: &str, driver: &str) -> Option<Key> {
+        match driver {
+            LOCAL => self.driver().is_mount(name).then(|| Key::new(name, LOCAL)),
+            "" => self
+                .foreign()
+                .get(name)
+                .map(|known| Key::new(name, &known.driver))
+                .or_else(|| self.key(name, LOCAL)),
+            plugin => Some(Key::new(name, plugin)),
+        }
+    }
+
+    fn to_mount(&self, mounts: &Mounts) -> BTreeSet<Key> {
+        mounts
+            .volume_points()
+            .filter_map(|point| self.key(&point.name, &point.driver))
+            .collect()
     }
 
     /// Makes the volumes of a container that starts usable. Where each is that is not where the record says. What was
@@ -80,10 +125,13 @@ impl VolumeTable {
         self.locks.launched.lock().insert(mounts.container.clone());
         self.check_unlocked(mounts)?;
         let mut places = BTreeMap::new();
-        for name in mounts.volumes() {
-            if let Some(place) = self.mount(&name, &mounts.container).await? {
-                places.insert(name, place);
+        for volume in self.to_mount(mounts) {
+            let place = self.mount_for(&volume, &mounts.container).await?;
+            // The plugin has it after all.
+            if volume.driver != LOCAL && self.get(&volume.name).is_err() {
+                self.foreign().adopt(&volume.name, &volume.driver)?;
             }
+            places.insert(volume.name, place);
         }
         Ok(places)
     }
@@ -100,128 +148,99 @@ impl VolumeTable {
 
     /// Where those of a container's volumes are that are mounted now and not where its record says.
     pub fn places(&self, mounts: &Mounts) -> BTreeMap<String, PathBuf> {
-        let places = self.users().places.lock();
-        let of = |name: String| places.get(&name).map(|place| (name, place.clone()));
-        mounts.volumes().into_iter().filter_map(of).collect()
+        let place = |volume: Key| {
+            let mounted = self.users().of(&volume);
+            let users = mounted.users.lock();
+            let place = users
+                .get(&mounts.container)
+                .into_iter()
+                .chain(users.values())
+                .flatten()
+                .next()?;
+            Some((volume.name, place.clone()))
+        };
+        self.to_mount(mounts).into_iter().filter_map(place).collect()
     }
 
-    /// For one user. `None` for a plain volume.
+    /// For one user, who calls [`VolumeTable::unmount`] also after an error. `None` for a plain volume.
     pub async fn mount(&self, name: &str, user: &str) -> Result<Option<PathBuf>> {
-        let foreign = self.foreign().get(name);
-        if foreign.is_none() && !self.driver().is_mount(name) {
-            return Ok(None);
+        match self.key(name, "") {
+            Some(volume) => self.mount_for(&volume, user).await.map(Some),
+            None => Ok(None),
         }
-        let users = self.users().of(name);
-        let mut users = users.lock().await;
-        let place = match foreign {
-            Some(known) => self.foreign().mount(name, &known.driver, user).await?,
-            None => {
-                let (driver, owned) = (self.driver().clone(), name.to_string());
-                blocking(move || driver.mount(&owned).map_err(error)).await?;
-                self.path(name)
-            }
-        };
-        users.insert(user.into());
-        self.users().places.lock().insert(name.into(), place.clone());
-        Ok(Some(place))
     }
 
-    /// `user` is over. Unmounts what nobody uses any more; a failure is only logged, there is nobody to tell.
-    pub async fn unmount(&self, name: &str, user: &str) {
-        let foreign = self.foreign().get(name);
-        if foreign.is_none() && !self.driver().is_mount(name) {
-            return;
+    /// Ends a [`VolumeTable::mount`] in the background.
+    pub fn unmount(&self, name: &str, user: &str) {
+        for volume in self.users().volumes().iter().filter(|volume| volume.name == name) {
+            self.leave(volume, user);
         }
-        let users = self.users().of(name);
-        let mut users = users.lock().await;
-        // A plugin is told once for each time it was asked.
-        let used = users.remove(user);
-        if users.is_empty() {
-            self.users().places.lock().remove(name);
+    }
+
+    async fn mount_for(&self, volume: &Key, user: &str) -> Result<PathBuf> {
+        let mounted = self.users().of(volume);
+        let mut turn = mounted.turn.lock().await;
+        let known = mounted.users.lock().get(user).cloned().flatten();
+        if let Some(place) = known {
+            return Ok(place);
         }
-        let done = match foreign {
-            Some(known) if used => self.foreign().unmount(name, &known.driver, user).await,
-            Some(_) => Ok(()),
-            None if users.is_empty() => {
-                let (driver, owned) = (self.driver().clone(), name.to_string());
-                blocking(move || driver.unmount(&owned).map_err(error)).await
-            }
-            None => Ok(()),
+        // A plugin that allows one mount at a time needs the unmounts first.
+        self.unmount_ended(volume, &mut turn, user).await;
+        let place = if volume.driver == LOCAL {
+            let (driver, name) = (self.driver().clone(), volume.name.clone());
+            blocking(move || driver.mount(&name).map_err(error)).await?;
+            self.path(&volume.name)
+        } else {
+            self.foreign().mount(volume, user).await?
         };
-        if let Err(error) = done {
-            tracing::warn!(
-                volume = name,
-                used_by = user,
-                error = error.message,
-                "could not unmount a volume"
-            );
-        }
+        turn.failed.remove(user);
+        mounted.users.lock().insert(user.into(), Some(place.clone()));
+        Ok(place)
     }
 
     /// A container's process has ended: its volumes are released in the background.
     pub fn release(&self, mounts: &Mounts) {
         self.locks.launched.lock().remove(&mounts.container);
-        let wanted = mounts.volumes();
-        if !wanted.iter().any(|name| self.needs_mount(name)) {
-            return;
-        }
-        let (table, user) = (self.clone(), mounts.container.clone());
-        tokio::spawn(async move {
-            for name in wanted {
-                table.unmount(&name, &user).await;
-            }
-        });
-    }
-
-    /// Waits until the background releases of stopped containers are done.
-    pub async fn wait_for_unmounts(&self) {
-        let volumes: Vec<_> = self.users().by_volume.lock().values().cloned().collect();
-        let unmounted = async {
-            for users in volumes {
-                while !users.lock().await.is_empty() {
-                    tokio::time::sleep(UNMOUNT_POLL_INTERVAL).await;
-                }
-            }
-        };
-        if tokio::time::timeout(UNMOUNT_TIMEOUT, unmounted).await.is_err() {
-            tracing::warn!("could not unmount all volumes before stopping the plugins");
+        for volume in self.to_mount(mounts) {
+            self.leave(&volume, &mounts.container);
         }
     }
 
-    /// A container that ran on while there was no daemon uses its volumes.
+    fn leave(&self, volume: &Key, user: &str) {
+        self.users().of(volume).users.lock().remove(user);
+        self.unmount_soon(volume);
+    }
+
+    /// Registers a container that was running under the previous daemon. All come before the first release, which would take
+    /// the others' mounts for ended ones.
     pub async fn readopt(&self, mounts: &Mounts) {
-        for name in mounts.volumes() {
-            let place = match self.foreign().get(&name) {
-                Some(known) => {
-                    let place = self.foreign().mountpoint(&name, &known.driver);
-                    tokio::time::timeout(RECOVERY_TIMEOUT, place).await.ok().flatten()
-                }
-                None if self.driver().is_mount(&name) => Some(self.path(&name)),
-                None => continue,
-            };
+        for volume in self.to_mount(mounts) {
+            let place = (volume.driver == LOCAL).then(|| self.path(&volume.name));
             self.users()
-                .of(&name)
+                .of(&volume)
+                .users
                 .lock()
-                .await
-                .insert(mounts.container.clone());
-            if let Some(place) = place {
-                self.users().places.lock().insert(name, place);
+                .insert(mounts.container.clone(), place);
+            // Earlier releases have no journal.
+            if volume.driver != LOCAL
+                && let Err(error) = self.foreign().journal.add(&volume, &mounts.container).await
+            {
+                tracing::warn!(volume = volume.name, %error, "could not save the mount of a volume");
             }
         }
     }
 
-    /// After every container is known: what is mounted and used by nobody was left by a daemon that was killed.
-    pub async fn sweep(&self) {
-        for volume in self.driver().list() {
-            if self.driver().is_mount(&volume.name) && self.users().of(&volume.name).lock().await.is_empty() {
-                let (driver, owned) = (self.driver().clone(), volume.name.clone());
-                if let Err(error) = blocking(move || driver.unmount(&owned).map_err(error)).await {
-                    tracing::warn!(
-                        volume = volume.name,
-                        error = error.message,
-                        "could not unmount an unused volume"
-                    );
-                }
+    /// Queries plugins for the paths of a readopted container's volumes.
+    pub async fn locate(&self, mounts: &Mounts) {
+        for volume in self.to_mount(mounts) {
+            if volume.driver != LOCAL {
+                let place = self.foreign().mountpoint(&volume.name, &volume.driver);
+                let place = tokio::time::timeout(RECOVERY_TIMEOUT, place).await.ok().flatten();
+                self.users()
+                    .of(&volume)
+                    .users
+                    .lock()
+                    .insert(mounts.container.clone(), place);
             }
         }
     }

@@ -2,7 +2,9 @@
 //! down here, as Docker does.
 
 use crate::error::{Error, Result, blocking, failed, io};
+use crate::mount_journal::{Journal, Key};
 use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shoal_node_drivers_plugins::{self as plugins, Call, Hold, Plugin, Plugins};
 use shoal_node_os::file;
@@ -81,14 +83,24 @@ pub struct Foreign {
     known: Arc<Mutex<BTreeMap<String, Known>>>,
     /// A managed plugin is in use while a volume of it exists.
     holds: Arc<Mutex<Vec<Hold>>>,
+    pub(crate) journal: Journal,
+}
+
+/// A failed `Unmount`.
+pub(crate) struct NotUnmounted {
+    pub error: Error,
+    /// The plugin got the request, and may have lowered its count of mounts.
+    pub was_received: bool,
 }
 
 impl Foreign {
     pub fn open(root: &Path, plugins: Plugins) -> Result<Foreign> {
-        let known = read(&root.join(FILE)).map_err(io("read", root.join(FILE).display()))?;
+        let known: BTreeMap<String, Known> =
+            read(&root.join(FILE)).map_err(io("read", root.join(FILE).display()))?;
         Ok(Foreign {
             holds: Arc::new(Mutex::new(holds(&plugins, &known))),
             plugins,
+            journal: Journal::open(root),
             root: root.into(),
             known: Arc::new(Mutex::new(known)),
         })
@@ -112,7 +124,7 @@ impl Foreign {
     pub async fn lookup(&self, name: &str) -> Result<Option<Known>> {
         if let Some(known) = self.get(name) {
             let lost = match self.plugin(&known.driver).await {
-                Ok(plugin) => matches!(get(&plugin, name).await, Ok(None)),
+                Ok(plugin) => has_lost(&plugin, name).await,
                 Err(_) => false,
             };
             if !lost {
@@ -172,26 +184,44 @@ impl Foreign {
         self.change(|all| all.remove(name))
     }
 
-    /// Where its files are from now on.
-    pub async fn mount(&self, name: &str, driver: &str, id: &str) -> Result<PathBuf> {
+    /// Returns where its files are. After an error the journal has the mount if the plugin may count it.
+    pub(crate) async fn mount(&self, volume: &Key, id: &str) -> Result<PathBuf> {
+        let Key { name, driver } = volume;
         let plugin = self.plugin_within(driver, BOOT).await?;
         let which = serde_json::json!({"Name": name, "ID": id});
-        let answer = ask(&plugin, "Mount", &which, LONG).await;
+        // Some plugins refuse an ID that they still count.
+        let mut is_counted = self.journal.ids(volume).contains(id);
+        if is_counted {
+            match ask(&plugin, "Unmount", &which, SHORT).await {
+                Ok(_) => is_counted = false,
+                Err(error) => tracing::warn!(
+                    volume = name,
+                    used_by = id,
+                    error = error.message,
+                    "could not unmount a volume"
+                ),
+            }
+        }
+        if let Err(error) = self.journal.add(volume, id).await {
+            self.journal.remove(volume, id).await;
+            return Err(error);
+        }
+        let answer = plugin
+            .call::<_, Answer>(&format!("{INTERFACE}.Mount"), &which, LONG)
+            .await;
+        is_counted |= matches!(answer, Err(plugins::Error::TimedOut { .. }));
+        let answer = accepted(answer);
+        if answer.is_err() && !is_counted {
+            self.journal.remove(volume, id).await;
+        }
         let answer =
             answer.map_err(|e| Error::system(format!("error while mounting volume '': {}", e.message)))?;
-        let place = match answer.mountpoint {
-            Some(path) if path.starts_with('/') => host_path(plugin.clone(), path).await,
+        match answer.mountpoint {
+            Some(path) if path.starts_with('/') => host_path(plugin, path).await,
             other => Err(Error::system(format!(
                 "error while mounting volume '': plugin {driver:?} has mounted it at {other:?}, which is not a valid path"
             ))),
-        };
-        // The plugin counts this mount, and the caller releases only those that have succeeded.
-        if place.is_err()
-            && let Err(error) = ask(&plugin, "Unmount", &which, LOOK).await
-        {
-            tracing::warn!(volume = name, error = error.message, "could not unmount a volume");
         }
-        place
     }
 
     /// Where a volume that is mounted is on the host.
@@ -204,10 +234,21 @@ impl Foreign {
         host_path(plugin, seen.mountpoint).await.ok()
     }
 
-    pub async fn unmount(&self, name: &str, driver: &str, id: &str) -> Result<()> {
-        let plugin = self.plugin(driver).await?;
-        let which = serde_json::json!({"Name": name, "ID": id});
-        ask(&plugin, "Unmount", &which, SHORT).await.map(drop)
+    /// One attempt, which does not wait for an absent plugin.
+    pub(crate) async fn unmount(&self, volume: &Key, id: &str) -> Result<(), NotUnmounted> {
+        let plugin = self.plugin(&volume.driver).await;
+        let plugin = plugin.map_err(|error| NotUnmounted {
+            error,
+            was_received: false,
+        })?;
+        let which = serde_json::json!({"Name": volume.name, "ID": id});
+        let answer = plugin
+            .call::<_, Answer>(&format!("{INTERFACE}.Unmount"), &which, LOOK)
+            .await;
+        let was_received = !matches!(answer, Err(plugins::Error::Unreachable { .. }));
+        accepted(answer).map_err(|error| NotUnmounted { error, was_received })?;
+        self.journal.remove(volume, id).await;
+        Ok(())
     }
 
     /// What the plugin says of it; `None` if it does not answer or does not know it.
@@ -319,10 +360,10 @@ impl Foreign {
     }
 }
 
-fn read(path: &Path) -> std::io::Result<BTreeMap<String, Known>> {
+pub(crate) fn read<T: DeserializeOwned + Default>(path: &Path) -> std::io::Result<T> {
     match file::read(path, FILE_BYTES_MAX)? {
         Some(text) => Ok(serde_json::from_slice(&text)?),
-        None => Ok(BTreeMap::new()),
+        None => Ok(T::default()),
     }
 }
 
@@ -356,13 +397,39 @@ async fn get(plugin: &Plugin, name: &str) -> plugins::Result<Option<Seen>> {
     }
 }
 
+/// `Get` also fails while a plugin cannot reach its storage, so its list must confirm the loss. Otherwise the next container
+/// would get a new local volume of that name.
+async fn has_lost(plugin: &Plugin, name: &str) -> bool {
+    if !matches!(get(plugin, name).await, Ok(None)) {
+        return false;
+    }
+    match plugin
+        .call::<_, Answer>(&format!("{INTERFACE}.List"), &serde_json::json!({}), LOOK)
+        .await
+    {
+        Ok(answer) => {
+            answer.err.is_none_or(|why| why.is_empty())
+                && !answer.volumes.iter().flatten().any(|seen| seen.name == name)
+        }
+        // It cannot list at all.
+        Err(error) => matches!(
+            error,
+            plugins::Error::Refused {
+                status: 404 | 501,
+                ..
+            }
+        ),
+    }
+}
+
 /// A call whose answer carries no `Err`.
 async fn ask(plugin: &Plugin, method: &str, request: &serde_json::Value, call: Call) -> Result<Answer> {
     let method = format!("{INTERFACE}.{method}");
-    let answer: Answer = plugin
-        .call(&method, request, call)
-        .await
-        .map_err(Error::internal)?;
+    accepted(plugin.call(&method, request, call).await)
+}
+
+fn accepted(answer: plugins::Result<Answer>) -> Result<Answer> {
+    let answer = answer.map_err(Error::internal)?;
     match answer.err.as_deref() {
         None | Some("") => Ok(answer),
         Some(why) => Err(Error::new(shoal_api_backend::Class::System, why)),

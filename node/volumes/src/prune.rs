@@ -71,6 +71,7 @@ impl Volumes {
         !self.table.is_locked(name)
             && !self.table.sessions.is_active(name)
             && self.table.users_of(name, "").is_empty()
+            && self.table.binders_of(name).is_empty()
     }
 
     /// Anonymous volumes need no manager: a full disk may be what cost the quorum.

@@ -1,6 +1,7 @@
 //! The volumes that there are, and who uses them. Only this makes and removes volumes, one change at a time.
 
 use super::locks::Locks;
+use super::mount_journal::Key;
 use super::mounted::Users;
 use super::plugin::{Foreign, Known};
 use super::transfer::Sessions;
@@ -248,7 +249,16 @@ impl VolumeTable {
 
     /// Removes it unless somebody other than `except` uses it.
     pub async fn remove_unused(&self, name: &str, except: &str) -> Result<()> {
-        let unused = || match self.users_of(name, except) {
+        let users = || {
+            let mut users = self.users_of(name, except);
+            for id in self.binders_of(name) {
+                if id != except && !users.contains(&id) {
+                    users.push(id);
+                }
+            }
+            users
+        };
+        let unused = || match users() {
             users if users.is_empty() => Ok(()),
             users => Err(Error::conflict(format!(
                 "remove {name}: volume is in use - [{}]",
@@ -258,6 +268,10 @@ impl VolumeTable {
         unused()?;
         // Not under the lock: a plugin may take a minute to answer.
         let found = self.find(name).await?;
+        // A plugin refuses to remove a volume that it counts as mounted.
+        if found.driver != LOCAL {
+            self.unmount_unused(&Key::new(name, &found.driver)).await;
+        }
         let _turn = self.changing.lock().await;
         unused()?;
         let volume = self.get(name).unwrap_or(found);

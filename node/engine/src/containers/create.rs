@@ -202,6 +202,7 @@ impl Creator {
         self.registry.insert(spawn(&self.actors, stored));
         self.volumes.forget_pending(id);
         self.actors.events.publish("container", "create", id, attributes);
+        warnings.extend(resolved.warnings);
         warnings.dedup();
         Ok(CreateResponse {
             id: id.into(),

@@ -10,6 +10,8 @@ use crate::volumes::{Fill, LOCAL, VolumeRequest, VolumeTable};
 use shoal_api_types::container::{Config, HostConfig};
 use shoal_api_types::mount::{Mount, MountPoint, MountType};
 use shoal_node_core_host::binds::{self, Bind};
+use shoal_node_core_host::docker_paths::Source;
+use shoal_node_volumes::bind_source;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
@@ -20,6 +22,7 @@ pub struct Resolved {
     /// Volumes to be filled from the image.
     pub fill: Vec<Fill>,
     pub made: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 pub async fn resolve(
@@ -71,15 +74,23 @@ struct Resolver<'a> {
     read_only_non_recursive: bool,
 }
 
-fn check_bind_source(mount: &Mount) -> Result<()> {
+fn check_bind_source(mount: &Mount, data_root: &Path) -> Result<()> {
     let source = binds::clean(&mount.source);
+    let (path, hint) = match bind_source(&source, mount.read_only, data_root) {
+        Source::Redirected(ours) => (ours, String::new()),
+        Source::Misleading(warning) => (source.as_str().into(), format!("; {warning}")),
+        Source::Unrelated => (source.as_str().into(), String::new()),
+    };
     let is_created = mount
         .bind_options
         .as_ref()
         .is_some_and(|options| options.create_mountpoint);
-    match Path::new(&source).try_exists() {
+    match path.try_exists() {
         Err(e) => Err(bad(mount, format!("stat {source}: {e}"))),
-        Ok(false) if !is_created => Err(bad(mount, format!("bind source path does not exist: {source}"))),
+        Ok(false) if !is_created => Err(bad(
+            mount,
+            format!("bind source path does not exist: {source}{hint}"),
+        )),
         Ok(_) => Ok(()),
     }
 }
@@ -96,7 +107,7 @@ impl Resolver<'_> {
         for mount in host.mounts.iter() {
             check(mount)?;
             if mount.kind == MountType::Bind {
-                check_bind_source(mount)?;
+                check_bind_source(mount, &self.creator.roots.data_root)?;
             }
         }
         for from in host.volumes_from.iter() {
@@ -148,7 +159,32 @@ impl Resolver<'_> {
                 }
             }
         }
+        self.redirect_binds();
         Ok(())
+    }
+
+    /// Runs last: a bind may name a volume that this container has created.
+    fn redirect_binds(&mut self) {
+        for mount in self
+            .out
+            .mounts
+            .iter_mut()
+            .filter(|m| m.point.kind == MountType::Bind)
+        {
+            match bind_source(
+                &binds::clean(&mount.point.source),
+                !mount.point.rw,
+                &self.creator.roots.data_root,
+            ) {
+                Source::Unrelated => {}
+                Source::Redirected(ours) => mount.redirect(&ours),
+                Source::Misleading(warning) => {
+                    // No client reads the warnings of a task or a pod.
+                    tracing::warn!(id = self.id, "{warning}");
+                    self.out.warnings.push(warning);
+                }
+            }
+        }
     }
 
     fn claim(&mut self, destination: &str) -> Result<()> {

@@ -26,6 +26,9 @@ impl Containers {
         for mut stored in all {
             stored.record.follow_volumes(actors.volumes());
             stored.record.inherit(&self.creator.checks.defaults);
+            if stored.run.state.phase.is_live() {
+                actors.volumes().readopt(&stored.record.mount_points()).await;
+            }
             let (id, name) = (stored.record.id.clone(), stored.record.name.clone());
             if let Err(error) = registry.reserve(&name, &id) {
                 tracing::error!(%id, %name, %error, "duplicate container name; using the ID as this container's name");
@@ -127,6 +130,11 @@ fn read(root: &Path, tmp: &Path) -> Result<Vec<Stored>> {
         .map_err(io("list", root.display()))?
         .flatten()
     {
+        // Log shippers that bind this directory keep files of their own in it.
+        let name = entry.file_name();
+        if name.len() != 64 || !name.as_encoded_bytes().iter().all(u8::is_ascii_hexdigit) {
+            continue;
+        }
         let dir = entry.path();
         match Record::load(&dir) {
             Ok(Some(record)) if entry.file_name().to_str() == Some(&record.id) => {

@@ -1,20 +1,22 @@
 //! What a container's record says about mounts, as the specification wants it. Missing directories of `-v` are made.
 
 use super::rights::Confinement;
-use crate::error::{Result, invalid, io};
+use crate::error::{Result, invalid, io, system};
 use crate::roots::Roots;
 use crate::state::{MountRecord, Record};
 use crate::volumes::subpath;
 use shoal_api_types::mount::MountType;
 use shoal_node_core_host::binds;
+use shoal_node_core_host::docker_paths::Source;
 use shoal_node_core_host::ocispec::{Mount, ReadOnly};
 use shoal_node_core_host::subids::IdMap;
+use shoal_node_volumes::bind_source;
 use std::collections::BTreeMap;
 use std::os::fd::OwnedFd;
 use std::os::unix::fs::{DirBuilderExt, chown};
 use std::path::{Path, PathBuf};
 
-/// What becomes of a bind whose source is not there and must not be made: a disk that is not mounted, say.
+/// The treatment of a mount whose source is absent and must not be created: a disk or a volume that is not mounted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
     /// As for a start: nothing may run on an empty directory in the disk's place.
@@ -34,12 +36,20 @@ pub fn mounts(
     let mut out = Vec::with_capacity(record.mounts.len() + record.host.tmpfs.len());
     let mut table = None;
     for mount in &record.mounts {
+        let mount = &redirected(mount, &roots.data_root);
         // A plugin's volume that is not mounted is nowhere.
         if mount.point.kind == MountType::Volume
             && mount.point.source.is_empty()
             && !places.contains_key(&mount.point.name)
         {
-            continue;
+            if missing == Missing::LeftOut {
+                continue;
+            }
+            let point = &mount.point;
+            return Err(system(format!(
+                "could not mount volume {} at {}: driver {:?} has not provided it",
+                point.name, point.destination, point.driver
+            )));
         }
         if mount.point.kind == MountType::Bind && !Path::new(&mount.point.source).exists() {
             let source = &mount.point.source;
@@ -66,6 +76,17 @@ pub fn mounts(
         });
     }
     Ok(out)
+}
+
+/// Docker's data may have been removed since the container was created.
+fn redirected(mount: &MountRecord, data_root: &Path) -> MountRecord {
+    let mut mount = mount.clone();
+    if mount.point.kind == MountType::Bind
+        && let Source::Redirected(ours) = bind_source(&mount.point.source, !mount.point.rw, data_root)
+    {
+        mount.redirect(&ours);
+    }
+    mount
 }
 
 /// A bind of `--mount` is of what is there, unless it says that its source may be made; one of `-v` makes it.

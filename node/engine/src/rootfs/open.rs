@@ -47,9 +47,13 @@ impl Files {
         if seen.gone {
             return Err(no_such_container(handle.id()));
         }
-        let lease = match show == Show::All && !seen.phase().is_live() {
-            true => self.volumes.lease(&seen.record.mount_points()).await?,
-            false => None,
+        let lease = match show {
+            Show::All => {
+                self.volumes
+                    .lease(&seen.record.mount_points(), seen.phase().is_live())
+                    .await?
+            }
+            Show::RootOnly => None,
         };
         blocking(move || {
             let record = seen.record.clone();

@@ -95,6 +95,17 @@ pub struct MountRecord {
     pub tmpfs: Vec<String>,
 }
 
+impl MountRecord {
+    /// Points a bind of Docker's data root at a path in ours.
+    pub(crate) fn redirect(&mut self, ours: &Path) {
+        self.point.source = ours.display().to_string();
+        // A private copy would keep volumes mounted that the host has unmounted.
+        if self.point.propagation.ends_with("private") {
+            (self.point.propagation, self.propagation_preferred) = ("rslave".into(), true);
+        }
+    }
+}
+
 /// Changes as the container lives. Survives the daemon; the exit itself is durable in the shim's own file.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]

@@ -2,7 +2,7 @@
 
 use super::view::View;
 use crate::blocking::blocking;
-use crate::error::{Result, failed, invalid};
+use crate::error::{Result, failed, invalid, system};
 use rustix::fs::OFlags;
 use shoal_node_drivers_shim::Rootfs;
 use shoal_node_os::layers::Layers;
@@ -31,18 +31,16 @@ pub async fn fill(table: &VolumeTable, rootfs: &Rootfs, wanted: &[Fill], tmp: Pa
     }
     // Each by where its files are; one that is only there while it is used is mounted for this.
     let user = format!("fill-{}", crate::ids::short(&crate::ids::new()));
+    let release = || wanted.iter().for_each(|fill| table.unmount(&fill.volume, &user));
     let mut places = Vec::new();
     for fill in &wanted {
         let name = &fill.volume;
         match table.mount(name, &user).await {
             Ok(place) => places.push((place.unwrap_or_else(|| table.path(name)), fill.clone())),
-            // The container's start says why, as in Docker.
+            // If the start then succeeded, the volume would stay without the image's files.
             Err(error) => {
-                tracing::debug!(
-                    volume = name,
-                    error = error.message,
-                    "could not copy the image's files into a volume"
-                );
+                release();
+                return Err(system(format!("failed to populate volume: {}", error.message)));
             }
         }
     }
@@ -76,9 +74,7 @@ pub async fn fill(table: &VolumeTable, rootfs: &Rootfs, wanted: &[Fill], tmp: Pa
         Ok(())
     })
     .await;
-    for fill in &wanted {
-        table.unmount(&fill.volume, &user).await;
-    }
+    release();
     filled
 }
 

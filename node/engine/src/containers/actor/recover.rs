@@ -32,10 +32,6 @@ impl Actor {
             self.found_nothing().await;
             return;
         }
-        if live {
-            // It used them when this was written; what has ended since lets go of them like any other.
-            self.services.volumes().readopt(&self.record.mount_points()).await;
-        }
         match Shim::adopt(&self.run_dir, &exit_file).await {
             // Held before its exec: the daemon died while it started this one, and nobody was told that it ran.
             Ok(Found::Running {
@@ -50,6 +46,7 @@ impl Actor {
                 shim, running, execs, ..
             }) => {
                 let pid = i32::try_from(running.pid).unwrap_or(0);
+                self.services.volumes().locate(&self.record.mount_points()).await;
                 self.restore_beacon(&shim).await;
                 let sockets = stored_fds::restore(&shim, &self.record.id, stored_fds::RESOLVER).await;
                 self.services.networks().readopt(
