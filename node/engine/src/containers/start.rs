@@ -13,6 +13,7 @@ impl Containers {
         if !view.phase().is_live() {
             // The launch checks this too, but would record the refusal as a failed start.
             self.actors.starter.preparer.task_leases.for_start(&view.record)?;
+            self.actors.starter.preparer.task_files.for_start(&view.record)?;
         }
         match handle.ask(Input::Start).await? {
             Ok(()) => Ok(()),

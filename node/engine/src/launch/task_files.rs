@@ -1,8 +1,8 @@
 //! Files that containers of services' tasks are given when they start: secrets and configs. They are held in memory from
 //! the moment that the start is asked for until it is done, and never written to a disk.
 
-use crate::error::{Result, invalid};
-use crate::state::Record;
+use crate::error::{Result, conflict, invalid};
+use crate::state::{Owner, Record};
 use parking_lot::Mutex;
 use shoal_node_core_host::ocispec::Mount;
 use shoal_node_core_host::subids::{Extent, IdMap};
@@ -31,8 +31,21 @@ impl TaskFiles {
     }
 
     pub(crate) fn mounts(&self, record: &Record, ids: Option<&IdMap>) -> Result<Vec<Mount>> {
-        let files = self.0.lock().get(&record.name).cloned().unwrap_or_default();
-        files.iter().map(|file| file_mount(file, ids)).collect()
+        self.for_start(record)?
+            .iter()
+            .map(|file| file_mount(file, ids))
+            .collect()
+    }
+
+    /// Refuses a task's start that does not come from its service: it would lack these files.
+    pub(crate) fn for_start(&self, record: &Record) -> Result<Arc<Vec<TaskFile>>> {
+        match self.0.lock().get(&record.name) {
+            None if record.owner() == Owner::Cluster => Err(conflict(format!(
+                "cannot start container {}: only its service can, which provides its secrets and configs",
+                record.name
+            ))),
+            files => Ok(files.cloned().unwrap_or_default()),
+        }
     }
 }
 
@@ -97,6 +110,11 @@ mod tests {
         assert_eq!(mounts[0].destination(), "/run/secrets/a");
         drop(supplied);
         assert!(table.mounts(&record, None).unwrap().is_empty());
+        let task = Record {
+            of_task: true,
+            ..record
+        };
+        assert!(table.mounts(&task, None).is_err());
     }
 
     #[test]
