@@ -83,19 +83,25 @@ impl Engine {
         })
         .await?;
         engine._collecting = Some(engine.images.collect_images(engine.system.settings.clone()));
+        // The previous daemon was killed, or had the option on.
+        engine.stop_unless_live_restore().await;
         engine.containers.follow_networks().await;
         engine.containers.boot().await;
         Ok(engine)
     }
 
-    /// The daemon goes down. Containers run on with `live-restore`; without it they are stopped, all at once.
-    pub async fn shutdown(&self) {
+    async fn stop_unless_live_restore(&self) {
         let live = self.system.live();
         if !live.live_restore {
             self.containers
                 .stop_all(u64::try_from(live.shutdown_timeout).ok())
                 .await;
         }
+    }
+
+    /// The daemon goes down. Containers run on with `live-restore`; without it they are stopped, all at once.
+    pub async fn shutdown(&self) {
+        self.stop_unless_live_restore().await;
         self.containers.save_states().await;
         self.containers.actors.networks().wait_for_plugins().await;
         if let Err(error) = self.images.store().sync_layers().await {
@@ -251,6 +257,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
             defaults: config.defaults.clone(),
             cdi_dirs: config.cdi_dirs.clone(),
             tmp: home.tmp(),
+            init: preparer.init.program.clone(),
         }),
         dir: step_dir,
     }));

@@ -87,6 +87,7 @@ pub(super) async fn run(
         insecure: instruction.insecure,
         devices: Vec::from_iter(instruction.devices.iter().map(|device| device.name.clone())),
         hide_hostname: !setting.classic,
+        is_container: setting.classic,
     };
     let (sender, mut output) = mpsc::channel(OUTPUT_MAX);
     let written = async {

@@ -28,6 +28,8 @@ pub struct Process {
     pub devices: Vec<String>,
     /// No `HOSTNAME` variable is added, and `/etc/hostname` is the root's own file.
     pub hide_hostname: bool,
+    /// The daemon's default runtime, init and cgroup namespace apply, as in the classic builder.
+    pub is_container: bool,
 }
 
 /// The directories of an overlay. Only the process's own changes reach `upper`: no mount point, and not `/etc/hosts`.

@@ -2,9 +2,28 @@
 
 use super::validate::Checks;
 use shoal_api_types::Dict;
-use shoal_api_types::container::HostConfig;
+use shoal_api_types::container::{HostConfig, LogConfig};
 
 impl Checks {
+    /// Adds the daemon's options that the container does not set: all for its default driver, and those of the cache for any.
+    pub fn log_config(&self, given: &LogConfig) -> LogConfig {
+        let mut log = given.clone();
+        if log.kind.is_empty() {
+            log.kind.clone_from(&self.defaults.log_driver);
+        }
+        if log.config.is_nil() {
+            log.config = Dict::new();
+        }
+        for (key, value) in &self.defaults.log_opts {
+            let applies =
+                log.kind == self.defaults.log_driver || crate::logging::CACHE_OPTIONS.contains(&key.as_str());
+            if applies && !log.config.contains_key(key) {
+                log.config.insert(key.clone(), value.clone());
+            }
+        }
+        log
+    }
+
     /// Fills in what Docker shows for what was left out.
     pub fn complete(&self, host: &mut HostConfig) {
         let live = self.settings.get();
@@ -28,20 +47,7 @@ impl Checks {
         if host.shm_size == 0 {
             host.shm_size = live.shm_bytes;
         }
-        if host.log_config.kind.is_empty() {
-            host.log_config.kind = self.defaults.log_driver.clone();
-        }
-        if host.log_config.config.is_nil() {
-            host.log_config.config = Dict::new();
-        }
-        if host.log_config.kind == self.defaults.log_driver {
-            // The daemon's options are for its own driver, each unless the container has its own.
-            for (key, value) in &self.defaults.log_opts {
-                if !host.log_config.config.contains_key(key) {
-                    host.log_config.config.insert(key.clone(), value.clone());
-                }
-            }
-        }
+        host.log_config = self.log_config(&host.log_config);
         if host.restart_policy.name.is_empty() {
             host.restart_policy.name = "no".into();
         }

@@ -156,13 +156,8 @@ impl Checks {
     }
 
     fn log(&self, host: &HostConfig) -> Result<()> {
-        let log = &host.log_config;
-        let driver = if log.kind.is_empty() {
-            &self.defaults.log_driver
-        } else {
-            &log.kind
-        };
-        crate::logging::check(driver, &log.config.clone().into_map())
+        let log = self.log_config(&host.log_config);
+        crate::logging::check(&log.kind, &log.config.into_map())
     }
 }
 

@@ -74,7 +74,7 @@ impl Confinement {
         Ok(Rights {
             user,
             caps,
-            no_new_privileges: !privileged && seccomp::no_new_privileges(&host.security_opt),
+            no_new_privileges: seccomp::no_new_privileges(&host.security_opt),
             // A privileged exec gets all capabilities, and stays in the profile of its container.
             apparmor: self.apparmor(record),
             rlimits,

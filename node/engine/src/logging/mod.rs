@@ -143,16 +143,18 @@ fn about(record: &Record) -> Result<About, String> {
     })
 }
 
+pub const CACHE_OPTIONS: [&str; 4] = [
+    "cache-disabled",
+    "cache-max-size",
+    "cache-max-file",
+    "cache-compress",
+];
+
 /// `Info` in the calls to a log plugin.
 fn plugin_info(record: &Record) -> Value {
     // These size the local file, and plugins such as Loki's refuse options that they do not know.
     let mut options = record.host.log_config.config.clone();
-    for key in [
-        "cache-disabled",
-        "cache-max-size",
-        "cache-max-file",
-        "cache-compress",
-    ] {
+    for key in CACHE_OPTIONS {
         options.remove(key);
     }
     json!({

@@ -48,6 +48,8 @@ pub(crate) struct Preparer {
     pub cdi_dirs: Vec<PathBuf>,
     /// On the file system of the layers; emptied when a daemon starts.
     pub tmp: PathBuf,
+    /// The program of `--init`.
+    pub init: PathBuf,
 }
 
 impl Preparer {
@@ -77,7 +79,7 @@ impl Preparer {
             true => &["no-new-privileges"],
             false => &[],
         };
-        let host = HostConfig {
+        let mut host = HostConfig {
             network_mode: mode.to_owned(),
             extra_hosts: Vec::from_iter(hosts).into(),
             dns: self.defaults.dns.clone().into(),
@@ -92,6 +94,11 @@ impl Preparer {
             },
             ..HostConfig::default()
         };
+        if step.is_container {
+            let live = self.settings.get();
+            host.runtime.clone_from(&live.default_runtime);
+            host.cgroupns_mode.clone_from(&live.cgroupns_mode);
+        }
         let hostname = match sandbox.hostname.as_str() {
             "" => ids::short(id),
             hostname => hostname,
@@ -148,7 +155,8 @@ impl Preparer {
         let rootfs = self.with_points(rootfs, &layers, &step, &granted, &record.id)?;
         let confinement = &self.confinement;
         let rights = confinement.rights(record, &Source::Layers(layers), &step.user, false)?;
-        let filter = confinement.filter(record, &rights.caps, true)?;
+        let runtime = crate::runtimes::find(&self.settings.get(), &record.host.runtime)?;
+        let filter = confinement.filter(record, &rights.caps, runtime.is_none())?;
         let ids = confinement.ids(record)?;
         let mut mounts = step
             .mounts
@@ -183,7 +191,7 @@ impl Preparer {
             stdin: Stdin::default(),
             run_dir: dir.to_owned(),
             exit_file: dir.join(EXIT),
-            runtime: None,
+            runtime,
             tied: true,
             lease: None,
             held: Vec::new(),
@@ -204,6 +212,9 @@ impl Preparer {
             .map(|(point, is_dir)| (point.to_owned(), is_dir))
             .into();
         points.retain(|(point, _)| !step.hide_hostname || point != HOSTNAME_FILE);
+        if step.is_container && self.defaults.init {
+            points.push((ocispec::INIT.to_owned(), false));
+        }
         for mount in &step.mounts {
             points.push((mount.target.clone(), is_dir(mount)?));
         }
@@ -251,6 +262,7 @@ impl Preparer {
                 ..ocispec::Process::default()
             },
             hostname: hostname.clone(),
+            init: (step.is_container && self.defaults.init).then(|| self.init.clone()),
             privileged: step.insecure,
             namespaces: launch::namespaces(&self.registry, &self.confinement, record, network)?,
             shm: Shm::Own {

@@ -54,8 +54,8 @@ impl Actor {
                 self.record.name, found.name
             )));
         }
-        if known {
-            // As in Docker, a stopped container keeps the settings of its first connect.
+        if known && found.driver != Driver::Overlay {
+            // As in Docker, a stopped container keeps the settings of its first connect, except on an overlay network.
             return Ok(());
         }
         let mut record = (*self.record).clone();
