@@ -77,7 +77,16 @@ async fn get(program: &str, server: &str) -> Result<Vec<u8>, String> {
 
 fn read(answer: &[u8], server: &str) -> Result<AuthConfig, String> {
     let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
-    let (Some(user), Some(secret)) = (answer["Username"].as_str(), answer["Secret"].as_str()) else {
+    // In any letter case, as Go reads it.
+    let field = |name: &str| {
+        answer
+            .as_object()?
+            .iter()
+            .find(|(key, _)| key.eq_ignore_ascii_case(name))?
+            .1
+            .as_str()
+    };
+    let (Some(user), Some(secret)) = (field("Username"), field("Secret")) else {
         return Err("its output is not JSON with Username and Secret".into());
     };
     let mut login = AuthConfig {

@@ -129,7 +129,7 @@ fn read(path: &Path, json: bool) -> std::result::Result<Option<Address>, String>
         .map_err(|e| e.to_string())?;
     let text = shoal_api_types::text::decode(bytes).map_err(|e| e.to_string())?;
     let description = if json {
-        serde_json::from_str(&text).map_err(|e| e.to_string())?
+        shoal_api_types::decode(text.as_bytes()).map_err(|e| e.to_string())?
     } else {
         Description {
             addr: text.trim().to_owned(),

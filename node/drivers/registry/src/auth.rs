@@ -179,7 +179,7 @@ impl Authorizer {
             };
             return Err(refusal.error(&self.purpose));
         }
-        let token: Token = serde_json::from_slice(&text)
+        let token: Token = shoal_api_types::decode(&text)
             .map_err(|e| Error::Unreachable(format!("the token server {realm} returned no token: {e}")))?;
         if let (Some(identity), false) = (&self.identity, token.refresh_token.is_empty()) {
             *identity.lock() = token.refresh_token;

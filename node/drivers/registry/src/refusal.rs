@@ -72,7 +72,7 @@ impl Refusal {
                 }
             }
         }
-        let answer: Answer = serde_json::from_slice(body).unwrap_or_default();
+        let answer: Answer = shoal_api_types::decode(body).unwrap_or_default();
         if let Some(item) = answer.errors.first() {
             let code = item.code.as_str().unwrap_or_default().to_ascii_uppercase();
             return of(&code, &item.message);

@@ -86,7 +86,7 @@ pub async fn search(
             )));
         }
         let text = body::small(response.into_body(), ANSWER_MAX, config.idle_timeout).await?;
-        let answer: Answer = serde_json::from_slice(&text)
+        let answer: Answer = shoal_api_types::decode(&text)
             .map_err(|e| Error::Unreachable(format!("error decoding registry search results: {e}")))?;
         return Ok(answer.results);
     }

@@ -257,7 +257,7 @@ impl Session {
         let uri = self.uri(&format!("/v2/{}/tags/list", self.name.path()))?;
         let (first, mut all) = (self.get(uri.clone(), HeaderMap::new()).await?, Vec::new());
         self.read_pages(uri, first, TAG_PAGES_MAX, |text| {
-            let page: Page = serde_json::from_slice(&text)
+            let page: Page = shoal_api_types::decode(&text)
                 .map_err(|e| Error::Corrupt(format!("the registry's list of tags cannot be read: {e}")))?;
             all.extend(page.tags.unwrap_or_default());
             Ok(())

@@ -3,4 +3,4 @@
 mod until;
 
 pub(crate) use shoal_node_core_host::patterns::Patterns;
-pub(crate) use until::until;
+pub(crate) use until::{earliest_until, until};

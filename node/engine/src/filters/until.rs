@@ -8,17 +8,22 @@ use shoal_node_core_host::lifecycle::Time;
 
 /// `until=`: a point in time, or a duration back from now (`24h`).
 pub(crate) fn until(filters: &Filters) -> Result<Option<Time>> {
-    let mut values = filters.get("until");
-    let Some(text) = values.next() else {
-        return Ok(None);
-    };
-    if values.next().is_some() {
+    if filters.get("until").count() > 1 {
         return Err(invalid("more than one until filter specified"));
     }
+    earliest_until(filters)
+}
+
+/// For a list, which accepts several and applies all.
+pub(crate) fn earliest_until(filters: &Filters) -> Result<Option<Time>> {
+    let all = filters.get("until").map(parse).collect::<Result<Vec<_>>>()?;
+    Ok(all.into_iter().min_by_key(|at| at.0))
+}
+
+fn parse(text: &str) -> Result<Time> {
     let offset = chrono::Local::now().offset().local_minus_utc();
     let at = point_in_time(text, clock::now(), offset);
-    at.map(Some)
-        .ok_or_else(|| invalid(format!("failed to parse value as time or duration: {text:?}")))
+    at.ok_or_else(|| invalid(format!("failed to parse value as time or duration: {text:?}")))
 }
 
 /// Parses a duration before `now`, Unix seconds, or a date whose time and zone may be left out (`2024-05-01T13:10`).

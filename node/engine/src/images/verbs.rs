@@ -46,14 +46,17 @@ impl ImagesService {
         let (filters, shared, manifests) = (&options.filters, options.shared_size, options.manifests);
         let bad = |v: String| invalid(format!("invalid filter 'dangling=[{v}]'"));
         let dangling = filters.get_bool("dangling").map_err(bad)?;
-        let created = |key: &str| -> Result<Option<i128>> {
-            let named = filters.get(key).next();
-            named
+        let created = |key: &str| -> Result<Vec<i128>> {
+            filters
+                .get(key)
                 .map(|name| self.find(name).map(|i| i.created_nanos))
-                .transpose()
+                .collect()
         };
-        let (before, since) = (created("before")?, created("since")?);
-        let until = crate::filters::until(filters)?.map(|t| i128::from(t.0));
+        let (before, since) = (
+            created("before")?.into_iter().min(),
+            created("since")?.into_iter().max(),
+        );
+        let until = crate::filters::earliest_until(filters)?.map(|t| i128::from(t.0));
         let in_use = self.in_use();
         let parents = self.store.parents();
         let mut out = Vec::new();

@@ -194,7 +194,7 @@ fn find(
         false => archive.small("manifest.json", TABLE_MAX)?,
     };
     if let Some(table) = table {
-        let items: Vec<Item> = serde_json::from_slice(&table)
+        let items: Vec<Item> = shoal_api_types::decode(&table)
             .map_err(|e| Error::InvalidParameter(format!("invalid manifest.json: {e}")))?;
         // The manifests of an archive that is an OCI layout too keep the images' digests.
         let known = index.map(|index| manifests(archive, &index)).unwrap_or_default();

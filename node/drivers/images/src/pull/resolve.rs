@@ -124,9 +124,7 @@ impl Images {
                 Some(text) => (text, listed.own.media_type.clone()),
                 None => session.manifest(listed.own.digest.as_str()).await?,
             };
-            if Digest::of(&text) != listed.own.digest || text.len() as u64 != listed.own.size {
-                return Err(Error::manifest_mismatch(&listed.own.digest));
-            }
+            verify(&text, &listed.own)?;
             let document = match Document::parse(&text, &kind) {
                 // A signature or the like: it is for no platform, and listed as such.
                 Err(Error::InvalidParameter(_)) if listed.is_for_anybody() => continue,
@@ -211,9 +209,7 @@ impl Images {
             Some(text) => text,
             None => session.manifest(listed.digest.as_str()).await?.0,
         };
-        if Digest::of(&text) != listed.digest || text.len() as u64 != listed.size {
-            return Err(Error::manifest_mismatch(&listed.digest));
-        }
+        verify(&text, listed)?;
         let manifest = Manifest::of_anything(&text)?;
         let blobs: Vec<_> = std::iter::once(manifest.config).chain(manifest.layers).collect();
         for blob in &blobs {
@@ -252,4 +248,34 @@ impl Images {
 
 fn described(document: &Document, text: &[u8], served_as: &str) -> Descriptor {
     Descriptor::new(&document.kind(served_as), Digest::of(text), text.len() as u64)
+}
+
+/// Checks a manifest against its entry in an index.
+fn verify(text: &[u8], listed: &Descriptor) -> Result<()> {
+    if Digest::of(text) != listed.digest {
+        return Err(Error::manifest_mismatch(&listed.digest));
+    }
+    if text.len() as u64 != listed.size {
+        return Err(Error::Corrupt(format!(
+            "manifest {} has a size of {} bytes, but its index states {}; pull it by that digest, or push the index again",
+            listed.digest,
+            text.len(),
+            listed.size
+        )));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_size_is_named() {
+        let listed = |size| Descriptor::new("x", Digest::of(b"{}"), size);
+        assert!(verify(b"{}", &listed(2)).is_ok());
+        let error = |text, size| verify(text, &listed(size)).unwrap_err().to_string();
+        assert!(error(b"{}", 3).contains("size of 2 bytes, but its index states 3"));
+        assert!(error(b"[]", 2).contains("verification failed"));
+    }
 }
