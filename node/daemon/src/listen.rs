@@ -122,6 +122,8 @@ pub fn tls(config: &Config) -> Result<Option<TlsFiles>> {
 pub struct Bound {
     pub listeners: Vec<Listener>,
     pub occupied: Vec<OccupiedPort>,
+    /// A warning for each TCP address that admits any client.
+    exposed: Vec<String>,
 }
 
 /// A TCP port on which another process listens.
@@ -158,13 +160,35 @@ pub async fn bind(sockets: &Sockets) -> Result<Bound> {
                 }
                 Err(error) => return Err(error.into()),
             },
-            Socket::Systemd(files) => bound.listeners.extend(Listener::systemd(files.as_ref())?),
+            Socket::Systemd(files) => {
+                let passed = Listener::systemd(files.as_ref())?;
+                let addresses = passed.iter().filter_map(Listener::tcp_address);
+                bound
+                    .exposed
+                    .extend(addresses.filter_map(|address| exposure(&address.to_string(), files.as_ref())));
+                bound.listeners.extend(passed);
+            }
+        }
+        if let Socket::Tcp(address, tls) = socket {
+            bound.exposed.extend(exposure(address, tls.as_ref()));
         }
     }
     match first {
         Some(error) if bound.listeners.is_empty() => Err(error.into()),
         _ => Ok(bound),
     }
+}
+
+/// Begins with Docker's words, which scanners match on.
+fn exposure(address: &str, tls: Option<&TlsFiles>) -> Option<String> {
+    let (scheme, lack) = match tls {
+        None => ("http", "encryption"),
+        Some(files) if files.ca.is_none() => ("https", "TLS client verification"),
+        Some(_) => return None,
+    };
+    Some(format!(
+        "API is accessible on {scheme}://{address} without {lack}: any client that connects has root access to this host. Use --tlsverify"
+    ))
 }
 
 impl Bound {
@@ -180,6 +204,10 @@ impl Bound {
     pub fn serve(self, api: &Router, warnings: &Warnings, shutdown: &CancellationToken) -> TaskTracker {
         let serving = TaskTracker::new();
         let options = || serving_until(shutdown);
+        for warning in self.exposed {
+            tracing::warn!("{warning}");
+            warnings.lock().push(warning);
+        }
         for listener in self.listeners {
             serving.spawn(serve(listener, api.clone(), options()));
         }
