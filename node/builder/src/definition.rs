@@ -140,6 +140,7 @@ fn options(job: &Job, ignore: Option<Patterns>) -> Options {
     Options {
         target: job.target.clone(),
         args: job.build_args.clone(),
+        valueless_args: job.valueless_args.clone(),
         labels: job.labels.clone(),
         classic: job.classic,
         source_time: None,

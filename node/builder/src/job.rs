@@ -30,6 +30,7 @@ pub struct Job {
     /// One result for each; empty for this host's.
     pub platforms: Vec<Platform>,
     pub build_args: BTreeMap<String, String>,
+    pub valueless_args: Vec<String>,
     pub labels: BTreeMap<String, String>,
     pub no_cache: NoCache,
     /// `POST /build` without `version=2`: the classic builder's rules apply where they differ from BuildKit's.
@@ -65,6 +66,7 @@ impl Job {
             target: String::new(),
             platforms: Vec::new(),
             build_args: BTreeMap::new(),
+            valueless_args: Vec::new(),
             labels: BTreeMap::new(),
             no_cache: NoCache::default(),
             classic: false,

@@ -7,6 +7,7 @@ mod squash;
 mod text;
 mod trace;
 mod uploads;
+mod volumes;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -172,7 +173,7 @@ impl Builds {
     ) -> crate::Result<String> {
         let sessions = self.sessions.as_ref().filter(|_| !request.session.is_empty());
         let client = sessions.map(|sessions| sessions.client(&request.session));
-        let squash = request.squash;
+        let (squash, no_cache) = (request.squash, request.no_cache);
         let (job, tags) = request::job(&self.builder, request, client, text.clone(), cancel).await?;
         let prepared = job.cancel.run_until_cancelled(self.builder.prepare(&job)).await;
         let prepared = prepared.ok_or_else(Error::canceled)?;
@@ -185,6 +186,7 @@ impl Builds {
         if base.is_none() && !target.has_instructions {
             return Err(Error::failed("No image was generated. Is your Dockerfile empty?"));
         }
+        let (began, results) = (crate::clock::now(), prepared.graph.results.clone());
         let unused_args = prepared.graph.unused_args.clone();
         let steps = prepared.graph.steps.iter();
         let steps: HashMap<_, _> = steps
@@ -198,11 +200,22 @@ impl Builds {
                 return Err(errors::of_step(error, step));
             }
         };
+        let inner = &self.builder.inner;
+        for built in solved.results.iter().filter(|_| target.has_instructions) {
+            volumes::check(&inner.images, built).await?;
+        }
         if squash {
             self.squash(&mut solved).await?;
         }
+        let cached = if no_cache { Vec::new() } else { inner.images.list() };
+        for (result, built) in results.iter().zip(&mut solved.results) {
+            result.date_as_classic(
+                &mut built.config,
+                &began,
+                cached.iter().map(|image| &*image.config),
+            );
+        }
 
-        let inner = &self.builder.inner;
         let names = tags.iter().filter_map(|tag| Reference::parse(tag).ok());
         let names: Vec<Reference> = names.map(Reference::or_latest).collect();
         let id = match base {

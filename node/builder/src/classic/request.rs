@@ -79,11 +79,14 @@ pub(super) async fn job(
         })
         .collect();
     // One without a value is declared, and has the Dockerfile's.
-    job.build_args = request
-        .build_args
-        .into_iter()
-        .filter_map(|(name, value)| Some((name, value?)))
-        .collect();
+    for (name, value) in request.build_args {
+        match value {
+            Some(value) => {
+                job.build_args.insert(name, value);
+            }
+            None => job.valueless_args.push(name),
+        }
+    }
     let inline_cache = job.build_args.get("BUILDKIT_INLINE_CACHE");
     if request.buildkit
         && inline_cache.is_some_and(|value| value == "1" || value.eq_ignore_ascii_case("true"))

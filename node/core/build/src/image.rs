@@ -79,6 +79,44 @@ impl ResultImage {
         file.created = self.epoch.clone().or(newest).or(time);
         file
     }
+
+    /// The classic builder dates an image by its build, also if no step ran. An equal one among `cached` keeps its date, and
+    /// so its ID. `began` is the start of this build, in RFC 3339.
+    pub fn date_as_classic<'a>(
+        &self,
+        file: &mut ConfigFile,
+        began: &str,
+        cached: impl Iterator<Item = &'a ConfigFile>,
+    ) {
+        let time = |file: &ConfigFile| file.created.as_ref()?.parse::<Timestamp>().ok();
+        if self.epoch.is_some() || !self.layers.is_empty() && time(file) >= began.parse().ok() {
+            return;
+        }
+        let undated = |file: &ConfigFile| {
+            let mut file = file.clone();
+            file.created = None;
+            file.history
+                .iter_mut()
+                .skip(self.inherited)
+                .for_each(|entry| entry.created = None);
+            serde_json::to_value(file).ok()
+        };
+        // Earlier releases gave an image without layers of its own the date of its base.
+        let has_own_date = |other: &ConfigFile| !self.layers.is_empty() || other.created != file.created;
+        let equal = cached.filter(|other| {
+            other.rootfs == file.rootfs && has_own_date(other) && undated(other) == undated(file)
+        });
+        if let Some(earlier) = equal.max_by_key(|other| time(other)) {
+            file.created.clone_from(&earlier.created);
+            file.history.clone_from(&earlier.history);
+            return;
+        }
+        file.created = Some(began.into());
+        let own = file.history.iter_mut().skip(self.inherited);
+        for entry in own.rev().take_while(|entry| entry.empty_layer) {
+            entry.created = Some(began.into());
+        }
+    }
 }
 
 #[cfg(test)]

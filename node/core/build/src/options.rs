@@ -12,6 +12,8 @@ pub struct Options {
     /// Some have a meaning of their own here: `BUILDKIT_DOCKERFILE_CHECK`, `BUILDKIT_CACHE_MOUNT_NS`,
     /// `BUILDKIT_SANDBOX_HOSTNAME`, `SOURCE_DATE_EPOCH`, the proxies, and `SHOAL_NETWORK`, which names the network of RUN.
     pub args: BTreeMap<String, String>,
+    /// Build arguments without a value. They can only be reported as unused.
+    pub valueless_args: Vec<String>,
     /// `--label`.
     pub labels: BTreeMap<String, String>,
     /// This host's.

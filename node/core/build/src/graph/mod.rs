@@ -156,6 +156,7 @@ fn unused(dockerfile: &Dockerfile, tables: &[StageTable], options: &Options) -> 
     let names = options
         .args
         .keys()
+        .chain(&options.valueless_args)
         .filter(|name| !declared.contains(name) && !known(name));
     names.cloned().collect()
 }
