@@ -92,13 +92,28 @@ impl Container {
     }
 
     pub(crate) fn status(&self, images: &ImagesService) -> ContainerStatus {
-        let (view, config) = (self.handle.view(), self.config.clone());
+        let (view, mut config) = (self.handle.view(), self.config.clone());
         let (record, member) = (&view.record, view.record.pod.as_deref());
         let requested = &record.config.image;
         let (tags, digests) = images
             .find(&record.image_id)
             .map(|image| (image.repo_tags, image.repo_digests))
             .unwrap_or_default();
+        for spec in config.mounts.iter_mut().filter_map(|mount| mount.image.as_mut()) {
+            let mut mounted = record.mounts.iter().filter(|mount| !mount.image.is_empty());
+            if let Some(mount) = mounted.find(|mount| mount.point.name == spec.image) {
+                let digests = images
+                    .find(&mount.image)
+                    .map(|image| image.repo_digests)
+                    .unwrap_or_default();
+                let name = if spec.user_specified_image.is_empty() {
+                    &spec.image
+                } else {
+                    &spec.user_specified_image
+                };
+                spec.image_ref = closest_name(&digests, name).unwrap_or_else(|| mount.image.clone());
+            }
+        }
         let user = member.map(|member| cri::LinuxContainerUser {
             uid: member.user.uid.into(),
             gid: member.user.gid.into(),

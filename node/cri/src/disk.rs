@@ -28,7 +28,7 @@ pub(crate) fn deadline() -> Instant {
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Measurement {
     at: Option<i64>,
-    bytes: u64,
+    pub bytes: u64,
     inodes: u64,
 }
 

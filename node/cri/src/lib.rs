@@ -20,6 +20,7 @@ mod network;
 mod node;
 mod recover;
 mod runtime;
+mod sample;
 mod sandbox;
 mod sandboxes;
 mod service;

@@ -45,7 +45,7 @@ impl Runtime {
         sandbox: &shoal_node_core_pod::Sandbox,
         config: &PodSandboxConfig,
     ) -> Result<Option<Attachment>> {
-        let Some(netns) = sandbox.netns() else {
+        let Some(netns) = sandbox.named_netns() else {
             return Ok(None);
         };
         let metadata = config.metadata.clone().unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Statistics of containers and pods. All functions block.
 
 use crate::container::Container;
-use crate::disk::deadline;
+use crate::disk::{Measurement, deadline};
 use crate::error::Result;
 use crate::runtime::{Runtime, now};
 use crate::sandbox::{Phase, Sandbox};
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use rustix::time::{ClockId, clock_gettime};
 use shoal_api_cri::*;
 use shoal_node_core_cri::status::selects;
-use shoal_node_engine::Usage;
+use shoal_node_engine::{Counters, Usage};
 use std::time::{Duration, Instant};
 
 /// A writable layer is measured once in each such period.
@@ -110,15 +110,6 @@ impl Runtime {
             swap_usage_bytes: number(used),
             swap_available_bytes: available(limits.memory_swap.saturating_sub(limits.memory), used),
         });
-        let period = clock_gettime(ClockId::Monotonic).tv_sec.unsigned_abs() / LAYER_PERIOD_SECONDS;
-        // Only a running container writes.
-        let period = if usage.is_some() {
-            period
-        } else {
-            u64::MAX - container.state() as u64
-        };
-        let rootfs = self.engine.images.store().rootfs(container.id());
-        let layer = rootfs.map(|rootfs| container.layer.get(rootfs.upper, period, deadline));
         ContainerStats {
             attributes: Some(ContainerAttributes {
                 id: container.id().into(),
@@ -129,8 +120,29 @@ impl Runtime {
             cpu,
             memory,
             swap,
-            writable_layer: Some(layer.unwrap_or_default().on(&self.data_root)),
+            writable_layer: Some(
+                self.measure_layer(container, usage.is_some(), deadline)
+                    .on(&self.data_root),
+            ),
         }
+    }
+
+    pub(crate) fn measure_layer(
+        &self,
+        container: &Container,
+        is_running: bool,
+        deadline: Instant,
+    ) -> Measurement {
+        let period = clock_gettime(ClockId::Monotonic).tv_sec.unsigned_abs() / LAYER_PERIOD_SECONDS;
+        // Only a running container writes.
+        let period = if is_running {
+            period
+        } else {
+            u64::MAX - container.state() as u64
+        };
+        let rootfs = self.engine.images.store().rootfs(container.id());
+        let layer = rootfs.map(|rootfs| container.layer.get(rootfs.upper, period, deadline));
+        layer.unwrap_or_default()
     }
 
     fn measure_pod(&self, sandbox: &Sandbox, deadline: Instant) -> PodSandboxStats {
@@ -152,6 +164,13 @@ impl Runtime {
         let (mut default, interfaces): (Vec<_>, _) = self
             .interfaces(sandbox)
             .into_iter()
+            .map(|(name, n)| NetworkInterfaceUsage {
+                name,
+                rx_bytes: number(n.rx_bytes),
+                rx_errors: number(n.rx_errors),
+                tx_bytes: number(n.tx_bytes),
+                tx_errors: number(n.tx_errors),
+            })
             .partition(|interface| interface.name == "eth0");
         let limit = sandbox.state.lock().memory_limit;
         PodSandboxStats {
@@ -164,9 +183,10 @@ impl Runtime {
             linux: Some(LinuxPodSandboxStats {
                 cpu: Some(sandbox.cpu.sample(usage.cpu_ns)),
                 memory: Some(memory(&usage, limit)),
-                network: (!sandbox.shared().host_network).then(|| NetworkUsage {
+                // kubelet expects a default interface in it.
+                network: default.pop().map(|default| NetworkUsage {
                     timestamp: now(),
-                    default_interface: default.pop(),
+                    default_interface: Some(default),
                     interfaces,
                 }),
                 process: Some(ProcessUsage {
@@ -182,7 +202,7 @@ impl Runtime {
     }
 
     /// The pod's own interfaces, without loopback.
-    pub(crate) fn interfaces(&self, sandbox: &Sandbox) -> Vec<NetworkInterfaceUsage> {
+    pub(crate) fn interfaces(&self, sandbox: &Sandbox) -> Vec<(String, Counters)> {
         if sandbox.shared().host_network {
             return Vec::new();
         }
@@ -195,22 +215,26 @@ impl Runtime {
         table
             .lines()
             .filter_map(interface)
-            .filter(|interface| interface.name != "lo")
+            .filter(|(name, _)| name != "lo")
             .collect()
     }
 }
 
 /// Parses a line of `/proc/net/dev`.
-fn interface(line: &str) -> Option<NetworkInterfaceUsage> {
+fn interface(line: &str) -> Option<(String, Counters)> {
     let (name, counters) = line.split_once(':')?;
-    let column = |index| number(counters.split_whitespace().nth(index)?.parse().ok()?);
-    Some(NetworkInterfaceUsage {
-        name: name.trim().into(),
-        rx_bytes: column(0),
-        rx_errors: column(2),
-        tx_bytes: column(8),
-        tx_errors: column(10),
-    })
+    let column = |index| counters.split_whitespace().nth(index)?.parse::<u64>().ok();
+    let counters = Counters {
+        rx_bytes: column(0)?,
+        rx_packets: column(1)?,
+        rx_errors: column(2)?,
+        rx_dropped: column(3)?,
+        tx_bytes: column(8)?,
+        tx_packets: column(9)?,
+        tx_errors: column(10)?,
+        tx_dropped: column(11)?,
+    };
+    Some((name.trim().into(), counters))
 }
 
 pub(crate) fn number(value: u64) -> Option<UInt64Value> {

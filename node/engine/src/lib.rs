@@ -69,7 +69,7 @@ pub use launch::{Supplied, SuppliedLease, TaskFiles};
 pub use logging::check as check_log_options;
 pub use networks::{NameFilter, Networks, PruneFilter};
 pub use processes::{NewProcess, Processes};
-pub use shoal_node_drivers_cgroup::Usage;
+pub use shoal_node_drivers_cgroup::{Stats as CgroupStats, Usage};
 pub use shoal_node_drivers_network::Counters;
 pub use shoal_node_drivers_shim::{LEASE_EXPIRED, Lease};
 pub use shoal_node_networks::{

@@ -65,6 +65,11 @@ impl Sandbox {
         (!self.host_network).then(|| self.run_dir.join("net"))
     }
 
+    /// A second mount of [`Sandbox::netns`], where network agents look for it. They identify it by the file's name.
+    pub fn named_netns(&self) -> Option<PathBuf> {
+        (!self.host_network).then(|| format!("/var/run/netns/shoal-{}", self.id).into())
+    }
+
     pub fn shm(&self) -> PathBuf {
         match self.host_ipc {
             true => "/dev/shm".into(),

@@ -3,10 +3,12 @@
 use crate::error::{Result, doing, on};
 use crate::{mounts, sys, sysctl};
 use rustix::fs::{Mode, OFlags};
-use rustix::mount::MountAttrFlags;
+use rustix::io::Errno;
+use rustix::mount::{MountAttrFlags, MountPropagationFlags};
 use std::collections::HashMap;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::sync::{Mutex, PoisonError};
 
 /// The namespaces that a single thread can create and enter.
 const OF_THREAD: [(&str, i32); 3] = [
@@ -28,13 +30,36 @@ pub fn create(dir: &Path, names: &[&str], hostname: &str) -> Result<()> {
 /// Binds namespaces of a process, which is named as in `/proc`, to new files in `dir`.
 pub fn pin(process: &str, dir: &Path, names: &[&str]) -> Result<()> {
     for name in names {
-        let path = dir.join(name);
-        let flags = OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        rustix::fs::open(&path, flags, Mode::RUSR).map_err(on("create", &path))?;
-        rustix::mount::mount_bind(format!("/proc/{process}/ns/{name}"), &path)
-            .map_err(on("bind a namespace to", &path))?;
+        bind(Path::new(&format!("/proc/{process}/ns/{name}")), &dir.join(name))?;
     }
     Ok(())
+}
+
+/// Binds a pinned namespace to a new file in the directory of `ip netns`. That is made a shared mount first, as `ip` does:
+/// mounts from before that would be duplicated, and could not be removed.
+pub fn publish(pinned: &Path, path: &Path) -> Result<()> {
+    static PREPARING: Mutex<()> = Mutex::new(());
+    if let Some(dir) = path.parent() {
+        let _turn = PREPARING.lock().unwrap_or_else(PoisonError::into_inner);
+        match rustix::fs::mkdir(dir, Mode::from_raw_mode(0o755)) {
+            Err(Errno::EXIST) => {}
+            made => made.map_err(on("create", dir))?,
+        }
+        let share =
+            || rustix::mount::mount_change(dir, MountPropagationFlags::SHARED | MountPropagationFlags::REC);
+        let shared = match share() {
+            Err(Errno::INVAL) => rustix::mount::mount_bind_recursive(dir, dir).and_then(|()| share()),
+            shared => shared,
+        };
+        shared.map_err(on("share the mounts of", dir))?;
+    }
+    bind(pinned, path)
+}
+
+fn bind(namespace: &Path, path: &Path) -> Result<()> {
+    let flags = OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+    rustix::fs::open(path, flags, Mode::RUSR).map_err(on("create", path))?;
+    rustix::mount::mount_bind(namespace, path).map_err(on("bind a namespace to", path))
 }
 
 pub fn is_pinned(path: &Path) -> bool {

@@ -309,6 +309,11 @@ impl Creator {
             }
             let layer = self.images.prepare(&mount.layer, &image).await;
             layer.map_err(crate::images::error)?;
+            // kubelet expects this error from the creation, Docker's clients from the start.
+            if record.pod.is_some() {
+                let (roots, mount) = (self.roots.clone(), mount.clone());
+                blocking(move || crate::launch::image_mount::for_start(&roots, &mount).map(drop)).await?;
+            }
         }
         if let (Some(quotas), Some(size)) = (&self.quotas, record.host.storage_opt.get("size"))
             && let Some(bytes) = shoal_node_drivers_volumes::size(size)

@@ -10,7 +10,7 @@ use shoal_api_backend::CreateContainer;
 use shoal_api_types::container::{CreateRequest, Resources, UpdateConfig};
 use shoal_api_types::exec::{ExecCreateRequest, ExecStartRequest};
 use shoal_node_core_pod::{ExtraLimits, Member, RunAs};
-use shoal_node_drivers_cgroup::{Meter, Usage, Wanted};
+use shoal_node_drivers_cgroup::{Meter, Stats, Usage, Wanted};
 use shoal_node_drivers_images::Image;
 use shoal_node_drivers_shim::ExecHandle;
 use shoal_node_os::layers::Layers;
@@ -125,6 +125,11 @@ impl Pods {
         meters
             .iter()
             .find_map(|meter| meter.read(container.id(), ALL_COUNTERS))
+    }
+
+    /// The values that [`Pods::usage`] omits for speed. Blocks.
+    pub fn cgroup_stats(&self, container: &Handle) -> Option<Stats> {
+        self.groups().of(&container.view().record).ok()?.stats().ok()
     }
 
     /// The usage of a pod's cgroup, which includes its exited containers. Blocks.

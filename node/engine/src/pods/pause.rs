@@ -1,7 +1,7 @@
 //! The process of a sandbox: the shim's program in an empty root. It is process 1 of a shared PID namespace. For a user
 //! namespace alone it lives only until the namespaces are pinned.
 
-use super::sandbox::raise_loopback;
+use super::sandbox::prepare_netns;
 use super::{Pods, Setup};
 use crate::blocking::blocking;
 use crate::error::{Result, internal, io, rejected};
@@ -35,7 +35,7 @@ impl Pods {
         let own = sandbox.clone();
         blocking(move || {
             pinned::pin(&running.pid.to_string(), &own.run_dir, &own.namespaces()).map_err(internal)?;
-            raise_loopback(&own)
+            prepare_netns(&own)
         })
         .await?;
         if sandbox.pid != PidMode::Pod {

@@ -33,7 +33,7 @@ impl Pods {
                 return Ok(());
             }
             pinned::create(&own.run_dir, &own.namespaces(), &own.hostname).map_err(internal)?;
-            raise_loopback(&own)
+            prepare_netns(&own)
         })
         .await?;
         match needs_process {
@@ -74,8 +74,12 @@ impl Pods {
     /// Removes the process, the mounts and the run directory, as far as they exist.
     pub async fn destroy_sandbox(&self, sandbox: &Sandbox) -> Result<()> {
         self.kill_process(sandbox).await;
-        let dir = sandbox.run_dir.clone();
+        let (dir, named) = (sandbox.run_dir.clone(), sandbox.named_netns());
         blocking(move || {
+            if let Some(path) = named {
+                let _ = rustix::mount::unmount(&path, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
+                files::remove_file(&path).map_err(io("remove", path.display()))?;
+            }
             for entry in std::fs::read_dir(&dir).into_iter().flatten().flatten() {
                 // Not every entry is a mount. One that stays mounted fails the removal.
                 let _ = rustix::mount::unmount(entry.path(), UnmountFlags::DETACH | UnmountFlags::NOFOLLOW);
@@ -108,10 +112,11 @@ async fn on_own_thread(work: impl FnOnce() -> Result<()> + Send + 'static) -> Re
         .map_err(|_| system("internal error: see the daemon's log"))?
 }
 
-pub(super) fn raise_loopback(sandbox: &Sandbox) -> Result<()> {
-    let Some(path) = sandbox.netns() else {
+pub(super) fn prepare_netns(sandbox: &Sandbox) -> Result<()> {
+    let Some((path, named)) = sandbox.netns().zip(sandbox.named_netns()) else {
         return Ok(());
     };
+    pinned::publish(&path, &named).map_err(internal)?;
     Links::loopback_up(&Netns::of_path(&path).map_err(internal)?).map_err(internal)
 }
 
