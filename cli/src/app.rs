@@ -200,7 +200,7 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         // `version` shows our half even where no daemon answers.
         None if matches!(path[..], ["version" | "completion" | "man" | "help"]) => {}
         // These check the host first, and some work while the daemon is down.
-        None if matches!(path[..], ["kubernetes", _]) => {}
+        None if matches!(path[..], ["doctor"] | ["kubernetes", _]) => {}
         None => drop(client.negotiate().await?),
     }
     (leaf.run)(&Session { client }, at).await

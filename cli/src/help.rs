@@ -21,7 +21,7 @@ const TOPICS: [(&str, &str); 6] = [
     ("Networks and storage", "network ports volume plugin"),
     (
         "System",
-        "system info version events audit inspect completion help",
+        "system info version doctor events audit inspect completion help",
     ),
 ];
 
@@ -59,6 +59,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("kubernetes up", &["kubernetes up --dry-run", "kubernetes up", "kubernetes up --image-repository registry.example/kubernetes"]),
     ("kubernetes status", &["kubernetes status --format {{.State}}"]),
     ("kubernetes down", &["kubernetes down --keep-images"]),
+    ("doctor", &["doctor", "doctor --strict --format json", "doctor --data-root /srv/shoal"]),
     ("login", &["login -u ci registry.example"]),
     ("network create", &["network create --subnet 10.8.0.0/24 backend", "network create -d overlay --attachable shared"]),
     ("network connect", &["network connect --alias db backend postgres"]),

@@ -4,6 +4,7 @@ mod build;
 mod cluster_list;
 mod container;
 use container as container_shared;
+mod doctor;
 mod image;
 mod kubernetes;
 mod login;
@@ -40,6 +41,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(volume::leaves());
         all.extend(plugin::leaves());
         all.extend(system::leaves());
+        all.push(doctor::leaf());
         all.extend(swarm::leaves());
         all.extend(node::leaves());
         all.extend(service::leaves());

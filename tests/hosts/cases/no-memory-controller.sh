@@ -4,6 +4,7 @@
 
 warning="Your kernel does not support memory limit capabilities or the cgroup is not mounted. Limitation discarded."
 has "info warns" "No memory limit support" "$(docker info 2>&1)"
+has "doctor warns" "the memory controller is missing" "$(shoal doctor 2>&1)"
 has "run warns" "$warning" "$(docker run -d --name limited --cgroup-parent /elsewhere -m 64m --memory-reservation 32m \
   --pids-limit 20 busybox sleep 1000 2>&1)"
 defer 'docker rm -f limited; rmdir /sys/fs/cgroup/elsewhere'

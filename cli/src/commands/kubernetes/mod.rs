@@ -10,7 +10,7 @@ mod host;
 mod kubeconfig;
 mod kubelet;
 mod preflight;
-mod programs;
+pub(super) mod programs;
 mod state;
 mod status;
 mod step;

@@ -196,7 +196,7 @@ fn detach() -> Arg {
 }
 
 /// For standard output.
-fn paint(colour: Colour, text: &str) -> String {
+pub(super) fn paint(colour: Colour, text: &str) -> String {
     match std::io::stdout().is_terminal() && crate::settings::env("NO_COLOR").is_none() {
         true => format!("\x1b[{}m{text}\x1b[0m", colour as u8),
         false => text.into(),

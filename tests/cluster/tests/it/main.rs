@@ -12,6 +12,7 @@ mod clocks;
 mod compose;
 mod conditions;
 mod container_move;
+mod doctor;
 mod encrypted;
 mod failed_join;
 mod failures;

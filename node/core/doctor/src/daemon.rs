@@ -1,0 +1,47 @@
+//! The daemon's state, and the warnings that it reports itself.
+
+use crate::Status::{Error, Note, Skipped, Warning};
+use crate::firewall::FORWARD_FIX;
+use crate::{Daemon, Facts, Finding, Observed};
+
+const SEE_LOG: &str = "see `journalctl -u shoald`";
+
+pub(crate) fn check(facts: &Facts) -> Vec<Finding> {
+    let has_failed = !matches!(facts.unit("shoald.service", "Result"), "" | "success");
+    let mut found = match &facts.daemon {
+        Daemon::Running(daemon) => daemon.warnings.iter().filter_map(|text| warning(facts, text)).collect(),
+        Daemon::Stopped if has_failed => vec![Error.finding("shoald.service has failed", SEE_LOG)],
+        Daemon::Stopped => vec![Note.finding("shoald is not running", "run `systemctl enable --now shoald.socket shoald.service`; on a host with Docker, `shoal-switch to-shoal`")],
+        Daemon::Foreign => vec![Note.finding("another engine serves the socket", "name shoald's socket with -H, or switch as migrating.md describes")],
+        Daemon::Denied => vec![Skipped.finding("could not query the daemon: permission denied", "run `sudo shoal doctor`")],
+        Daemon::Failed(error) => vec![Error.finding(format!("could not query the daemon: {error}"), SEE_LOG)],
+    };
+    found.extend(match &facts.config {
+        Observed::Failed(error) => {
+            Some(Error.finding(error, "correct the file, and check it with `shoald --validate`"))
+        }
+        config => config.skipped("daemon.json"),
+    });
+    found
+}
+
+/// None if another check covers it.
+fn warning(facts: &Facts, text: &str) -> Option<Finding> {
+    let text = text.trim_start_matches("WARNING: ");
+    let fix = if text.starts_with("No ") && text.ends_with(" support") {
+        return None;
+    } else if let Some((chain, _)) = text.split_once(" of the host's firewall drops") {
+        if crate::firewall::check(facts)
+            .iter()
+            .any(|found| found.message.contains(chain))
+        {
+            return None;
+        }
+        FORWARD_FIX
+    } else if text.contains("forwarding is disabled") {
+        "set net.ipv4.ip_forward = 1 in /etc/sysctl.d, and run `sysctl --system`"
+    } else {
+        "see `shoal status` and `journalctl -u shoald`"
+    };
+    Some(Warning.finding(text, fix))
+}

@@ -1,0 +1,67 @@
+//! The decisions of `shoal doctor`: from a host's [`Facts`] to [`Finding`]s, each with its fix.
+//!
+//! This crate reads no file and runs no program. The CLI gathers the facts and prints the findings.
+
+mod daemon;
+mod docker;
+mod facts;
+mod finding;
+mod firewall;
+mod kernel;
+mod resources;
+#[cfg(test)]
+mod tests;
+
+pub use facts::{Daemon, Disk, Docker, Facts, Firewall, Kernel, Listener, Observed, Running, Units};
+pub use finding::{Finding, Status};
+
+type Check = fn(&Facts) -> Vec<Finding>;
+
+/// A name, the check, and the text for a check that finds nothing.
+const CHECKS: [(&str, Check, &str); 9] = [
+    ("kernel", kernel::version, "the version is supported"),
+    ("modules", kernel::modules, "all required modules are available"),
+    (
+        "cgroups",
+        kernel::cgroups,
+        "all required controllers are available",
+    ),
+    (
+        "firewall",
+        firewall::check,
+        "found no rule that blocks containers or nodes",
+    ),
+    (
+        "docker",
+        docker::check,
+        "found no daemon, units, rules or data of Docker",
+    ),
+    (
+        "ports",
+        resources::ports,
+        "no other program has the cluster's ports",
+    ),
+    ("clock", resources::clock, "synchronized"),
+    (
+        "disk",
+        resources::disk,
+        "the data root's file system has enough space",
+    ),
+    ("daemon", daemon::check, "running"),
+];
+
+/// At least one finding for each check.
+pub fn examine(facts: &Facts) -> Vec<Finding> {
+    let mut all = Vec::new();
+    for (name, check, passed) in CHECKS {
+        let mut found = check(facts);
+        if found.is_empty() {
+            found.push(Status::Ok.finding(passed, ""));
+        }
+        all.extend(found.into_iter().map(|finding| Finding {
+            check: name.into(),
+            ..finding
+        }));
+    }
+    all
+}
