@@ -421,5 +421,6 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-drivers-certs",
         ],
     ),
+    ("tests-interfaces", &["api-types", "cli", "node-core-access"]),
     ("tests-imports", &[]),
 ];
