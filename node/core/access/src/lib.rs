@@ -4,7 +4,8 @@
 //! request ─ classify ─ admit ─ Subject::check ─ deploy | operate ─ references ─ handler ─ View ─ response
 //!           (table)    (role)  (stack)          (confine)                                 (redact)
 //! ```
-//! Everything fails closed: an unlisted route is for admins, and a spec may use only the fields that `confine` lists.
+//! Everything fails closed: an unlisted route is for admins, a spec may use only the fields that `confine` lists, and a
+//! response shows only those that `shapes` lists.
 
 mod admit;
 pub mod build;
@@ -16,6 +17,7 @@ pub mod plan;
 mod redact;
 pub mod references;
 mod rule;
+mod shapes;
 mod stacks;
 mod subject;
 mod table;

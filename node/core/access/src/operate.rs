@@ -4,10 +4,11 @@ use crate::admit::{Denied, Verdict, refuse_if};
 use crate::changes::{changed_fields, is_zero};
 use crate::confine::host_access;
 use crate::deploy::service_stack;
+use crate::shapes;
 use crate::stacks::is_limited;
 use crate::subject::Subject;
 use crate::view::View;
-use serde_json::Value;
+use serde_json::{Value, json};
 use shoal_api_types::access::{Grant, Role};
 use shoal_api_types::labels::{NETWORK_OF, VOLUME_FOLLOW, VOLUME_GROUP};
 use shoal_api_types::swarm::ServiceSpec;
@@ -28,8 +29,9 @@ pub fn update(
     let mut expected = spec.clone();
     as_client_reads(&mut expected);
     // Compared with the redacted spec, so that the verdict cannot confirm a guess of a hidden value.
-    let mut expected = serde_json::to_value(expected).unwrap_or_default();
-    View(grant).redact(Some(Subject::Service), &mut expected);
+    let mut service = json!({"Spec": expected});
+    View(grant).redact(Some(Subject::Service), &shapes::SERVICE, &mut service);
+    let expected = service["Spec"].take();
     let sent = serde_json::to_value(sent).unwrap_or_default();
     match changed_fields(&normalized(expected), &normalized(sent)).as_slice() {
         [] => Ok(spec),

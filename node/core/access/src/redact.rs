@@ -1,73 +1,136 @@
-//! Hides environment values, commands, health output, contents and drivers' options in the API's JSON.
-//!
-//! Fields are recognized by name at any depth. One name has one meaning throughout the API, and the same specs are embedded in
-//! many responses: a service has two, `docker system df` has containers, and inspecting a task's container adds the task.
+//! Reduces the API's JSON to what its [`Shape`] lists. A field that is not listed is never shown.
 
-use serde_json::{Map, Value};
+use serde_json::Value;
 
-const HIDDEN: &str = "[hidden]";
+pub(crate) const HIDDEN: &str = "[hidden]";
+
+/// The phrases after which our error messages quote a hidden value, and the level that hides it.
+const QUOTATIONS: [(&str, Hide); 8] = [
+    ("failed to initialize logging driver: ", Hide::Options),
+    ("failed to mount local volume: ", Hide::Options),
+    ("expanding volume label or option ", Hide::Values),
+    ("expanding env ", Hide::Values),
+    ("invalid environment variable: ", Hide::Values),
+    ("the last check exited with ", Hide::Values),
+    // A plugin's last line of output follows.
+    ("before it listened on ", Hide::Values),
+    ("exec: ", Hide::Values),
+];
+/// These stay after a hidden quotation. Docker's CLI derives its exit status from some of them.
+const CAUSES: [&str; 7] = [
+    ": executable file not found in $PATH",
+    ": no such file or directory",
+    ": no such device",
+    ": permission denied",
+    ": is a directory",
+    ": connection refused",
+    ": invalid argument",
+];
 
 /// Each level includes the ones before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Hide {
-    Nothing,
-    /// Drivers' options, which a container may have inherited from the daemon's configuration.
+    /// Drivers' options, which an object may have from an admin or from the daemon's configuration.
     Options,
     Values,
-    /// The names of environment variables too.
+    /// The names of environment variables and error messages too.
     Names,
 }
 
-pub(crate) fn redact(value: &mut Value, hide: Hide) {
-    match value {
-        _ if hide == Hide::Nothing => {}
-        Value::Array(items) => items.iter_mut().for_each(|item| redact(item, hide)),
-        Value::Object(fields) => redact_fields(fields, hide),
-        _ => {}
-    }
+/// The part of a JSON value that may be shown. An array has the shape of its items; numbers, booleans and null always pass.
+pub(crate) enum Shape {
+    /// Shown to every role.
+    Text,
+    /// An error message, shown without the hidden values that it quotes.
+    Message,
+    /// Replaced with `[hidden]`.
+    Private,
+    /// `NAME=value`.
+    Env,
+    /// A health check's kind and command.
+    Probe,
+    /// A driver's options.
+    Options,
+    /// An object. Each entry has the names of fields, separated by spaces, and their shape.
+    Fields(&'static [(&'static str, &'static Shape)]),
+    /// An object with the fields of all these shapes.
+    Joined(&'static [&'static Shape]),
+    /// An object whose keys may be shown.
+    Map(&'static Shape),
 }
 
-fn redact_fields(fields: &mut Map<String, Value>, hide: Hide) {
-    // A volume's status comes from its driver.
-    if fields.contains_key("Mountpoint") {
-        fields.shift_remove("Status");
+impl Shape {
+    pub(crate) fn redact(&self, value: &mut Value, hide: Hide) {
+        if !self.reduce(value, hide) {
+            *value = Value::Null;
+        }
     }
-    if hide >= Hide::Values && fields.get("Data").is_some_and(Value::is_string) {
-        fields.shift_remove("Data");
-    }
-    for (name, value) in fields {
-        match (name.as_str(), value) {
-            ("Labels", _) => {}
-            ("Options" | "DriverOpts", Value::Object(options)) => hide_options(options),
-            ("LogConfig", log) => {
-                if let Some(Value::Object(options)) = log.get_mut("Config") {
-                    hide_options(options);
+
+    /// Returns false if nothing of the value may be shown.
+    fn reduce(&self, value: &mut Value, hide: Hide) -> bool {
+        match (self, value) {
+            (_, Value::Null | Value::Bool(_) | Value::Number(_)) | (Self::Text, Value::String(_)) => {}
+            (Self::Private | Self::Env | Self::Probe, _) if hide < Hide::Values => {}
+            (Self::Message, Value::String(text)) if hide < Hide::Names => redact_message(text, hide),
+            (Self::Message | Self::Private, Value::String(text)) => hide_text(text),
+            (Self::Private, Value::Array(words)) => hide_from(words, 0),
+            (Self::Probe, Value::Array(words)) => {
+                let kind = words.first().and_then(Value::as_str);
+                let shown = usize::from(matches!(kind, Some("CMD" | "CMD-SHELL" | "NONE")));
+                hide_from(words, shown);
+            }
+            (Self::Env, Value::String(variable)) if hide < Hide::Names => {
+                if let Some(at) = variable.find('=') {
+                    variable.replace_range(at + 1.., HIDDEN);
                 }
             }
-            (_, value) if hide < Hide::Values => redact(value, hide),
-            ("Env", Value::Array(variables)) if hide == Hide::Names => variables.clear(),
-            ("Env", Value::Array(variables)) => variables.iter_mut().for_each(hide_variable),
-            // The first word is `CMD`, `CMD-SHELL` or `NONE`.
-            ("Test", Value::Array(words)) => hide_from(words, 1),
-            (
-                "Cmd" | "Entrypoint" | "Command" | "Args" | "OnBuild" | "arguments" | "runtimeArgs"
-                | "Mirrors",
-                Value::Array(words),
-            ) => hide_from(words, 0),
-            // `Description` is the command of a record in the build cache.
-            (
-                "Command" | "Path" | "entrypoint" | "CreatedBy" | "Description" | "Output" | "HttpProxy"
-                | "HttpsProxy" | "SigningCAKey" | "URL",
-                text @ Value::String(_),
-            ) => hide_text(text),
-            (_, value) => redact(value, hide),
+            (_, Value::Array(items)) => items.retain_mut(|item| self.reduce(item, hide)),
+            (Self::Options, Value::Object(options)) => {
+                options.retain(|name, value| {
+                    is_public_option(name) || Self::Private.reduce(value, Hide::Values)
+                });
+            }
+            (Self::Map(shape), Value::Object(entries)) => {
+                entries.retain(|_, value| shape.reduce(value, hide))
+            }
+            (Self::Fields(_) | Self::Joined(_), Value::Object(fields)) => fields.retain(|name, value| {
+                // Docker writes one field as " Parents".
+                has_no_text(value)
+                    || self
+                        .field(name.trim_start())
+                        .is_some_and(|shape| shape.reduce(value, hide))
+            }),
+            _ => return false,
+        }
+        true
+    }
+
+    fn field(&self, name: &str) -> Option<&'static Shape> {
+        match self {
+            Self::Fields(fields) => {
+                let found = fields
+                    .iter()
+                    .find(|(names, _)| names.split(' ').any(|listed| listed == name));
+                found.map(|(_, shape)| *shape)
+            }
+            Self::Joined(parts) => parts.iter().find_map(|part| part.field(name)),
+            _ => None,
         }
     }
 }
 
-fn hide_text(text: &mut Value) {
-    if *text != "" {
-        *text = HIDDEN.into();
+fn has_no_text(value: &Value) -> bool {
+    match value {
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.iter().all(has_no_text),
+        Value::Object(fields) => fields.is_empty(),
+        _ => true,
+    }
+}
+
+fn hide_text(text: &mut String) {
+    if !text.is_empty() {
+        HIDDEN.clone_into(text);
     }
 }
 
@@ -78,20 +141,19 @@ fn hide_from(words: &mut Vec<Value>, first: usize) {
     }
 }
 
-fn hide_variable(variable: &mut Value) {
-    if let Some((name, _)) = variable.as_str().and_then(|text| text.split_once('=')) {
-        *variable = format!("{name}={HIDDEN}").into();
-    }
+/// Options of the built-in network drivers and of log rotation hold no credentials.
+fn is_public_option(name: &str) -> bool {
+    name.starts_with("com.docker.network.") || matches!(name, "encrypted" | "max-size" | "max-file")
 }
 
-/// Options of the built-in network drivers and of log rotation hold no credentials.
-fn hide_options(options: &mut Map<String, Value>) {
-    for (name, value) in options {
-        let is_public = name.starts_with("com.docker.network.")
-            || matches!(name.as_str(), "encrypted" | "max-size" | "max-file");
-        if !is_public {
-            hide_text(value);
-        }
+/// Cuts a message where it begins to quote a hidden value.
+pub(crate) fn redact_message(text: &mut String, hide: Hide) {
+    let phrases = QUOTATIONS.iter().filter(|(_, level)| *level <= hide);
+    let starts = phrases.filter_map(|(phrase, _)| Some(text.find(phrase)? + phrase.len()));
+    if let Some(start) = starts.min() {
+        let cause = CAUSES.into_iter().find(|cause| text[start..].contains(*cause));
+        text.replace_range(start.., HIDDEN);
+        text.push_str(cause.unwrap_or_default());
     }
 }
 

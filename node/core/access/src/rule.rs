@@ -1,11 +1,11 @@
 //! A route's rule, and how a request finds it.
 
+use crate::redact::Shape;
 use crate::table::RULES;
 use percent_encoding::percent_decode_str;
 use shoal_api_types::access::Role;
 use std::borrow::Cow;
 
-#[derive(Debug)]
 pub struct Rule {
     pub method: &'static str,
     /// `{name}` is one segment of the path. `{*name}` is one or more. The first parameter names the object.
@@ -20,6 +20,8 @@ pub struct Rule {
     pub audited: bool,
     pub check: Check,
     pub reply: Reply,
+    /// The fields that may be shown, unless the reply is opaque or a stream of events.
+    pub(crate) shape: &'static Shape,
     pub server: Server,
     /// Whether a node with access to this node's engine may call the route. Never so for membership, builds or plugins.
     pub for_nodes: bool,
@@ -106,6 +108,12 @@ pub fn classify<'a>(method: &str, path: &'a str) -> Option<Match<'a>> {
         .iter()
         .filter(|rule| initial(rule.pattern) == initial(path) && rule.method == method);
     rules.find_map(|rule| rule.object_in(path).map(|object| Match { rule, object }))
+}
+
+impl std::fmt::Debug for Rule {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} {}", self.method, self.pattern)
+    }
 }
 
 impl Rule {

@@ -1,10 +1,12 @@
 //! The one definition of each route: its role, the node that serves it, and its row in docs/labels.md.
 //! A route that is not listed is for admins only, and is never forwarded.
 
+use crate::redact::Shape;
 use crate::rule::Check::{AllStacks, Build, Create, Enter, InStack, Owned, Plan, Update, Visible};
 use crate::rule::Reply::{Document, Events, List, ListIn, Processes, Records};
 use crate::rule::Server::{Leader, LeaderOrHost, Manager};
 use crate::rule::{Check, Reply, Rule, Server};
+use crate::shapes;
 use shoal_api_types::access::Role::{self, Admin, Deployer, Discovery, Operator, Viewer};
 
 type Text = &'static str;
@@ -15,17 +17,17 @@ pub static RULES: &[Rule] = &[
     get("/_ping", "system", "ping", Discovery),
     call("HEAD", "/_ping", "system", "ping", Discovery).unaudited(),
     get("/version", "system", "version", Discovery).for_nodes(),
-    get("/info", "system", "info", Discovery).reply(Document),
+    get("/info", "system", "info", Discovery).reply(Document).shows(&shapes::INFO),
     get("/events", "system", "events", Discovery).reply(Events).for_nodes(),
-    get("/system/df", "system", "df", Viewer).check(AllStacks).reply(Document),
+    get("/system/df", "system", "df", Viewer).check(AllStacks).reply(Document).shows(&shapes::DISK_USAGE),
     post("/auth", "registry", "login", Deployer),
     get("/distribution/{*name}/json", "registry", "inspect", Deployer),
 
-    get("/containers/json", "container", "list", Discovery).reply(List).for_nodes(),
-    get("/containers/{id}/json", "container", "inspect", Discovery).check(Visible).reply(Document).for_nodes(),
+    get("/containers/json", "container", "list", Discovery).reply(List).for_nodes().shows(&shapes::CONTAINER_SUMMARY),
+    get("/containers/{id}/json", "container", "inspect", Discovery).check(Visible).reply(Document).for_nodes().shows(&shapes::CONTAINER_OR_TASK),
     get("/containers/{id}/logs", "container", "logs", Viewer).check(Owned).for_nodes(),
     get("/containers/{id}/stats", "container", "stats", Viewer).check(Owned).for_nodes(),
-    get("/containers/{id}/top", "container", "top", Viewer).check(Owned).reply(Processes).for_nodes(),
+    get("/containers/{id}/top", "container", "top", Viewer).check(Owned).reply(Processes).for_nodes().shows(&shapes::PROCESSES),
     post("/containers/{id}/wait", "container", "wait", Viewer).check(Owned).unaudited().for_nodes(),
     post("/containers/{id}/start", "container", "start", Operator).check(Owned).for_nodes(),
     post("/containers/{id}/stop", "container", "stop", Operator).check(Owned).for_nodes(),
@@ -68,11 +70,11 @@ pub static RULES: &[Rule] = &[
 
     post("/exec/{id}/start", "exec", "start", Operator).check(Enter).for_nodes(),
     post("/exec/{id}/resize", "exec", "resize", Operator).check(Enter).unaudited().for_nodes(),
-    get("/exec/{id}/json", "exec", "inspect", Operator).check(Enter).reply(Document).for_nodes(),
+    get("/exec/{id}/json", "exec", "inspect", Operator).check(Enter).reply(Document).for_nodes().shows(&shapes::EXEC),
 
-    get("/images/json", "image", "list", Viewer).reply(List).for_nodes(),
-    get("/images/{*name}/json", "image", "inspect", Viewer).check(Visible).reply(Document).for_nodes(),
-    get("/images/{*name}/history", "image", "history", Viewer).check(Visible).reply(Document).for_nodes(),
+    get("/images/json", "image", "list", Viewer).reply(List).for_nodes().shows(&shapes::IMAGE),
+    get("/images/{*name}/json", "image", "inspect", Viewer).check(Visible).reply(Document).for_nodes().shows(&shapes::IMAGE),
+    get("/images/{*name}/history", "image", "history", Viewer).check(Visible).reply(Document).for_nodes().shows(&shapes::IMAGE_HISTORY),
     // Provenance holds the build's arguments.
     get("/images/{*name}/attestations", "image", "attestations", Admin).for_nodes(),
     get("/images/search", "image", "search", Admin).for_nodes(),
@@ -92,9 +94,9 @@ pub static RULES: &[Rule] = &[
     post("/grpc", "build", "connect", Admin),
     post("/session", "build", "session", Admin),
 
-    get("/networks", "network", "list", Discovery).reply(List).for_nodes(),
-    get("/networks/", "network", "list", Discovery).reply(List).for_nodes(),
-    get("/networks/{id}", "network", "inspect", Discovery).check(Visible).reply(Document).for_nodes(),
+    get("/networks", "network", "list", Discovery).reply(List).for_nodes().shows(&shapes::NETWORK),
+    get("/networks/", "network", "list", Discovery).reply(List).for_nodes().shows(&shapes::NETWORK),
+    get("/networks/{id}", "network", "inspect", Discovery).check(Visible).reply(Document).for_nodes().shows(&shapes::NETWORK),
     get("/shoal/networks/doctor", "network", "doctor", Viewer).check(AllStacks)
         .doc("all", "[checks cluster networks](networks.md#troubleshooting) on this node, or on all nodes"),
     get("/swarm/doctor", "network", "doctor", Viewer).check(AllStacks).served(Leader)
@@ -113,8 +115,8 @@ pub static RULES: &[Rule] = &[
     delete("/swarm/networks/{id}", "network", "remove", Admin).served(Leader)
         .doc("", "between nodes: removes a cluster network"),
 
-    get("/volumes", "volume", "list", Viewer).reply(ListIn("Volumes")).for_nodes(),
-    get("/volumes/{*name}", "volume", "inspect", Viewer).check(Visible).reply(Document).for_nodes(),
+    get("/volumes", "volume", "list", Viewer).reply(ListIn("Volumes")).for_nodes().shows(&shapes::VOLUMES),
+    get("/volumes/{*name}", "volume", "inspect", Viewer).check(Visible).reply(Document).for_nodes().shows(&shapes::VOLUME),
     delete("/volumes/{*name}", "volume", "remove", Deployer).check(Owned).for_nodes(),
     post("/volumes/create", "volume", "create", Admin).for_nodes(),
     post("/volumes/prune", "volume", "prune", Admin).for_nodes(),
@@ -131,7 +133,7 @@ pub static RULES: &[Rule] = &[
         .doc("stack digest", "stores the tar of [a project's folder](project-files.md), and has other nodes copy it"),
     post("/shoal/project-files/replicate", "image", "replicate-project-files", Deployer).check(InStack).served(Leader)
         .doc("stack digest", "has other nodes copy that tar; 404 if no node has it"),
-    get("/shoal/volume-records", "volume", "list-records", Viewer).reply(Records).served(Leader)
+    get("/shoal/volume-records", "volume", "list-records", Viewer).reply(Records).served(Leader).shows(&shapes::VOLUME_RECORD)
         .doc("name", "lists [the records of volumes](volumes.md); with a name, queries the nodes first. These routes return 501 while a manager is older than 0.4.0"),
     post("/shoal/volume-records/plan", "volume", "plan", Deployer).check(Plan).served(Leader)
         .doc("stack", "takes `Services`, `Pruned`, `External`, `DataNode` and `PreferredNode`; returns the `Volumes`, `Refusals` and `Notes` of a deploy. `Reserve` stores each group's node"),
@@ -165,9 +167,9 @@ pub static RULES: &[Rule] = &[
     delete("/shoal/unused/networks/{id}", "network", "remove-unused", Admin).for_nodes()
         .doc("node", "removes the network if it is still unused"),
 
-    get("/services", "service", "list", Discovery).reply(List).served(Leader),
-    get("/services/{id}", "service", "inspect", Discovery).check(Visible).reply(Document).served(Leader),
-    get("/services/{id}/explain", "service", "explain", Viewer).check(Owned).reply(Document).served(Leader)
+    get("/services", "service", "list", Discovery).reply(List).served(Leader).shows(&shapes::SERVICE),
+    get("/services/{id}", "service", "inspect", Discovery).check(Visible).reply(Document).served(Leader).shows(&shapes::SERVICE),
+    get("/services/{id}/explain", "service", "explain", Viewer).check(Owned).reply(Document).served(Leader).shows(&shapes::EXPLANATION)
         .doc("", "[reports why tasks do not run](services.md#why-a-task-does-not-run)"),
     get("/services/{id}/logs", "service", "logs", Viewer).check(Owned).served(Manager),
     post("/services/{id}/update", "service", "update", Operator).check(Update).served(Leader),
@@ -191,12 +193,12 @@ pub static RULES: &[Rule] = &[
     delete("/shoal/services/{id}/move", "service", "cancel-move", Admin).served(Leader)
         .doc("slot", "cancels a replica's move"),
 
-    get("/tasks", "task", "list", Discovery).reply(List).served(Leader),
-    get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document).served(Leader),
+    get("/tasks", "task", "list", Discovery).reply(List).served(Leader).shows(&shapes::TASK),
+    get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document).served(Leader).shows(&shapes::TASK),
     get("/tasks/{id}/logs", "task", "logs", Viewer).check(Owned).served(Manager),
 
-    get("/secrets", "secret", "list", Viewer).reply(List).served(Leader),
-    get("/secrets/{id}", "secret", "inspect", Viewer).check(Visible).reply(Document).served(Leader),
+    get("/secrets", "secret", "list", Viewer).reply(List).served(Leader).shows(&shapes::FILE),
+    get("/secrets/{id}", "secret", "inspect", Viewer).check(Visible).reply(Document).served(Leader).shows(&shapes::FILE),
     post("/secrets/create", "secret", "create", Deployer).check(Create).served(Leader),
     post("/secrets/{id}/update", "secret", "update", Deployer).check(Update).served(Leader),
     // With it a secret can be guessed.
@@ -204,14 +206,14 @@ pub static RULES: &[Rule] = &[
         .doc("", "returns `Same`: whether the body's `Data` is the secret's"),
     delete("/secrets/{id}", "secret", "remove", Deployer).check(Owned).served(Leader),
 
-    get("/configs", "config", "list", Viewer).reply(List).served(Leader),
-    get("/configs/{id}", "config", "inspect", Viewer).check(Visible).reply(Document).audited().served(Leader),
+    get("/configs", "config", "list", Viewer).reply(List).served(Leader).shows(&shapes::FILE),
+    get("/configs/{id}", "config", "inspect", Viewer).check(Visible).reply(Document).audited().served(Leader).shows(&shapes::FILE),
     post("/configs/create", "config", "create", Deployer).check(Create).served(Leader),
     post("/configs/{id}/update", "config", "update", Deployer).check(Update).served(Leader),
     delete("/configs/{id}", "config", "remove", Deployer).check(Owned).served(Leader),
 
-    get("/nodes", "node", "list", Discovery).served(Leader),
-    get("/nodes/{id}", "node", "inspect", Discovery).served(Leader),
+    get("/nodes", "node", "list", Discovery).served(Leader).reply(Document).shows(&shapes::NODE),
+    get("/nodes/{id}", "node", "inspect", Discovery).served(Leader).reply(Document).shows(&shapes::NODE),
     post("/nodes/{id}/update", "node", "update", Admin).served(Leader),
     get("/shoal/nodes/{id}/bound-replicas", "node", "bound-replicas", Admin).served(Leader)
         .doc("", "lists the replicas and jobs that can run only on the node, because it has their data"),
@@ -276,9 +278,9 @@ pub static RULES: &[Rule] = &[
 
     get("/shoal/metrics/targets", "metrics", "targets", Discovery)
         .doc("", "lists the nodes for [Prometheus' service discovery](monitoring.md#service-discovery)"),
-    get("/shoal/status", "metrics", "status", Viewer).for_nodes()
+    get("/shoal/status", "metrics", "status", Viewer).for_nodes().reply(Document).shows(&shapes::STATUS)
         .doc("node", "returns [each node's view of its health](monitoring.md#status)"),
-    get("/shoal/history", "metrics", "history", Viewer).reply(ListIn("Containers")).for_nodes()
+    get("/shoal/history", "metrics", "history", Viewer).reply(ListIn("Containers")).for_nodes().shows(&shapes::HISTORY)
         .doc("node service stack container points end", "returns [an hour of resource usage](monitoring.md#history)"),
     post("/shoal/ui/links", "dashboard", "link", Viewer)
         .doc("", "creates a one-time link to [the dashboard](dashboard.md#api); returns `Code` and `URL`"),
@@ -296,6 +298,7 @@ const fn call(method: Text, pattern: Text, kind: Text, action: Text, role: Role)
         audited: true,
         check: Check::None,
         reply: Reply::Opaque,
+        shape: &shapes::NUMBERS,
         server: Server::Node,
         for_nodes: false,
         query: "",
@@ -324,6 +327,10 @@ impl Rule {
     const fn unaudited(mut self) -> Self {
         self.audited = false;
         self
+    }
+
+    const fn shows(self, shape: &'static Shape) -> Self {
+        Self { shape, ..self }
     }
 
     const fn served(self, server: Server) -> Self {

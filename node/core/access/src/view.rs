@@ -1,7 +1,7 @@
 //! The part of a response that a user may see.
 
 use crate::admit::{Verdict, refuse_if};
-use crate::redact::{Hide, redact, redact_processes};
+use crate::redact::{HIDDEN, Hide, Shape, redact_message, redact_processes};
 use crate::rule::{Check, Reply, Rule};
 use crate::stacks::{covers, is_limited, possible_stacks, stack_of};
 use crate::subject::Subject;
@@ -34,12 +34,12 @@ impl View<'_> {
     pub fn response(self, rule: &Rule, body: &[u8]) -> serde_json::Result<Vec<u8>> {
         let subject = Subject::of(rule.kind);
         if rule.reply == Reply::List {
-            return self.list(subject, body);
+            return self.list(subject, rule.shape, body);
         }
-        if rule.reply == Reply::Records {
-            return serde_json::to_vec(&self.records(serde_json::from_slice(body)?));
-        }
-        let mut document: Value = serde_json::from_slice(body)?;
+        let mut document: Value = match rule.reply {
+            Reply::Records => serde_json::to_value(self.records(serde_json::from_slice(body)?))?,
+            _ => serde_json::from_slice(body)?,
+        };
         match rule.reply {
             Reply::ListIn(field) => {
                 if let Some(Value::Array(items)) = document.get_mut(field) {
@@ -49,18 +49,18 @@ impl View<'_> {
             Reply::Processes if self.0.role < Role::Deployer => redact_processes(&mut document),
             _ => {}
         }
-        self.redact(subject, &mut document);
+        self.redact(subject, rule.shape, &mut document);
         serde_json::to_vec(&document)
     }
 
     /// Parses one item at a time: the tree of a whole list takes many times the memory of its text.
-    fn list(self, subject: Option<Subject>, body: &[u8]) -> serde_json::Result<Vec<u8>> {
+    fn list(self, subject: Option<Subject>, shape: &Shape, body: &[u8]) -> serde_json::Result<Vec<u8>> {
         let items: Option<Vec<&RawValue>> = serde_json::from_slice(body)?;
         let mut shown = Vec::new();
         for item in items.into_iter().flatten() {
             let mut item: Value = serde_json::from_str(item.get())?;
             if self.sees(subject, &item) {
-                self.redact(subject, &mut item);
+                self.redact(subject, shape, &mut item);
                 shown.push(serde_json::value::to_raw_value(&item)?);
             }
         }
@@ -99,15 +99,37 @@ impl View<'_> {
         }
     }
 
-    pub(crate) fn redact(self, subject: Option<Subject>, object: &mut Value) {
-        let hide = match (self.0.role, subject) {
+    /// Redacts the message of a response that reports a failure.
+    pub fn error(self, rule: &Rule, message: &mut String) {
+        redact_message(message, self.hides(Subject::of(rule.kind)));
+    }
+
+    fn hides(self, subject: Option<Subject>) -> Hide {
+        match (self.0.role, subject) {
             (Role::Discovery, _) => Hide::Names,
-            // A deployer writes these, and clients change a spec by reading it and writing it back.
-            (Role::Deployer, Some(Subject::Service | Subject::Task | Subject::Config)) => Hide::Nothing,
-            (Role::Deployer, Some(Subject::Container | Subject::Exec)) => Hide::Options,
+            (Role::Deployer, Some(Subject::Container | Subject::Exec | Subject::Service | Subject::Task)) => {
+                Hide::Options
+            }
             _ => Hide::Values,
+        }
+    }
+
+    pub(crate) fn redact(self, subject: Option<Subject>, shape: &Shape, object: &mut Value) {
+        // A deployer writes these specs, and clients change one by reading it and writing it back.
+        let own: &[&str] = match (self.0.role, subject) {
+            (Role::Deployer, Some(Subject::Service | Subject::Task | Subject::Config)) => {
+                &["Spec", "PreviousSpec"]
+            }
+            _ => &[],
         };
-        redact(object, hide);
+        let specs: Vec<_> = own
+            .iter()
+            .filter_map(|&name| Some((name, object.get_mut(name)?.take())))
+            .collect();
+        shape.redact(object, self.hides(subject));
+        for (name, spec) in specs {
+            object[name] = spec;
+        }
         // A shared network lists the endpoints of other stacks.
         if subject == Some(Subject::Network)
             && !Subject::Network.passes(Check::Owned, self.0, object)
@@ -143,6 +165,12 @@ impl View<'_> {
         // A reload lists the daemon's configuration.
         if event.kind == "daemon" {
             event.actor.attributes.to_mut().retain(|key, _| key == "name");
+        }
+        // A log driver's error has the address from its options.
+        if event.action == "log_lost"
+            && let Some(reason) = event.actor.attributes.get_mut("reason")
+        {
+            HIDDEN.clone_into(reason);
         }
         if !is_limited(self.0) || event.kind == "node" {
             return Sight::Shown;

@@ -74,7 +74,7 @@ async fn restrict(mut request: Request, next: Next<'_>, identity: &Identity) -> 
     match judged.await {
         Ok(rule) => {
             let changed = request.extensions_mut().remove::<Changed>();
-            let mut response = next.run(request).await?;
+            let mut response = next.run(request).await.into_response();
             if let Some(changed) = changed {
                 response.extensions_mut().insert(changed);
             }

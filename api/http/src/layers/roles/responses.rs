@@ -12,6 +12,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::TryStreamExt;
 use http::header;
+use serde_json::Value;
 use shoal_api_backend::Error;
 use shoal_api_types::access::Grant;
 use shoal_api_types::event::EventMessage;
@@ -19,6 +20,9 @@ use shoal_node_core_access::{Check, Reply, Rule, Sight, View};
 use std::sync::Arc;
 
 pub(super) async fn filter(response: Response, rule: &Rule, grant: &Grant, next: Next<'_>) -> Answer {
+    if response.status().is_client_error() || response.status().is_server_error() {
+        return filter_error(response, rule, grant).await;
+    }
     if rule.reply == Reply::Opaque || !response.status().is_success() {
         return Ok(response);
     }
@@ -39,6 +43,19 @@ pub(super) async fn filter(response: Response, rule: &Rule, grant: &Grant, next:
         Body::from(shown)
     };
     Ok(Response::from_parts(head, body))
+}
+
+async fn filter_error(response: Response, rule: &Rule, grant: &Grant) -> Answer {
+    let (mut head, body) = response.into_parts();
+    let mut body = forward::whole(body).await?;
+    if let Ok(mut error) = serde_json::from_slice::<Value>(&body)
+        && let Some(Value::String(message)) = error.get_mut("message")
+    {
+        View(grant).error(rule, message);
+        head.headers.remove(header::CONTENT_LENGTH);
+        body = reply::line(&error).map_err(Error::internal)?;
+    }
+    Ok(Response::from_parts(head, Body::from(body)))
 }
 
 pub(super) fn set_event_filters(request: &mut Request, grant: &Grant) -> Result<(), Stop> {

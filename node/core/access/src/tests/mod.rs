@@ -4,8 +4,10 @@ mod building;
 mod data;
 mod deploying;
 mod manual;
+mod marked;
 mod operating;
 mod reading;
+mod redacting;
 
 use serde_json::Value;
 use shoal_api_types::access::{Grant, Role};

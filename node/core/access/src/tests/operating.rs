@@ -1,5 +1,5 @@
 use super::{assert_verdict, grant, patched, typed};
-use crate::{STACK_LABEL, Subject, View, operate};
+use crate::{STACK_LABEL, operate};
 use serde_json::{Value, json};
 use shoal_api_types::access::Role;
 
@@ -19,8 +19,7 @@ fn container(fields: Value) -> Value {
 #[test]
 fn an_operator_writes_back_what_it_read_and_no_hidden_value_is_stored() {
     let operator = grant(Role::Operator, &[]);
-    let mut read = stored();
-    View(&operator).redact(Some(Subject::Service), &mut read);
+    let read = super::reading::shown(&operator, "/services/s", &json!({"Spec": stored()}))["Spec"].take();
     let update = |patch: &Value| {
         let sent = typed(patched(read.clone(), patch.clone()));
         operate::update(&operator, &typed(stored()), &sent, |_| ())

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 use shoal_api_types::access::{Grant, Identity, Role};
 use shoal_api_types::event::EventMessage;
 
-fn shown(grant: &Grant, path: &str, body: &Value) -> Value {
+pub(super) fn shown(grant: &Grant, path: &str, body: &Value) -> Value {
     let rule = classify("GET", path).unwrap().rule;
     let shown = View(grant).response(rule, body.to_string().as_bytes());
     serde_json::from_slice(&shown.unwrap()).unwrap()
@@ -35,57 +35,6 @@ fn a_refusal_names_the_user_the_action_and_what_is_needed() {
         let expected = format!("user ann (role operator) is not allowed to run {end}");
         assert_eq!(denied.message(&identity, method, path), expected);
     }
-}
-
-#[test]
-fn no_response_shows_a_value_below_the_deployer_role() {
-    let options = json!({"Options": {"token": "CANARY"}});
-    let config = json!({
-        "Env": ["NAME=CANARY"], "Cmd": ["CANARY"], "Entrypoint": ["CANARY"], "OnBuild": ["CANARY"],
-        "Healthcheck": {"Test": ["CMD-SHELL", "CANARY"]},
-    });
-    let task = json!({"LogDriver": options, "PluginSpec": {"Env": ["NAME=CANARY"]}, "ContainerSpec": {
-        "Env": ["NAME=CANARY"], "Command": ["CANARY"], "Args": ["CANARY"],
-        "Mounts": [{"VolumeOptions": {"DriverConfig": options}}],
-    }});
-    let service = json!({"Spec": {"TaskTemplate": task}, "PreviousSpec": {"TaskTemplate": task}});
-    let volume =
-        json!({"Mountpoint": "/v", "Options": {"o": "password=CANARY"}, "Status": {"key": "CANARY"}});
-    #[rustfmt::skip]
-    let responses = [
-        ("/containers/c/json", json!({
-            "Path": "CANARY", "Args": ["CANARY"], "Config": config, "Spec": task,
-            "State": {"Health": {"Log": [{"Output": "CANARY"}]}},
-            "HostConfig": {"LogConfig": {"Config": {"splunk-token": "CANARY"}}},
-        })),
-        ("/containers/json", json!([{"Command": "CANARY"}])),
-        ("/containers/c/top", json!({"Processes": [["root", "serve --token CANARY"]]})),
-        ("/exec/e/json", json!({"ProcessConfig": {"entrypoint": "CANARY", "arguments": ["CANARY"]}})),
-        ("/images/i/json", json!({"Config": config, "ContainerConfig": config})),
-        ("/images/i/history", json!([{"CreatedBy": "CANARY"}])),
-        ("/services", json!([service])),
-        ("/services/s", service),
-        ("/tasks", json!([{"Spec": task}])),
-        ("/configs", json!([{"Spec": {"Data": "CANARY"}}])),
-        ("/secrets/s", json!({"Spec": {"Driver": options}})),
-        ("/networks/n", json!({"IPAM": options})),
-        ("/volumes", json!({"Volumes": [volume]})),
-        ("/system/df", json!({"Containers": [{"Command": "CANARY"}], "BuildCache": [{"Description": "CANARY"}]})),
-        ("/info", json!({"HttpProxy": "CANARY", "Swarm": {"ExternalCAs": [{"URL": "CANARY"}]}})),
-    ];
-    for (path, body) in responses {
-        for role in [Role::Discovery, Role::Viewer, Role::Operator] {
-            let text = shown(&grant(role, &[]), path, &body).to_string();
-            assert!(!text.contains("CANARY"), "{role} {path}: {text}");
-            let has_names = role != Role::Discovery && body.to_string().contains("NAME=");
-            assert_eq!(text.contains("NAME="), has_names, "{role} {path}: {text}");
-        }
-    }
-    let labelled = json!({"Config": {"Labels": {"Path": "/shop"}}});
-    assert_eq!(
-        shown(&grant(Role::Discovery, &[]), "/containers/c/json", &labelled),
-        labelled
-    );
 }
 
 #[test]

@@ -1,0 +1,67 @@
+//! The responses of routes that Docker lacks.
+
+use super::engine::NUMBERS;
+use super::swarm::RESOLVED_IMAGE;
+use crate::redact::Shape::{self, Fields, Message, Text};
+
+pub(crate) static EXPLANATION: Shape = Fields(&[
+    ("Name Image Notes", &Text),
+    ("Update Held", &Message),
+    (
+        "Dependencies",
+        &Fields(&[("Service Condition State TaskID", &Text), ("Reason", &Message)]),
+    ),
+    (
+        "Schedule",
+        &Fields(&[
+            ("Expression Timezone NextRun LastSkipped", &Text),
+            ("SkipReason", &Message),
+        ]),
+    ),
+    (
+        "Runs",
+        &Fields(&[
+            ("State ScheduledFor StartedAt EndedAt TaskIDs", &Text),
+            ("Error", &Message),
+        ]),
+    ),
+    ("Rebalance", &Fields(&[("State", &Text), ("Message", &Message)])),
+    ("ResolvedImage", &RESOLVED_IMAGE),
+    (
+        "Waiting Failed",
+        &Fields(&[("Name TaskID State", &Text), ("Reason LastError", &Message)]),
+    ),
+    (
+        "Moves",
+        &Fields(&[
+            (
+                "ID ServiceID Replica Companions Source Target Volumes Phase",
+                &Text,
+            ),
+            ("Message Error", &Message),
+        ]),
+    ),
+    ("Nodes", &Fields(&[("ID Name Reasons", &Text)])),
+]);
+
+pub(crate) static VOLUME_RECORD: Shape =
+    Fields(&[("Name NodeID Node State LastUser LastUsedAt Stack", &Text)]);
+
+pub(crate) static STATUS: Shape = Fields(&[
+    ("Missing", &Text),
+    (
+        "Nodes",
+        &Fields(&[
+            ("Node NodeID Version CertificateExpiry Warnings", &Text),
+            ("Manager Usage", &NUMBERS),
+        ]),
+    ),
+]);
+
+pub(crate) static HISTORY: Shape = Fields(&[
+    ("Missing", &Text),
+    (
+        "Containers",
+        &Fields(&[("ID Name Node ServiceID Service Stack", &Text)]),
+    ),
+]);
