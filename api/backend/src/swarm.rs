@@ -94,6 +94,10 @@ pub trait ClusterSettings: Send + Sync {
 pub trait Nodes: Send + Sync {
     async fn nodes(&self, filters: Filters) -> Result<Vec<Node>>;
     async fn node(&self, id: &str) -> Result<Node>;
+    /// The ports that any node's daemon or overlay traffic uses, sorted. Nodes that are down count too.
+    async fn daemon_ports(&self) -> Result<Vec<u16>> {
+        Ok(Vec::new())
+    }
     async fn update_node(&self, id: &str, version: u64, spec: NodeSpec) -> Result<()>;
     async fn remove_node(&self, id: &str, force: bool) -> Result<()>;
 }

@@ -112,6 +112,7 @@ async fn serve_with(
     engine.system.serve_from(&format!("1.{oldest}"));
     let runner = Arc::new(task_runner(&engine, attachments, &plugins, &managed, config)?);
     let conditions = runner.conditions.clone();
+    let description = runner.description.clone();
     let authorization = Authorization::new(plugins.clone(), config.authorization_plugins.clone());
     authorization.check().await?;
     let trust = config.builder.cluster_cache;
@@ -171,7 +172,9 @@ async fn serve_with(
     managed.renew_sockets().await;
     let users_address = shoal_node_users::listen_address(&config.users_addr, &bound.ports());
     let users_address = users_address.map_err(anyhow::Error::msg)?;
-    api.reserve_ports(listen::all_ports(config, &bound, users_address));
+    let ports = listen::all_ports(config, &bound, users_address);
+    description.set_daemon_ports(ports.clone());
+    api.reserve_ports(ports);
     let serving = bound.serve(&api, &warnings, &shutdown);
     serving.spawn(users.serve(users_address, api.clone(), listen::serving_until(&shutdown)));
     tracing::info!(id = engine.id(), "API listening on {:?}", sockets.list);

@@ -3,6 +3,7 @@
 use crate::{TaskRunner, image};
 use shoal_node_core_host::task::run_options;
 use shoal_raft_objects::NodeDescription;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::{Mutex, watch};
@@ -17,6 +18,15 @@ pub struct LastDescription {
     /// One read runs at a time, and at most one more waits for it.
     reading: Mutex<()>,
     is_queued: AtomicBool,
+    daemon_ports: OnceLock<Vec<u16>>,
+}
+
+impl LastDescription {
+    /// Adds the daemon's ports, which are bound after the agent has started, and signals the change.
+    pub fn set_daemon_ports(&self, ports: Vec<u16>) {
+        self.daemon_ports.get_or_init(|| ports);
+        self.value.send_modify(|_| {});
+    }
 }
 
 /// Only a daemon's first call waits for the engine without a bound.
@@ -34,6 +44,7 @@ pub(crate) async fn of(runner: &TaskRunner) -> NodeDescription {
     conditions.extend(runner.overlays.condition().borrow().clone());
     NodeDescription {
         conditions,
+        daemon_ports: runner.description.daemon_ports.get().cloned(),
         ..last.unwrap_or_default()
     }
 }

@@ -100,6 +100,9 @@ pub struct NodeDescription {
     /// Images that it has, each as [`held_image`](crate::held_image) numbers it, in order; not all if they are many.
     /// Its named volumes are among them, by [`held_volume`](crate::held_volume).
     pub images: Vec<u64>,
+    /// The TCP ports of its API, dashboard and metrics. A daemon that has not bound them yet reports `None`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub daemon_ports: Option<Vec<u16>>,
     /// Sorted, at most one of each kind.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub conditions: Vec<Condition>,
@@ -173,6 +176,17 @@ impl Node {
             "" => &self.status.addr,
             given => given,
         }
+    }
+
+    /// The ports on which its daemon listens for clients and for other nodes.
+    pub fn daemon_ports(&self) -> impl Iterator<Item = u16> {
+        let addresses = self
+            .manager
+            .iter()
+            .map(|manager| &manager.addr)
+            .chain([&self.description.images_addr]);
+        let for_nodes = addresses.filter_map(|address| address.rsplit_once(':')?.1.parse::<u16>().ok());
+        for_nodes.chain(self.description.daemon_ports.iter().flatten().copied())
     }
 
     /// Where others can take images from this node, at the moment.

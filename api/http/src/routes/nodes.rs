@@ -15,12 +15,17 @@ pub(super) fn routes() -> Routes {
     Routes::new()
         .route("/nodes", get(list))
         .route("/nodes/{id}", get(inspect).delete(remove))
+        .route("/shoal/nodes/-/ports", get(ports))
         .route("/nodes/{id}/update", post(update))
 }
 
 async fn list(State(api): Api, params: Params) -> Answer {
     let filters = filters::read(&params, filters::NODES)?;
     Ok(reply::json(&api.swarm.control()?.nodes(filters).await?))
+}
+
+async fn ports(State(api): Api) -> Answer {
+    Ok(reply::json(&api.swarm.control()?.daemon_ports().await?))
 }
 
 async fn inspect(State(api): Api, Path(id): Path<String>) -> Answer {

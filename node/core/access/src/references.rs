@@ -14,8 +14,8 @@ use std::collections::BTreeSet;
 
 /// The first port that needs no privilege on a host.
 const FIRST_USER_PORT: u16 = 1024;
-/// The defaults of the API, the cluster, VXLAN, Docker's gossip and metrics. Other nodes may use them if this one does not.
-const ENGINE_PORTS: [u16; 6] = [2375, 2376, 2377, 4789, 7946, 9323];
+/// The defaults of the API, the cluster, VXLAN, WireGuard, Docker's gossip and metrics. Other nodes may use them if this one does not.
+const ENGINE_PORTS: [u16; 7] = [2375, 2376, 2377, 4789, 4790, 7946, 9323];
 
 /// The state that the caller looks up for [`check`]. An object that is not here may not be used.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub struct Surroundings {
     pub volumes_incomplete: bool,
     /// Those of all nodes, if the spec has [`new_ports`].
     pub containers: Vec<ContainerSummary>,
-    /// The ports on which this daemon and the managers listen.
+    /// The ports on which the daemons of all nodes listen.
     pub daemon_ports: Vec<u16>,
 }
 
@@ -209,6 +209,19 @@ impl Judge<'_> {
             let stack = stack_of(|key| container.labels.get(key).map(String::as_str));
             !covers(self.deployer.grant, stack) && container.ports.iter().any(|it| it.public_port == port)
         });
-        refuse_if(is_reserved || is_taken, format_args!("publishing port {port}"))
+        // The leader's own refusal would name the service.
+        let mut others = self
+            .deployer
+            .services
+            .iter()
+            .filter(|other| !covers(self.deployer.grant, service_stack(&other.spec)));
+        let is_published = others.any(|other| {
+            new_ports(&other.spec, None).contains(&port)
+                || other.endpoint.ports.iter().any(|it| it.published_port == port)
+        });
+        refuse_if(
+            is_reserved || is_taken || is_published,
+            format_args!("publishing port {port}"),
+        )
     }
 }

@@ -214,6 +214,8 @@ pub static RULES: &[Rule] = &[
 
     get("/nodes", "node", "list", Discovery).served(Leader).reply(Document).shows(&shapes::NODE),
     get("/nodes/{id}", "node", "inspect", Discovery).served(Leader).reply(Document).shows(&shapes::NODE),
+    get("/shoal/nodes/-/ports", "node", "ports", Admin).served(Leader)
+        .doc("", "lists the ports of all nodes' daemons, which [a deployer](roles.md#what-a-deployer-may-deploy) may not publish"),
     post("/nodes/{id}/update", "node", "update", Admin).served(Leader),
     get("/shoal/nodes/{id}/bound-replicas", "node", "bound-replicas", Admin).served(Leader)
         .doc("", "lists the replicas and jobs that can run only on the node, because it has their data"),

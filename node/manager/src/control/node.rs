@@ -29,6 +29,25 @@ impl Nodes for Control {
             .collect())
     }
 
+    async fn daemon_ports(&self) -> Result<Vec<u16>> {
+        let state = self.manager.ledger.current().await?;
+        let mut ports: Vec<u16> = state
+            .nodes()
+            .iter()
+            .flat_map(|node| node.daemon_ports())
+            .collect();
+        if let Some(port) = state
+            .cluster()
+            .and_then(|cluster| u16::try_from(cluster.data_path_port).ok())
+        {
+            // Encrypted networks use the next port.
+            ports.extend([port, port.saturating_add(1)]);
+        }
+        ports.sort_unstable();
+        ports.dedup();
+        Ok(ports)
+    }
+
     async fn node(&self, id: &str) -> Result<api::Node> {
         let state = self.manager.ledger.current().await?;
         let node = self.find_node(&state, id)?;

@@ -4,13 +4,14 @@ use crate::ledger::WriteError;
 use crate::manager::Manager;
 use crate::{authority, conditions};
 use shoal_node_drivers_certs::Identity;
-use shoal_raft_objects::{Node, NodeDescription, Refusal, Write, codec};
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{FeatureLevel, Node, NodeDescription, Refusal, Write, codec};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-/// The stored conditions are compared with the reported ones this often. The last manager may have been upgraded meanwhile, or
+/// The stored conditions and ports are compared with the reported ones this often. The last manager may have been upgraded meanwhile, or
 /// the write of an earlier description may have been committed late.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(3);
 
@@ -54,6 +55,7 @@ async fn keep_stored(
         let state = manager.ledger.state();
         state.node(&caller.node).is_some_and(|known| {
             known.description.conditions != conditions::with_reported(&state, known, &description.conditions)
+                || known.description.daemon_ports != daemon_ports(&state, known, &description)
         })
     };
     // Boxed, because this task lasts as long as the session.
@@ -64,6 +66,17 @@ async fn keep_stored(
             Box::pin(write(&manager, &caller, &description, &addr)).await;
         }
     }
+}
+
+/// The ports to store. An older manager would drop them, and its state would then differ from the others'.
+fn daemon_ports(state: &State, known: &Node, reported: &NodeDescription) -> Option<Vec<u16>> {
+    let ports = reported
+        .daemon_ports
+        .as_ref()
+        .or(known.description.daemon_ports.as_ref());
+    ports
+        .filter(|_| state.managers_support(FeatureLevel::V6))
+        .cloned()
 }
 
 async fn write(manager: &Manager, caller: &Identity, description: &NodeDescription, addr: &str) {
@@ -88,8 +101,12 @@ async fn write(manager: &Manager, caller: &Identity, description: &NodeDescripti
         );
         changed.description = NodeDescription {
             conditions: std::mem::take(&mut changed.description.conditions),
+            daemon_ports: daemon_ports(&state, known, description),
             ..description.clone()
         };
+        if changed.description.daemon_ports != known.description.daemon_ports {
+            changed.mark_changed();
+        }
         if known.description == changed.description && known.status.addr == addr && !confirms {
             return;
         }

@@ -175,13 +175,22 @@ impl Judge<'_> {
         }
         if !references::new_ports(spec, stored).is_empty() {
             around.containers = lookup::fetch(self.next, &format!("/containers/json?{ALL_NODES}")).await?;
-            let swarm = self.next.router.backends.swarm.info().await;
-            around.daemon_ports = references::cluster_ports(&swarm);
-            around
-                .daemon_ports
-                .extend(self.next.router.daemon_ports.get().into_iter().flatten());
+            around.daemon_ports = self.daemon_ports().await?;
         }
         Ok(around)
+    }
+
+    async fn daemon_ports(self) -> Result<Vec<u16>, Error> {
+        let router = self.next.router;
+        let mut ports: Vec<u16> = match lookup::fetch(self.next, "/shoal/nodes/-/ports").await {
+            // The leader is too old to know them.
+            Err(error) if error.class == Class::NotFound => {
+                references::cluster_ports(&router.backends.swarm.info().await)
+            }
+            ports => ports?,
+        };
+        ports.extend(router.daemon_ports.get().into_iter().flatten());
+        Ok(ports)
     }
 
     async fn add_volumes(self, around: &mut Surroundings) -> Result<(), Error> {
