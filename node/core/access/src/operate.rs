@@ -4,6 +4,7 @@ use crate::admit::{Denied, Verdict, refuse_if};
 use crate::changes::{changed_fields, is_zero};
 use crate::confine::host_access;
 use crate::deploy::service_stack;
+use crate::references::new_ports;
 use crate::shapes;
 use crate::stacks::is_limited;
 use crate::subject::Subject;
@@ -83,18 +84,11 @@ fn normalized(value: Value) -> Value {
 
 /// Judges a rollback, which must not restore access that an admin has since removed.
 ///
-/// For a limited user, returns `previous` with only the references that `current` lacks, for `references::check`.
-pub fn rollback(
-    grant: &Grant,
-    current: &ServiceSpec,
-    previous: &ServiceSpec,
-) -> Verdict<Option<ServiceSpec>> {
+/// Returns `previous` with only the references that `current` lacks, for `references::check`.
+pub fn rollback(current: &ServiceSpec, previous: &ServiceSpec) -> Verdict<ServiceSpec> {
     let kept = host_access(current);
     if let Some(what) = host_access(previous).iter().find(|what| !kept.contains(what)) {
         return Err(Denied::needs_admin(format_args!("restoring {what}")));
-    }
-    if !is_limited(grant) {
-        return Ok(None);
     }
     refuse_if(
         service_stack(previous) != service_stack(current),
@@ -115,10 +109,26 @@ pub fn rollback(
             container
                 .labels
                 .retain(|key, value| is_added(&kept.labels, key, value));
+            // An earlier version has the same name and another id.
+            let same = |old: &str, new: &str| !old.is_empty() && old == new;
+            container.secrets.retain(|old| {
+                !kept
+                    .secrets
+                    .iter()
+                    .any(|new| same(&old.secret_name, &new.secret_name))
+            });
+            container.configs.retain(|old| {
+                !kept
+                    .configs
+                    .iter()
+                    .any(|new| same(&old.config_name, &new.config_name))
+            });
         }
-        container
-            .mounts
-            .retain(|mount| !current.mounts().any(|kept| kept.source == mount.source));
+        container.mounts.retain(|mount| {
+            !current
+                .mounts()
+                .any(|kept| kept.source == mount.source && (mount.read_only || !kept.read_only))
+        });
         container
             .secrets
             .retain(|secret| !current.secret_ids().any(|id| id == secret.secret_id));
@@ -126,5 +136,52 @@ pub fn rollback(
             .configs
             .retain(|config| !current.config_ids().any(|id| id == config.config_id));
     }
-    Ok(Some(added))
+    Ok(added)
+}
+
+/// The grant by which a rollback's references are judged. A user of all stacks may restore what a deployer of the service's
+/// stack could add.
+pub fn rollback_grant(grant: &Grant, current: &ServiceSpec) -> Grant {
+    match is_limited(grant) {
+        true => grant.clone(),
+        false => Grant {
+            stacks: service_stack(current).map(str::to_owned).into_iter().collect(),
+            ..Grant::of(Role::Deployer)
+        },
+    }
+}
+
+/// Words the refusal of `added`, from [`rollback`].
+pub fn rollback_refusal(added: &ServiceSpec, current: &ServiceSpec, reason: Denied) -> Denied {
+    let (task, mut names) = (&added.task_template, Vec::new());
+    if let Some(container) = &task.container_spec {
+        names.extend(
+            container
+                .secrets
+                .iter()
+                .map(|it| format!("secret {:?}", it.secret_name)),
+        );
+        names.extend(
+            container
+                .configs
+                .iter()
+                .map(|it| format!("config {:?}", it.config_name)),
+        );
+        names.extend(
+            container
+                .mounts
+                .iter()
+                .map(|it| format!("the mount at {:?}", it.target)),
+        );
+    }
+    names.extend(task.networks.iter().map(|it| format!("network {:?}", it.target)));
+    names.extend(
+        new_ports(added, Some(current))
+            .iter()
+            .map(|port| format!("port {port}")),
+    );
+    match names.is_empty() {
+        true => reason,
+        false => Denied::needs_admin(format_args!("restoring {}", names.join(", "))),
+    }
 }

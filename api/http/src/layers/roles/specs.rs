@@ -126,14 +126,21 @@ impl Judge<'_> {
 
     /// The leader ignores the body of a rollback, and reports a missing previous spec.
     async fn roll_back(self, stored: Service) -> Result<(), Stop> {
-        if let Some(previous) = &stored.previous_spec
-            && let Some(mut added) = operate::rollback(self.grant, &stored.spec, previous)?
-        {
-            let services = self.services().await?;
-            let around = self.surroundings(&added, Some(&stored.spec)).await?;
-            references::check(self.deployer(&services), &mut added, Some(&stored.spec), &around)?;
-        }
-        Ok(())
+        let (current, Some(previous)) = (&stored.spec, &stored.previous_spec) else {
+            return Ok(());
+        };
+        let mut added = operate::rollback(current, previous)?;
+        let (grant, services) = (
+            operate::rollback_grant(self.grant, current),
+            self.services().await?,
+        );
+        let around = self.surroundings(&added, Some(current)).await?;
+        let deployer = Deployer {
+            grant: &grant,
+            services: &services,
+        };
+        let verdict = references::check(deployer, &mut added, Some(current), &around);
+        Ok(verdict.map_err(|reason| operate::rollback_refusal(&added, current, reason))?)
     }
 
     async fn deploy(self, spec: &mut ServiceSpec, stored: Option<&ServiceSpec>) -> Result<(), Stop> {

@@ -82,6 +82,13 @@ impl Findings {
         } = task;
         self.add_unless("the runtime", [runtime], one_of(&["", "container"]));
         self.add_if(plugin_spec.is_some(), "a plugin");
+        for privilege in plugin_spec.iter().flat_map(|plugin| &plugin.privileges) {
+            self.add_unless(
+                &format!("the plugin privilege {}", privilege.name),
+                &privilege.value,
+                |_| false,
+            );
+        }
         self.add_if(network_attachment_spec.is_some(), "a network attachment");
         self.add_unless("the unknown field", unknown.keys(), |_| false);
         self.networks(networks);

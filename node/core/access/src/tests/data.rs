@@ -118,13 +118,10 @@ fn only_the_own_project_files_are_mounted() {
 #[test]
 fn a_rollback_is_judged_by_the_labels_that_it_restores() {
     let spec = |patch| typed(patched(web(), patch));
-    let (operator, follows) = (
-        grant(Role::Operator, &["a"]),
-        label("shoal.volumes.follow", "/srv"),
-    );
+    let follows = label("shoal.volumes.follow", "/srv");
     for (current, is_judged) in [(follows.clone(), false), (json!({}), true)] {
-        let added = operate::rollback(&operator, &spec(current), &spec(follows.clone()));
-        let labels = added.unwrap().unwrap().labels;
+        let added = operate::rollback(&spec(current), &spec(follows.clone()));
+        let labels = added.unwrap().labels;
         assert_eq!(labels.contains_key("shoal.volumes.follow"), is_judged);
     }
 }

@@ -52,17 +52,18 @@ fn an_operator_writes_back_what_it_read_and_no_hidden_value_is_stored() {
 
 #[test]
 fn a_rollback_restores_no_access_that_was_removed() {
-    let operator = grant(Role::Operator, &["a"]);
+    let plugin = |value: &str| json!({"TaskTemplate": {"PluginSpec": {"privileges": [{"value": [value]}]}}});
     let bind = |source: &str| container(json!({"Mounts": [{"Type": "bind", "Source": source}]}));
     let privileged = |value: &str| container(json!({"Labels": {"shoal.run.privileged": value}}));
     let rollback = |current: Value, previous: &Value| {
         let [current, previous] = [current, previous.clone()].map(|patch| typed(patched(stored(), patch)));
-        operate::rollback(&operator, &current, &previous)
+        operate::rollback(&current, &previous)
     };
     for (current, previous, expected) in [
         (json!({}), container(json!({"Image": "web:0"})), ""),
         (bind("/srv"), bind("/srv"), ""),
         (bind("/srv"), bind("/"), "restoring"),
+        (plugin("/srv"), plugin("/"), "restoring the plugin privilege"),
         (privileged("false"), privileged("true"), "restoring"),
         (json!({}), json!({"Labels": {STACK_LABEL: "b"}}), "moving"),
     ] {
@@ -70,6 +71,6 @@ fn a_rollback_restores_no_access_that_was_removed() {
     }
     let current = container(json!({"Secrets": [{"SecretID": "kept"}]}));
     let previous = container(json!({"Secrets": [{"SecretID": "kept"}, {"SecretID": "removed"}]}));
-    let added = rollback(current, &previous).unwrap().unwrap();
+    let added = rollback(current, &previous).unwrap();
     assert_eq!(added.task_template.secret_ids().collect::<Vec<_>>(), ["removed"]);
 }
