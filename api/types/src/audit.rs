@@ -65,6 +65,9 @@ pub struct AuditRecord {
     pub status: u16,
     /// The names of the fields that an update changed.
     pub fields: Vec<String>,
+    /// The rights that a request gives a user, such as `role=deployer exec=true stacks=shop`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub granted: String,
 }
 
 impl AuditRecord {

@@ -28,9 +28,12 @@ pub(crate) fn encode(mut record: AuditRecord) -> io::Result<Vec<u8>> {
         object,
         object_id,
         stack,
+        granted,
         ..
     } = &mut record;
-    for text in [node, user, address, kind, action, object, object_id, stack] {
+    for text in [
+        node, user, address, kind, action, object, object_id, stack, granted,
+    ] {
         shorten(text);
     }
     let mut line = to_ascii(serde_json::to_string(&record)?);

@@ -83,7 +83,7 @@ async fn audit(s: &Session, m: &ArgMatches) -> Result<u8> {
             for record in &records {
                 let mut fields = serde_json::to_value(record)?;
                 make_printable(&mut fields);
-                for key in ["Role", "ObjectID"] {
+                for key in ["Role", "ObjectID", "Granted"] {
                     if fields.get(key).is_none() {
                         fields[key] = "".into();
                     }
@@ -134,6 +134,7 @@ fn row(record: &AuditRecord, whole: bool) -> String {
         true => path.as_str(),
         false => path.rsplit('.').next().unwrap_or(path),
     });
+    let fields = fields.chain(record.granted.split_whitespace());
     let cells: [&str; 9] = [
         &record
             .time

@@ -33,7 +33,11 @@ pub(super) async fn audit(request: Request, next: Next<'_>) -> Answer {
     }
     let response = next.run(request).await.into_response();
     if outcome(&response) == Outcome::Refused {
-        begin().set_status(&response);
+        let mut entry = begin();
+        entry.set_status(&response);
+        if let Some(found) = found {
+            Box::pin(object::describe_refused(&mut entry.record, found, next)).await;
+        }
     }
     Ok(response)
 }
@@ -53,6 +57,9 @@ async fn run_audited(
     };
     let response = answer.await.into_response();
     entry.set_status(&response);
+    if let (Outcome::Refused, Some(found)) = (entry.record.outcome, found) {
+        object::describe_refused(&mut entry.record, found, next).await;
+    }
     if let Some(Changed(fields)) = response.extensions().get() {
         entry.record.fields.clone_from(fields);
     }

@@ -14,11 +14,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shoal_api_backend::Identified;
+use shoal_api_types::access::Grant;
 use shoal_api_types::audit::AuditRecord;
 use shoal_api_types::container::UpdateConfig;
 use shoal_api_types::swarm::{ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, Spec};
+use shoal_api_types::users::{AddUser, UpdateUser};
 use shoal_api_types::{Dict, decode};
-use shoal_node_core_access::{Match, changed_fields, stack_of};
+use shoal_node_core_access::{Check, Match, changed_fields, stack_of};
 use std::time::Duration;
 
 /// Without a leader a lookup waits for one, and so will the request after it.
@@ -45,7 +47,9 @@ pub(super) async fn describe(
     if found.object.is_empty() {
         record.object = name_in_query(kind, action, &params);
     }
-    if kind == "build" {
+    if found.rule.pattern.contains("{stack}") {
+        record.stack.clone_from(&record.object);
+    } else if matches!(found.rule.check, Check::InStack | Check::Build | Check::Plan) {
         record.stack = params.get("stack").to_owned();
     }
     if let ("volume", "backup" | "restore" | "list-files" | "read-file", Some(node))
@@ -60,19 +64,28 @@ pub(super) async fn describe(
     }
     let is_local =
         matches!(kind, "container" | "exec") && action != "create" && identify_container(record, next);
-    // A client that will be refused causes no further work.
-    if record.role < Some(found.rule.role) {
-        return Ok(());
-    }
     match (kind, action) {
-        ("container" | "network" | "volume" | "service" | "secret" | "config", "create")
-        | ("user", "add") => {
+        ("container" | "network" | "volume" | "service" | "secret" | "config", "create") => {
             let names: Names = decode(&copy_body(request).await?).unwrap_or_default();
             if kind != "container" {
                 record.object = names.name;
             }
             set_stack(record, &names.labels);
         }
+        ("user", "add") => {
+            if let Ok(user) = decode::<AddUser>(&copy_body(request).await?) {
+                (record.object, record.granted) = (user.name, describe_grant(&user.grant));
+            }
+        }
+        ("user", "update") => {
+            let update: UpdateUser = decode(&copy_body(request).await?).unwrap_or_default();
+            record.granted = update
+                .build
+                .map(|build| format!("build={build}"))
+                .unwrap_or_default();
+        }
+        // A request that lacks its route's role is named by `describe_refused`.
+        _ if record.role < Some(found.rule.role) => {}
         ("container", "start") => {}
         _ => {
             let known = known_service(kind, &record.object, &params, next);
@@ -96,6 +109,35 @@ pub(super) async fn describe(
         }
     }
     Ok(())
+}
+
+/// Finds the stack of a refused request's object, if [`describe`] has not.
+pub(super) async fn describe_refused(record: &mut AuditRecord, found: Match<'_>, next: Next<'_>) {
+    let is_known = !record.stack.is_empty() || !record.object_id.is_empty();
+    if found.rule.pattern.contains("{stack}") {
+        record.stack.clone_from(&record.object);
+    } else if !is_known
+        && found.rule.action != "create"
+        && let Some(path) = inspect_path(found.rule.kind, found.rule.action, &record.object)
+        && let Some(object) = look_up(&path, next).await
+    {
+        name_object(record, &object);
+    }
+}
+
+/// The stacks come last, because a long text is cut.
+fn describe_grant(grant: &Grant) -> String {
+    let Grant {
+        role,
+        stacks,
+        exec,
+        build,
+    } = grant;
+    let mut words = vec![format!("role={role}")];
+    words.extend(exec.then(|| "exec=true".to_owned()));
+    words.extend(build.then(|| "build=true".to_owned()));
+    words.extend((!stacks.is_empty()).then(|| format!("stacks={}", stacks.join(","))));
+    words.join(" ")
 }
 
 /// Adds the new object's id, and its name if the daemon chose it.
@@ -129,7 +171,9 @@ pub(super) async fn describe_created(
 /// The object of a route whose path names none. No other parameter is ever read into a record.
 fn name_in_query(kind: &str, action: &str, params: &Params) -> String {
     let (keys, tag): (&[&str], &str) = match (kind, action) {
-        ("container" | "plugin", "create") => (&["name"], ""),
+        ("container" | "plugin", "create") | ("volume", "use" | "release" | "move" | "cancel-move") => {
+            (&["name"], "")
+        }
         ("container", "commit") => (&["container"], ""),
         ("image", "pull") => (&["fromImage", "repo"], params.get("tag")),
         ("image", "save") => (&["names"], ""),
@@ -165,7 +209,9 @@ fn inspect_path(kind: &str, action: &str, object: &str) -> Option<String> {
         "container" => Some(format!("/containers/{reference}/json")),
         // `NODE/NAME` is two segments.
         "volume" => Some(format!("/volumes/{}", reference.replace("%2F", "/"))),
-        "service" | "secret" | "config" | "node" | "network" => Some(format!("/{kind}s/{reference}")),
+        "service" | "task" | "secret" | "config" | "node" | "network" => {
+            Some(format!("/{kind}s/{reference}"))
+        }
         _ => None,
     }
 }
@@ -191,7 +237,12 @@ fn name_object(record: &mut AuditRecord, found: &Value) {
             .filter_map(|pointer| found.pointer(pointer)?.as_str());
         texts.find(|text| !text.is_empty()).unwrap_or_default()
     };
-    let labels = ["/Config/Labels", "/Spec/Labels", "/Labels"];
+    let labels = [
+        "/Config/Labels",
+        "/Spec/Labels",
+        "/Spec/ContainerSpec/Labels",
+        "/Labels",
+    ];
     let labels = labels.into_iter().find_map(|pointer| found.pointer(pointer));
     let name = text(&["/Name", "/Spec/Name", "/Description/Hostname"]);
     let identified = Identified {
