@@ -4,7 +4,7 @@ use crate::Dict;
 use crate::labels::PRIVATE_TO;
 
 /// No registry can have this name, so no pull sets a tag below it and no image from a registry is hidden by one.
-const DOMAIN: &str = "stacks.invalid";
+pub const DOMAIN: &str = "stacks.invalid";
 
 /// The name under which a stack's build stores the image that it calls `name`. Two stacks never get the same one.
 pub fn scoped_name(stack: &str, name: &str) -> String {

@@ -9,6 +9,7 @@ use clap::ArgMatches;
 use http::Method;
 use serde_json::Value as Json;
 use shoal_api_client::{Body, query};
+use shoal_api_types::swarm::{Service, ServiceExplanation};
 use shoal_api_types::trust::{Policies, Verdict, VerifyRequest};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -56,7 +57,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["trust", "audit"],
             also: &[],
-            about: "List the running containers of all nodes that the trust policy would refuse",
+            about: "List the services and running containers that the trust policy would refuse",
             args: |c| {
                 c.arg(one("policy", "file", POLICY_HELP))
                     .arg(many("key", KEY_HELP).requires("policy"))
@@ -122,6 +123,12 @@ async fn change(s: &Session, policy: Option<Json>) -> Result<u8> {
         Some(policy) => s.client.plain(Method::PUT, POLICY, Body::json(policy)?).await?,
         None => s.client.delete(POLICY).await?,
     }
+    if policy.as_ref().is_some_and(accepts_other_names) {
+        eprintln!(
+            "WARNING: the rule \"*\" accepts an image that another rule refuses if it is named by its registry's IP address, \
+             short name or mirror. To prevent that, remove \"*\" and list the registries to accept"
+        );
+    }
     let deadline = Instant::now() + APPLY_TIMEOUT;
     while s.client.get::<Policies>(POLICY).await?.cluster != policy {
         if Instant::now() > deadline {
@@ -131,6 +138,12 @@ async fn change(s: &Session, policy: Option<Json>) -> Result<u8> {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     Ok(0)
+}
+
+fn accepts_other_names(policy: &Json) -> bool {
+    let rules = || policy["rules"].as_array().into_iter().flatten();
+    rules().any(|rule| rule["scope"] == "*" && rule["action"] == "accept")
+        && rules().any(|rule| rule["action"] != "accept")
 }
 
 async fn show(s: &Session) -> Result<u8> {
@@ -172,30 +185,62 @@ async fn verify(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(0)
 }
 
-/// Exits with 1 if it lists a container.
+/// The containers and services that use an image, by its name and ID. The ID is empty if the name decides.
+type ImageUsers = BTreeMap<(String, String), Vec<String>>;
+
+/// Adds the images of each service's next tasks. A job between its runs has no container.
+async fn add_services(s: &Session, users: &mut ImageUsers) -> Result<()> {
+    for service in s.client.get::<Vec<Service>>("/services").await? {
+        let path = format!("/services/{}/explain", service.id);
+        let ServiceExplanation {
+            image,
+            resolved_image,
+            ..
+        } = match s.client.get(&path).await {
+            // It was removed meanwhile.
+            Err(error) if error.status() == Some(404) => continue,
+            explanation => explanation?,
+        };
+        for resolved in resolved_image {
+            let key = match resolved.origin.as_str() {
+                "node" | "cache" => (image.clone(), resolved.image),
+                "registry" if !image.contains('@') => (format!("{image}@{}", resolved.image), String::new()),
+                _ => (image.clone(), String::new()),
+            };
+            users
+                .entry(key)
+                .or_default()
+                .push(format!("service:{}", service.spec.name));
+        }
+    }
+    Ok(())
+}
+
+/// Exits with 1 if it lists a container or a service.
 async fn audit(s: &Session, m: &ArgMatches) -> Result<u8> {
     let policy = text(m, "policy").map(|path| read(path, m)).transpose()?;
     if policy.is_none() && s.client.get::<Policies>(POLICY).await? == Policies::default() {
         bail!("no trust policy is set; name one with --policy");
     }
     let info: Json = s.client.get("/info").await?;
-    let filters = match info["Swarm"]["LocalNodeState"].as_str() {
-        Some("active") => r#"{"node":["all"]}"#,
-        _ => "{}",
-    };
+    let is_in_swarm = info["Swarm"]["LocalNodeState"] == "active";
+    let filters = if is_in_swarm { r#"{"node":["all"]}"# } else { "{}" };
     let path = query("/containers/json", &[("filters", filters)]);
     let containers: Vec<Json> = super::cluster_list::get(s, &path).await?;
-    let mut users: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+    let mut users = ImageUsers::new();
     for container in &containers {
         let [image, id, name] = [&container["Image"], &container["ImageID"], &container["Names"][0]]
             .map(|field| field.as_str().unwrap_or_default());
         users
-            .entry((image, id))
+            .entry((image.to_owned(), id.to_owned()))
             .or_default()
-            .push(name.trim_start_matches('/'));
+            .push(name.trim_start_matches('/').to_owned());
+    }
+    if is_in_swarm {
+        add_services(s, &mut users).await?;
     }
     let mut rows = vec!["CONTAINER\tIMAGE\tREASON".to_owned()];
-    for ((image, id), names) in users {
+    for ((image, id), names) in &users {
         let verdict = check(s, image, id, &policy).await?;
         if !verdict.trusted {
             let image = image.split('@').next().unwrap_or(image);

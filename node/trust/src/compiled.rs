@@ -93,6 +93,18 @@ impl Compiled {
                     }
                 }
             }
+            let scheme = rule
+                .keys
+                .iter()
+                .find_map(|name| self.keys.get(name)?.unsupported_scheme());
+            let failure = match (&failure, scheme) {
+                (Failure::OtherKey, Some(scheme)) => {
+                    format!(
+                        "{failure}, or with {scheme}, which is not supported; use a key from `cosign generate-key-pair`"
+                    )
+                }
+                _ => failure.to_string(),
+            };
             let keys = rule.keys.join(" or ");
             reasons.push(format!(
                 "rule {:?} requires a signature by key {keys}: {failure}",

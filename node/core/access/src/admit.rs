@@ -18,6 +18,7 @@ impl Denied {
     /// The whole message for the client.
     pub fn message(&self, identity: &Identity, method: &str, path: &str) -> String {
         let action = match classify(method, path) {
+            Some(found) if found.rule.check == Check::Build => "a build".to_owned(),
             Some(found) if found.object.is_empty() => format!("{} {}", found.rule.kind, found.rule.action),
             Some(found) => format!("{} {} on {:?}", found.rule.kind, found.rule.action, found.name()),
             None => format!("{method} {path}"),
@@ -47,7 +48,7 @@ pub fn admit<'a>(grant: &Grant, method: &str, path: &'a str) -> Verdict<Match<'a
         _ if grant.role < found.rule.role => format!("it needs the {} role", found.rule.role),
         Check::Enter if !grant.exec => "it needs a user who was added with --exec".to_owned(),
         Check::Build if !grant.build => {
-            "an admin must allow it, with `shoal user update --allow-build`".to_owned()
+            "an admin must allow it, with `shoal user update --allow-build`; or push the image to a registry and deploy with --no-build".to_owned()
         }
         Check::AllStacks if is_limited(grant) => {
             "it covers all stacks, so it needs a user who is not limited by --stack".to_owned()

@@ -8,7 +8,9 @@ use shoal_api_types::labels::IPAM_CAPACITY;
 use shoal_api_types::labels::NETWORK_OF;
 use shoal_api_types::mount::{Driver, MountType};
 use shoal_api_types::network::{Ipam, NetworkCreateRequest};
+use shoal_api_types::stack_images;
 use shoal_api_types::swarm::{Annotations, ConfigSpec, SecretSpec, Service, ServiceSpec};
+use shoal_api_types::trust::VerifyRequest;
 use std::collections::BTreeMap;
 
 /// A deployer, and all services of the cluster: they tell which other stacks exist, and what those use.
@@ -206,6 +208,22 @@ impl Deployer<'_> {
             false => Ok(()),
         }
     }
+}
+
+/// A deployer may ask for the verdict that a deploy of the image would get.
+pub fn check_verify(request: &VerifyRequest) -> Verdict {
+    let VerifyRequest {
+        image,
+        image_id,
+        policy,
+    } = request;
+    // The policy of a check decides which signatures the node keeps.
+    refuse_if(policy.is_some(), "checking against another policy")?;
+    let is_private = image.to_ascii_lowercase().starts_with(stack_images::DOMAIN);
+    refuse_if(
+        is_private || !image_id.is_empty(),
+        "checking a stack's private build, or by ImageID,",
+    )
 }
 
 pub(crate) fn service_stack(spec: &ServiceSpec) -> Option<&str> {

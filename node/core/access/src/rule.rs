@@ -65,6 +65,8 @@ pub enum Check {
     Build,
     /// The body has the specs of services whose volumes are to be planned.
     Plan,
+    /// The body names an image to check against the trust policy.
+    Verify,
 }
 
 /// The form of a successful response, which decides how it is filtered and redacted.
@@ -205,7 +207,7 @@ mod tests {
             assert!(!has_stack || is_list || rule.check != Check::None, "{rule:?}");
             let needs_subject = !matches!(
                 rule.check,
-                Check::None | Check::AllStacks | Check::InStack | Check::Build
+                Check::None | Check::AllStacks | Check::InStack | Check::Build | Check::Verify
             );
             assert!(has_stack || !needs_subject, "{rule:?}");
         }

@@ -259,7 +259,7 @@ pub static RULES: &[Rule] = &[
         .doc("", "sets the cluster's policy"),
     delete("/shoal/trust/policy", "trust", "remove", Admin).served(Leader)
         .doc("", "removes the cluster's policy"),
-    post("/shoal/trust/verify", "trust", "verify", Admin).unaudited()
+    post("/shoal/trust/verify", "trust", "verify", Deployer).check(Check::Verify).unaudited()
         .doc("", "checks `Image` (with optional `ImageID`, `Policy` and `X-Registry-Auth`); returns `ImageID`, `Trusted`, `Refused` and `Reason`"),
 
     get("/shoal/whoami", "user", "whoami", Discovery)

@@ -100,7 +100,16 @@ impl Policy {
     /// The most specific rule for a repository.
     pub fn rule(&self, repository: &str) -> Option<&Rule> {
         let covering = self.rules.iter().filter(|rule| rule.covers(repository));
-        covering.max_by_key(|rule| (rule.scope != ANY, rule.scope.len()))
+        covering.max_by_key(|rule| {
+            let (registry, path) = split_registry(&rule.scope);
+            let is_same_spelling = registry.eq_ignore_ascii_case(split_registry(repository).0);
+            (
+                rule.scope != ANY,
+                path.len(),
+                is_same_spelling,
+                rule.action != Action::Accept,
+            )
+        })
     }
 
     pub fn decide(&self, facts: Facts) -> Decision<'_> {
@@ -174,10 +183,17 @@ impl Policy {
 impl Rule {
     /// Host names are case-insensitive, and paths are lower case.
     fn covers(&self, repository: &str) -> bool {
-        let below = |(start, rest): (&str, &str)| {
-            start.eq_ignore_ascii_case(&self.scope) && (rest.is_empty() || rest.starts_with('/'))
+        let ((own, start), (registry, path)) = (split_registry(&self.scope), split_registry(repository));
+        // An insecure registry without a port is also reached on port 80. That may be another server, so it is never accepted.
+        let ports: &[u16] = if self.action == Action::Accept {
+            &[443]
+        } else {
+            &[443, 80]
         };
-        self.scope == ANY || repository.split_at_checked(self.scope.len()).is_some_and(below)
+        let is_below = path
+            .strip_prefix(start)
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        self.scope == ANY || (is_below && endpoint(own, ports) == endpoint(registry, ports))
     }
 
     fn rejects(&self) -> String {
@@ -204,6 +220,24 @@ impl Rule {
             _ => Ok(()),
         }
     }
+}
+
+/// The registry, and the path with its leading slash.
+fn split_registry(name: &str) -> (&str, &str) {
+    name.split_at(name.find('/').unwrap_or(name.len()))
+}
+
+/// A registry's host and port, the same for each spelling of them.
+fn endpoint(registry: &str, default_ports: &[u16]) -> (String, Option<u16>) {
+    let with_port = registry
+        .rsplit_once(':')
+        .and_then(|(host, port)| Some((host, Some(port.parse::<u16>().ok()?))));
+    let (host, port) = with_port.unwrap_or((registry, None));
+    let host = match host.to_ascii_lowercase().trim_end_matches('.') {
+        "index.docker.io" | "registry-1.docker.io" | "registry.hub.docker.com" => "docker.io".to_owned(),
+        other => other.to_owned(),
+    };
+    (host, port.filter(|port| !default_ports.contains(port)))
 }
 
 #[cfg(test)]

@@ -60,6 +60,15 @@ impl Key {
         self.roots().is_some()
     }
 
+    /// Set if tools also sign with this type of key in a scheme that is not verified. Such a signature looks like another key's.
+    pub fn unsupported_scheme(&self) -> Option<&'static str> {
+        match self.0 {
+            Material::Public(Kind::Ed25519, _) => Some("Ed25519ph"),
+            Material::Public(Kind::Rsa, _) => Some("RSA-PSS"),
+            _ => None,
+        }
+    }
+
     pub(crate) fn roots(&self) -> Option<&[TrustAnchor<'static>]> {
         match &self.0 {
             Material::Roots(roots) => Some(roots),

@@ -114,6 +114,7 @@ impl Judge<'_> {
         let subject = match (rule.check, Subject::of(rule.kind)) {
             (Check::InStack, _) => return queries::in_stack(request, found, self.grant),
             (Check::Build, _) => return queries::build(request, found, self.grant),
+            (Check::Verify, _) => return specs::verify(request).await,
             (Check::Plan, _) => return self.plan(request).await,
             (Check::None | Check::AllStacks, _) => return Ok(()),
             (Check::Visible | Check::Owned, _) if !is_limited(self.grant) => return Ok(()),

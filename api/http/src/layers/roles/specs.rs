@@ -13,7 +13,7 @@ use shoal_api_backend::{ApiVersion, Class, Error};
 use shoal_api_types::access::Role;
 use shoal_api_types::swarm::{Config, Secret, Service, ServiceSpec};
 use shoal_api_types::volume::VolumeListResponse;
-use shoal_node_core_access::deploy::Deployer;
+use shoal_node_core_access::deploy::{Deployer, check_verify};
 use shoal_node_core_access::references::{self, Surroundings};
 use shoal_node_core_access::{Denied, Subject, Verdict, changed_fields, confine, has_data, operate, plan};
 use std::collections::BTreeSet;
@@ -25,6 +25,12 @@ pub(super) async fn exec(request: &mut Request) -> Result<(), Stop> {
     let exec = take_body(request).await?;
     confine::check_exec(&exec)?;
     set_body(request, &exec)
+}
+
+pub(super) async fn verify(request: &mut Request) -> Result<(), Stop> {
+    let wanted = take_body(request).await?;
+    check_verify(&wanted)?;
+    set_body(request, &wanted)
 }
 
 impl Judge<'_> {

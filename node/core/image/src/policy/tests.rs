@@ -37,9 +37,32 @@ fn the_most_specific_scope_wins_at_path_boundaries() {
         ("r.io/production", "r.io"),
         ("r.io.evil/prod", "*"),
         ("r.io:5000/prod", "*"),
+        ("r.io:443/prod/a", "r.io/prod"),
+        ("r.io:0443/prod/old", "r.io/prod/old"),
+        ("r.io:443/a", "r.io"),
+        ("r.io:80/prod/a", "r.io/prod"),
+        ("r.io:80/a", "*"),
     ] {
         assert_eq!(policy.rule(repository).unwrap().scope, scope, "{repository}");
     }
+}
+
+#[test]
+fn each_spelling_of_a_scope_covers_the_others() {
+    let scopes = ["r.io:443", "r.io/a", "r.io", "docker.io/library", "s.io:443"];
+    let rules = scopes.map(|scope| json!({"scope": scope, "action": "reject"}));
+    let policy = Policy::parse(&json!({"rules": rules}).to_string()).unwrap();
+    let names = [
+        "r.io:443/b",
+        "r.io:443/a",
+        "r.io/b",
+        "registry-1.docker.io/library/a",
+        "s.io/a",
+    ];
+    assert_eq!(
+        names.map(|name| policy.rule(name).unwrap().scope.as_str()),
+        scopes
+    );
 }
 
 #[test]
