@@ -1,7 +1,7 @@
 //! Global options, and the way from a command line to a command.
 
-use crate::commands::parse::{bare, one};
-use crate::{commands, help, settings};
+use crate::commands::parse::{one, switch};
+use crate::{commands, compat, help, settings};
 use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use shoal_api_client::{Client, Target, TlsFiles, resolve};
@@ -105,6 +105,16 @@ pub fn command() -> Command {
             env!("SHOAL_COMMIT")
         ))
         .disable_help_subcommand(true)
+        .args_override_self(true)
+        .disable_version_flag(true)
+        .arg(
+            Arg::new("version")
+                .long("version")
+                .short('V')
+                .visible_short_alias('v')
+                .action(ArgAction::Version)
+                .help("Print version"),
+        )
         .arg_required_else_help(true)
         .subcommand_required(true)
         .arg(
@@ -121,11 +131,11 @@ pub fn command() -> Command {
             "Directory with config.json, contexts and logins (default ~/.docker)",
         ))
         .arg(one("context", "string", "Connect through this Docker context").short('c'))
-        .arg(bare(
+        .arg(switch(
             "tls",
             "Connect over TLS without verifying the daemon's certificate",
         ))
-        .arg(bare(
+        .arg(switch(
             "tlsverify",
             "Connect over TLS and verify the daemon's certificate",
         ))
@@ -145,7 +155,7 @@ pub fn command() -> Command {
             root = insert(root, path, leaf);
         }
     }
-    help::with_overview(root)
+    help::with_overview(compat::args(root, &[]))
 }
 
 /// Puts a leaf under its nouns, making those that are not there yet.
@@ -154,11 +164,13 @@ fn insert(parent: Command, path: &[&'static str], leaf: &Leaf) -> Command {
         [] => parent,
         [name] => {
             let command = (leaf.args)(Command::new(*name).about(leaf.about));
-            let command = help::with_examples(command, leaf.path);
+            let command = help::with_examples(compat::args(command, leaf.path), leaf.path);
+            let is_h_free = command.get_arguments().all(|arg| arg.get_short() != Some('h'));
             parent.subcommand(
                 command.disable_help_flag(true).arg(
                     Arg::new("help")
                         .long("help")
+                        .short(is_h_free.then_some('h'))
                         .action(ArgAction::Help)
                         .help("Show this help"),
                 ),
@@ -189,6 +201,8 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         .iter()
         .find(|l| l.path == path || l.also.iter().any(|a| **a == path))
         .ok_or_else(|| anyhow!("shoal: {:?} is not a command", path.join(" ")))?;
+    compat::check(matches, &[])?;
+    compat::check(at, leaf.path)?;
     commands::trust::refuse_content_trust(leaf.path, at)?;
     if let Some(folder) = matches.get_one::<String>("config") {
         settings::set_folder(folder.into());

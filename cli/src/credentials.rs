@@ -58,13 +58,27 @@ pub fn header(registry: &str) -> HeaderMap {
 
 /// `X-Registry-Config`: every login, since only the daemon learns which images a build needs.
 pub fn header_of_all() -> HeaderMap {
+    encoded("X-Registry-Config", &Json::Object(all_logins()))
+}
+
+/// A `config.json` with every login, which needs no credential helper. None without logins.
+pub fn portable_config() -> Option<Json> {
+    let mut logins = all_logins();
+    for login in logins.values_mut() {
+        let pair = format!("{}:{}", login["username"].text(), login["password"].text());
+        *login = json!({"auth": STANDARD.encode(pair), "identitytoken": login["identitytoken"]});
+    }
+    (!logins.is_empty()).then(|| json!({"auths": logins}))
+}
+
+fn all_logins() -> Map<String, Json> {
     let config = read().unwrap_or_default();
     let listed = ["auths", "credHelpers"]
         .into_iter()
         .filter_map(|member| config[member].as_object());
     let registries = listed.flat_map(Map::keys).map(|address| key(address));
     let logins = registries.filter_map(|registry| login(&registry).map(|login| (registry, login)));
-    encoded("X-Registry-Config", &Json::Object(logins.collect()))
+    logins.collect()
 }
 
 fn login(registry: &str) -> Option<Json> {

@@ -5,6 +5,7 @@
 
 mod app;
 mod commands;
+mod compat;
 mod credentials;
 mod format;
 mod help;

@@ -9,6 +9,8 @@
 //! BuildKit 0.33, is read or refused by `node/buildkit`, or has a comment that says why it does not matter. Responses leave out
 //! fields that are never set. Methods that are not declared return `Unimplemented`.
 
+pub mod mode;
+
 mod packages {
     include!(concat!(env!("OUT_DIR"), "/packages.rs"));
 }

@@ -218,9 +218,23 @@ impl Client {
 
     /// Takes the connection over (attach, exec). Returns whether the stream is raw (a terminal) by the answer's type.
     pub async fn hijack(&self, path: &str, body: Body) -> Result<(bool, Box<dyn Duplex>)> {
-        let mut headers = HeaderMap::new();
+        self.upgrade("tcp", path, body, HeaderMap::new()).await
+    }
+
+    /// Takes the connection over for HTTP/2, as BuildKit's routes need.
+    pub async fn http2(&self, path: &str, headers: HeaderMap) -> Result<Box<dyn Duplex>> {
+        Ok(self.upgrade("h2c", path, Body::Empty, headers).await?.1)
+    }
+
+    async fn upgrade(
+        &self,
+        protocol: &'static str,
+        path: &str,
+        body: Body,
+        mut headers: HeaderMap,
+    ) -> Result<(bool, Box<dyn Duplex>)> {
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-        headers.insert(UPGRADE, HeaderValue::from_static("tcp"));
+        headers.insert(UPGRADE, HeaderValue::from_static(protocol));
         let response = self
             .send(Method::POST, &self.versioned(path), body, headers)
             .await?;

@@ -25,6 +25,7 @@ pub mod trust;
 mod ui;
 mod upload;
 mod user;
+mod values;
 mod volume;
 
 use crate::app::Leaf;

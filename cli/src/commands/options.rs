@@ -1,6 +1,6 @@
 //! Options as tables: a row says how an option is spelled, what it takes, and where in the request its value goes.
 
-use super::parse::{list, nano_cpus, number, on, switch, text};
+use super::parse::{list, nano_cpus, number, on, spelled, switch, text};
 use crate::format::{bytes_of, duration_of};
 use anyhow::Result;
 use clap::parser::ValueSource;
@@ -60,15 +60,8 @@ pub const fn opt(name: &'static str, takes: Takes, member: &'static str, help: &
 }
 
 impl Opt {
-    fn spelled(&self) -> (&'static str, Option<char>) {
-        match self.name.split_once(' ') {
-            Some((long, short)) => (long, short.chars().next()),
-            None => (self.name, None),
-        }
-    }
-
     fn arg(&self) -> Arg {
-        let (long, short) = self.spelled();
+        let (long, short) = spelled(self.name);
         let arg = match self.takes {
             Takes::Switch => switch(long, self.help),
             takes => Arg::new(long)
@@ -95,7 +88,7 @@ pub fn args(command: Command, table: &[Opt]) -> Command {
 /// Writes what was given into the request, and leaves the rest of it as it is.
 pub fn apply(m: &ArgMatches, table: &[Opt], request: &mut Json) -> Result<()> {
     for option in table.iter().filter(|o| !o.member.is_empty()) {
-        let (name, _) = option.spelled();
+        let (name, _) = spelled(option.name);
         let value = match option.takes {
             Takes::Switch => {
                 (m.value_source(name) == Some(ValueSource::CommandLine)).then(|| on(m, name).into())

@@ -1,7 +1,6 @@
 //! Pieces that several commands read from a command line, and turn into the API's JSON.
 
 use crate::app::Session;
-use crate::format::bytes_of;
 use crate::json::JsonExt;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -15,6 +14,7 @@ pub fn many(name: &'static str, help: &'static str) -> Arg {
         .long(name)
         .action(ArgAction::Append)
         .value_name("list")
+        .allow_hyphen_values(true)
         .help(help)
 }
 
@@ -61,6 +61,17 @@ pub fn on(matches: &ArgMatches, name: &str) -> bool {
     matches.get_one::<bool>(name).copied().unwrap_or(false)
 }
 
+/// Whether the flag is on the command line, with any value.
+pub fn given(matches: &ArgMatches, name: &str) -> bool {
+    matches.value_source(name) == Some(clap::parser::ValueSource::CommandLine)
+}
+
+/// Splits `memory m` into a flag's name and letter.
+pub fn spelled(flag: &'static str) -> (&'static str, Option<char>) {
+    flag.split_once(' ')
+        .map_or((flag, None), |(long, short)| (long, short.chars().next()))
+}
+
 pub fn text<'a>(matches: &'a ArgMatches, name: &str) -> Option<&'a str> {
     matches.get_one::<String>(name).map(String::as_str)
 }
@@ -101,13 +112,20 @@ pub fn name(command: Command, what: &'static str) -> Command {
 
 /// `IMAGE [COMMAND] [ARG...]`: everything after the image belongs to the container.
 pub fn image_and_command(command: Command) -> Command {
-    command.arg(positional("image", "IMAGE")).arg(
-        Arg::new("command")
-            .value_name("COMMAND")
-            .num_args(0..)
-            .trailing_var_arg(true)
-            .allow_hyphen_values(true),
+    // One argument: after a separate one for the image, clap would take the container's `-v` for ours.
+    command.arg(
+        positional("image", "IMAGE")
+            .value_names(["IMAGE", "COMMAND"])
+            .num_args(1..)
+            .trailing_var_arg(true),
     )
+}
+
+/// The words after the image, without a leading `--`.
+pub fn container_command(matches: &ArgMatches) -> Vec<String> {
+    let mut words = list(matches, "image").into_iter().skip(1).peekable();
+    words.next_if(|word| word == "--");
+    words.collect()
 }
 
 /// `k=v` pairs; a bare key has an empty value.
@@ -202,38 +220,15 @@ pub fn port(spec: &str) -> Result<(String, String, String)> {
             bail!("invalid containerPort: {number}");
         }
     }
-    Ok((format!("{container}/{protocol}"), ip.to_owned(), host.to_owned()))
+    Ok((
+        format!("{container}/{}", protocol.to_lowercase()),
+        ip.to_owned(),
+        host.to_owned(),
+    ))
 }
 
-/// `--mount type=bind,src=/a,dst=/b,readonly` → the API's `Mount`.
-pub fn mount(spec: &str) -> Result<Json> {
-    let mut mount = json!({"Type": "volume"});
-    for field in spec.split(',') {
-        let (key, value) = field.split_once('=').unwrap_or((field, "true"));
-        let yes = matches!(value, "true" | "1");
-        match key.to_lowercase().as_str() {
-            "type" => mount["Type"] = Json::from(value),
-            "source" | "src" => mount["Source"] = Json::from(value),
-            "target" | "dst" | "destination" => mount["Target"] = Json::from(value),
-            "readonly" | "ro" => mount["ReadOnly"] = Json::from(yes),
-            "consistency" => mount["Consistency"] = Json::from(value),
-            "bind-propagation" => mount["BindOptions"]["Propagation"] = Json::from(value),
-            "volume-nocopy" => mount["VolumeOptions"]["NoCopy"] = Json::from(yes),
-            "volume-driver" => mount["VolumeOptions"]["DriverConfig"]["Name"] = Json::from(value),
-            "volume-subpath" => mount["VolumeOptions"]["Subpath"] = Json::from(value),
-            "tmpfs-size" => mount["TmpfsOptions"]["SizeBytes"] = Json::from(bytes_of(value)?),
-            "tmpfs-mode" => {
-                let mode =
-                    u32::from_str_radix(value, 8).map_err(|_| anyhow!("invalid value for {key}: {value}"))?;
-                mount["TmpfsOptions"]["Mode"] = Json::from(mode);
-            }
-            _ => bail!("unexpected key '{key}' in '{field}'"),
-        }
-    }
-    if mount["Target"].is_null() {
-        bail!("invalid argument {spec:?} for \"--mount\" flag: target is required");
-    }
-    Ok(mount)
+pub fn warn_ignored(flag: &str, why: &str) {
+    eprintln!("WARNING: --{flag} has no effect: {why}");
 }
 
 /// Prints the `Warnings` of a response to standard error.
@@ -295,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn ports_mounts_and_filters() {
+    fn ports_and_filters() {
         let p = |s: &str| port(s).unwrap();
         assert_eq!(p("80"), ("80/tcp".into(), "".into(), "".into()));
         assert_eq!(p("8080:80/udp"), ("80/udp".into(), "".into(), "8080".into()));
@@ -304,11 +299,6 @@ mod tests {
             ("80/tcp".into(), "127.0.0.1".into(), "8080".into())
         );
         assert!(port("x:80").is_err() && port("").is_err());
-        assert_eq!(
-            mount("type=bind,src=/a,dst=/b,readonly").unwrap(),
-            json!({"Type": "bind", "Source": "/a", "Target": "/b", "ReadOnly": true})
-        );
-        assert!(mount("type=bind").is_err() && mount("dst=/x,what=1").is_err());
         assert_eq!(
             filters_of(&["label=a=b".into(), "label=c".into()]).unwrap(),
             r#"{"label":["a=b","c"]}"#

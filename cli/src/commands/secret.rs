@@ -3,6 +3,7 @@
 use crate::app::{Leaf, Session};
 use crate::commands::container_shared::{inspect, ls};
 use crate::commands::parse::*;
+use crate::commands::pretty::{self, Row, plain};
 use crate::format::{Column, Listing, since_now};
 use crate::json::JsonExt;
 use anyhow::{Context, Result, bail};
@@ -49,8 +50,8 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["secret", "inspect"],
             also: &[],
             about: "Print the metadata of secrets as JSON, without their values",
-            args: inspect::args,
-            run: |s, m| Box::pin(inspect::print(s, m, &["secret"])),
+            args: inspect_args,
+            run: |s, m| Box::pin(pretty::print(s, m, "secret", SUMMARY)),
         },
         Leaf {
             path: &["secret", "rm"],
@@ -85,8 +86,8 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["config", "inspect"],
             also: &[],
             about: "Print configs as JSON",
-            args: inspect::args,
-            run: |s, m| Box::pin(inspect::print(s, m, &["config"])),
+            args: inspect_args,
+            run: |s, m| Box::pin(pretty::print(s, m, "config", SUMMARY)),
         },
         Leaf {
             path: &["config", "rm"],
@@ -96,6 +97,22 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| Box::pin(each_path(s, m, Method::DELETE, |id| format!("/configs/{id}"))),
         },
     ]
+}
+
+#[rustfmt::skip]
+const SUMMARY: &[Row] = &[
+    ("ID", "/ID", plain),
+    ("Name", "/Spec/Name", plain),
+    ("Labels", "/Spec/Labels", plain),
+    ("Driver", "/Spec/Driver/Name", plain),
+    ("Template driver", "/Spec/Templating/Name", plain),
+    ("Created at", "/CreatedAt", plain),
+    ("Updated at", "/UpdatedAt", plain),
+    ("Data", "/Spec/Data", |data| String::from_utf8_lossy(&BASE64_STANDARD.decode(data.text()).unwrap_or_default()).into()),
+];
+
+fn inspect_args(command: Command) -> Command {
+    inspect::args(command).arg(switch("pretty", "Print a summary instead of JSON"))
 }
 
 fn create_args(command: Command, what: &'static str) -> Command {

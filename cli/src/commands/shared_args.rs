@@ -33,3 +33,11 @@ pub fn until() -> Arg {
     let help = "End at this time (2026-01-31T12:00:00) or this long ago (15m)";
     one("until", "string", help)
 }
+
+pub fn checkpoint_dir() -> Arg {
+    one(
+        "checkpoint-dir",
+        "string",
+        "Directory on the daemon's host that holds the checkpoints",
+    )
+}

@@ -80,6 +80,11 @@ pub fn refuse_content_trust(path: &[&str], m: &ArgMatches) -> Result<()> {
     let flag = "disable-content-trust";
     let is_waived = m.try_get_one::<bool>(flag).ok().flatten() == Some(&true)
         && m.value_source(flag) == Some(clap::parser::ValueSource::CommandLine);
+    if m.try_get_one::<bool>(flag).ok().flatten() == Some(&false) && super::parse::given(m, flag) {
+        bail!(
+            "--disable-content-trust=false is not supported: shoal does not check Notary v1 signatures; use a trust policy (shoal trust policy set)"
+        );
+    }
     if is_affected && !is_waived && !settings::env("DOCKER_CONTENT_TRUST").is_none_or(is_off) {
         bail!(
             "DOCKER_CONTENT_TRUST is set, but shoal does not check Notary v1 signatures: use the docker CLI, or unset the \

@@ -29,6 +29,13 @@ pub struct Upload {
 impl Upload {
     /// If `fill` fails, the request breaks off, so the daemon never takes a part for the whole.
     pub fn start(fill: impl FnOnce(&mut Archive) -> Result<()> + Send + 'static) -> (Body, Upload) {
+        Upload::start_with(false, fill)
+    }
+
+    pub fn start_with(
+        gzip: bool,
+        fill: impl FnOnce(&mut Archive) -> Result<()> + Send + 'static,
+    ) -> (Body, Upload) {
         let (chunks, mut received) = mpsc::channel(CHUNKS_MAX);
         let sent = Arc::new(AtomicU64::new(0));
         let out = Chunks {
@@ -36,7 +43,7 @@ impl Upload {
             sent: sent.clone(),
         };
         let packing = tokio::task::spawn_blocking(move || {
-            let Err(error) = Archive::write(&mut BufWriter::with_capacity(CHUNK_BYTES, out), fill) else {
+            let Err(error) = pack(BufWriter::with_capacity(CHUNK_BYTES, out), gzip, fill) else {
                 return Ok(());
             };
             match chunks.blocking_send(Err(io::ErrorKind::UnexpectedEof.into())) {
@@ -59,6 +66,19 @@ impl Upload {
         (&mut self.packing).await??;
         Ok(self.sent())
     }
+}
+
+fn pack(mut out: impl Write, gzip: bool, fill: impl FnOnce(&mut Archive) -> Result<()>) -> Result<()> {
+    if !gzip {
+        return Archive::write(&mut out, fill);
+    }
+    // Dropping it would complete the stream after a failure.
+    let mut encoder = ManuallyDrop::new(flate2::write::GzEncoder::new(
+        &mut out,
+        flate2::Compression::fast(),
+    ));
+    Archive::write(&mut *encoder, fill)?;
+    Ok(ManuallyDrop::into_inner(encoder).finish()?.flush()?)
 }
 
 struct Chunks {

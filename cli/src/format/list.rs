@@ -1,7 +1,7 @@
 //! Lists as docker prints them: a table with a header, `--format` over rows, `-q` for ids alone.
 
 use super::render;
-use crate::commands::parse::{bare, many, one};
+use crate::commands::parse::{many, one, switch};
 use crate::json::JsonExt;
 use anyhow::Result;
 use clap::{Arg, ArgMatches, Command};
@@ -44,8 +44,8 @@ impl Listing<'_> {
     pub fn unfiltered_args(command: Command) -> Command {
         command
             .arg(Listing::format_arg())
-            .arg(bare("quiet", "Print IDs only").short('q'))
-            .arg(bare("no-trunc", "Print IDs and long values in full"))
+            .arg(switch("quiet", "Print IDs only").short('q'))
+            .arg(switch("no-trunc", "Print IDs and long values in full"))
     }
 
     /// For lists that shorten nothing: `--no-trunc` is not offered, but scripts may pass it.

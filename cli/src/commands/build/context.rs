@@ -1,6 +1,6 @@
 //! What a build is made from: a folder without what `.dockerignore` names, standard input, or a URL.
 
-use crate::commands::upload::{Archive, Upload, walk};
+use crate::commands::upload::{Upload, walk};
 use anyhow::{Context as _, Result, anyhow, bail};
 use shoal_api_client::Body;
 use shoal_node_core_build::Patterns;
@@ -26,8 +26,8 @@ pub enum Context {
 }
 
 pub struct Folder {
-    path: PathBuf,
-    ignored: Patterns,
+    pub path: PathBuf,
+    pub ignored: Patterns,
 }
 
 impl Context {
@@ -116,7 +116,7 @@ impl Context {
         }
     }
 
-    pub fn into_body(self) -> (Body, Option<Upload>) {
+    pub fn into_body(self, gzip: bool) -> (Body, Option<Upload>) {
         match self {
             Context::Remote { .. } => (Body::Empty, None),
             Context::Piped { start, .. } => {
@@ -124,11 +124,13 @@ impl Context {
                 (Body::Tar(Box::new(whole)), None)
             }
             Context::Local { folder, dockerfile } => {
-                let (body, upload) = Upload::start(move |archive| {
+                let (body, upload) = Upload::start_with(gzip, move |archive| {
                     archive.add_text(COPY, &dockerfile)?;
                     // The copy's own list hides both from `COPY . .`.
                     archive.add_text(&format!("{COPY}.dockerignore"), format!("{COPY}*").as_bytes())?;
-                    folder.map_or(Ok(()), |folder| folder.pack(archive))
+                    folder.map_or(Ok(()), |folder| {
+                        folder.visit(&[], |path, name, found| archive.add(path, name, found))
+                    })
                 });
                 (body, Some(upload))
             }
@@ -137,7 +139,12 @@ impl Context {
 }
 
 impl Folder {
-    fn pack(&self, archive: &mut Archive) -> Result<()> {
+    /// Visits the entries that are not ignored: all, or those above and below one of `prefixes`.
+    pub fn visit(
+        &self,
+        prefixes: &[PathBuf],
+        mut add: impl FnMut(&Path, &Path, &fs::Metadata) -> Result<()>,
+    ) -> Result<()> {
         // Ignored directories above the current path. They are sent only if something in them is.
         let mut held_back: Vec<(PathBuf, fs::Metadata)> = Vec::new();
         walk(&self.path, |path, name, found| {
@@ -145,15 +152,22 @@ impl Folder {
             if text.is_empty() {
                 return Ok(true);
             }
+            if !prefixes.is_empty()
+                && !prefixes
+                    .iter()
+                    .any(|prefix| name.starts_with(prefix) || prefix.starts_with(name))
+            {
+                return Ok(false);
+            }
             held_back.retain(|(above, _)| name.starts_with(above));
             if self.ignored.exclude(&text) {
                 held_back.push((name.to_owned(), found.clone()));
                 return Ok(!self.ignored.exclude_all_below(&text));
             }
             for (above, found) in held_back.drain(..) {
-                archive.add(&self.path.join(&above), &above, &found)?;
+                add(&self.path.join(&above), &above, &found)?;
             }
-            archive.add(path, name, found)?;
+            add(path, name, found)?;
             Ok(true)
         })
     }

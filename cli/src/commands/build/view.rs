@@ -120,6 +120,7 @@ pub fn explanation(steps: &Steps) -> String {
 pub fn summary(steps: &Steps, id: &str, tags: &[String], took: Duration) -> String {
     let count = |state| steps.instructions().filter(|step| step.state == state).count();
     let image = match tags {
+        _ if id.is_empty() => "the output".into(),
         [] => short_id(id),
         tags => format!("{} ({})", tags.join(", "), short_id(id)),
     };

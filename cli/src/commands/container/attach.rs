@@ -1,5 +1,6 @@
 //! `attach`.
 
+use super::options::Streams;
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
 use crate::commands::shared_args;
@@ -18,6 +19,10 @@ pub fn leaf() -> Leaf {
         args: |c| {
             name(c, "CONTAINER")
                 .arg(switch("no-stdin", "Show output only, and send no input"))
+                .arg(switch(
+                    "sig-proxy",
+                    "Relay signals such as Ctrl-C to the container; by default they end only this command",
+                ))
                 .arg(shared_args::detach_keys())
         },
         run: |s, m| Box::pin(attach(s, m)),
@@ -35,7 +40,10 @@ async fn attach(s: &Session, m: &ArgMatches) -> Result<u8> {
         info["Config"]["OpenStdin"] == true && !on(m, "no-stdin"),
     );
     let keys = text(m, "detach-keys").unwrap_or_default();
-    let stream = super::run::open_streams(&s.client, id, stdin, keys).await?;
+    let stream = super::run::open_streams(&s.client, id, Streams::outputs_and(stdin), keys).await?;
+    if on(m, "sig-proxy") {
+        tokio::spawn(super::run::forward_signals(s.client.clone(), id.to_owned()));
+    }
     let raw = if tty && stdin { Raw::enter() } else { None };
     let result = join(stream, stdin, tty).await;
     drop(raw);

@@ -47,13 +47,13 @@ pub fn leaf() -> Leaf {
 
 async fn exec(s: &Session, m: &ArgMatches) -> Result<u8> {
     let (detach, stdin, tty) = (on(m, "detach"), on(m, "interactive"), on(m, "tty"));
-    if tty && stdin && !is_terminal() {
+    if tty && stdin && !detach && !is_terminal() {
         bail!("the input device is not a TTY");
     }
-    let env = super::options::with_files(m, "env-file", "env")?;
+    let env = super::options::env_of(m)?;
     let body = json!({
         "AttachStdin": stdin && !detach, "AttachStdout": !detach, "AttachStderr": !detach, "Tty": tty, "Detach": detach,
-        "Privileged": on(m, "privileged"), "Env": environment(&env), "DetachKeys": text(m, "detach-keys"), "Cmd": list(m, "command"),
+        "Privileged": on(m, "privileged"), "Env": env, "DetachKeys": text(m, "detach-keys"), "Cmd": list(m, "command"),
         "User": text(m, "user").unwrap_or_default(), "WorkingDir": text(m, "workdir").unwrap_or_default(),
     });
     let path = format!("/containers/{}/exec", required(m, "name")?);

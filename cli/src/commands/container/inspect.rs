@@ -34,6 +34,7 @@ pub fn leaf() -> Leaf {
                         "task",
                         "secret",
                         "config",
+                        "plugin",
                     ],
                 };
                 print(s, m, &kinds).await
@@ -95,6 +96,9 @@ fn optional(object: &mut Json) {
 pub async fn find(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<(Vec<Json>, u8)> {
     let mut found: Vec<Json> = Vec::new();
     let mut code = 0;
+    if on(m, "verbose") && !kinds.contains(&"network") {
+        warn_ignored("verbose", "it applies only to networks");
+    }
     // Only images have it.
     let platform = match m.try_get_one::<String>("platform") {
         Ok(Some(platform)) => vec![("platform".to_owned(), image::platform(platform)?)],

@@ -5,13 +5,21 @@ use crate::commands::parse::*;
 use crate::commands::shared_args;
 use crate::format::duration_of;
 use crate::terminal::demultiplex;
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use clap::{ArgMatches, Command};
-use futures_util::TryStreamExt;
+use futures_util::stream::{self, LocalBoxStream};
+use futures_util::{StreamExt, TryStreamExt};
 use serde_json::Value as Json;
 use shoal_api_client::query;
 use std::time::{SystemTime, UNIX_EPOCH};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt};
 use tokio_util::io::StreamReader;
+
+const LINE_BYTES_MAX: u64 = 16 << 20;
+/// The stream that carries the daemon's own errors.
+const ERROR_STREAM: u8 = 3;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -53,21 +61,29 @@ pub fn args(command: Command) -> Command {
 }
 
 pub async fn show(s: &Session, m: &ArgMatches, path: &str, tty: bool) -> Result<u8> {
+    print(
+        s,
+        &query(&selection(m, path), &[("details", flag(m, "details"))]),
+        tty,
+    )
+    .await
+}
+
+/// Appends the query for all flags but `--details`.
+pub fn selection(m: &ArgMatches, path: &str) -> String {
     let (since, until) = (moment(text(m, "since")), moment(text(m, "until")));
-    let path = query(
+    query(
         path,
         &[
             ("stdout", "1"),
             ("stderr", "1"),
             ("follow", flag(m, "follow")),
             ("timestamps", flag(m, "timestamps")),
-            ("details", flag(m, "details")),
             ("tail", text(m, "tail").unwrap_or("all")),
             ("since", &since),
             ("until", &until),
         ],
-    );
-    print(s, &path, tty).await
+    )
 }
 
 /// Prints the log at `path`, which includes the query.
@@ -82,6 +98,38 @@ pub async fn print(s: &Session, path: &str, tty: bool) -> Result<u8> {
     Ok(0)
 }
 
+/// The lines of a service's or task's log, each with whether it is from standard error. The daemon sends one frame for each
+/// line, or plain lines for a task with a terminal.
+pub async fn lines(
+    s: &Session,
+    path: &str,
+    tty: bool,
+) -> Result<LocalBoxStream<'static, Result<(bool, Vec<u8>)>>> {
+    let (_, bytes) = s.client.download(path).await?;
+    let reader = StreamReader::new(bytes.map_err(std::io::Error::other));
+    let lines = stream::try_unfold(reader, move |mut reader| async move {
+        if reader.fill_buf().await?.is_empty() {
+            return Ok(None);
+        }
+        let (mut line, mut is_stderr) = (Vec::new(), false);
+        if tty {
+            (&mut reader)
+                .take(LINE_BYTES_MAX)
+                .read_until(b'\n', &mut line)
+                .await?;
+        } else {
+            let [kind, ..] = reader.read_u32().await?.to_be_bytes();
+            is_stderr = kind == 2;
+            let length = u64::from(reader.read_u32().await?);
+            ensure!(length <= LINE_BYTES_MAX, "a line has {length} bytes");
+            (&mut reader).take(length).read_to_end(&mut line).await?;
+            ensure!(kind != ERROR_STREAM, "{}", String::from_utf8_lossy(&line).trim());
+        }
+        Ok(Some(((is_stderr, line), reader)))
+    });
+    Ok(lines.boxed_local())
+}
+
 /// `42m` is so long ago; a date is itself, in seconds since the epoch; a number is taken as it is.
 pub fn moment(value: Option<&str>) -> String {
     let Some(value) = value else { return String::new() };
@@ -94,16 +142,14 @@ pub fn moment(value: Option<&str>) -> String {
         let then = (now as i128 - i128::from(nanos)).max(0);
         return format!("{}.{:09}", then / 1_000_000_000, then % 1_000_000_000);
     }
-    if value.contains('T') || value.matches('-').count() == 2 {
-        let mut full = value.to_owned();
-        if !full.contains('T') {
-            full.push_str("T00:00:00");
-        }
-        let time = full.split('T').nth(1).unwrap_or_default();
-        if !time.contains(['Z', '+', '-']) {
-            full.push('Z');
-        }
-        return crate::format::parse_time(&full).to_string();
+    let (date, rest) = value.split_at_checked("2026-01-31".len()).unwrap_or_default();
+    let (time, zone) = rest
+        .find(['Z', '+', '-'])
+        .map_or((rest, "Z"), |at| rest.split_at(at));
+    let zeros = "T00:00:00".get(time.len()..).unwrap_or_default();
+    match OffsetDateTime::parse(&format!("{date}{time}{zeros}{zone}"), &Rfc3339) {
+        Ok(at) => format!("{}.{:09}", at.unix_timestamp(), at.nanosecond()),
+        // The daemon refuses what is no time.
+        Err(_) => value.to_owned(),
     }
-    value.to_owned()
 }

@@ -1,14 +1,15 @@
 //! `shoal container …` and its short forms.
 
+mod api_socket;
 mod attach;
 mod checkpoint;
-mod cp;
+pub mod cp;
 mod exec;
 pub mod inspect;
 pub mod logs;
 pub mod ls;
 mod moving;
-mod options;
+pub mod options;
 mod port;
 pub mod prune;
 mod recreate;

@@ -66,15 +66,17 @@ fn commit() -> Leaf {
                 .arg(shared_args::change())
                 .arg(one("message", "string", "Comment to record in the image's history").short('m'))
                 .arg(
-                    Arg::new("pause")
-                        .long("pause")
-                        .short('p')
-                        .num_args(0..=1)
-                        .require_equals(true)
-                        .default_value("true")
-                        .default_missing_value("true")
-                        .help("Pause the container while its files are read"),
+                    switch(
+                        "pause",
+                        "Pause the container while its files are read (default true)",
+                    )
+                    .short('p')
+                    .default_value("true"),
                 )
+                .arg(switch(
+                    "no-pause",
+                    "Let the container run while its files are read",
+                ))
                 .arg(positional("container", "CONTAINER"))
                 .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
         },
@@ -90,7 +92,7 @@ fn commit() -> Leaf {
                         ("author", text(m, "author").unwrap_or_default()),
                         (
                             "pause",
-                            if matches!(text(m, "pause"), Some("false" | "0")) {
+                            if on(m, "no-pause") || !on(m, "pause") {
                                 "0"
                             } else {
                                 "1"

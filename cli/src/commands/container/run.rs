@@ -1,6 +1,7 @@
 //! `run`, `create` and `start`.
 
-use super::options;
+use super::api_socket;
+use super::options::{self, Streams};
 use crate::app::{Exit, Leaf, Session, said};
 use crate::commands::parse::*;
 use crate::commands::shared_args;
@@ -24,7 +25,7 @@ pub fn create() -> Leaf {
         args: |c| image_and_command(options::args(c)),
         run: |s, m| {
             Box::pin(async move {
-                println!("{}", make(s, m, false).await?);
+                println!("{}", make(s, m, true).await?);
                 Ok(0)
             })
         },
@@ -63,11 +64,15 @@ pub fn start() -> Leaf {
             names(c, "CONTAINER")
                 .arg(switch("attach", "Show the container's output and relay signals to it").short('a'))
                 .arg(switch("interactive", "Connect standard input to the container").short('i'))
+                .arg(one("checkpoint", "string", "Resume from this checkpoint"))
+                .arg(shared_args::checkpoint_dir())
                 .arg(shared_args::detach_keys())
         },
         run: |s, m| {
             Box::pin(async move {
                 let ids = list(m, "names");
+                let checkpoint =
+                    ["checkpoint", "checkpoint-dir"].map(|flag| (flag, text(m, flag).unwrap_or_default()));
                 if on(m, "attach") || on(m, "interactive") {
                     let [id] = &ids[..] else {
                         bail!("you cannot start and attach multiple containers at once")
@@ -76,7 +81,8 @@ pub fn start() -> Leaf {
                     let tty = info["Config"]["Tty"] == true;
                     let session = Foreground {
                         id,
-                        stdin: on(m, "interactive"),
+                        streams: Streams::outputs_and(on(m, "interactive")),
+                        checkpoint: &checkpoint,
                         tty,
                         removed: false,
                         sig_proxy: true,
@@ -84,7 +90,10 @@ pub fn start() -> Leaf {
                     };
                     return attached(&s.client, session).await;
                 }
-                each_path(s, m, Method::POST, |id| format!("/containers/{id}/start")).await
+                each_path(s, m, Method::POST, |id| {
+                    query(&format!("/containers/{id}/start"), &checkpoint)
+                })
+                .await
             })
         },
     }
@@ -105,6 +114,9 @@ async fn make(s: &Session, m: &ArgMatches, attach: bool) -> Result<String> {
     let refused = |e: anyhow::Error| anyhow::Error::from(Exit(125, format!("shoal: {}", said(&e))));
     let mut body = options::request(m, attach).map_err(refused)?;
     settings::add_proxies(&mut body, &client.target().to_string());
+    let logins = on(m, "use-api-socket")
+        .then(|| api_socket::add(client, &mut body))
+        .flatten();
     if let Some((rows, columns)) = size() {
         body["HostConfig"]["ConsoleSize"] = json!([rows, columns]);
     }
@@ -137,6 +149,11 @@ async fn make(s: &Session, m: &ArgMatches, attach: bool) -> Result<String> {
     if let Some(file) = text(m, "cidfile") {
         std::fs::write(file, &id)?;
     }
+    if let Some(config) = logins {
+        api_socket::copy_config(client, &id, config)
+            .await
+            .map_err(refused)?;
+    }
     Ok(id)
 }
 
@@ -163,11 +180,17 @@ async fn foreground(s: &Session, m: &ArgMatches) -> Result<u8> {
     if tty && stdin && !is_terminal() {
         bail!("the input device is not a TTY");
     }
-    let wanted = options::streams(m, true)?;
-    let stdin = stdin && wanted.stdin;
+    let streams = Streams {
+        stdin,
+        ..options::streams(m, true)?
+    };
+    if !streams.stdout && !streams.stderr {
+        println!("{id}");
+    }
     let session = Foreground {
         id: &id,
-        stdin,
+        streams,
+        checkpoint: &[],
         tty,
         removed: on(m, "rm"),
         sig_proxy: on(m, "sig-proxy"),
@@ -179,7 +202,9 @@ async fn foreground(s: &Session, m: &ArgMatches) -> Result<u8> {
 /// A container that is started with our terminal or pipes at its streams.
 struct Foreground<'a> {
     id: &'a str,
-    stdin: bool,
+    streams: Streams,
+    /// Parameters of the start.
+    checkpoint: &'a [(&'a str, &'a str)],
     tty: bool,
     /// It goes when it ends.
     removed: bool,
@@ -192,19 +217,23 @@ struct Foreground<'a> {
 async fn attached(client: &Client, session: Foreground<'_>) -> Result<u8> {
     let Foreground {
         id,
-        stdin,
+        streams,
+        checkpoint,
         tty,
         removed,
         sig_proxy,
         detach_keys,
     } = session;
-    let stream = open_streams(client, id, stdin, detach_keys).await?;
+    let stdin = streams.stdin;
+    let stream = open_streams(client, id, streams, detach_keys).await?;
     let condition = if removed { "removed" } else { "next-exit" };
     let wait = query(&format!("/containers/{id}/wait"), &[("condition", condition)]);
     let (_, mut end) = client
         .stream(Method::POST, &wait, Body::Empty, HeaderMap::new())
         .await?;
-    let started = client.post(&format!("/containers/{id}/start")).await;
+    let started = client
+        .post(&query(&format!("/containers/{id}/start"), checkpoint))
+        .await;
     if let Err(e) = started {
         let text = e.to_string();
         return Err(Exit(start_code(&text), format!("shoal: {text}")).into());
@@ -264,13 +293,19 @@ pub(super) async fn resize(client: &Client, path: &str) {
 pub(super) async fn open_streams(
     client: &Client,
     id: &str,
-    stdin: bool,
+    streams: Streams,
     keys: &str,
 ) -> Result<Box<dyn Duplex>> {
-    let path = format!("/containers/{id}/attach?stream=1&stdout=1&stderr=1");
+    let [stdin, stdout, stderr] =
+        [streams.stdin, streams.stdout, streams.stderr].map(|wanted| if wanted { "1" } else { "" });
     let path = query(
-        &path,
-        &[("stdin", if stdin { "1" } else { "" }), ("detachKeys", keys)],
+        &format!("/containers/{id}/attach?stream=1"),
+        &[
+            ("stdin", stdin),
+            ("stdout", stdout),
+            ("stderr", stderr),
+            ("detachKeys", keys),
+        ],
     );
     Ok(client.hijack(&path, Body::Empty).await?.1)
 }
@@ -287,7 +322,7 @@ async fn follow_size(client: Client, id: String) {
 }
 
 /// Sends our signals to the container.
-async fn forward_signals(client: Client, id: String) {
+pub(super) async fn forward_signals(client: Client, id: String) {
     let kinds = [
         SignalKind::interrupt(),
         SignalKind::terminate(),

@@ -123,7 +123,7 @@ fn wait() -> Leaf {
 fn rm() -> Leaf {
     Leaf {
         path: &["container", "rm"],
-        also: &[&["rm"]],
+        also: &[&["rm"], &["container", "remove"]],
         about: "Delete containers",
         args: |c| {
             names(c, "CONTAINER")

@@ -19,10 +19,7 @@ pub fn leaf() -> Leaf {
             Listing::args(c)
                 .arg(switch("all", "Include the intermediate images of builds").short('a'))
                 .arg(switch("digests", "Add a column with registry digests"))
-                .arg(
-                    switch("tree", "Show the platforms of each image below it")
-                        .conflicts_with_all(["quiet", "format", "digests"]),
-                )
+                .arg(switch("tree", "Show the platforms of each image below it"))
                 .arg(Arg::new("repository").value_name("REPOSITORY[:TAG]"))
         },
         run: |s, m| Box::pin(ls(s, m)),
@@ -47,6 +44,12 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
     let found: Vec<Json> = cluster_list::get(s, &path).await?;
     let whole = m.get_flag("no-trunc");
     if tree {
+        for flag in ["quiet", "format", "digests"]
+            .into_iter()
+            .filter(|flag| given(m, flag))
+        {
+            warn_ignored(flag, "--tree has its own layout");
+        }
         super::tree::print(&found, whole);
         return Ok(0);
     }

@@ -18,13 +18,17 @@ pub fn leaf() -> Leaf {
                     "string",
                     "Platform of the image, such as linux/arm64",
                 ))
+                .arg(switch("all-tags", "Fetch every tag of the repository").short('a'))
                 .arg(switch("quiet", "Print only the image's name").short('q'))
         },
         run: |s, m| {
             Box::pin(async move {
                 let image = required(m, "name")?;
-                let full = with_tag(image);
-                if full != image {
+                let mut full = with_tag(image);
+                if on(m, "all-tags") {
+                    anyhow::ensure!(full != image, "tag can't be used with --all-tags/-a");
+                    full = image.to_owned();
+                } else if full != image {
                     println!("Using default tag: latest");
                 }
                 let path = query(

@@ -63,11 +63,16 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[&["history"]],
             about: "List the steps that built an image",
             args: |c| {
-                name(Listing::unfiltered_args(c), "IMAGE").arg(one(
-                    "platform",
-                    "string",
-                    "Show this platform of the image",
-                ))
+                name(Listing::unfiltered_args(c), "IMAGE")
+                    .arg(
+                        switch(
+                            "human",
+                            "Print ages and rounded sizes; =false prints times and bytes",
+                        )
+                        .short('H')
+                        .default_value("true"),
+                    )
+                    .arg(one("platform", "string", "Show this platform of the image"))
             },
             run: |s, m| Box::pin(history(s, m)),
         },
@@ -147,19 +152,27 @@ async fn history(s: &Session, m: &ArgMatches) -> Result<u8> {
         .iter()
         .map(|l| {
             let id = l["Id"].text();
-            json!({
+            let mut row = json!({
                 "ID": if whole || !id.starts_with("sha256:") { id.to_owned() } else { short_id(id) },
                 "CreatedAt": created_at(l["Created"].as_i64().unwrap_or(0)),
                 "CreatedSince": ago(l["Created"].as_i64().unwrap_or(0)),
                 "CreatedBy": l["CreatedBy"].text().chars().take(if whole { usize::MAX } else { 45 }).collect::<String>(),
                 "Size": human_size_short(l["Size"].number()),
                 "Comment": l["Comment"],
-            })
+            });
+            if !on(m, "human") {
+                row["CreatedSince"] = row["CreatedAt"].text().replace(" +0000 UTC", "Z").replace(' ', "T").into();
+                row["Size"] = l["Size"].to_string().into();
+            }
+            row
         })
         .collect();
     let columns = &[
         Column("IMAGE", "ID"),
-        Column("CREATED", "CreatedSince"),
+        Column(
+            if on(m, "human") { "CREATED" } else { "CREATED AT" },
+            "CreatedSince",
+        ),
         Column("CREATED BY", "CreatedBy"),
         Column("SIZE", "Size"),
         Column("COMMENT", "Comment"),

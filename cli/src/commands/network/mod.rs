@@ -2,6 +2,7 @@
 
 mod doctor;
 mod ports;
+mod subnets;
 
 use crate::app::Leaf;
 use crate::commands::container_shared::{inspect, prune};
@@ -48,7 +49,7 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["network", "inspect"],
             also: &[],
             about: "Print the settings and containers of networks as JSON",
-            args: inspect::args,
+            args: |c| inspect::args(c).mut_arg("verbose", |arg| arg.hide(false)),
             run: |s, m| Box::pin(inspect::print(s, m, &["network"])),
         },
         Leaf {
@@ -66,12 +67,12 @@ pub fn leaves() -> Vec<Leaf> {
                         .short('d')
                         .default_value("bridge"),
                     )
-                    .arg(many("subnet", "Subnet, such as 10.8.0.0/24"))
-                    .arg(many("gateway", "Gateway address in the subnet"))
-                    .arg(many(
-                        "ip-range",
-                        "Part of the subnet from which addresses are assigned",
-                    ))
+                    .arg(many("subnet", "Subnet, such as 10.8.0.0/24").value_delimiter(','))
+                    .arg(many("gateway", "Gateway address in the subnet").value_delimiter(','))
+                    .arg(
+                        many("ip-range", "Part of the subnet from which addresses are assigned")
+                            .value_delimiter(','),
+                    )
                     .arg(many("label", "Label (KEY=VALUE)"))
                     .arg(many("opt", "Setting of the driver (KEY=VALUE)").short('o'))
                     .arg(switch("internal", "Allow no traffic into or out of the network"))
@@ -110,31 +111,7 @@ pub fn leaves() -> Vec<Leaf> {
             },
             run: |s, m| {
                 Box::pin(async move {
-                    let mut config: Vec<Json> = list(m, "subnet")
-                        .iter()
-                        .map(|subnet| json!({"Subnet": subnet}))
-                        .collect();
-                    // Each goes to a subnet of its family; whether it lies in it is the daemon's to say.
-                    let v6 = |text: &str| text.contains(':');
-                    for (key, values) in [("Gateway", list(m, "gateway")), ("IPRange", list(m, "ip-range"))] {
-                        for value in values {
-                            let fits = |c: &&mut Json| {
-                                c[key].is_null() && c["Subnet"].as_str().is_some_and(|s| v6(s) == v6(&value))
-                            };
-                            match config.iter_mut().find(fits) {
-                                Some(subnet) => subnet[key] = json!(value),
-                                None => anyhow::bail!("no matching subnet for {value}"),
-                            }
-                        }
-                    }
-                    for (name, address) in pairs(&list(m, "aux-address")) {
-                        let is_v6 = address.as_str().is_some_and(v6);
-                        let fits = |c: &&mut Json| c["Subnet"].as_str().is_some_and(|s| v6(s) == is_v6);
-                        match config.iter_mut().find(fits) {
-                            Some(subnet) => subnet["AuxiliaryAddresses"][name] = address,
-                            None => anyhow::bail!("no matching subnet for aux-address {address}"),
-                        }
-                    }
+                    let config = subnets::config(m)?;
                     let mut body = json!({
                         "Name": required(m, "name")?, "Driver": text(m, "driver"), "Internal": on(m, "internal"),
                         "Attachable": on(m, "attachable"), "Labels": pairs(&list(m, "label")), "Options": pairs(&list(m, "opt")),
@@ -145,11 +122,10 @@ pub fn leaves() -> Vec<Leaf> {
                     if let Some(from) = text(m, "config-from") {
                         body["ConfigFrom"] = json!({"Network": from});
                     }
-                    if !on(m, "ipv4") {
-                        body["EnableIPv4"] = json!(false);
-                    }
-                    if on(m, "ipv6") {
-                        body["EnableIPv6"] = json!(true);
+                    for (flag, field) in [("ipv4", "EnableIPv4"), ("ipv6", "EnableIPv6")] {
+                        if given(m, flag) {
+                            body[field] = on(m, flag).into();
+                        }
                     }
                     let made: Json = s.client.submit("/networks/create", &body).await?;
                     println!("{}", made["Id"].text());
@@ -214,12 +190,17 @@ fn connect() -> Leaf {
                 name(c, "NETWORK").arg(positional("container", "CONTAINER")),
                 ENDPOINT,
             )
+            .mut_arg("alias", |arg| arg.value_delimiter(','))
+            .mut_arg("link-local-ip", |arg| arg.value_delimiter(','))
         },
         run: |s, m| {
             Box::pin(async move {
                 let mut endpoint = json!({});
                 apply(m, ENDPOINT, &mut endpoint)?;
-                let options = list(m, "driver-opt");
+                let mut options: Vec<String> = Vec::new();
+                for record in list(m, "driver-opt") {
+                    options.extend(super::values::csv(&record)?);
+                }
                 if !options.is_empty() {
                     endpoint["DriverOpts"] = Json::Object(pairs(&options));
                 }

@@ -18,7 +18,11 @@ pub fn leaves() -> Vec<Leaf> {
             path: &["plugin", "create"],
             also: &[],
             about: "Create a plugin from a directory with config.json and rootfs",
-            args: |c| name(c, "PLUGIN").arg(Arg::new("directory").value_name("DIRECTORY").required(true)),
+            args: |c| {
+                name(c, "PLUGIN")
+                    .arg(Arg::new("directory").value_name("DIRECTORY").required(true))
+                    .arg(switch("compress", "Send the files compressed with gzip"))
+            },
             run: |s, m| Box::pin(create(s, m)),
         },
         Leaf {
@@ -49,7 +53,7 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
     let rootfs = rootfs
         .canonicalize()
         .with_context(|| format!("open {}", rootfs.display()))?;
-    let (body, upload) = Upload::start(move |archive| {
+    let (body, upload) = Upload::start_with(on(m, "compress"), move |archive| {
         archive.add_text("config.json", &config)?;
         walk(&rootfs, |path, below, found| {
             archive

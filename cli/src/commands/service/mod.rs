@@ -4,6 +4,8 @@ mod converge;
 mod exhausted;
 mod explain;
 mod image_origin;
+mod lists;
+mod logs;
 pub mod ls;
 pub mod moving;
 mod options;
@@ -17,7 +19,7 @@ pub mod tasks;
 mod write;
 
 use crate::app::Leaf;
-use crate::commands::container_shared::{inspect, logs};
+use crate::commands::container_shared::inspect;
 use crate::commands::parse::*;
 use crate::format::Listing;
 use crate::json::JsonExt;
@@ -65,31 +67,7 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| names(c, "SERVICE"),
             run: |s, m| Box::pin(each_path(s, m, Method::DELETE, |id| format!("/services/{id}"))),
         },
-        Leaf {
-            path: &["service", "logs"],
-            also: &[],
-            about: "Print the output of a service's tasks, from all nodes",
-            args: |c| logs::args(name(c, "SERVICE|TASK")),
-            run: |s, m| {
-                Box::pin(async move {
-                    let id = required(m, "name")?;
-                    let service: shoal_api_client::Result<Json> =
-                        s.client.get(&format!("/services/{id}")).await;
-                    let (kind, spec) = match service {
-                        Ok(service) => (
-                            "services",
-                            service["Spec"]["TaskTemplate"]["ContainerSpec"].clone(),
-                        ),
-                        Err(_) => (
-                            "tasks",
-                            s.client.get::<Json>(&format!("/tasks/{id}")).await?["Spec"]["ContainerSpec"]
-                                .clone(),
-                        ),
-                    };
-                    logs::show(s, m, &format!("/{kind}/{id}/logs"), spec["TTY"] == true).await
-                })
-            },
-        },
+        logs::leaf(),
     ]);
     all
 }

@@ -1,8 +1,10 @@
 //! The options of `service create` and `service update`, written into a service's spec.
 
 use super::run_options;
+use crate::commands::container_shared::options::{HEALTH, expand_ports, health};
 use crate::commands::options::{self, Opt, Takes::*, args, opt};
 use crate::commands::parse::*;
+use crate::commands::values::words;
 use anyhow::{Result, anyhow, bail};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
@@ -10,12 +12,13 @@ use serde_json::{Value as Json, json};
 
 /// Options that both commands have.
 pub fn common(command: Command) -> Command {
-    run_options::args(args(command, OPTIONS))
+    run_options::args(args(args(command, OPTIONS), HEALTH))
 }
 
 #[rustfmt::skip]
 const OPTIONS: &[Opt] = &[
     opt("replicas", Int, "", "Number of replicas"),
+    opt("max-concurrent", Int, "", "Tasks of a replicated job that run at a time (default: --replicas)"),
     opt("user u", Text, "TaskTemplate/ContainerSpec/User", "Run as USER[:GROUP], by name or number"),
     opt("workdir w", Text, "TaskTemplate/ContainerSpec/Dir", "Directory in which the process starts"),
     opt("hostname", Text, "TaskTemplate/ContainerSpec/Hostname", "Host name inside the containers"),
@@ -28,7 +31,10 @@ const OPTIONS: &[Opt] = &[
     opt("limit-pids", Int, "TaskTemplate/Resources/Limits/Pids", "Maximum number of processes and threads in each task"),
     opt("memory-swap", Bytes, "TaskTemplate/Resources/SwapBytes", "Swap allowed in addition to --limit-memory (-1 for unlimited)"),
     opt("memory-swappiness", Int, "TaskTemplate/Resources/MemorySwappiness", "How readily memory is swapped out (0 to 100)"),
-    opt("generic-resource", List, "", "Reserve resources that nodes offer with --node-generic-resource (KIND=COUNT)"),
+    opt("oom-score-adj", Int, "TaskTemplate/ContainerSpec/OomScoreAdj", "OOM score adjustment (-1000 to 1000; higher is killed first)"),
+    opt("isolation", Text, "TaskTemplate/ContainerSpec/Isolation", "Isolation mode; Linux has only 'default'"),
+    opt("cap-add", List, "", "Grant a capability, such as NET_ADMIN, or ALL; undoes an earlier --cap-drop"),
+    opt("cap-drop", List, "", "Drop a capability, such as NET_RAW, or ALL; undoes an earlier --cap-add"),
     opt("reserve-cpu", Cpus, "TaskTemplate/Resources/Reservations/NanoCPUs", "CPUs to reserve on the node for each task, such as 0.5"),
     opt("reserve-memory", Bytes, "TaskTemplate/Resources/Reservations/MemoryBytes", "Memory to reserve on the node for each task, such as 256m"),
     opt("restart-condition", Text, "TaskTemplate/RestartPolicy/Condition", "When to restart a task that exits: any, on-failure or none"),
@@ -83,19 +89,21 @@ pub fn apply(m: &ArgMatches, spec: &mut Json) -> Result<()> {
             bail!("replicas can only be used with replicated or replicated-job mode");
         }
     }
+    if let Some(count) = number::<u64>(m, "max-concurrent")? {
+        if spec["Mode"]["ReplicatedJob"].is_null() {
+            bail!("--max-concurrent can only be used with replicated-job mode");
+        }
+        spec["Mode"]["ReplicatedJob"]["MaxConcurrent"] = json!(count);
+    }
     for (prefix, key) in [("update", "UpdateConfig"), ("rollback", "RollbackConfig")] {
         rollout(m, prefix, &mut spec[key]);
     }
     options::apply(m, OPTIONS, spec)?;
     let template = &mut spec["TaskTemplate"];
     run_options::apply(m, &mut template["ContainerSpec"]["Labels"]);
-    let generic = list(m, "generic-resource");
-    if !generic.is_empty() {
-        let all = generic.iter().map(|given| generic_resource(given));
-        template["Resources"]["Reservations"]["GenericResources"] = all.collect::<Result<_>>()?;
-    }
+    health(m, &mut template["ContainerSpec"])?;
     if let Some(entrypoint) = text(m, "entrypoint") {
-        template["ContainerSpec"]["Command"] = json!(entrypoint.split_whitespace().collect::<Vec<_>>());
+        template["ContainerSpec"]["Command"] = json!(words(entrypoint)?);
     }
     let log_options = list(m, "log-opt");
     if let Some(driver) = text(m, "log-driver") {
@@ -106,7 +114,7 @@ pub fn apply(m: &ArgMatches, spec: &mut Json) -> Result<()> {
     Ok(())
 }
 
-fn generic_resource(given: &str) -> Result<Json> {
+pub fn generic_resource(given: &str) -> Result<Json> {
     match given
         .split_once('=')
         .map(|(kind, count)| (kind, count.parse::<u32>()))
@@ -117,22 +125,30 @@ fn generic_resource(given: &str) -> Result<Json> {
 }
 
 /// `8080:80/tcp` (ingress) or `published=8080,target=80,protocol=tcp,mode=host`.
-pub fn publish(spec: &str) -> Result<Json> {
-    if !spec.contains('=') {
-        let (container, ip, host) = port(spec)?;
+pub fn publish(spec: &str) -> Result<Vec<Json>> {
+    if spec.contains('=') {
+        return Ok(vec![long_port(spec)?]);
+    }
+    let mut ports = Vec::new();
+    for (container, ip, host) in expand_ports(spec)? {
         if !ip.is_empty() {
             bail!(
                 "hostip is not supported in service port mapping: {spec} (use mode=host and --publish-address)"
             );
         }
         let (target, protocol) = container.split_once('/').unwrap_or((&container, "tcp"));
-        let mut out =
-            json!({"Protocol": protocol, "TargetPort": target.parse::<u16>()?, "PublishMode": "ingress"});
-        if !host.is_empty() {
-            out["PublishedPort"] = json!(host.parse::<u16>()?);
+        let host = if host.is_empty() { "0" } else { &host };
+        let (first, last) = host.split_once('-').unwrap_or((host, host));
+        let (range, target) = (first.parse::<u16>()?..=last.parse()?, target.parse::<u16>()?);
+        if range.is_empty() {
+            bail!("invalid range of ports: {host}");
         }
-        return Ok(out);
+        ports.extend(range.map(|port| json!({"Protocol": protocol, "TargetPort": target, "PublishedPort": port, "PublishMode": "ingress"})));
     }
+    Ok(ports)
+}
+
+fn long_port(spec: &str) -> Result<Json> {
     let mut out = json!({"Protocol": "tcp", "PublishMode": "ingress"});
     for field in spec.split(',') {
         let (key, value) = field

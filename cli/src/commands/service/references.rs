@@ -1,8 +1,11 @@
-//! What a service's flags name and the daemon has to look up: its image's digest, its secrets and configs.
+//! What a service's flags name and the daemon has to look up: its image's digest, its secrets, configs and networks.
 
+use super::lists::{removed, warn_absent};
 use crate::app::Session;
+use crate::commands::container_shared::options::{endpoint, network_name};
 use crate::commands::image;
-use crate::commands::parse::on;
+use crate::commands::parse::{list, on};
+use crate::json::JsonExt;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use http::{HeaderMap, Method};
@@ -43,18 +46,81 @@ pub fn registry_auth(m: &ArgMatches, spec: &Json) -> HeaderMap {
     }
 }
 
+pub async fn apply(s: &Session, m: &ArgMatches, spec: &mut Json) -> Result<()> {
+    for kind in ["Secret", "Config"] {
+        edit_files(s, m, &mut spec["TaskTemplate"]["ContainerSpec"], kind).await?;
+    }
+    edit_networks(s, m, spec).await
+}
+
+async fn edit_networks(s: &Session, m: &ArgMatches, spec: &mut Json) -> Result<()> {
+    let (add, remove) = (list(m, "network"), removed(m, "network"));
+    if add.is_empty() && remove.is_empty() {
+        return Ok(());
+    }
+    // Older clients put them outside the task template.
+    let outer = spec["Networks"].take();
+    let inner = &mut spec["TaskTemplate"]["Networks"];
+    let mut all: Vec<Json> = if inner[0].is_null() {
+        outer.items()
+    } else {
+        inner.items()
+    }
+    .cloned()
+    .collect();
+    let id_of = async |name: &str| {
+        let found = s
+            .client
+            .get::<Json>(&format!("/networks/{name}?scope=swarm"))
+            .await;
+        found.map(|network| network["Id"].clone())
+    };
+    for name in remove {
+        let (id, before) = (id_of(&name).await?, all.len());
+        all.retain(|joined| joined["Target"] != id && joined["Target"] != name);
+        if all.len() == before {
+            warn_absent("network", &name);
+        }
+    }
+    for given in add {
+        let mut joined = if given.contains('=') {
+            endpoint(&given)?
+        } else {
+            json!({})
+        };
+        if joined
+            .fields()
+            .any(|(field, _)| field != "Aliases" && field != "DriverOpts")
+        {
+            bail!("invalid network {given:?}: a service takes only name=, alias= and driver-opt=");
+        }
+        let name = network_name(&given);
+        // The daemon resolves the name, also for a user who may join the network but not inspect it.
+        if !all.is_empty()
+            && id_of(&name)
+                .await
+                .is_ok_and(|id| all.iter().any(|old| old["Target"] == id))
+        {
+            bail!("the service is already attached to network {name}");
+        }
+        joined["Target"] = name.into();
+        all.push(joined);
+    }
+    *inner = all.into();
+    Ok(())
+}
+
 /// Edits a container's references of one `kind`, `Secret` or `Config`.
-pub async fn edit(
-    s: &Session,
-    container: &mut Json,
-    kind: &str,
-    add: &[String],
-    remove: &[String],
-) -> Result<()> {
+async fn edit_files(s: &Session, m: &ArgMatches, container: &mut Json, kind: &str) -> Result<()> {
+    let flag = kind.to_lowercase();
     let (member, name) = (format!("{kind}s"), format!("{kind}Name"));
     let mut all = container[&member].as_array().cloned().unwrap_or_default();
-    all.retain(|reference| !remove.iter().any(|removed| reference[&name] == *removed));
-    for given in add {
+    for gone in removed(m, &flag) {
+        if all.extract_if(.., |reference| reference[&name] == gone).count() == 0 {
+            warn_absent(&flag, &gone);
+        }
+    }
+    for given in &list(m, &flag) {
         let (source, file) =
             file(given).with_context(|| format!("invalid {} {given:?}", kind.to_lowercase()))?;
         let found: Json = s

@@ -1,11 +1,12 @@
 //! `service create`, `update`, `scale` and `rollback`.
 
 use super::converge::converge;
-use super::options::{apply, common, publish};
-use super::references;
+use super::options::{apply, common, generic_resource};
+use super::{lists, references};
 use crate::app::{Leaf, Session};
+use crate::commands::container_shared::options::env_files;
 use crate::commands::parse::*;
-use crate::commands::shared_args;
+use crate::commands::values::words;
 use crate::json::JsonExt;
 use anyhow::{Result, anyhow, bail};
 use clap::ArgMatches;
@@ -21,7 +22,7 @@ pub fn leaves() -> Vec<Leaf> {
             about: "Run replicas of a container across the cluster",
             args: |c| {
                 image_and_command(
-                    common(c)
+                    lists::args(common(c), false)
                         .arg(one("name", "string", "Name of the service, also its DNS name"))
                         .arg(
                             one(
@@ -31,33 +32,7 @@ pub fn leaves() -> Vec<Leaf> {
                             )
                             .default_value("replicated"),
                         )
-                        .arg(shared_args::env())
-                        .arg(many("label", "Label of the service (KEY=VALUE)").short('l'))
-                        .arg(many("container-label", "Label of each container (KEY=VALUE)"))
-                        .arg(many(
-                            "constraint",
-                            "Run only on matching nodes (node.labels.disk==ssd)",
-                        ))
-                        .arg(many(
-                            "placement-pref",
-                            "Spread tasks evenly over a label's values (spread=node.labels.zone)",
-                        ))
-                        .arg(many("publish", "Publish a port on every node (PUBLISHED:TARGET)").short('p'))
-                        .arg(many(
-                            "mount",
-                            "Mount (type=volume|bind|tmpfs,src=SOURCE,dst=PATH[,ro])",
-                        ))
-                        .arg(many("secret", "Add a secret (NAME[,target=,uid=,gid=,mode=])"))
-                        .arg(many("config", "Add a config (NAME[,target=,uid=,gid=,mode=])").id("configs"))
-                        .arg(many("network", "Network that the tasks join"))
-                        .arg(many("cap-add", "Grant a capability, such as NET_ADMIN, or ALL"))
-                        .arg(many("cap-drop", "Drop a capability, such as NET_RAW, or ALL"))
-                        .arg(many("group", "Supplementary group, by name or GID"))
-                        .arg(many(
-                            "dns",
-                            "Address of a DNS server to use instead of the host's",
-                        ))
-                        .arg(many("host", "Add a line to /etc/hosts (NAME:ADDRESS)").id("hosts")),
+                        .arg(many("env-file", "File with one NAME=VALUE per line")),
                 )
             },
             run: |s, m| Box::pin(create(s, m)),
@@ -67,7 +42,7 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[],
             about: "Change a service and roll the change out",
             args: |c| {
-                common(name(c, "SERVICE"))
+                lists::args(common(name(c, "SERVICE")), true)
                     .arg(one("image", "string", "New image"))
                     .arg(one(
                         "args",
@@ -79,27 +54,13 @@ pub fn leaves() -> Vec<Leaf> {
                         "Replace all tasks even if nothing changed, and resolve the image's tag again",
                     ))
                     .arg(switch("rollback", "Return to the service's previous version"))
-                    .arg(many("env-add", "Set an environment variable (NAME=VALUE)"))
-                    .arg(many(
-                        "secret-add",
-                        "Add a secret (NAME[,target=,uid=,gid=,mode=])",
-                    ))
-                    .arg(many("secret-rm", "Remove a secret"))
-                    .arg(many(
-                        "config-add",
-                        "Add a config (NAME[,target=,uid=,gid=,mode=])",
-                    ))
-                    .arg(many("config-rm", "Remove a config"))
-                    .arg(many("env-rm", "Unset the environment variable with this name"))
-                    .arg(many("label-add", "Set a label (KEY=VALUE)"))
-                    .arg(many("label-rm", "Remove the label with this key"))
-                    .arg(many("constraint-add", "Add a constraint (node.labels.disk==ssd)"))
-                    .arg(many("constraint-rm", "Remove a constraint"))
-                    .arg(many("publish-add", "Publish a port (PUBLISHED:TARGET)"))
-                    .arg(many(
-                        "mount-add",
-                        "Add a mount, replacing any mount with the same target path",
-                    ))
+                    .arg(
+                        many(
+                            "generic-resource",
+                            "Replace all reserved generic resources (KIND=COUNT)",
+                        )
+                        .id("generic-resources"),
+                    )
             },
             run: |s, m| Box::pin(update(s, m)),
         },
@@ -132,64 +93,22 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
     let mode = match text(m, "mode").unwrap_or("replicated") {
         "replicated" => json!({"Replicated": {"Replicas": 1}}),
         "global" => json!({"Global": {}}),
-        "replicated-job" => json!({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": 1}}),
+        "replicated-job" => {
+            // Each of the two flags is the other's default.
+            let count = number::<u64>(m, "replicas")?
+                .or(number(m, "max-concurrent")?)
+                .unwrap_or(1);
+            json!({"ReplicatedJob": {"MaxConcurrent": count.max(1), "TotalCompletions": count}})
+        }
         "global-job" => json!({"GlobalJob": {}}),
         other => bail!("Unknown mode: {other}, only replicated and global supported"),
     };
-    let mut container = json!({"Image": image_name, "Labels": pairs(&list(m, "container-label"))});
-    let mut put = |key: &str, value: Json| {
-        if value.as_array().is_none_or(|a| !a.is_empty()) {
-            container[key] = value;
-        }
-    };
-    put("Args", json!(list(m, "command")));
-    put("Env", json!(environment(&list(m, "env"))));
-    put("Mounts", parsed(m, "mount", mount)?.into());
-    put("CapabilityAdd", json!(list(m, "cap-add")));
-    put("CapabilityDrop", json!(list(m, "cap-drop")));
-    put("Groups", json!(list(m, "group")));
-    let dns = list(m, "dns");
-    if !dns.is_empty() {
-        put("DNSConfig", json!({"Nameservers": dns}));
-    }
-    put(
-        "Hosts",
-        json!(
-            list(m, "hosts")
-                .iter()
-                .filter_map(|h| h.split_once(':').map(|(name, ip)| format!("{ip} {name}")))
-                .collect::<Vec<_>>()
-        ),
-    );
-    references::edit(s, &mut container, "Secret", &list(m, "secret"), &[]).await?;
-    references::edit(s, &mut container, "Config", &list(m, "configs"), &[]).await?;
-    let preferences: Vec<Json> = list(m, "placement-pref")
-        .iter()
-        .map(|p| match p.split_once('=') {
-            Some(("spread", by)) => Ok(json!({"Spread": {"SpreadDescriptor": by}})),
-            _ => Err(anyhow!(
-                "unsupported placement preference {p} (only spread is supported)"
-            )),
-        })
-        .collect::<Result<_>>()?;
+    let container = json!({"Image": image_name, "Args": container_command(m), "Env": env_files(m)?});
     let mut spec = json!({
-        "Name": text(m, "name").unwrap_or_default(), "Labels": pairs(&list(m, "label")), "Mode": mode,
+        "Name": text(m, "name").unwrap_or_default(), "Labels": {}, "Mode": mode,
         "TaskTemplate": {"ContainerSpec": container, "ForceUpdate": 0},
     });
-    let constraints = list(m, "constraint");
-    if !constraints.is_empty() || !preferences.is_empty() {
-        spec["TaskTemplate"]["Placement"] = json!({"Constraints": constraints, "Preferences": preferences});
-    }
-    let networks = list(m, "network");
-    if !networks.is_empty() {
-        spec["TaskTemplate"]["Networks"] = networks.iter().map(|n| json!({"Target": n})).collect();
-    }
-    let ports = parsed(m, "publish", publish)?;
-    if !ports.is_empty() {
-        spec["EndpointSpec"] = json!({"Ports": ports});
-    }
-    apply(m, &mut spec)?;
-    prune_nulls(&mut spec);
+    edit(s, m, &mut spec).await?;
     let headers = references::registry_auth(m, &spec);
     let made: Json = s
         .client
@@ -199,6 +118,15 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
     let id = made["ID"].text();
     println!("{id}");
     await_convergence(s, m, id, false).await
+}
+
+/// Applies the flags that `create` and `update` share.
+async fn edit(s: &Session, m: &ArgMatches, spec: &mut Json) -> Result<()> {
+    lists::apply(m, spec)?;
+    apply(m, spec)?;
+    references::apply(s, m, spec).await?;
+    prune_nulls(spec);
+    Ok(())
 }
 
 /// Indexing makes members that nothing was put into; those are taken out again.
@@ -211,66 +139,30 @@ fn prune_nulls(value: &mut Json) {
 
 async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     if on(m, "rollback") {
+        let is_used = |id: &str| ["name", "rollback", "detach", "quiet"].contains(&id);
+        if m.ids().any(|id| given(m, id.as_str()) && !is_used(id.as_str())) {
+            eprintln!("WARNING: flags that change the service have no effect with --rollback");
+        }
         return roll_back(s, m).await;
     }
     let name = required(m, "name")?;
     let service: Json = s.client.get(&format!("/services/{name}")).await?;
     let mut spec = service["Spec"].clone();
-    apply(m, &mut spec)?;
     let template = &mut spec["TaskTemplate"];
     if let Some(image) = text(m, "image") {
         template["ContainerSpec"]["Image"] = json!(references::pinned(s, m, image).await);
     }
-    for (kind, add, remove) in [
-        ("Secret", "secret-add", "secret-rm"),
-        ("Config", "config-add", "config-rm"),
-    ] {
-        let container = &mut template["ContainerSpec"];
-        references::edit(s, container, kind, &list(m, add), &list(m, remove)).await?;
-    }
     if let Some(args) = text(m, "args") {
-        template["ContainerSpec"]["Args"] = json!(args.split_whitespace().collect::<Vec<_>>());
+        template["ContainerSpec"]["Args"] = json!(words(args)?);
     }
     if on(m, "force") {
         template["ForceUpdate"] = json!(template["ForceUpdate"].as_u64().unwrap_or(0) + 1);
     }
-    let key_of = |item: &str| item.split('=').next().unwrap_or_default().to_owned();
-    let (added, removed) = (environment(&list(m, "env-add")), list(m, "env-rm"));
-    if !added.is_empty() || !removed.is_empty() {
-        let mut env: Vec<String> = template["ContainerSpec"]["Env"]
-            .texts()
-            .map(str::to_owned)
-            .collect();
-        env.retain(|e| !removed.contains(&key_of(e)) && !added.iter().any(|a| key_of(a) == key_of(e)));
-        env.extend(added);
-        template["ContainerSpec"]["Env"] = json!(env);
+    if m.contains_id("generic-resources") {
+        template["Resources"]["Reservations"]["GenericResources"] =
+            parsed(m, "generic-resources", generic_resource)?.into();
     }
-    edit_list(
-        &mut template["Placement"]["Constraints"],
-        list(m, "constraint-add"),
-        &list(m, "constraint-rm"),
-    );
-    let mounts = parsed(m, "mount-add", mount)?;
-    if !mounts.is_empty() {
-        let mut all = template["ContainerSpec"]["Mounts"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default();
-        all.retain(|old| !mounts.iter().any(|new| new["Target"] == old["Target"]));
-        all.extend(mounts);
-        template["ContainerSpec"]["Mounts"] = Json::Array(all);
-    }
-    edit_labels(m, &mut spec);
-    let ports = parsed(m, "publish-add", publish)?;
-    if !ports.is_empty() {
-        let mut all = spec["EndpointSpec"]["Ports"]
-            .as_array()
-            .cloned()
-            .unwrap_or_default();
-        all.extend(ports);
-        spec["EndpointSpec"]["Ports"] = Json::Array(all);
-    }
-    prune_nulls(&mut spec);
+    edit(s, m, &mut spec).await?;
     send(s, &service, &spec, "", references::registry_auth(m, &spec)).await?;
     println!("{name}");
     await_convergence(s, m, service["ID"].text(), false).await
@@ -282,16 +174,6 @@ async fn roll_back(s: &Session, m: &ArgMatches) -> Result<u8> {
     send(s, &service, &service["Spec"], "previous", HeaderMap::new()).await?;
     println!("{name}");
     await_convergence(s, m, service["ID"].text(), true).await
-}
-
-fn edit_list(value: &mut Json, add: Vec<String>, remove: &[String]) {
-    if add.is_empty() && remove.is_empty() {
-        return;
-    }
-    let mut all: Vec<String> = value.texts().map(str::to_owned).collect();
-    all.retain(|item| !remove.contains(item) && !add.contains(item));
-    all.extend(add);
-    *value = json!(all);
 }
 
 async fn scale(s: &Session, m: &ArgMatches) -> Result<u8> {

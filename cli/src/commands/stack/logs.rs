@@ -3,7 +3,7 @@
 use super::{api, paint, project};
 use crate::app::{Session, said};
 use crate::commands::build::view::Colour;
-use crate::commands::container_shared::logs::moment;
+use crate::commands::container_shared::logs::{self, moment};
 use crate::commands::parse::{flag, list, on, text};
 use anyhow::{Result, ensure};
 use clap::ArgMatches;
@@ -13,15 +13,10 @@ use shoal_api_client::query;
 use shoal_api_types::swarm::{Node, Service, Task, TaskSpec};
 use shoal_node_core_compose::service_name;
 use std::collections::HashMap;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt};
-use tokio_util::io::StreamReader;
 
 const COLOURS: [Colour; 4] = [Colour::Cyan, Colour::Yellow, Colour::Green, Colour::Blue];
-const LINE_BYTES_MAX: u64 = 16 << 20;
 /// Tasks whose names are remembered.
 const NAMES_MAX: usize = 10_000;
-/// The stream that carries the daemon's own errors.
-const ERROR_STREAM: u8 = 3;
 
 pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let stack = project::stack_name(m)?;
@@ -164,37 +159,18 @@ pub async fn last_lines(s: &Session, task: &Task) -> Result<Vec<String>> {
         .await
 }
 
-/// Both output streams. The daemon sends one frame for each line, or plain lines for a task with a terminal.
+/// Both output streams.
 async fn lines(s: &Session, path: &str, spec: &TaskSpec) -> Result<LocalBoxStream<'static, Result<String>>> {
     let tty = spec
         .container_spec
         .as_ref()
         .is_some_and(|container| container.tty);
-    let (_, bytes) = s.client.download(&format!("{path}&stdout=1&stderr=1")).await?;
-    let reader = StreamReader::new(bytes.map_err(std::io::Error::other));
-    let lines = stream::try_unfold(reader, move |mut reader| async move {
-        if reader.fill_buf().await?.is_empty() {
-            return Ok(None);
-        }
-        let mut line = Vec::new();
-        if tty {
-            (&mut reader)
-                .take(LINE_BYTES_MAX)
-                .read_until(b'\n', &mut line)
-                .await?;
-        } else {
-            let [kind, ..] = reader.read_u32().await?.to_be_bytes();
-            let length = u64::from(reader.read_u32().await?);
-            ensure!(length <= LINE_BYTES_MAX, "a line has {length} bytes");
-            (&mut reader).take(length).read_to_end(&mut line).await?;
-            ensure!(kind != ERROR_STREAM, "{}", String::from_utf8_lossy(&line).trim());
-        }
-        Ok(Some((
+    let lines = logs::lines(s, &format!("{path}&stdout=1&stderr=1"), tty).await?;
+    Ok(lines
+        .map_ok(|(_, line)| {
             String::from_utf8_lossy(&line)
                 .trim_end_matches(['\r', '\n'])
-                .to_owned(),
-            reader,
-        )))
-    });
-    Ok(lines.boxed_local())
+                .to_owned()
+        })
+        .boxed_local())
 }

@@ -1,6 +1,7 @@
 //! `shoal stack …`. The decisions are in `node/core/compose`; these modules run Compose, call the API and print.
 
 pub(super) mod api;
+mod compose_program;
 mod deploy;
 mod diff;
 mod files;

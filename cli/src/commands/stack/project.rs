@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::ArgMatches;
 use shoal_node_core_compose::{DOCUMENT_BYTES_MAX, Document, FILE_BYTES_MAX, File, NOT_A_FILE, Sources};
 use std::cell::OnceCell;
-use std::io::{ErrorKind, Read, Write};
+use std::io::{Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -17,14 +17,6 @@ const FILE_NAMES: [&str; 4] = [
     "docker-compose.yaml",
     "docker-compose.yml",
 ];
-const PLUGIN_PARENTS: [&str; 4] = [
-    "/usr/local/lib/docker",
-    "/usr/local/libexec/docker",
-    "/usr/lib/docker",
-    "/usr/libexec/docker",
-];
-const NO_COMPOSE: &str = "could not find Docker Compose 2 or later, which reads the project: install it (the package \
-    docker-compose-plugin or docker-compose), or pass the output of `docker compose config` with `-c -`";
 
 pub struct Project {
     pub name: String,
@@ -211,20 +203,19 @@ impl Compose {
 
     /// `connection` has options of the docker CLI, such as `--host`.
     pub fn run(&self, connection: &[String], args: &[&str], output: fn() -> Stdio) -> Result<Output> {
-        let mut command = command(connection);
+        let mut command = Command::new(super::compose_program::find()?);
         command
+            .args(connection)
+            .env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND")
             .args(&self.options)
             .args(args)
             .envs(settings::env("DOCKER_CONFIG").map(|dir| ("DOCKER_CONFIG", dir)));
-        let mut child = match command
+        let mut child = command
             .stdin(Stdio::piped())
             .stdout(output())
             .stderr(output())
             .spawn()
-        {
-            Err(error) if error.kind() == ErrorKind::NotFound => bail!(NO_COMPOSE),
-            child => child.context("could not start Compose")?,
-        };
+            .context("could not start Compose")?;
         let stdin = child.stdin.take();
         let output = std::thread::scope(|scope| {
             // If Compose stops reading, its own error says why.
@@ -233,31 +224,6 @@ impl Compose {
         });
         output.context("could not run Compose")
     }
-}
-
-/// Finds the plugin where the docker CLI does, and runs it directly: that CLI may be missing, or be Shoal's stand-in.
-fn command(connection: &[String]) -> Command {
-    let own = settings::env("DOCKER_CONFIG").or_else(|| Some(settings::env("HOME")? + "/.docker"));
-    let config = settings::read().unwrap_or_default();
-    let extra = config["cliPluginsExtraDirs"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|dir| dir.as_str().map(PathBuf::from));
-    let usual = own
-        .as_deref()
-        .into_iter()
-        .chain(PLUGIN_PARENTS)
-        .map(|parent| Path::new(parent).join("cli-plugins"));
-    let plugin = extra
-        .chain(usual)
-        .map(|dir| dir.join("docker-compose"))
-        .find(|path| path.is_file());
-    let mut command = Command::new(plugin.unwrap_or_else(|| "docker-compose".into()));
-    command
-        .args(connection)
-        .env_remove("DOCKER_CLI_PLUGIN_ORIGINAL_CLI_COMMAND");
-    command
 }
 
 /// Without a terminal, Compose prints a warning as a log record.

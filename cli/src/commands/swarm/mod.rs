@@ -9,7 +9,7 @@ mod update;
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;
-use crate::commands::shared_args;
+use crate::commands::{options, shared_args};
 use anyhow::{Result, bail};
 use clap::{ArgMatches, Command};
 use serde_json::{Value as Json, json};
@@ -22,16 +22,29 @@ pub fn leaves() -> Vec<Leaf> {
             also: &[],
             about: "Start a new cluster with this node as its first manager",
             args: |c| {
-                addresses(c)
+                options::args(ca::settings(addresses(c)), update::SETTINGS)
                     .arg(switch("autolock", lock::AUTOLOCK_HELP))
                     .arg(role::forwarding_arg())
                     .arg(switch(
                         "force-new-cluster",
                         "Recover from a lost quorum: keep the state, with this node as the only manager",
                     ))
-                    .arg(many(
-                        "default-addr-pool",
-                        "Range from which overlay networks get their subnets, such as 10.0.0.0/8",
+                    .arg(
+                        many(
+                            "default-addr-pool",
+                            "Range from which overlay networks get their subnets, such as 10.0.0.0/8",
+                        )
+                        .value_delimiter(','),
+                    )
+                    .arg(one(
+                        "default-addr-pool-mask-length",
+                        "int",
+                        "Prefix length of the subnets from --default-addr-pool (default 24)",
+                    ))
+                    .arg(one(
+                        "data-path-port",
+                        "int",
+                        "UDP port of overlay network traffic (1024 to 49151; default 4789)",
                     ))
                     .arg(shared_args::availability().default_value("active"))
             },
@@ -115,8 +128,12 @@ async fn init(s: &Session, m: &ArgMatches) -> Result<u8> {
         "ListenAddr": text(m, "listen-addr"), "AdvertiseAddr": text(m, "advertise-addr").unwrap_or_default(),
         "DataPathAddr": text(m, "data-path-addr").unwrap_or_default(), "ForceNewCluster": on(m, "force-new-cluster"),
         "DefaultAddrPool": list(m, "default-addr-pool"), "Availability": text(m, "availability"),
-        "Spec": {"EncryptionConfig": {"AutoLockManagers": on(m, "autolock")}},
+        "SubnetSize": number::<u32>(m, "default-addr-pool-mask-length")?.unwrap_or(0),
+        "DataPathPort": number::<u16>(m, "data-path-port")?.unwrap_or(0), "AutoLockManagers": on(m, "autolock"),
+        "Spec": {"CAConfig": {}, "EncryptionConfig": {"AutoLockManagers": on(m, "autolock")}},
     });
+    update::apply_settings(m, &mut body["Spec"])?;
+    ca::apply_settings(m, &mut body["Spec"]["CAConfig"], &json!(""))?;
     role::apply_forwarding(m, &mut body["Spec"]);
     if on(m, "force-new-cluster") && body["Spec"].get("Labels").is_some() {
         // The request's labels would replace those of the swarm, which cannot be read without a quorum.

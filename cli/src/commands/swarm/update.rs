@@ -2,8 +2,8 @@
 
 use super::{ca, lock, role};
 use crate::app::{Leaf, Session};
+use crate::commands::options::{self, Opt, Takes::*, opt};
 use crate::commands::parse::*;
-use crate::format::duration_of;
 use anyhow::Result;
 use clap::ArgMatches;
 use clap::parser::ValueSource;
@@ -13,25 +13,37 @@ use shoal_api_client::query;
 const MANAGERS_LABEL: &str = shoal_api_types::labels::MANAGERS;
 const FULL_MESH_LABEL: &str = shoal_api_types::labels::FULL_MESH_NODES;
 
+/// `swarm init` has these too.
+#[rustfmt::skip]
+pub const SETTINGS: &[Opt] = &[
+    opt("task-history-limit", Int, "Orchestration/TaskHistoryRetentionLimit", "Finished tasks to keep for each replica"),
+    opt("dispatcher-heartbeat", Duration, "Dispatcher/HeartbeatPeriod", "Time between a node's heartbeats, such as 5s"),
+    opt("snapshot-interval", Int, "Raft/SnapshotInterval", "Raft log entries between two snapshots (stored, but without effect)"),
+    opt("max-snapshots", Int, "Raft/KeepOldSnapshots", "Older Raft snapshots to keep (stored, but without effect)"),
+];
+
+pub fn apply_settings(m: &ArgMatches, spec: &mut Json) -> Result<()> {
+    for flag in ["snapshot-interval", "max-snapshots"]
+        .into_iter()
+        .filter(|flag| given(m, flag))
+    {
+        warn_ignored(
+            flag,
+            "the value is stored, but managers compact their logs by their own limits",
+        );
+    }
+    options::apply(m, SETTINGS, spec)
+}
+
 pub fn leaf() -> Leaf {
     Leaf {
         path: &["swarm", "update"],
         also: &[],
         about: "Change the cluster's settings",
         args: |c| {
-            ca::settings(c)
+            options::args(ca::settings(c), SETTINGS)
                 .arg(switch("autolock", lock::AUTOLOCK_HELP))
                 .arg(role::forwarding_arg())
-                .arg(one(
-                    "task-history-limit",
-                    "int",
-                    "Finished tasks to keep for each replica",
-                ))
-                .arg(one(
-                    "dispatcher-heartbeat",
-                    "duration",
-                    "Time between a node's heartbeats, such as 5s",
-                ))
                 .arg(one(
                     "managers",
                     "int",
@@ -52,12 +64,7 @@ async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     let root = swarm["TLSInfo"]["TrustRoot"].clone();
     let spec = &mut swarm["Spec"];
     ca::apply_settings(m, &mut spec["CAConfig"], &root)?;
-    if let Some(limit) = number::<i64>(m, "task-history-limit")? {
-        spec["Orchestration"]["TaskHistoryRetentionLimit"] = json!(limit);
-    }
-    if let Some(period) = text(m, "dispatcher-heartbeat") {
-        spec["Dispatcher"]["HeartbeatPeriod"] = json!(duration_of(period)?);
-    }
+    apply_settings(m, spec)?;
     match (number::<u32>(m, "managers")?, &mut spec["Labels"]) {
         (Some(0), Json::Object(labels)) => drop(labels.remove(MANAGERS_LABEL)),
         (Some(count @ 1..), labels) => labels[MANAGERS_LABEL] = json!(count.to_string()),

@@ -31,6 +31,12 @@ pub fn leaves() -> Vec<Leaf> {
             args: |c| {
                 c.arg(Arg::new("name").value_name("VOLUME"))
                     .arg(
+                        one("name", "string", "")
+                            .id("name-flag")
+                            .conflicts_with("name")
+                            .hide(true),
+                    )
+                    .arg(
                         one("driver", "string", "Volume driver: local or a plugin")
                             .short('d')
                             .default_value("local"),
@@ -41,7 +47,7 @@ pub fn leaves() -> Vec<Leaf> {
             run: |s, m| {
                 Box::pin(async move {
                     let body = json!({
-                        "Name": text(m, "name").unwrap_or_default(), "Driver": text(m, "driver"),
+                        "Name": text(m, "name").or(text(m, "name-flag")).unwrap_or_default(), "Driver": text(m, "driver"),
                         "Labels": pairs(&list(m, "label")), "DriverOpts": pairs(&list(m, "opt")),
                     });
                     let made: Json = s.client.submit("/volumes/create", &body).await?;

@@ -8,14 +8,14 @@
 //! contexts  copies that are kept between builds
 //! sample    whether a kept copy is of the same directory
 //! send      a result's files to the client
-//! mode      Go's file modes                                              pure
 //! ```
 
 pub(crate) mod contexts;
 pub(crate) mod difference;
 pub(crate) mod listing;
-pub(crate) mod mode;
 pub(crate) mod receive;
 pub(crate) mod sample;
 pub(crate) mod send;
 pub(crate) mod tree;
+
+pub(crate) use shoal_api_buildkit::mode;

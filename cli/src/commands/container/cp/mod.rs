@@ -1,8 +1,8 @@
 //! `cp`: between a container and this host, with docker's rules about what a destination means.
 
-mod extract;
+pub mod extract;
 mod local;
-mod rename;
+pub mod rename;
 
 use crate::app::{Leaf, Session};
 use crate::commands::parse::*;

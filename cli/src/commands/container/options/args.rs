@@ -1,11 +1,13 @@
 //! Which options `run` and `create` have, and where in the request they go.
 
 use crate::commands::options::{self, Opt, Takes::*, opt};
-use crate::commands::parse::{one, switch};
+use crate::commands::parse::one;
 use clap::Command;
 
 pub fn args(command: Command) -> Command {
-    options::args(command, OPTIONS)
+    options::args(options::args(command, OPTIONS), super::health::HEALTH)
+        .mut_arg("network-alias", |arg| arg.alias("net-alias"))
+        .mut_arg("dns-option", |arg| arg.alias("dns-opt"))
         .mut_arg("network", |arg| arg.visible_alias("net"))
         .arg(
             one(
@@ -23,17 +25,12 @@ pub fn args(command: Command) -> Command {
             )
             .default_value("no"),
         )
-        .arg(
-            switch("disable-content-trust", "Skip image verification")
-                .default_value("true")
-                .hide(true),
-        )
 }
 
 /// Rows without a member are read by `request` and `host`, since their text means more than one value.
 #[rustfmt::skip]
 pub const OPTIONS: &[Opt] = &[
-    opt("add-host", List, "HostConfig/ExtraHosts", "Add a line to /etc/hosts (NAME:ADDRESS)"),
+    opt("add-host", List, "", "Add a line to /etc/hosts (NAME:ADDRESS)"),
     opt("annotation", List, "", "OCI annotation for the runtime (KEY=VALUE)"),
     opt("attach a", List, "", "Connect only these streams: stdin, stdout, stderr"),
     opt("blkio-weight", Int, "HostConfig/BlkioWeight", "Block I/O weight (10 to 1000; 0 leaves it unset)"),
@@ -69,12 +66,6 @@ pub const OPTIONS: &[Opt] = &[
     opt("expose", List, "", "Declare a port or range (8000-8010) without publishing it"),
     opt("gpus", Text, "", "GPUs to pass in: all, a count, or device=ID"),
     opt("group-add", List, "HostConfig/GroupAdd", "Supplementary group, by name or GID"),
-    opt("health-cmd", Text, "", "Shell command of the health check; exit code 0 means healthy"),
-    opt("health-interval", Duration, "Healthcheck/Interval", "Time between health checks, such as 30s"),
-    opt("health-retries", Int, "Healthcheck/Retries", "Mark the container unhealthy after this many failed checks in a row"),
-    opt("health-start-interval", Duration, "Healthcheck/StartInterval", "Time between health checks during the start period, such as 5s"),
-    opt("health-start-period", Duration, "Healthcheck/StartPeriod", "Ignore failed health checks for this long after the start, such as 1m"),
-    opt("health-timeout", Duration, "Healthcheck/Timeout", "Timeout for each health check, such as 30s"),
     opt("hostname h", Text, "Hostname", "Host name inside the container"),
     opt("init", Switch, "HostConfig/Init", "Start a small init as PID 1, which relays signals and reaps zombies"),
     opt("interactive i", Switch, "OpenStdin", "Keep the process's standard input open"),
@@ -100,7 +91,6 @@ pub const OPTIONS: &[Opt] = &[
     opt("name", Text, "", "Name of the container (default: a random one)"),
     opt("network", List, "", "Network to join: a name, bridge, host, none or container:NAME"),
     opt("network-alias", List, "", "Additional DNS name of the container on the network"),
-    opt("no-healthcheck", Switch, "", "Do not run the image's health check"),
     opt("oom-kill-disable", Switch, "HostConfig/OomKillDisable", "Pause processes at the memory limit instead of killing them (cgroup v1 only)"),
     opt("oom-score-adj", Int, "HostConfig/OomScoreAdj", "OOM score adjustment (-1000 to 1000; higher is killed first)"),
     opt("pid", Text, "HostConfig/PidMode", "Share a PID namespace: host or container:NAME"),
@@ -122,6 +112,8 @@ pub const OPTIONS: &[Opt] = &[
     opt("tmpfs", List, "", "Mount an in-memory file system (PATH[:OPTIONS])"),
     opt("tty t", Switch, "Tty", "Give the process a terminal"),
     opt("ulimit", List, "", "Resource limit (nofile=SOFT[:HARD])"),
+    opt("umask", Text, "", "File mode creation mask, in octal, such as 027"),
+    opt("use-api-socket", Switch, "", "Give the container the daemon's socket and your registry logins; this amounts to root on the host"),
     opt("user u", Text, "User", "Run as USER[:GROUP], by name or number"),
     opt("userns", Text, "HostConfig/UsernsMode", "User namespace: 'host' turns off the daemon's remapping"),
     opt("uts", Text, "HostConfig/UTSMode", "UTS namespace: 'host' shares the host's hostname"),

@@ -2,9 +2,13 @@
 
 use super::devices;
 use crate::commands::parse::*;
+use crate::commands::values::{extra_host, mount};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
+
+/// The API has this option as two empty lists.
+const SYSTEM_PATHS: &str = "systempaths=unconfined";
 
 /// Plain values are there already.
 pub fn host_config(m: &ArgMatches, host: &mut Json) -> Result<()> {
@@ -18,9 +22,13 @@ pub fn host_config(m: &ArgMatches, host: &mut Json) -> Result<()> {
     host["SecurityOpt"] = json!(
         list(m, "security-opt")
             .iter()
+            .filter(|o| *o != SYSTEM_PATHS)
             .map(|o| security(o))
             .collect::<Result<Vec<_>>>()?
     );
+    if list(m, "security-opt").iter().any(|o| o == SYSTEM_PATHS) {
+        (host["MaskedPaths"], host["ReadonlyPaths"]) = (json!([]), json!([]));
+    }
     host["LogConfig"] =
         json!({"Type": text(m, "log-driver").unwrap_or_default(), "Config": pairs(&list(m, "log-opt"))});
     for (flag, key) in [
@@ -38,6 +46,16 @@ pub fn host_config(m: &ArgMatches, host: &mut Json) -> Result<()> {
         (path.to_owned(), Json::from(options))
     });
     host["Tmpfs"] = Json::Object(tmpfs.collect());
+    if m.contains_id("add-host") {
+        host["ExtraHosts"] = each_of(m, "add-host", |entry| {
+            extra_host(entry).map(|(name, address)| format!("{name}:{address}").into())
+        })?;
+    }
+    if let Some(mask) = text(m, "umask") {
+        host["Umask"] = u32::from_str_radix(mask, 8)
+            .with_context(|| format!("invalid --umask {mask:?}: use an octal number"))?
+            .into();
+    }
     host["Ulimits"] = each_of(m, "ulimit", ulimit)?;
     host["Mounts"] = each_of(m, "mount", mount)?;
     devices::apply(m, host)
@@ -51,7 +69,10 @@ pub fn each_of(m: &ArgMatches, flag: &str, read: fn(&str) -> Result<Json>) -> Re
 
 /// A profile is sent by content: the daemon may be on another machine.
 fn security(option: &str) -> Result<String> {
-    match option.strip_prefix("seccomp=") {
+    match option
+        .strip_prefix("seccomp=")
+        .or(option.strip_prefix("seccomp:"))
+    {
         Some(path) if path != "unconfined" && path != "builtin" => {
             let failed = || format!("opening seccomp profile ({path}) failed");
             let profile = shoal_api_types::text::decode(std::fs::read(path).with_context(failed)?);
@@ -73,7 +94,7 @@ pub fn restart(policy: &str) -> Result<Json> {
     Ok(json!({"Name": name, "MaximumRetryCount": count}))
 }
 
-fn ulimit(text: &str) -> Result<Json> {
+pub fn ulimit(text: &str) -> Result<Json> {
     let bad = || anyhow!("invalid ulimit argument: {text}");
     let (name, values) = text.split_once('=').ok_or_else(bad)?;
     let (soft, hard) = values.split_once(':').unwrap_or((values, values));

@@ -9,5 +9,8 @@ mod ports;
 mod request;
 
 pub use args::args;
-pub use host::restart;
-pub use request::{request, streams, with_files};
+pub use health::{HEALTH, health};
+pub use host::{restart, ulimit};
+pub use networks::{advanced as endpoint, name_of as network_name};
+pub use ports::expand as expand_ports;
+pub use request::{Streams, env_files, env_of, request, streams, variable};

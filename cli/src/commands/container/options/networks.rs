@@ -1,6 +1,7 @@
 //! `--network`: a name, or `name=…,alias=…,ip=…`; several give several endpoints.
 
 use crate::commands::parse::*;
+use crate::commands::values::csv;
 use anyhow::{Result, bail};
 use clap::ArgMatches;
 use serde_json::{Map, Value as Json, json};
@@ -53,10 +54,11 @@ pub fn endpoints(m: &ArgMatches) -> Result<Map<String, Json>> {
     Ok(all)
 }
 
-fn advanced(spec: &str) -> Result<Json> {
+pub fn advanced(spec: &str) -> Result<Json> {
     let mut endpoint = json!({});
     let (mut aliases, mut local, mut options) = (Vec::new(), Vec::new(), Vec::new());
-    for field in spec.split(',') {
+    let fields = csv(spec)?;
+    for field in &fields {
         let Some((key, value)) = field.split_once('=') else {
             bail!("invalid field {field}: expected a comma-separated list of key=value pairs");
         };

@@ -3,6 +3,7 @@
 use super::{args::OPTIONS, health::health, host::host_config, networks::endpoints, ports::expand};
 use crate::commands::options::apply;
 use crate::commands::parse::*;
+use crate::commands::values::absolute;
 use anyhow::{Context, Result, bail};
 use clap::ArgMatches;
 use serde_json::{Map, Value as Json, json};
@@ -11,7 +12,7 @@ use serde_json::{Map, Value as Json, json};
 pub fn request(m: &ArgMatches, attach: bool) -> Result<Json> {
     let mut body = json!({"Image": required(m, "image")?, "HostConfig": {}});
     apply(m, OPTIONS, &mut body)?;
-    let command = list(m, "command");
+    let command = container_command(m);
     if !command.is_empty() {
         body["Cmd"] = json!(command);
     }
@@ -19,13 +20,13 @@ pub fn request(m: &ArgMatches, attach: bool) -> Result<Json> {
         // An empty one resets the image's.
         body["Entrypoint"] = json!([entrypoint]);
     }
-    body["Env"] = json!(environment(&with_files(m, "env-file", "env")?));
-    body["Labels"] = Json::Object(pairs(&with_files(m, "label-file", "label")?));
+    body["Env"] = json!(env_of(m)?);
+    body["Labels"] = Json::Object(pairs(&[file_lines(m, "label-file")?, list(m, "label")].concat()));
     let wanted = streams(m, attach)?;
     body["AttachStdin"] = Json::from(wanted.stdin);
     body["AttachStdout"] = Json::from(wanted.stdout);
     body["AttachStderr"] = Json::from(wanted.stderr);
-    body["StdinOnce"] = Json::from(wanted.stdin);
+    body["StdinOnce"] = Json::from(wanted.stdin && on(m, "interactive"));
     health(m, &mut body)?;
     let (mut exposed, mut bindings) = (Map::new(), Map::new());
     for spec in list(m, "expose") {
@@ -64,10 +65,21 @@ pub fn request(m: &ArgMatches, attach: bool) -> Result<Json> {
 }
 
 /// Which of the process's streams the client takes.
+#[derive(Clone, Copy)]
 pub struct Streams {
     pub stdin: bool,
     pub stdout: bool,
     pub stderr: bool,
+}
+
+impl Streams {
+    pub fn outputs_and(stdin: bool) -> Streams {
+        Streams {
+            stdin,
+            stdout: true,
+            stderr: true,
+        }
+    }
 }
 
 /// `--attach` names them; without it a foreground run takes what there is.
@@ -81,7 +93,7 @@ pub fn streams(m: &ArgMatches, attach: bool) -> Result<Streams> {
         });
     }
     let mut streams = Streams {
-        stdin: false,
+        stdin: attach && on(m, "interactive"),
         stdout: false,
         stderr: false,
     };
@@ -98,22 +110,38 @@ pub fn streams(m: &ArgMatches, attach: bool) -> Result<Streams> {
     Ok(streams)
 }
 
-/// The lines of the files first, so that what is given by itself wins.
-pub fn with_files(m: &ArgMatches, files: &str, flag: &str) -> Result<Vec<String>> {
-    let mut all = Vec::new();
-    for file in list(m, files) {
-        all.extend(lines_of(&file)?);
+fn file_lines(m: &ArgMatches, flag: &str) -> Result<Vec<String>> {
+    let files = list(m, flag)
+        .iter()
+        .map(|file| lines_of(file))
+        .collect::<Result<Vec<_>>>()?;
+    Ok(files.concat())
+}
+
+pub fn env_files(m: &ArgMatches) -> Result<Vec<String>> {
+    Ok(environment(&file_lines(m, "env-file")?))
+}
+
+/// The files come first, so that `--env` wins.
+pub fn env_of(m: &ArgMatches) -> Result<Vec<String>> {
+    let flags = list(m, "env").into_iter().map(|text| variable(&text));
+    env_files(m)?.into_iter().map(Ok).chain(flags).collect()
+}
+
+/// A bare name that this shell lacks stays bare, which unsets the image's variable.
+pub fn variable(text: &str) -> Result<String> {
+    if text.is_empty() || text.starts_with('=') {
+        bail!("an environment variable has no name: use NAME=VALUE");
     }
-    all.extend(list(m, flag));
-    Ok(all)
+    Ok(environment(&[text.into()]).pop().unwrap_or_else(|| text.into()))
 }
 
 /// A relative source is relative to our own folder, not the daemon's.
 fn absolute_bind(spec: &str) -> Result<String> {
-    if spec.starts_with("./") || spec.starts_with("../") || spec.starts_with(".:") {
-        let (source, rest) = spec.split_once(':').unwrap_or((spec, ""));
-        let full = std::path::absolute(source).with_context(|| format!("could not resolve {source}"))?;
-        return Ok(format!("{}:{rest}", full.display()));
+    if let Some((source, rest)) = spec.split_once(':')
+        && source.starts_with('.')
+    {
+        return Ok(format!("{}:{rest}", absolute(source)?));
     }
     Ok(spec.to_owned())
 }

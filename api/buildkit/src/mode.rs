@@ -11,7 +11,7 @@ const CHARACTER: u32 = 1 << 21;
 const STICKY: u32 = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     File,
     Directory,
     Symlink,
@@ -22,7 +22,7 @@ pub(crate) enum Kind {
 }
 
 /// None for a mode of two kinds, or of one that is unknown.
-pub(crate) fn kind(mode: u32) -> Option<Kind> {
+pub fn kind(mode: u32) -> Option<Kind> {
     let special = SETUID | SETGID | STICKY | 0o777;
     Some(match mode & !special {
         0 => Kind::File,
@@ -37,13 +37,13 @@ pub(crate) fn kind(mode: u32) -> Option<Kind> {
 }
 
 /// The kernel's permission bits.
-pub(crate) fn permissions(mode: u32) -> u32 {
+pub fn permissions(mode: u32) -> u32 {
     let bit = |bit, is| if mode & bit != 0 { is } else { 0 };
     (mode & 0o777) | bit(SETUID, 0o4000) | bit(SETGID, 0o2000) | bit(STICKY, 0o1000)
 }
 
 /// From the kernel's `st_mode`.
-pub(crate) fn of(st_mode: u32) -> u32 {
+pub fn of(st_mode: u32) -> u32 {
     let bit = |bit, is| if st_mode & bit != 0 { is } else { 0 };
     let kind = match st_mode & 0o170_000 {
         0o040_000 => DIRECTORY,

@@ -1,0 +1,156 @@
+//! Sends contexts: the listing of a directory, then the files that the daemon requests from it.
+
+use super::{CHUNK_BYTES, Call, Offer, Reply, metadata, offered};
+use crate::commands::build::context::Folder;
+use anyhow::{Context, Result, bail};
+use futures_util::TryStreamExt;
+use shoal_api_buildkit::files::{Packet, Stat, packet::Type};
+use shoal_api_buildkit::filesync::file_sync_server::FileSync;
+use shoal_api_buildkit::mode::{self, Kind};
+use shoal_api_buildkit::upload::{BytesMessage, upload_server::Upload};
+use shoal_node_core_build::Patterns;
+use std::ffi::OsStr;
+use std::io::Read;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use tokio_util::io::ReaderStream;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
+
+#[derive(Clone)]
+pub enum Directory {
+    Disk(PathBuf),
+    /// Sorted by name.
+    Memory(Vec<(&'static str, Vec<u8>)>),
+}
+
+#[tonic::async_trait]
+impl FileSync for Offer {
+    async fn diff_copy(&self, request: Request<Streaming<Packet>>) -> Reply<BoxStream<Packet>> {
+        let directory = offered(&self.directories, &metadata(&request, "dir-name").concat())?.clone();
+        let wanted = metadata(&request, "followpaths");
+        let ignored = Patterns::new(&metadata(&request, "exclude-patterns"))
+            .map_err(|why| Status::invalid_argument(why.to_string()))?;
+        Ok(Call::serve(request, move |call| {
+            directory.send(&directory.list(&wanted, ignored)?, call)
+        }))
+    }
+}
+
+#[tonic::async_trait]
+impl Upload for Offer {
+    async fn pull(&self, _: Request<Streaming<BytesMessage>>) -> Reply<BoxStream<BytesMessage>> {
+        let start = self
+            .piped
+            .clone()
+            .ok_or_else(|| Status::not_found("the context is not on standard input"))?;
+        let whole = tokio::io::AsyncReadExt::chain(std::io::Cursor::new(start), tokio::io::stdin());
+        let chunks = ReaderStream::with_capacity(whole, CHUNK_BYTES).map_ok(|data| BytesMessage { data });
+        Ok(Response::new(Box::pin(chunks.map_err(Status::from))))
+    }
+}
+
+impl Directory {
+    fn list(&self, wanted: &[String], ignored: Patterns) -> Result<Vec<Stat>> {
+        let folder = match self {
+            Directory::Disk(path) => Folder {
+                path: path.clone(),
+                ignored,
+            },
+            Directory::Memory(files) => {
+                let stat = |(name, text): &(&'static str, Vec<u8>)| Stat {
+                    path: (*name).into(),
+                    mode: 0o644,
+                    size: text.len() as i64,
+                    ..Stat::default()
+                };
+                return Ok(files.iter().map(stat).collect());
+            }
+        };
+        // The daemon accepts more than it wants. So a path counts up to its first wildcard, and a link selects everything.
+        let prefix = |path: &String| {
+            path.split('/')
+                .filter(|part| !matches!(*part, "" | "."))
+                .take_while(|part| !part.contains(['*', '?', '[', '\\']))
+                .collect()
+        };
+        let entries = list_below(&folder, &wanted.iter().map(prefix).collect::<Vec<PathBuf>>())?;
+        match wanted.is_empty() || entries.iter().all(|entry| entry.link.is_empty()) {
+            true => Ok(entries),
+            false => list_below(&folder, &[]),
+        }
+    }
+
+    fn send(&self, entries: &[Stat], call: &mut Call<Packet, Packet>) -> Result<()> {
+        for stat in entries.iter().cloned().map(Some).chain([None]) {
+            call.send(Packet {
+                stat,
+                ..Packet::default()
+            })?;
+        }
+        while let Some(request) = call.receive()? {
+            let entry = entries
+                .get(request.id as usize)
+                .filter(|entry| mode::kind(entry.mode) == Some(Kind::File));
+            let name = match (request.r#type(), entry) {
+                (Type::Req, Some(entry)) => Path::new(OsStr::from_bytes(&entry.path)),
+                (Type::Fin, _) => return call.send(request),
+                _ => bail!("the daemon sent an unexpected packet"),
+            };
+            self.send_file(request.id, name, call)
+                .with_context(|| format!("could not send {}", name.display()))?;
+        }
+        Ok(())
+    }
+
+    fn send_file(&self, id: u32, name: &Path, call: &Call<Packet, Packet>) -> Result<()> {
+        let mut file: Box<dyn Read> = match self {
+            Directory::Disk(top) => Box::new(std::fs::File::open(top.join(name))?),
+            Directory::Memory(files) => Box::new(&files[id as usize].1[..]),
+        };
+        loop {
+            let mut data = Vec::new();
+            let count = file.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut data)?;
+            // An empty packet ends the file.
+            call.send(Packet {
+                r#type: Type::Data.into(),
+                id,
+                data: data.into(),
+                stat: None,
+            })?;
+            if count == 0 {
+                return Ok(());
+            }
+        }
+    }
+}
+
+fn list_below(folder: &Folder, prefixes: &[PathBuf]) -> Result<Vec<Stat>> {
+    let mut entries = Vec::new();
+    let bytes = |path: &Path| path.as_os_str().as_bytes().to_vec().into();
+    folder.visit(prefixes, |path, name, found| {
+        let link = if found.is_symlink() {
+            path.read_link()?
+        } else {
+            PathBuf::new()
+        };
+        entries.extend((!found.file_type().is_socket()).then(|| {
+            Stat {
+                path: bytes(name),
+                mode: mode::of(found.mode()),
+                size: if found.is_dir() { 0 } else { found.len() as i64 },
+                modified: found
+                    .mtime()
+                    .saturating_mul(1_000_000_000)
+                    .saturating_add(found.mtime_nsec()),
+                link: bytes(&link),
+                device_major: rustix::fs::major(found.rdev()).into(),
+                device_minor: rustix::fs::minor(found.rdev()).into(),
+                ..Stat::default()
+            }
+        }));
+        Ok(())
+    })?;
+    Ok(entries)
+}

@@ -1,0 +1,179 @@
+//! OCI layouts on the client: local caches, `oci-layout://` contexts and outputs with `tar=false`.
+
+use super::{CHUNK_BYTES, Call, Offer, Reply, hex, metadata, offered};
+use crate::json::JsonExt;
+use anyhow::{Context, Result, ensure};
+use futures_util::TryStreamExt;
+use serde_json::{Value as Json, json};
+use sha2::{Digest, Sha256};
+use shoal_api_buildkit::content::content_server::Content;
+use shoal_api_buildkit::content::{
+    Info, InfoRequest, InfoResponse, ReadContentRequest, ReadContentResponse, WriteAction,
+    WriteContentRequest, WriteContentResponse,
+};
+use shoal_node_os::file::{self, Draft};
+use std::io::{SeekFrom, Write};
+use std::path::PathBuf;
+use tokio::io::{AsyncReadExt, AsyncSeekExt};
+use tokio_util::io::ReaderStream;
+use tonic::codegen::BoxStream;
+use tonic::{Request, Response, Status, Streaming};
+
+const TAG: &str = "org.opencontainers.image.ref.name";
+const BLOBS: &str = "blobs/sha256";
+const INDEX_BYTES_MAX: u64 = 4 << 20;
+
+#[derive(Clone)]
+pub struct Layout {
+    path: PathBuf,
+    is_writable: bool,
+}
+
+impl Layout {
+    pub fn readable(path: &str) -> Layout {
+        Layout {
+            path: path.into(),
+            is_writable: false,
+        }
+    }
+
+    pub fn writable(path: &str) -> Layout {
+        Layout {
+            path: path.into(),
+            is_writable: true,
+        }
+    }
+
+    fn manifests(&self) -> Result<Vec<Json>> {
+        let path = self.path.join("index.json");
+        let failed = || format!("could not read {}", path.display());
+        let text = file::read(&path, INDEX_BYTES_MAX).with_context(failed)?;
+        let index: Json = serde_json::from_slice(text.as_deref().unwrap_or(b"{}")).with_context(failed)?;
+        Ok(index["manifests"].items().cloned().collect())
+    }
+
+    /// The digest with this tag. `latest` also means the only entry.
+    pub fn find(&self, tag: &str) -> Result<Option<String>> {
+        let all = self.manifests()?;
+        let found = all
+            .iter()
+            .find(|entry| entry["annotations"][TAG] == tag || (tag == "latest" && all.len() == 1));
+        Ok(found.map(|entry| entry["digest"].text().into()))
+    }
+
+    pub fn tag(&self, tag: &str, mut descriptor: Json) -> Result<()> {
+        ensure!(
+            descriptor.is_object(),
+            "the daemon exported nothing to {}",
+            self.path.display()
+        );
+        let failed = || format!("could not write the index of {}", self.path.display());
+        // Builds that share the directory must not drop each other's tags.
+        let directory = std::fs::File::open(&self.path).with_context(failed)?;
+        directory.lock().with_context(failed)?;
+        let mut all = self.manifests()?;
+        all.retain(|entry| entry["annotations"][TAG] != tag);
+        let mut annotations = descriptor["annotations"].as_object().cloned().unwrap_or_default();
+        annotations.insert(TAG.into(), tag.into());
+        descriptor["annotations"] = annotations.into();
+        all.push(descriptor);
+        let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json", "manifests": all});
+        for (name, content) in [
+            ("oci-layout", json!({"imageLayoutVersion": "1.0.0"})),
+            ("index.json", index),
+        ] {
+            file::replace(&self.path.join(name), content.to_string().as_bytes(), 0o644)
+                .with_context(failed)?;
+        }
+        Ok(())
+    }
+
+    fn blob(&self, digest: &str) -> Result<PathBuf, Status> {
+        match digest.strip_prefix("sha256:") {
+            Some(name) if name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+                Ok(self.path.join(BLOBS).join(name))
+            }
+            _ => Err(Status::invalid_argument(format!("invalid digest {digest:?}"))),
+        }
+    }
+
+    fn receive(&self, call: &mut Call<WriteContentRequest, WriteContentResponse>) -> Result<()> {
+        ensure!(self.is_writable, "it is not an output of this build");
+        let mut message = call.receive()?.context("no blob was sent")?;
+        let (digest, mut hash) = (message.expected.clone(), Sha256::new());
+        std::fs::create_dir_all(self.path.join(BLOBS))?;
+        let draft = Draft::unique(&self.blob(&digest)?, 0o644)?;
+        loop {
+            hash.update(&message.data);
+            draft.file().write_all(&message.data)?;
+            if message.action() == WriteAction::Commit {
+                break;
+            }
+            message = call.receive()?.context("the blob is incomplete")?;
+        }
+        ensure!(
+            digest.ends_with(&hex(hash)),
+            "the blob does not have the digest {digest}"
+        );
+        draft.commit()?;
+        call.send(WriteContentResponse {
+            action: message.action,
+            digest,
+            ..Default::default()
+        })
+    }
+}
+
+impl Offer {
+    fn layout<T>(&self, request: &Request<T>) -> Result<&Layout, Status> {
+        offered(
+            &self.layouts,
+            &metadata(request, "buildkit-attachable-store-id").concat(),
+        )
+    }
+}
+
+#[tonic::async_trait]
+impl Content for Offer {
+    async fn info(&self, request: Request<InfoRequest>) -> Reply<InfoResponse> {
+        let digest = request.get_ref().digest.clone();
+        let size = self.layout(&request)?.blob(&digest)?.metadata()?.len() as i64;
+        Ok(Response::new(InfoResponse {
+            info: Some(Info {
+                digest,
+                size,
+                ..Info::default()
+            }),
+        }))
+    }
+
+    async fn read(&self, request: Request<ReadContentRequest>) -> Reply<BoxStream<ReadContentResponse>> {
+        let layout = self.layout(&request)?;
+        let ReadContentRequest {
+            digest,
+            mut offset,
+            size,
+        } = request.into_inner();
+        let mut blob = tokio::fs::File::open(layout.blob(&digest)?).await?;
+        blob.seek(SeekFrom::Start(offset as u64)).await?;
+        let blob = blob.take(if size > 0 { size as u64 } else { u64::MAX });
+        let chunks = ReaderStream::with_capacity(blob, CHUNK_BYTES).map_ok(move |data| {
+            let chunk = ReadContentResponse { offset, data };
+            offset += chunk.data.len() as i64;
+            chunk
+        });
+        Ok(Response::new(Box::pin(chunks.map_err(Status::from))))
+    }
+
+    async fn write(
+        &self,
+        request: Request<Streaming<WriteContentRequest>>,
+    ) -> Reply<BoxStream<WriteContentResponse>> {
+        let layout = self.layout(&request)?.clone();
+        Ok(Call::serve(request, move |call| {
+            layout
+                .receive(call)
+                .with_context(|| format!("could not write to {}", layout.path.display()))
+        }))
+    }
+}

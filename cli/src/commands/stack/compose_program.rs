@@ -1,0 +1,125 @@
+//! Finds Docker Compose without the docker CLI, which may be missing or be Shoal's stand-in.
+
+use crate::json::JsonExt;
+use crate::settings;
+use anyhow::{Result, bail};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const PLUGIN_PARENTS: [&str; 4] = [
+    "/usr/local/lib/docker",
+    "/usr/local/libexec/docker",
+    "/usr/lib/docker",
+    "/usr/libexec/docker",
+];
+
+/// Looks in the docker CLI's plugin directories, then in `PATH`.
+pub fn find() -> Result<PathBuf> {
+    let own = settings::env("DOCKER_CONFIG").or_else(|| Some(settings::env("HOME")? + "/.docker"));
+    let config = settings::read().unwrap_or_default();
+    let extra = config["cliPluginsExtraDirs"].texts().map(PathBuf::from);
+    let usual = own
+        .as_deref()
+        .into_iter()
+        .chain(PLUGIN_PARENTS)
+        .map(|parent| Path::new(parent).join("cli-plugins"));
+    match extra.chain(usual).find_map(program_in) {
+        Some(plugin) => Ok(plugin),
+        None => find_in_path(&settings::env("PATH").unwrap_or_default()),
+    }
+}
+
+fn program_in(dir: PathBuf) -> Option<PathBuf> {
+    let path = dir.join("docker-compose");
+    path.metadata()
+        .is_ok_and(|file| file.is_file() && file.mode() & 0o111 != 0)
+        .then_some(path)
+}
+
+/// Here the name may also belong to Compose 1, or to a script that calls `docker compose`.
+fn find_in_path(dirs: &str) -> Result<PathBuf> {
+    let mut unusable = String::new();
+    for path in std::env::split_paths(dirs).filter_map(program_in) {
+        let reason = match Command::new(&path).args(["version", "--short"]).output() {
+            Ok(output) if output.stdout.starts_with(b"1.") => "is Compose 1",
+            Ok(output) if output.status.success() => return Ok(path),
+            _ => "does not run",
+        };
+        unusable = format!(" ({} {reason})", path.display());
+    }
+    bail!(
+        "could not find Docker Compose 2 or later, which reads the project{unusable}. To install it, run as root:\n\n  {}\n\n\
+         Or run `docker compose config` elsewhere, and pass its output with `-c -`.",
+        install_command(&std::fs::read_to_string("/etc/os-release").unwrap_or_default())
+    )
+}
+
+fn install_command(os_release: &str) -> &'static str {
+    let field = |key: &str| {
+        os_release
+            .lines()
+            .find_map(|line| line.strip_prefix(key))
+            .unwrap_or_default()
+            .trim_matches(['"', '\''])
+    };
+    // Rolling releases have no version.
+    let major = field("VERSION_ID=")
+        .split('.')
+        .next()
+        .and_then(|major| major.parse().ok());
+    match (field("ID="), major.unwrap_or(u32::MAX)) {
+        ("debian", 13..) => "apt install --no-install-recommends docker-compose",
+        ("fedora", 41..) => "dnf install --setopt=install_weak_deps=False docker-compose",
+        ("arch" | "manjaro", _) => "pacman -S docker-compose",
+        ("alpine", _) => "apk add docker-cli-compose",
+        // The others package Compose 1, none, or one that depends on Docker's daemon.
+        _ => {
+            "curl -fL -o /usr/local/bin/docker-compose https://github.com/docker/compose/releases/latest/download/docker-compose-linux-$(uname -m)\n  \
+              chmod +x /usr/local/bin/docker-compose"
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::PermissionsExt;
+
+    #[test]
+    fn each_distribution_gets_its_command_from_the_manual() {
+        for (os_release, program) in [
+            ("VERSION_ID=\"13\"\nID=debian", "apt"),
+            ("ID=debian", "apt"),
+            ("VERSION_ID=\"12\"\nID=debian", "curl"),
+            ("ID=ubuntu\nID_LIKE=debian\nVERSION_ID=\"24.04\"", "curl"),
+            ("ID=fedora\nVERSION_ID=42", "dnf"),
+            ("ID=arch", "pacman"),
+            ("ID=alpine", "apk"),
+            ("", "curl"),
+        ] {
+            let command = install_command(os_release);
+            assert!(command.starts_with(program), "{os_release}: {command}");
+            assert!(
+                command
+                    .lines()
+                    .all(|line| include_str!("../../../../docs/stacks.md").contains(line.trim()))
+            );
+        }
+    }
+
+    #[test]
+    fn compose_1_and_broken_wrappers_are_skipped() {
+        let dirs = ["echo 1.29.2", "exit 2", "echo 2.40.0"].map(|script| {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("docker-compose");
+            std::fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
+            std::fs::set_permissions(path, PermissionsExt::from_mode(0o755)).unwrap();
+            dir
+        });
+        let paths = dirs.each_ref().map(|dir| dir.path().to_str().unwrap());
+        assert!(find_in_path(&paths.join(":")).unwrap().starts_with(paths[2]));
+        let error = find_in_path(paths[0]).unwrap_err().to_string();
+        assert!(error.contains("is Compose 1). To install it"), "{error}");
+    }
+}

@@ -1,0 +1,151 @@
+//! Parsers for flag values that containers, services and builds share.
+
+use crate::format::bytes_of;
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::{Value as Json, json};
+use shoal_api_types::go::parse_bool;
+use std::net::IpAddr;
+use std::path::{Component, PathBuf};
+
+/// Splits one CSV record. A field in double quotes may contain commas.
+pub fn csv(record: &str) -> Result<Vec<String>> {
+    let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
+    let mut chars = record.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '"' if quoted && chars.next_if_eq(&'"').is_some() => field.push('"'),
+            '"' if quoted || field.is_empty() => quoted = !quoted,
+            ',' if !quoted => fields.push(std::mem::take(&mut field)),
+            c => field.push(c),
+        }
+    }
+    ensure!(!quoted, "a quote is not closed in {record:?}");
+    fields.push(field);
+    Ok(fields)
+}
+
+/// Splits a command into words as a shell does, without expanding anything.
+pub fn words(command: &str) -> Result<Vec<String>> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut chars = command.chars();
+    while let Some(c) = chars.next() {
+        match (c, quote) {
+            (c, Some(open)) if c == open => quote = None,
+            ('\\', None | Some('"')) => {
+                let escaped = chars
+                    .next()
+                    .with_context(|| format!("{command:?} ends with a backslash"))?;
+                word.get_or_insert_default().push(escaped);
+            }
+            ('"' | '\'', None) => {
+                quote = Some(c);
+                word.get_or_insert_default();
+            }
+            (c, None) if c.is_ascii_whitespace() => words.extend(word.take()),
+            (c, _) => word.get_or_insert_default().push(c),
+        }
+    }
+    ensure!(quote.is_none(), "a quote is not closed in {command:?}");
+    words.extend(word);
+    Ok(words)
+}
+
+/// Splits `NAME:ADDRESS` or `NAME=ADDRESS`.
+pub fn extra_host(entry: &str) -> Result<(&str, &str)> {
+    let (name, address) = entry
+        .split_once('=')
+        .or(entry.split_once(':'))
+        .unwrap_or_default();
+    let address = address.trim_matches(['[', ']']);
+    ensure!(
+        !name.is_empty() && (address == "host-gateway" || address.parse::<IpAddr>().is_ok()),
+        "invalid host {entry:?}: use NAME:ADDRESS, with an IP address or host-gateway"
+    );
+    Ok((name, address))
+}
+
+/// Resolves a path against this client's directory, which the daemon does not know.
+pub fn absolute(path: &str) -> Result<String> {
+    let full = std::path::absolute(path).with_context(|| format!("could not resolve {path}"))?;
+    let mut clean = PathBuf::new();
+    for part in full.components() {
+        if part == Component::ParentDir {
+            clean.pop();
+        } else {
+            clean.push(part);
+        }
+    }
+    Ok(clean.display().to_string())
+}
+
+/// `--mount type=bind,src=/a,dst=/b,readonly` → the API's `Mount`.
+pub fn mount(spec: &str) -> Result<Json> {
+    let mut mount = json!({"Type": "volume"});
+    for field in csv(spec)? {
+        let (key, value) = field.split_once('=').unwrap_or((&field, "true"));
+        let invalid = || format!("invalid value for {key}: {value}");
+        let boolean = || parse_bool(value).map(Json::from).with_context(invalid);
+        let (inner_key, inner_value) = value.split_once('=').unwrap_or((value, ""));
+        match key.to_lowercase().as_str() {
+            "type" => mount["Type"] = value.to_lowercase().into(),
+            "source" | "src" if value.starts_with('.') => mount["Source"] = absolute(value)?.into(),
+            "source" | "src" => mount["Source"] = value.into(),
+            "target" | "dst" | "destination" => mount["Target"] = value.into(),
+            "readonly" | "ro" => mount["ReadOnly"] = boolean()?,
+            "consistency" => mount["Consistency"] = value.to_lowercase().into(),
+            "bind-propagation" => mount["BindOptions"]["Propagation"] = value.to_lowercase().into(),
+            "bind-nonrecursive" => mount["BindOptions"]["NonRecursive"] = boolean()?,
+            "bind-create-src" => mount["BindOptions"]["CreateMountpoint"] = boolean()?,
+            "bind-recursive" => match value {
+                "enabled" => {}
+                "disabled" => mount["BindOptions"]["NonRecursive"] = true.into(),
+                "writable" => mount["BindOptions"]["ReadOnlyNonRecursive"] = true.into(),
+                "readonly" => mount["BindOptions"]["ReadOnlyForceRecursive"] = true.into(),
+                _ => bail!("{}: use enabled, disabled, writable or readonly", invalid()),
+            },
+            "volume-nocopy" => mount["VolumeOptions"]["NoCopy"] = boolean()?,
+            "volume-label" => mount["VolumeOptions"]["Labels"][inner_key] = inner_value.into(),
+            "volume-driver" => mount["VolumeOptions"]["DriverConfig"]["Name"] = value.into(),
+            "volume-opt" => mount["VolumeOptions"]["DriverConfig"]["Options"][inner_key] = inner_value.into(),
+            "volume-subpath" => mount["VolumeOptions"]["Subpath"] = value.into(),
+            "image-subpath" => mount["ImageOptions"]["Subpath"] = value.into(),
+            "tmpfs-size" => mount["TmpfsOptions"]["SizeBytes"] = bytes_of(value)?.into(),
+            "tmpfs-mode" => {
+                mount["TmpfsOptions"]["Mode"] = u32::from_str_radix(value, 8).with_context(invalid)?.into()
+            }
+            _ => bail!("unexpected key '{key}' in '{field}'"),
+        }
+    }
+    ensure!(
+        !mount["Target"].is_null(),
+        "invalid argument {spec:?} for \"--mount\" flag: target is required"
+    );
+    Ok(mount)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn quotes_keep_separators() {
+        assert_eq!(csv(r#"a,"b=c,""d""","#).unwrap(), ["a", "b=c,\"d\"", ""]);
+        assert_eq!(
+            words(r#" sh -c 'a \b' "" c\ d"#).unwrap(),
+            ["sh", "-c", "a \\b", "", "c d"]
+        );
+        assert!(csv("\"a").is_err() && words("'a").is_err() && words("a\\").is_err());
+    }
+
+    #[test]
+    fn a_mistyped_mount_is_refused() {
+        for bad in [
+            "type=bind",
+            "dst=/x,what=1",
+            "dst=/x,ro=yes",
+            "dst=/x,bind-recursive",
+        ] {
+            assert!(mount(bad).is_err(), "{bad}");
+        }
+    }
+}

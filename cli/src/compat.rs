@@ -1,0 +1,86 @@
+//! Flags that scripts for `docker` or for an earlier `shoal` pass, and that do nothing here. The help does not list them.
+
+use crate::commands::parse::{given, many, on, spelled, switch, warn_ignored};
+use anyhow::{Result, bail};
+use clap::{ArgMatches, Command};
+
+enum Effect {
+    /// Asks for what happens anyway.
+    Implied,
+    Ignored(&'static str),
+    Refused(&'static str),
+}
+use Effect::*;
+
+const CONTENT_TRUST: &str = "container run,container create,image build,image pull,image push,plugin install,plugin upgrade,plugin push";
+const NO_CSI: &str = "Shoal has no cluster volumes (CSI); use a local volume or a volume plugin";
+
+/// Commands and their flags, each separated by commas. A flag is `NAME` or `NAME LETTER`, with `=` at its end if it takes a value.
+#[rustfmt::skip]
+const FLAGS: &[(&str, &str, Effect)] = &[
+    ("", "debug D,log-level l=", Ignored("shoal has no log of its own")),
+    ("image history,network ports,system df,checkpoint ls", "filter f=", Ignored("this list has no filters")),
+    ("image inspect,network inspect,volume inspect,plugin inspect,node inspect,service inspect,secret inspect,config inspect", "size s",
+        Ignored("it applies only to containers")),
+    // `trust::refuse_content_trust` refuses its `=false`.
+    (CONTENT_TRUST, "disable-content-trust", Implied),
+    ("container update", "kernel-memory=", Ignored("Linux no longer limits kernel memory separately")),
+    ("image build", "rm,force-rm", Ignored("a build leaves no containers")),
+    ("image build", "debug D", Ignored("use --progress plain or --explain")),
+    ("image build", "security-opt=", Refused("builds have security options only on Windows")),
+    ("image build", "policy=", Refused("use a trust policy (shoal trust policy set)")),
+    ("service create,service update", "credential-spec=", Refused("it is for Windows containers; use --secret")),
+    ("volume create", "availability=,group=,limit-bytes=,required-bytes=,scope=,secret=,sharing=,topology-preferred=,topology-required=,type=",
+        Refused(NO_CSI)),
+    ("volume ls", "cluster", Refused("Shoal has no cluster volumes (CSI); --filter node=all lists the volumes of all nodes")),
+];
+
+struct Flag {
+    long: &'static str,
+    short: Option<char>,
+    has_value: bool,
+    effect: &'static Effect,
+}
+
+fn flags_of(path: &[&str]) -> impl Iterator<Item = Flag> {
+    let path = path.join(" ");
+    let rows = FLAGS
+        .iter()
+        .filter(move |(commands, ..)| commands.split(',').any(|command| command == path));
+    rows.flat_map(|(_, flags, effect)| {
+        flags.split(',').map(move |flag| {
+            let (long, short) = spelled(flag.trim_end_matches('='));
+            Flag {
+                long,
+                short,
+                has_value: flag.ends_with('='),
+                effect,
+            }
+        })
+    })
+}
+
+pub fn args(command: Command, path: &[&str]) -> Command {
+    command.args(flags_of(path).map(|flag| {
+        let arg = if flag.has_value {
+            many(flag.long, "")
+        } else {
+            switch(flag.long, "")
+        };
+        arg.short(flag.short).hide(true)
+    }))
+}
+
+/// Warns of each such flag that was given, or refuses it.
+pub fn check(m: &ArgMatches, path: &[&str]) -> Result<()> {
+    for flag in flags_of(path).filter(|flag| given(m, flag.long)) {
+        match flag.effect {
+            Ignored(why) => warn_ignored(flag.long, why),
+            Refused(why) if flag.has_value || on(m, flag.long) => {
+                bail!("--{} is not supported: {why}", flag.long)
+            }
+            Refused(_) | Implied => {}
+        }
+    }
+    Ok(())
+}
