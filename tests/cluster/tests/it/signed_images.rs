@@ -180,6 +180,51 @@ fn a_host_refuses_unsigned_images_however_they_arrived() {
 }
 
 #[test]
+fn the_audit_lists_services_without_containers() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let (address, registry) = host.within(|| Registry::default().serve());
+    let [good, bad] = ["good", "bad"].map(|name| format!("{address}/{name}:1"));
+    let signer = Signer::generate();
+    publish(host, &good, 1);
+    publish(host, &bad, 2);
+    sign(&registry, &signer, "good", &digest(host, &good));
+    for (name, image) in [("signed", &good), ("unsigned", &bad), ("by-id", &id(host, &bad))] {
+        ok(
+            host,
+            &format!("service create -d --no-resolve-image --replicas 0 --name {name} {image}"),
+        );
+    }
+    let mut policy = require(&address, &signer);
+    policy["rules"] = json!([policy["rules"][0], {"scope": "*", "action": "accept"}]);
+    let file = host.dir().join("policy.json").display().to_string();
+    std::fs::write(&file, policy.to_string()).expect("a policy file");
+    let audit = shoal_err(host, &format!("trust audit --policy {file}"), &[]);
+    let listed: Vec<_> = audit.lines().filter_map(|line| line.split(' ').next()).collect();
+    assert_eq!(
+        listed,
+        ["CONTAINER", "service:unsigned", "service:by-id"],
+        "{audit}"
+    );
+
+    let stderr =
+        |mut command: std::process::Command| String::from_utf8_lossy(&run(&mut command).stderr).into_owned();
+    has(
+        &stderr(host.shoal_command(&["trust", "policy", "set", &file])),
+        "IP address",
+    );
+    set_policy(&c, 0, &policy);
+    let deployer = host.add_user("ci", &words("--role deployer --stack shop"));
+    let verify = |rest: &str| stderr(deployer.shoal_command(host, &words(&format!("trust verify {rest}"))));
+    assert_eq!(verify(&good), "");
+    has(&verify(&bad), "no signature");
+    has(
+        &verify(&format!("--policy {file} {good}")),
+        "needs the admin role",
+    );
+}
+
+#[test]
 fn a_plugin_is_installed_only_once_it_is_signed() {
     let mut world = World::new();
     let mut host = world.host();

@@ -18,6 +18,7 @@ fn a_build_needs_the_grant_and_an_own_stack() {
     for (grant, path, expected) in [
         (&builder, "/build", ""),
         (&plain, "/build", "--allow-build"),
+        (&plain, "/build", "--no-build"),
         (&operator, "/build", "deployer role"),
         (&builder, "/grpc", "shoal stack deploy"),
         (&builder, "/session", "shoal stack deploy"),

@@ -7,7 +7,7 @@ use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, User, eventually, run_ok};
 
 #[track_caller]
-fn refused(user: &User, host: &Host, line: &str, reason: &str) {
+pub fn refused(user: &User, host: &Host, line: &str, reason: &str) {
     let error = user.docker_err(host, &words(line));
     assert!(error.contains(reason), "{line}: {error}");
 }

@@ -1,6 +1,7 @@
 //! Each role against each route and against the stock CLI, over TLS, on a manager and on a worker.
 
 mod commands;
+mod limits;
 mod routes;
 mod traefik;
 
