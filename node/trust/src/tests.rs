@@ -125,6 +125,17 @@ fn with_peer(policy: &Value, id: &Digest, evidence: &[u8], is_trusted: bool) -> 
 }
 
 #[tokio::test]
+async fn a_refusal_names_the_keys_unsupported_scheme() {
+    let world = World::new();
+    let ed25519 = "MCowBQYDK2VwAyEAq1YHnFkimSHUKqP7D5ZigPqe2okMYHRGMZ7A+hMka44=";
+    let mut policy = world.policy();
+    policy["keys"]["ci"] =
+        format!("-----BEGIN PUBLIC KEY-----\n{ed25519}\n-----END PUBLIC KEY-----\n").into();
+    let (name, id, _) = world.publish_signed("signed/app", Format::Bundle);
+    Node::new(&policy).refuses(&name, &id, "or with Ed25519ph").await;
+}
+
+#[tokio::test]
 async fn signatures_and_policy_outlive_the_registry_and_a_restart() {
     let world = World::new();
     let mut node = Node::new(&world.policy());

@@ -154,15 +154,15 @@ pub static RULES: &[Rule] = &[
     post("/shoal/transfers/receive", "transfer", "receive", Admin).for_nodes()
         .doc("", "between nodes: writes a move's data to its target"),
 
-    get("/shoal/unused/images", "image", "list-unused", Viewer).check(AllStacks).for_nodes()
+    get("/shoal/unused/images", "image", "list-unused", Viewer).check(AllStacks).reply(Document).shows(&shapes::UNUSED).for_nodes()
         .doc("node", "lists the ids of [unused](daily-tasks.md#unused-images-volumes-and-networks) images"),
     delete("/shoal/unused/images/{id}", "image", "remove-unused", Admin).for_nodes()
         .doc("node", "removes the image if it is still unused"),
-    get("/shoal/unused/volumes", "volume", "list-unused", Viewer).check(AllStacks).for_nodes()
+    get("/shoal/unused/volumes", "volume", "list-unused", Viewer).check(AllStacks).reply(Document).shows(&shapes::UNUSED).for_nodes()
         .doc("node", "lists the ids of [unused](daily-tasks.md#unused-images-volumes-and-networks) volumes"),
     delete("/shoal/unused/volumes/{id}", "volume", "remove-unused", Admin).for_nodes()
         .doc("node", "removes the volume if it is still unused"),
-    get("/shoal/unused/networks", "network", "list-unused", Viewer).check(AllStacks).for_nodes()
+    get("/shoal/unused/networks", "network", "list-unused", Viewer).check(AllStacks).reply(Document).shows(&shapes::UNUSED).for_nodes()
         .doc("node", "lists the ids of [unused](daily-tasks.md#unused-images-volumes-and-networks) networks"),
     delete("/shoal/unused/networks/{id}", "network", "remove-unused", Admin).for_nodes()
         .doc("node", "removes the network if it is still unused"),

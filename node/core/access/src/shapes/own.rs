@@ -65,3 +65,5 @@ pub(crate) static HISTORY: Shape = Fields(&[
         &Fields(&[("ID Name Node ServiceID Service Stack", &Text)]),
     ),
 ]);
+
+pub(crate) static UNUSED: Shape = Fields(&[("Missing", &Text), ("Items", &Fields(&[("Node ID", &Text)]))]);

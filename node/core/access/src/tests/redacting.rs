@@ -31,6 +31,7 @@ const RESPONSES: &[(&str, &str, &str)] = &[
     ("/configs /configs/{id}", "swarm/secret.rs", "Config"),
     ("/nodes /nodes/{id}", "swarm/node.rs", "Node"),
     ("/shoal/volume-records", "swarm/volume_record.rs", "VolumeRecord"),
+    ("/shoal/unused/images /shoal/unused/volumes /shoal/unused/networks", "unused.rs", "UnusedList"),
     ("/shoal/status", "monitor.rs", "StatusResponse"),
     ("/shoal/history", "monitor.rs", "HistoryResponse"),
 ];
