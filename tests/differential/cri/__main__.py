@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import sys
 
-from . import benchmark, compare, faults, kills, shared
+from . import agents, benchmark, compare, faults, kills, shared
 
 match sys.argv[1:]:
     case ["quick" | "compare" | "record" as command, *names]:
         getattr(compare, command)(*names)
     case ["faults", *names]:
         faults.run(*names)
+    case ["agents"]:
+        agents.run()
     case ["shared"]:
         shared.run()
     case ["kills", *counts]:
@@ -20,5 +22,5 @@ match sys.argv[1:]:
     case ["benchmark", *counts]:
         benchmark.run(*map(int, counts))
     case _:
-        others = "faults [CASE...] | shared | kills [KILLS PODS] | interrupt [ROUNDS] | benchmark [ROUNDS PODS]"
+        others = "faults [CASE...] | agents | shared | kills [KILLS PODS] | interrupt [ROUNDS] | benchmark [ROUNDS PODS]"
         sys.exit(f"usage: python -m cri quick|compare|record [SCENARIO...] | {others}")

@@ -250,6 +250,12 @@ mod tests {
             (
                 401,
                 "",
+                r#"{"Errors":[{"Code":"UNAUTHORIZED","Message":"no"}]}"#,
+                "unauthorized: no",
+            ),
+            (
+                401,
+                "",
                 r#"{"details":"incorrect username or password"}"#,
                 "unauthorized: incorrect username or password",
             ),

@@ -69,3 +69,8 @@ fn cri_calls_match_containerd() {
 fn cri_faults_leave_nothing_behind() {
     run_package(&["cri", "faults", "quick"]);
 }
+
+#[test]
+fn cri_serves_what_kubernetes_agents_expect() {
+    run_package(&["cri", "agents"]);
+}

@@ -1,5 +1,7 @@
 //! Volume plugins on a socket, Docker's protocol.
 
+mod outages;
+
 use serde_json::{Value, json};
 use shoal_tests_conformance::{Engine, IMAGE};
 use std::path::PathBuf;

@@ -118,6 +118,8 @@ fn sigterm_stops_containers_only_without_live_restore() {
     );
     e.host().unwrap().args = vec!["--live-restore=false".into(), "--shutdown-timeout=1".into()];
     e.host().unwrap().start();
+    e.ok(&["start", &name]);
+    let pid = e.ok(&["inspect", "-f", "{{.State.Pid}}", &name]);
     assert_eq!(e.host().unwrap().stop(), Some(0));
     assert!(
         !Path::new(&format!("/proc/{pid}")).exists(),

@@ -47,6 +47,27 @@ fn engine() -> (Engine, Vec<&'static str>) {
 }
 
 #[test]
+fn a_classic_step_runs_under_the_default_runtime() {
+    let (mut e, names) = engine();
+    for runtime in names {
+        let Some(host) = e.host() else { return };
+        host.stop();
+        host.args.push(format!("--default-runtime={runtime}"));
+        host.start();
+        let text = "FROM shoaltest\nVOLUME /v\nRUN --mount=target=/c --mount=from=shoaltest,target=/i ls /c/Dockerfile /i/bin/sh >/out\n";
+        crate::builds::built(
+            &e,
+            &crate::builds::Project::new(&[("Dockerfile", text)]),
+            &["--no-cache", "-t=built"],
+        );
+        assert_eq!(
+            e.ok(&["run", "--rm", "built", "cat", "/out"]),
+            "/c/Dockerfile\n/i/bin/sh"
+        );
+    }
+}
+
+#[test]
 fn a_container_of_another_runtime_is_as_any() {
     let (e, names) = engine();
     for runtime in names {

@@ -2,7 +2,7 @@
 import http.server,json,os,shutil,socket,socketserver,struct,sys,threading,time
 sock,root,shown,scope=sys.argv[1:5]
 os.makedirs(root,exist_ok=True)
-vols={}; log=open(root+".log","a",buffering=1)
+vols={}; mounts=set(); log=open(root+".log","a",buffering=1)
 class H(http.server.BaseHTTPRequestHandler):
     protocol_version="HTTP/1.1"
     def log_message(s,*a): pass
@@ -23,6 +23,10 @@ class H(http.server.BaseHTTPRequestHandler):
             pid=struct.unpack("3i",s.connection.getsockopt(socket.SOL_SOCKET,socket.SO_PEERCRED,12))[0]
             ours=scope=="public" or os.path.samefile(f"/proc/{pid}/ns/net","/proc/self/ns/net")
             a={"Implements":["VolumeDriver"] if ours else []}
+        elif os.path.exists(f"{root}/.fail-{m}"): a={"Err":"the controller is down"}
+        elif m=="VolumeDriver.Mount" and (n,q["ID"]) in mounts: a={"Err":"already mounted by this id"}
+        elif m=="VolumeDriver.Remove" and vols.get(n,{}).get("strict") and mounts: a={"Err":"volume is in use"}
+        elif m=="VolumeDriver.Unmount": mounts.discard((n,q["ID"]))
         elif m=="VolumeDriver.Capabilities": a={"Capabilities":{"Scope":"global"}}
         elif m=="VolumeDriver.Create":
             if (q.get("Opts") or {}).get("fail"): a={"Err":"told to fail"}
@@ -35,6 +39,7 @@ class H(http.server.BaseHTTPRequestHandler):
         elif m in("VolumeDriver.Mount","VolumeDriver.Path"): 
             a={"Mountpoint":f"{shown}/{n}","Err":""}
             if m.endswith("Mount") and vols[n].get("nomount"): a={"Err":"will not mount"}
+            elif m.endswith("Mount"): mounts.add((n,q["ID"]))
         elif m=="VolumeDriver.Get": a={"Volume":{"Name":n,"Mountpoint":f"{shown}/{n}","Status":{"hello":"world"},"CreatedAt":"2020-01-02T03:04:05Z"},"Err":""}
         d=json.dumps(a).encode()+(b"\n{}" if str(n).endswith("-trailing") else b""); s.send_response(200); s.send_header("Content-Type","application/json"); s.send_header("Content-Length",str(len(d))); s.end_headers(); s.wfile.write(d)
 class S(socketserver.ThreadingMixIn,socketserver.UnixStreamServer): daemon_threads=True

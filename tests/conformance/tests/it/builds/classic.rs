@@ -173,3 +173,60 @@ fn registries_see_the_client_and_their_text_is_shown() {
         assert!(error.contains(wanted), "{error}");
     }
 }
+
+#[test]
+fn a_classic_image_is_dated_by_its_build() {
+    let e = crate::managed_plugins::engine();
+    let created = |name| e.ok(&["inspect", "-f", "{{.Created}}", name]);
+    built(
+        &e,
+        &dockerfile("FROM shoaltest\nRUN true\n"),
+        &["-t=old", "--build-arg=SOURCE_DATE_EPOCH=86400"],
+    );
+    assert!(created("old").starts_with("1970"));
+    built(&e, &dockerfile("FROM scratch\nENV A=b\n"), &["-t=empty"]);
+    let project = dockerfile("FROM old\nENV A=b\nCMD [\"top\"]\n");
+    let [first, cached, fresh, cached_fresh] = ["--rm", "--rm", "--no-cache", "--rm"].map(|flag| {
+        built(&e, &project, &["-t=new", flag]);
+        created("new")
+    });
+    assert!(
+        first == cached && first != fresh && fresh == cached_fresh,
+        "{first} {cached} {fresh} {cached_fresh}"
+    );
+    // A list applies all values of a filter.
+    assert_eq!(
+        e.ok(&[
+            "images",
+            "--format={{.Repository}}",
+            "-f=until=-1h",
+            "-f=until=2h"
+        ]),
+        "old"
+    );
+    assert_eq!(e.ok(&["images", "-q", "-f=before=new", "-f=before=old"]), "");
+    e.ok(&["image", "prune", "-af", "--filter=until=24h"]);
+    e.ok(&["inspect", "new", "empty"]);
+}
+
+#[test]
+fn unused_arguments_warn_and_volumes_at_files_fail() {
+    let e = Engine::start();
+    let said = built(
+        &e,
+        &dockerfile("FROM shoaltest\nARG USED\n"),
+        &["--build-arg=UNUSED", "--build-arg=USED"],
+    );
+    assert!(said.contains("[UNUSED] were not consumed"), "{said}");
+    for end in ["VOLUME /f", "VOLUME f\nCOPY Dockerfile /"] {
+        let (code, said) = build(
+            &e,
+            &dockerfile(&format!("FROM shoaltest\nRUN touch /f\n{end}\n")),
+            &[],
+        );
+        assert!(
+            code != 0 && said.contains("cannot mount volume over existing file"),
+            "{said}"
+        );
+    }
+}

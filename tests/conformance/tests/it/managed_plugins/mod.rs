@@ -13,7 +13,7 @@ use std::time::Duration;
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// A daemon of ours with the test image.
-fn engine() -> Engine {
+pub fn engine() -> Engine {
     let e = Engine::ours();
     e.ok(&[
         "import",
@@ -23,7 +23,7 @@ fn engine() -> Engine {
     e
 }
 
-fn host(e: &mut Engine) -> &mut Host {
+pub fn host(e: &mut Engine) -> &mut Host {
     e.host().expect("our daemon")
 }
 
@@ -73,7 +73,7 @@ fn source(e: &Engine, version: &str) -> String {
     directory.display().to_string()
 }
 
-fn create_and_enable(e: &Engine, name: &str) {
+pub fn create_and_enable(e: &Engine, name: &str) {
     e.ok(&["plugin", "create", name, &source(e, "1")]);
     e.ok(&["plugin", "enable", name]);
 }

@@ -105,3 +105,35 @@ fn each_container_gets_what_it_asked_for_of_its_networks() {
         "{said}"
     );
 }
+
+#[test]
+fn a_second_connect_to_an_overlay_replaces_the_settings() {
+    let mut e = crate::managed_plugins::engine();
+    let address = e.host().unwrap().address.clone();
+    e.ok(&["swarm", "init", "--advertise-addr", &address]);
+    e.ok(&[
+        "network",
+        "create",
+        "-d=overlay",
+        "--attachable",
+        "--subnet=10.7.0.0/24",
+        "n",
+    ]);
+    let script =
+        "hostname -i; for i in $(seq 300); do ping -c1 db >/dev/null && exit; sleep 0.1; done; exit 1";
+    e.ok(&[
+        "create",
+        "--name=c",
+        "--network=n",
+        "--dns=127.0.0.1",
+        shoal_tests_conformance::IMAGE,
+        "sh",
+        "-c",
+        script,
+    ]);
+    // First while it is new, then after its exit.
+    for ip in ["10.7.0.50", "10.7.0.51"] {
+        e.ok(&["network", "connect", "--alias=db", "--ip", ip, "n", "c"]);
+        assert_eq!(e.ok(&["start", "-a", "c"]), ip);
+    }
+}

@@ -1,0 +1,99 @@
+//! Volume plugins that fail for a while.
+
+use super::Plugin;
+use crate::managed_plugins::{engine, host};
+use shoal_tests_conformance::{Engine, IMAGE};
+use shoal_tests_harness::eventually;
+use std::fs;
+use std::time::Duration;
+
+impl Plugin {
+    fn failing<T>(&self, methods: &[&str], work: impl FnOnce() -> T) -> T {
+        let marks = || {
+            methods
+                .iter()
+                .map(|method| self.root.join(format!(".fail-VolumeDriver.{method}")))
+        };
+        marks().for_each(|mark| fs::write(mark, "").unwrap());
+        let result = work();
+        marks().for_each(|mark| fs::remove_file(mark).unwrap());
+        result
+    }
+
+    fn await_unmounts(&self, count: usize) {
+        eventually("the plugin gets Unmount", Duration::from_secs(60), || {
+            (self.asked("Unmount") >= count).then_some(())
+        });
+    }
+}
+
+/// The container `c` runs with the plugin's volume `v`.
+fn running(what: &str) -> (Engine, Plugin) {
+    let e = engine();
+    let plugin = Plugin::start(&e, what);
+    e.ok(&["volume", "create", "-d", &plugin.name, "-o", "strict=1", "v"]);
+    e.ok(&["run", "-d", "--name=c", "-v", "v:/data", IMAGE, "sleep", "1000"]);
+    (e, plugin)
+}
+
+#[test]
+fn a_failed_lookup_never_separates_container_and_volume() {
+    let (mut e, plugin) = running("lookup");
+    let has = |file: &str| plugin.root.join("v").join(file).exists();
+    plugin.failing(&["Get", "List"], || e.docker(&["volume", "inspect", "v"]));
+    e.ok(&["restart", "-t0", "c"]);
+    e.ok(&["exec", "c", "touch", "/data/restarted"]);
+    assert!(has("restarted"));
+    assert_eq!((plugin.asked("Mount"), plugin.asked("Unmount")), (2, 1));
+
+    plugin.failing(&["Get", "List"], || {
+        e.sh(&["-v", "v:/data"], "touch /data/second");
+        host(&mut e).kill();
+        host(&mut e).start();
+    });
+    e.ok(&["cp", "/etc/passwd", "c:/data/copied"]);
+    assert!(has("second") && has("copied"));
+
+    // An earlier release has forgotten the volume.
+    e.ok(&["stop", "-t0", "c"]);
+    host(&mut e).stop();
+    fs::remove_file(host(&mut e).data_root().join("volumes/.plugin-volumes.json")).unwrap();
+    host(&mut e).start();
+    for command in [&["start", "c"][..], &["create", "-v", "v:/www", IMAGE, "true"]] {
+        let (code, _, error) = plugin.failing(&["Mount"], || e.code(command));
+        assert!(
+            code != 0 && error.contains("the controller is down"),
+            "{command:?}: {error}"
+        );
+    }
+    e.ok(&["start", "c"]);
+    e.ok(&["exec", "c", "cat", "/data/restarted"]);
+}
+
+#[test]
+fn a_missed_or_refused_unmount_is_repeated() {
+    let (mut e, plugin) = running("unmount");
+    let socket = std::path::PathBuf::from(format!("/run/docker/plugins/{}.sock", plugin.name));
+    let hidden = socket.with_extension("hidden");
+    fs::rename(&socket, &hidden).unwrap();
+    // The second daemon has only the journal to go by.
+    for _ in 0..2 {
+        host(&mut e).crash();
+        host(&mut e).start();
+    }
+    fs::rename(&hidden, &socket).unwrap();
+    plugin.await_unmounts(1);
+    e.ok(&["start", "c"]);
+
+    for (end, next) in [
+        (["stop", "-t0", "c"], ["container", "start", "c"]),
+        (["rm", "-f", "c"], ["volume", "rm", "v"]),
+    ] {
+        plugin.failing(&["Unmount"], || {
+            let before = plugin.asked("Unmount");
+            e.ok(&end);
+            plugin.await_unmounts(before + 2);
+        });
+        e.ok(&next);
+    }
+}
