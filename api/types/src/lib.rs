@@ -27,6 +27,7 @@ pub mod mount;
 pub mod network;
 pub mod os_error;
 pub mod plugin;
+pub mod problems;
 pub mod sizes;
 pub mod stack_images;
 pub mod swarm;

@@ -1,6 +1,5 @@
 //! The conditions that are stored for a node, and a manager's warnings about other nodes.
 
-use crate::convert::node::hold_text;
 use crate::manager::Manager;
 use shoal_raft_consensus::{LogRepair, State};
 use shoal_raft_objects::{Condition, ConditionKind, FeatureLevel, HoldReason, Node};
@@ -79,7 +78,7 @@ impl Manager {
                     ends.len(),
                     state.nodes().len(),
                     first.since(now.clock).as_secs(),
-                    hold_text(reason),
+                    reason.text(),
                 ));
             }
         }

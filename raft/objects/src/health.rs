@@ -36,6 +36,15 @@ pub enum HoldReason {
 }
 
 impl HoldReason {
+    pub fn text(self) -> &'static str {
+        match self {
+            Self::HostResponds => "the host still responds",
+            Self::DaemonRestart => "the daemon has announced its return",
+            Self::MassSilence => "most nodes fell silent together",
+            Self::ColdStart => "all managers were restarted",
+        }
+    }
+
     /// The name in the API, events and metrics.
     pub fn name(self) -> &'static str {
         match self {

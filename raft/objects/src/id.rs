@@ -128,6 +128,7 @@ ids! {
     SecretId,
     ConfigId,
     VolumeId,
+    WebhookId,
 }
 
 /// A manager's id inside Raft. Never reused: it is the log index of the write that admitted the manager, so a

@@ -31,12 +31,14 @@ pub mod task;
 pub mod users;
 pub mod volume;
 pub mod volume_record;
+pub mod webhook;
 
 pub use cluster::{CaState, Cluster, ClusterSpec, JoinTokens, RootCa};
 pub use feature_level::{FeatureLevel, RequiredLevels};
 pub use health::{Absence, Condition, ConditionKind, Hold, HoldReason};
 pub use id::{
     ClusterId, ConfigId, IdSource, NetworkId, NodeId, RaftId, SecretId, ServiceId, TaskId, VolumeId,
+    WebhookId,
 };
 pub use image::{HELD_IMAGES_MAX, held_image, image_key};
 pub use meta::{Annotations, Meta, Now, Time};
@@ -58,3 +60,4 @@ pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
 pub use users::{User, Users};
 pub use volume::{HELD_VOLUMES_MAX, VolumeStorage, held_volume};
 pub use volume_record::{CopyState, FoundVolume, Volume, VolumeQuery, VolumeUser, generated_prefix};
+pub use webhook::{Delivery, Webhook};

@@ -2,7 +2,7 @@
 
 use crate::meta::Meta;
 use crate::volume_record::Volume;
-use crate::{Cluster, Config, Network, Node, Secret, Service, Task};
+use crate::{Cluster, Config, Network, Node, Secret, Service, Task, Webhook};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -16,6 +16,7 @@ pub enum Kind {
     Secret,
     Config,
     Volume,
+    Webhook,
 }
 
 /// Shared with the table that holds it: an event copies nothing.
@@ -29,6 +30,7 @@ pub enum Object {
     Secret(Arc<Secret>),
     Config(Arc<Config>),
     Volume(Arc<Volume>),
+    Webhook(Arc<Webhook>),
 }
 
 macro_rules! each {
@@ -42,6 +44,7 @@ macro_rules! each {
             Object::Secret($o) => $body,
             Object::Config($o) => $body,
             Object::Volume($o) => $body,
+            Object::Webhook($o) => $body,
         }
     };
 }
@@ -57,6 +60,7 @@ impl Object {
             Object::Secret(_) => Kind::Secret,
             Object::Config(_) => Kind::Config,
             Object::Volume(_) => Kind::Volume,
+            Object::Webhook(_) => Kind::Webhook,
         }
     }
 
@@ -79,6 +83,7 @@ impl Object {
             Object::Secret(o) => o.spec.annotations.name.clone(),
             Object::Config(o) => o.spec.annotations.name.clone(),
             Object::Volume(o) => o.name.clone(),
+            Object::Webhook(o) => o.name.clone(),
         }
     }
 }
@@ -92,4 +97,6 @@ macro_rules! from {
         }
     )*};
 }
-from!(Cluster, Node, Service, Task, Network, Secret, Config, Volume);
+from!(
+    Cluster, Node, Service, Task, Network, Secret, Config, Volume, Webhook
+);

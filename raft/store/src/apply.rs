@@ -9,7 +9,7 @@ use crate::state::{Holds, State};
 use crate::table::Row;
 use shoal_raft_objects::{
     Cluster, Config, Event, Kind, Meta, Network, Node, Object, Proposal, RaftId, Refusal, Secret, Service,
-    Task, Time, Volume, Write,
+    Task, Time, Volume, Webhook, Write,
 };
 use std::sync::Arc;
 
@@ -95,6 +95,7 @@ impl State {
                 Object::Secret(o) => create::<Secret>(self, at, o).map(Some),
                 Object::Config(o) => create::<Config>(self, at, o).map(Some),
                 Object::Volume(o) => create::<Volume>(self, at, o).map(Some),
+                Object::Webhook(o) => create::<Webhook>(self, at, o).map(Some),
             },
             Write::Update { object, touched } => match object {
                 Object::Cluster(o) => update::<Cluster>(self, at, o, *touched, |_, _| Ok(())),
@@ -111,6 +112,7 @@ impl State {
                 Object::Secret(o) => update::<Secret>(self, at, o, *touched, |_, _| Ok(())),
                 Object::Config(o) => update::<Config>(self, at, o, *touched, |_, _| Ok(())),
                 Object::Volume(o) => update::<Volume>(self, at, o, *touched, |_, _| Ok(())),
+                Object::Webhook(o) => update::<Webhook>(self, at, o, *touched, |_, _| Ok(())),
             },
             Write::Spec { object, version } => match object {
                 Object::Cluster(o) => {
@@ -125,6 +127,7 @@ impl State {
                     o.id
                 ))),
                 Object::Volume(o) => Err(Refusal::Invalid(format!("volume record {} has no spec", o.id))),
+                Object::Webhook(o) => Err(Refusal::Invalid(format!("webhook {} has no spec", o.id))),
                 Object::Network(o) => {
                     respec::<Network>(self, at, o, *version, |row, o| row.spec = o.spec.clone())
                 }
@@ -151,6 +154,7 @@ impl State {
                 Kind::Secret => delete::<Secret>(self, id, *touched),
                 Kind::Config => delete::<Config>(self, id, *touched),
                 Kind::Volume => delete::<Volume>(self, id, *touched),
+                Kind::Webhook => delete::<Webhook>(self, id, *touched),
             },
         }
     }

@@ -4,7 +4,7 @@ use crate::state::State;
 use crate::table::Table;
 use shoal_raft_objects::{
     Cluster, Config, ConfigId, FeatureLevel, Network, NetworkId, Node, NodeId, RaftId, Secret, SecretId,
-    Service, ServiceId, Task, TaskId, Time, Volume, VolumeId,
+    Service, ServiceId, Task, TaskId, Time, Volume, VolumeId, Webhook, WebhookId,
 };
 use std::sync::Arc;
 
@@ -34,6 +34,7 @@ impl State {
         secret, secrets: Secret by SecretId;
         config, configs: Config by ConfigId;
         volume, volumes: Volume by VolumeId;
+        webhook, webhooks: Webhook by WebhookId;
     }
 
     /// Index of the last log entry that this state has seen.

@@ -5,7 +5,7 @@ use crate::table::{Index, Row, Table, TaskIndex};
 use imbl::{OrdMap, OrdSet};
 use shoal_raft_objects::{
     Cluster, Config, Kind, Network, NetworkId, Node, NodeId, Object, RaftId, Secret, Service, ServiceId,
-    Task, TaskSpec, Time, Volume,
+    Task, TaskSpec, Time, Volume, Webhook,
 };
 use std::sync::Arc;
 
@@ -24,6 +24,7 @@ pub struct State {
     pub(crate) secrets: Table<Secret>,
     pub(crate) configs: Table<Config>,
     pub(crate) volumes: Table<Volume>,
+    pub(crate) webhooks: Table<Webhook>,
     pub(crate) task_index: TaskIndex,
     pub(crate) services_by_network: Index<NetworkId, ServiceId>,
     pub(crate) raft_ids: OrdMap<RaftId, NodeId>,
@@ -54,7 +55,7 @@ macro_rules! plain {
         }
     )*};
 }
-plain!(Cluster in clusters, Network in networks, Secret in secrets, Config in configs, Volume in volumes);
+plain!(Cluster in clusters, Network in networks, Secret in secrets, Config in configs, Volume in volumes, Webhook in webhooks);
 
 impl Holds<Service> for State {
     fn table(&self) -> &Table<Service> {
@@ -148,6 +149,7 @@ impl State {
             Object::Secret(o) => self.restore_row::<Secret>(o),
             Object::Config(o) => self.restore_row::<Config>(o),
             Object::Volume(o) => self.restore_row::<Volume>(o),
+            Object::Webhook(o) => self.restore_row::<Webhook>(o),
         }
     }
 
@@ -178,6 +180,7 @@ impl State {
             .chain(all(&self.secrets))
             .chain(all(&self.configs))
             .chain(all(&self.volumes))
+            .chain(all(&self.webhooks))
     }
 
     /// One object of any kind.
@@ -194,6 +197,7 @@ impl State {
             Kind::Secret => one(&self.secrets, id),
             Kind::Config => one(&self.configs, id),
             Kind::Volume => one(&self.volumes, id),
+            Kind::Webhook => one(&self.webhooks, id),
         }
     }
 }
@@ -213,5 +217,6 @@ impl PartialEq for State {
             && same(&self.secrets, &other.secrets)
             && same(&self.configs, &other.configs)
             && same(&self.volumes, &other.volumes)
+            && same(&self.webhooks, &other.webhooks)
     }
 }

@@ -15,12 +15,17 @@ use shoal_raft_store::State;
 
 const NODE_NOTES_MAX: usize = 50;
 
-pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
+/// The slots that count as replicas: of the current run, and not in a move.
+pub fn replicas(state: &State, service: &Service) -> Vec<Slot> {
     let tasks = state.tasks_of_service(&service.id);
     let tasks = tasks.filter(|task| task.job_iteration.is_none_or(|run| run == service.job_iteration));
     let moving = crate::moves::Reserved::of(state, &service.id);
     let slots = orchestrator::slots(moving.others(tasks.cloned().collect()));
-    let slots: Vec<Slot> = slots.into_iter().filter(|slot| slot.counts(service)).collect();
+    slots.into_iter().filter(|slot| slot.counts(service)).collect()
+}
+
+pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
+    let slots = replicas(state, service);
     let mut notes: Vec<String> = slots.iter().filter_map(|slot| volume_note(state, slot)).collect();
     notes.extend(node_notes(state, service));
     notes.extend(

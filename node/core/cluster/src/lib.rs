@@ -46,7 +46,7 @@ pub mod validate;
 pub mod volumes;
 
 pub use decision::{Decision, PROPOSAL_BYTES_MAX, PROPOSAL_WRITES_MAX};
-pub use explain::explain;
+pub use explain::{explain, replicas};
 pub use memory::Memory;
 pub use step::step;
-pub use task::{is_desired, is_over, is_wanted};
+pub use task::{is_desired, is_over, is_wanted, waits_for};

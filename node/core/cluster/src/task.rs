@@ -170,7 +170,7 @@ pub(crate) fn by_age(a: &Task, b: &Task) -> std::cmp::Ordering {
 }
 
 /// Why a task that is wanted does not run yet, for people.
-pub(crate) fn waits_for(state: &State, task: &Task) -> String {
+pub fn waits_for(state: &State, task: &Task) -> String {
     let node = state
         .node(&task.node_id)
         .map_or("its node", |node| node.display_name());

@@ -43,7 +43,7 @@ pub(crate) fn describe(event: &Event) -> Option<Description> {
             ("network", network_attributes(old))
         }
         (_, Object::Network(network)) => ("network", network_attributes(network)),
-        (_, Object::Task(_) | Object::Cluster(_) | Object::Volume(_)) => return None,
+        (_, Object::Task(_) | Object::Cluster(_) | Object::Volume(_) | Object::Webhook(_)) => return None,
     };
     add_stack(&mut attributes, event.object());
     Some((kind, action, attributes))

@@ -6,7 +6,7 @@ use shoal_api_types::swarm as api;
 use shoal_api_types::{Dict, Slice};
 use shoal_raft_objects::node::{GenericResource, ManagerStatus};
 use shoal_raft_objects::{
-    Availability, Condition, HoldReason, Node, NodeDescription, NodeSpec, NodeState, Now, Role, feature_level,
+    Availability, Condition, Node, NodeDescription, NodeSpec, NodeState, Now, Role, feature_level,
 };
 
 /// What of a manager only its peers can tell.
@@ -45,19 +45,10 @@ fn absence(node: &Node, now: Now) -> Option<api::NodeAbsence> {
         in_service: node.status.absence?.in_service,
         hold: node.hold().map(|hold| api::NodeHold {
             reason: hold.reason.name().to_owned(),
-            message: hold_text(hold.reason).to_owned(),
+            message: hold.reason.text().to_owned(),
             until: timestamp(now.wall.after(hold.until.since(now.clock))),
         }),
     })
-}
-
-pub(crate) fn hold_text(reason: HoldReason) -> &'static str {
-    match reason {
-        HoldReason::HostResponds => "the host still responds",
-        HoldReason::DaemonRestart => "the daemon has announced its return",
-        HoldReason::MassSilence => "most nodes fell silent together",
-        HoldReason::ColdStart => "all managers were restarted",
-    }
 }
 
 fn manager(status: &ManagerStatus, standing: Option<Standing>) -> api::ManagerStatus {

@@ -1,7 +1,6 @@
 //! Logs and counts the changes of nodes' health, and counts stopped tasks. It reads committed events, so it never reports a
 //! decision that was refused.
 
-use crate::convert::node::hold_text;
 use crate::manager::Manager;
 use crate::metrics::health::{NODES_MARKED_DOWN, count_stop};
 use shoal_raft_consensus::Change;
@@ -64,7 +63,7 @@ fn log_absence(old: &Node, new: &Node, now: Time) {
     }
     match (old.hold().map(|hold| hold.reason), new.hold()) {
         (before, Some(hold)) if before != Some(hold.reason) => {
-            let (seconds, why) = (hold.until.since(now).as_secs(), hold_text(hold.reason));
+            let (seconds, why) = (hold.until.since(now).as_secs(), hold.reason.text());
             tracing::warn!(
                 node,
                 name,

@@ -2,7 +2,7 @@
 
 use shoal_raft_objects::{
     Cluster, ClusterId, Config, ConfigId, Kind, Meta, Network, NetworkId, Node, NodeId, Object, Secret,
-    SecretId, Service, ServiceId, Task, TaskId, Volume, VolumeId,
+    SecretId, Service, ServiceId, Task, TaskId, Volume, VolumeId, Webhook, WebhookId,
 };
 use std::sync::Arc;
 
@@ -76,5 +76,6 @@ row!(Network, NetworkId, unique: true, name: spec.annotations.name, spec: spec);
 row!(Secret, SecretId, unique: true, name: spec.annotations.name, spec: spec);
 row!(Config, ConfigId, unique: true, name: spec.annotations.name, spec: spec);
 row!(Volume, VolumeId, unique: false, name: name, spec: state);
+row!(Webhook, WebhookId, unique: true, name: name, spec: url);
 // A task's own name is derived from its service, slot and id; the annotations are empty unless a user set them.
 row!(Task, TaskId, unique: false, name: annotations.name, spec: spec, state: status.state);

@@ -10,6 +10,7 @@
 //!      └──remove──▶ removing ──▶ gone, or dead when the removal failed
 //! ```
 
+mod crashes;
 mod reports;
 mod requests;
 mod restart;
@@ -18,6 +19,7 @@ mod step;
 #[cfg(test)]
 mod tests;
 
+pub use crashes::{CrashCause, Crashes};
 pub use restart::{Policy, backoff_next};
 pub use state::{Now, Phase, State, Tick, Time};
 pub use step::{Action, Effect, Input, Refusal, Rules, Then, step};

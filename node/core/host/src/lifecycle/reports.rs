@@ -1,5 +1,6 @@
 //! What has happened to a container, by itself or while the daemon was away: the state that follows.
 
+use super::crashes::{CrashCause, Crashes};
 use super::restart::backoff_next;
 use super::state::{Now, Phase, State, Tick, Time};
 use super::step::{Action, Answer, Effect, Rules, SIGKILL, Then};
@@ -127,6 +128,14 @@ pub(super) fn exited(mut s: State, rules: &Rules, end: End, now: Now) -> Answer 
             return Ok((s, effects));
         }
         None if restarting => {
+            let ran = ran_ms.unsigned_abs();
+            if exit_code != 0 || u128::from(ran) < Crashes::RUN_MIN.as_millis() {
+                let cause = match s.oom_killed {
+                    true => CrashCause::OutOfMemory,
+                    false => CrashCause::Exit,
+                };
+                Crashes::add(&mut s.crashes, cause, at, ran);
+            }
             arm_restart(&mut s, ran_ms, now.tick);
             effects.push(Effect::Persist);
             return Ok((s, effects));

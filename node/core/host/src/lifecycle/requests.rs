@@ -1,5 +1,6 @@
 //! What users and health checks ask of a container: the state that follows, or why it cannot be.
 
+use super::crashes::{CrashCause, Crashes};
 use super::state::{Now, Phase, State};
 use super::step::{Action, Answer, Effect, Refusal, Rules, SIGKILL, Stopping, Then};
 
@@ -12,6 +13,7 @@ pub(super) fn start(mut s: State) -> Answer {
             s.manually_stopped = false;
             s.restart_count = 0;
             s.backoff_ms = 0;
+            s.crashes = None;
             Ok((s, vec![Effect::Launch]))
         }
     }
@@ -78,6 +80,8 @@ pub(super) fn unhealthy(mut s: State, rules: &Rules, timeout_ms: Option<u64>, no
         return Ok((s, Vec::new()));
     }
     s.restart_count += 1;
+    let ran_ms = s.ran_ms(now.tick);
+    Crashes::add(&mut s.crashes, CrashCause::Unhealthy, now.time, ran_ms);
     stop(s, rules, None, timeout_ms, Then::Start, now)
 }
 

@@ -1,5 +1,6 @@
 //! What is remembered of a container's life.
 
+use super::crashes::Crashes;
 use serde::{Deserialize, Serialize};
 
 /// Unix time in nanoseconds; 0 is "never".
@@ -111,6 +112,8 @@ pub struct State {
     pub last_exit_code: i32,
     /// It failed and its policy allowed no further try: a daemon's start is none either.
     pub gave_up: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub crashes: Option<Crashes>,
     /// Starts that were tried since this daemon began, whatever came of them.
     #[serde(skip)]
     pub starts: u64,
