@@ -7,9 +7,12 @@ use std::fmt::Write;
 const TOPICS: [(&str, &str); 6] = [
     (
         "Common commands",
-        "run ps logs exec build pull images service stack ui",
+        "run ps logs exec build pull images service stack status ui",
     ),
-    ("Cluster", "swarm node secret config user whoami kubernetes"),
+    (
+        "Cluster",
+        "swarm node secret config user whoami notify kubernetes",
+    ),
     (
         "Containers",
         "container create start stop restart kill rm pause unpause attach wait rename update cp diff export commit top stats port checkpoint",
@@ -56,6 +59,9 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("user ls", &["user ls --format json"]),
     ("user update", &["user update --allow-build ci", "user update --allow-build=false ci"]),
     ("user rm", &["user rm ci"]),
+    ("system status", &["status", "status --stack shop", "status --format json"]),
+    ("notify add", &["notify add team https://hooks.slack.com/services/T0/B0/TOKEN", "notify add --format ntfy phone -"]),
+    ("notify test", &["notify test team"]),
     ("kubernetes up", &["kubernetes up --dry-run", "kubernetes up", "kubernetes up --image-repository registry.example/kubernetes"]),
     ("kubernetes status", &["kubernetes status --format {{.State}}"]),
     ("kubernetes down", &["kubernetes down --keep-images"]),

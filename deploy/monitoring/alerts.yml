@@ -103,6 +103,19 @@ groups:
         annotations:
           summary: "Tasks of {{ $labels.service }} were restarted more than five times in 15 minutes"
           description: "Run: shoal service ps --no-trunc {{ $labels.service }}"
+      - alert: ShoalJobFailed
+        expr: min by (service) (shoal_job_last_run_success) == 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The last run of job {{ $labels.service }} did not complete"
+          description: "Run: shoal service runs {{ $labels.service }}"
+      - alert: ShoalDependencyFailed
+        expr: max by (service, dependency) (shoal_service_dependency_unmet{state="failed"})
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Service {{ $labels.service }} waits for {{ $labels.dependency }}, which has failed"
+          description: "Run: shoal service explain {{ $labels.service }}"
       - alert: ShoalUpdatePaused
         expr: max by (service, state) (shoal_service_update_state{state=~"paused|rollback_paused"})
         for: 1m

@@ -2,7 +2,7 @@
 
 use shoal_api_backend::{
     Audit, BuildKit, Builds, Containers, Dashboard, Execs, Forwarding, Images, Monitor, Networks, Plugins,
-    Remote, Swarm, System, Trust, Users, Volumes,
+    Problems, Remote, Swarm, System, Trust, Users, Volumes,
 };
 use std::sync::Arc;
 
@@ -27,6 +27,8 @@ pub struct Backends {
     pub dashboard: Option<Arc<dyn Dashboard>>,
     /// Without it there is no status, history or list of targets.
     pub monitor: Option<Arc<dyn Monitor>>,
+    /// Without it there is no list of problems, and no webhook.
+    pub problems: Option<Arc<dyn Problems>>,
     /// Without it no user can be added.
     pub users: Option<Arc<dyn Users>>,
     /// Without it only this node's containers are served.

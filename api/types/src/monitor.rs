@@ -4,6 +4,9 @@ use crate::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
+/// The warning of a node that has no session.
+pub const NOT_CONNECTED: &str = "this node is not connected to a manager that has a leader";
+
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct StatusResponse {

@@ -10,6 +10,7 @@ mod kubernetes;
 mod login;
 mod network;
 mod node;
+mod notify;
 mod options;
 pub mod parse;
 mod plugin;
@@ -19,6 +20,7 @@ mod secret;
 mod service;
 mod shared_args;
 mod stack;
+mod status;
 mod swarm;
 mod system;
 pub mod trust;
@@ -50,6 +52,8 @@ pub fn all() -> &'static [Leaf] {
         all.extend(secret::leaves());
         all.extend(trust::leaves());
         all.extend(user::leaves());
+        all.push(status::leaf());
+        all.extend(notify::leaves());
         all.extend(kubernetes::leaves());
         all.push(ui::leaf());
         all
@@ -75,6 +79,7 @@ pub fn noun(name: &str) -> &'static str {
         "trust" => "Control which images may run",
         "policy" => "Manage the trust policy",
         "user" => "Manage users who connect over TLS",
+        "notify" => "Send problems to Slack, Discord, ntfy or another webhook",
         "secret" => "Manage secrets",
         "config" => "Manage configs",
         _ => "",

@@ -21,6 +21,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 pub struct Conditions {
     enabled: watch::Sender<bool>,
     found: watch::Receiver<Vec<Condition>>,
+    dirs: Vec<PathBuf>,
 }
 
 impl Conditions {
@@ -33,11 +34,11 @@ impl Conditions {
         let sampler = Sampler {
             data_root: data_root.to_owned(),
             device: Device::of(data_root),
-            dirs,
+            dirs: dirs.clone(),
             out,
         };
         tokio::spawn(sampler.run(is_enabled));
-        Self { enabled, found }
+        Self { enabled, found, dirs }
     }
 
     pub fn set_enabled(&self, enabled: bool) {
@@ -48,11 +49,26 @@ impl Conditions {
         self.found.borrow().clone()
     }
 
+    /// Like [`Self::current`], but takes one sample of the free space if none are being taken, as on a single host.
+    pub async fn check(&self) -> Vec<Condition> {
+        if *self.enabled.borrow() {
+            return self.current();
+        }
+        let (dirs, mut detector) = (self.dirs.clone(), Detector::default());
+        let spaces = tokio::task::spawn_blocking(move || read_spaces(&dirs)).await;
+        detector.sample_space(&spaces.unwrap_or_default());
+        detector.conditions()
+    }
+
     pub fn changes(&self) -> watch::Receiver<Vec<Condition>> {
         let mut changes = self.found.clone();
         changes.mark_unchanged();
         changes
     }
+}
+
+fn read_spaces(dirs: &[PathBuf]) -> Vec<Space> {
+    dirs.iter().filter_map(|dir| disk::read_space(dir)).collect()
 }
 
 struct Sampler {
@@ -81,9 +97,7 @@ impl Sampler {
 
     async fn sample(&mut self) -> io::Result<Infallible> {
         let (dirs, root) = (self.dirs.clone(), self.data_root.clone());
-        let read_spaces =
-            move || -> Vec<Space> { dirs.iter().filter_map(|dir| disk::read_space(dir)).collect() };
-        let mut spaces = Probe::spawn("disk-space", read_spaces)?;
+        let mut spaces = Probe::spawn("disk-space", move || read_spaces(&dirs))?;
         let mut writes = Probe::spawn("disk-probe", move || disk::test_write(&root))?;
         let (mut detector, mut number) = (Detector::default(), 0u32);
         let mut ticks = tokio::time::interval(SAMPLE_INTERVAL);

@@ -3,7 +3,7 @@
 use crate::authz::Authorization;
 use crate::builds;
 use crate::config::{Config, Loaded};
-use crate::engine_config::{engine_config, live};
+use crate::engine_config::{engine_config, live, proxies};
 use crate::host::{NodeSystem, SwarmEvents, TunnelledApi, Warnings};
 use crate::listen::{self, Sockets};
 use crate::networks::AllNetworks;
@@ -23,6 +23,7 @@ use shoal_node_engine::Engine;
 use shoal_node_membership::{Config as SwarmConfig, Swarm};
 use shoal_node_monitor::{Config as MonitorConfig, Monitor};
 use shoal_node_peers::{OfferedImages, PeerCaches};
+use shoal_node_problems::{ProblemService, Proxies};
 use shoal_node_remote::RemoteContainers;
 use shoal_node_tasks::{Attachments, Inventory, TaskRunner};
 use shoal_node_users::{Config as UsersConfig, UserService};
@@ -141,7 +142,14 @@ async fn serve_with(
     tokio::spawn(limit_wait_for_names(engine.overlays.clone()));
     let warnings = Warnings::default();
     let mut backends = backends(
-        &engine, &managed, builder, &swarm, &warnings, conditions, &audit, config,
+        &engine,
+        &managed,
+        builder,
+        &swarm,
+        &warnings,
+        conditions.clone(),
+        &audit,
+        config,
     )?;
     let users = UserService::new(UsersConfig {
         swarm: swarm.clone(),
@@ -154,6 +162,17 @@ async fn serve_with(
     let web = dashboard::open(config, &audit, &shutdown)?;
     backends.dashboard = Some(Arc::new(web.clone()));
     backends.monitor = Some(Arc::new(monitor.clone()));
+    let proxies = proxies(config);
+    let problems = Arc::new(ProblemService {
+        swarm: swarm.clone(),
+        containers: engine.containers.clone(),
+        plugins: managed.clone(),
+        conditions,
+        monitor: Arc::new(monitor.clone()),
+        proxies: Proxies::new(&proxies.http, &proxies.https, &proxies.no)?,
+        swarm_dir: config.data_root.join("swarm"),
+    });
+    backends.problems = Some(problems.clone());
     let api = router(backends)
         .serving_from(oldest)
         .authorized_by(Arc::new(authorization.clone()));
@@ -180,6 +199,8 @@ async fn serve_with(
     tracing::info!(id = engine.id(), "API listening on {:?}", sockets.list);
 
     tokio::spawn(swarm.clone().keep_resuming());
+    let notifier = shoal_node_problems::notify(problems);
+    tokio::spawn(shutdown.clone().run_until_cancelled_owned(notifier));
     systemd_notify::notify(systemd_notify::READY);
     tokio::spawn(release_startup_pages(swarm.clone()));
     let (signals, host_stops) = handle_signals(signals, loaded, &engine, &authorization, cri).await;
@@ -324,6 +345,7 @@ fn backends(
         users: None,
         dashboard: None,
         monitor: None,
+        problems: None,
         remote: Some(remote.clone()),
     })
 }

@@ -61,11 +61,7 @@ pub fn engine_config(config: &Config) -> Result<EngineConfig> {
     }
     engine.userns_remap.clone_from(&config.userns_remap);
     engine.live = live(config)?;
-    engine.proxies = Proxies {
-        http: or_environment(&config.http_proxy, "HTTP_PROXY"),
-        https: or_environment(&config.https_proxy, "HTTPS_PROXY"),
-        no: or_environment(&config.no_proxy, "NO_PROXY"),
-    };
+    engine.proxies = proxies(config);
     engine.defaults = Defaults {
         log_driver: config.log_driver.clone(),
         log_opts: config.log_opts.clone().into_iter().collect(),
@@ -78,6 +74,14 @@ pub fn engine_config(config: &Config) -> Result<EngineConfig> {
         dns_options: config.dns_opts.clone(),
     };
     Ok(engine)
+}
+
+pub fn proxies(config: &Config) -> Proxies {
+    Proxies {
+        http: or_environment(&config.http_proxy, "HTTP_PROXY"),
+        https: or_environment(&config.https_proxy, "HTTPS_PROXY"),
+        no: or_environment(&config.no_proxy, "NO_PROXY"),
+    }
 }
 
 /// One of each family at most, as in Docker.

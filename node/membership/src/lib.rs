@@ -14,4 +14,4 @@ mod swarm;
 pub use error::SwarmError;
 pub use shoal_node_manager::host;
 pub use state_file::is_member;
-pub use swarm::{ActiveUsers, Config, MemberStatus, NodeAddress, Swarm};
+pub use swarm::{ActiveUsers, Config, MemberStatus, NodeAddress, Replica, Swarm, new_webhook_id};

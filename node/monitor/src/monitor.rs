@@ -11,7 +11,7 @@ use crate::usage::UsageMeter;
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use shoal_api_backend::{self as api, Error, ReadHistory, Result, Swarm as _, System};
-use shoal_api_types::monitor::{HistoryResponse, NodeStatus, TargetGroup};
+use shoal_api_types::monitor::{HistoryResponse, NOT_CONNECTED, NodeStatus, TargetGroup};
 use shoal_node_engine::Engine;
 use shoal_node_membership::Swarm;
 use shoal_node_metrics::{Scrape, Text};
@@ -155,7 +155,7 @@ impl api::Monitor for Monitor {
         warnings.extend(swarm.manager_warnings());
         warnings.extend(Some(cluster.error).filter(|error| !error.is_empty()));
         if member.as_ref().is_some_and(|member| !member.connected) {
-            warnings.push("this node is not connected to a manager that has a leader".into());
+            warnings.push(NOT_CONNECTED.into());
         }
         let disk = Disk::of(&self.0.config.data_root).unwrap_or_default();
         Ok(NodeStatus {

@@ -14,6 +14,7 @@
 mod api;
 mod create;
 mod error;
+mod failures;
 mod host;
 mod install;
 mod lifecycle;

@@ -119,6 +119,15 @@ impl Manager {
         }
     }
 
+    /// The enabled plugins that do not listen or keep exiting, each with its last error. Skips one that is being changed.
+    pub fn failing(&self) -> Vec<(Plugin, String)> {
+        let failing = self.entries().into_iter().filter_map(|entry| {
+            let error = entry.supervisor.try_lock().ok()?.as_ref()?.failures.error()?;
+            Some((entry.inspect(), error))
+        });
+        failing.collect()
+    }
+
     pub(crate) fn entries(&self) -> Vec<Entry> {
         self.table.lock().values().cloned().collect()
     }

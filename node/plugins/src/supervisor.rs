@@ -1,5 +1,6 @@
 //! Keeps an enabled plugin running: one task, which restarts it with a growing delay.
 
+use crate::failures::Failures;
 use crate::metrics;
 use crate::process::{self, Runner, Running};
 use shoal_node_core_plugin::restart;
@@ -19,6 +20,7 @@ const LISTEN_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Dropping it leaves the task and the plugin running.
 pub struct Supervisor {
+    pub(crate) failures: Failures,
     stop: CancellationToken,
     task: JoinHandle<()>,
     /// The process, also before it listens. Locked during a start.
@@ -32,15 +34,22 @@ impl Supervisor {
         let (attempted, mut attempts) = watch::channel(());
         let current = Arc::new(Mutex::new(None));
         let stop = CancellationToken::new();
+        let failures = Failures::default();
         let task = tokio::spawn(supervise(
             runner,
             running,
             current.clone(),
             attempted,
+            failures.clone(),
             stop.clone(),
         ));
         let _ = tokio::time::timeout(START_TIMEOUT, attempts.changed()).await;
-        Supervisor { stop, task, current }
+        Supervisor {
+            failures,
+            stop,
+            task,
+            current,
+        }
     }
 
     /// Waits for a start that is under way, so that any later process gets its mounts after this call.
@@ -60,6 +69,7 @@ async fn supervise(
     mut first: Option<Running>,
     current: Arc<Mutex<Option<Shim>>>,
     attempted: watch::Sender<()>,
+    failures: Failures,
     stop: CancellationToken,
 ) {
     let (plugin, mut delay) = (&runner.record.name, Duration::ZERO);
@@ -76,12 +86,15 @@ async fn supervise(
         match started {
             Ok(mut running) => {
                 let served = stop
-                    .run_until_cancelled(serve(&runner, &mut running, &attempted))
+                    .run_until_cancelled(serve(&runner, &mut running, &attempted, &failures))
                     .await;
                 ran = served.unwrap_or_default();
                 process::stop(&running.shim).await;
             }
-            Err(error) => tracing::error!(plugin, %error, "could not start a plugin"),
+            Err(error) => {
+                tracing::error!(plugin, %error, "could not start a plugin");
+                failures.record(error);
+            }
         }
         *current.lock().await = None;
         attempted.send_replace(());
@@ -97,17 +110,25 @@ async fn supervise(
 }
 
 /// Returns for how long the process has listened, once it has exited or failed to listen.
-async fn serve(runner: &Runner, running: &mut Running, attempted: &watch::Sender<()>) -> Duration {
+async fn serve(
+    runner: &Runner,
+    running: &mut Running,
+    attempted: &watch::Sender<()>,
+    failures: &Failures,
+) -> Duration {
     let plugin = &runner.record.name;
     if let Err(error) = runner.wait_until_listening(running, LISTEN_TIMEOUT).await {
         tracing::error!(plugin, %error, "could not start a plugin");
+        failures.record(error);
         return Duration::ZERO;
     }
     let since = Instant::now();
+    failures.record_listening();
     runner.config.registry.publish(runner.published(true));
     metrics::start(&Plugin::from_managed(runner.published(true))).await;
     attempted.send_replace(());
     let exit = running.shim.exited().await;
     tracing::warn!(plugin, code = exit.code, "plugin exited; restarting it");
+    failures.record(format!("exited with code {}", exit.code));
     since.elapsed()
 }

@@ -15,6 +15,7 @@ mod moves;
 mod networks;
 mod nodes;
 mod plugins;
+mod problems;
 mod project_files;
 mod recreate;
 mod secrets;
@@ -64,6 +65,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(trust::routes())
         .merge(users::routes())
         .merge(monitor::routes())
+        .merge(problems::routes())
         .merge(cluster_networks::routes())
         .merge(nodes::routes())
         .merge(services::routes())

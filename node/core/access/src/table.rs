@@ -284,6 +284,20 @@ pub static RULES: &[Rule] = &[
         .doc("node", "returns [each node's view of its health](monitoring.md#status)"),
     get("/shoal/history", "metrics", "history", Viewer).reply(ListIn("Containers")).for_nodes().shows(&shapes::HISTORY)
         .doc("node service stack container points end", "returns [an hour of resource usage](monitoring.md#history)"),
+    get("/shoal/problems", "problem", "list", Viewer).reply(ListIn("Problems"))
+        .doc("", "lists the [problems](problems.md#api) of the cluster or host"),
+    get("/shoal/problems/cluster", "problem", "compute", Admin).served(Leader)
+        .doc("", "returns the leader's list of problems, for other nodes"),
+    get("/shoal/problems/node", "problem", "report", Admin).for_nodes()
+        .doc("", "returns one node's part of that list, for the leader"),
+    get("/shoal/webhooks", "webhook", "list", Admin).served(LeaderOrHost)
+        .doc("", "lists the [webhooks](problems.md#notifications), without their URLs"),
+    post("/shoal/webhooks", "webhook", "add", Admin).served(LeaderOrHost)
+        .doc("", "adds a webhook"),
+    post("/shoal/webhooks/{name}/test", "webhook", "test", Admin).served(LeaderOrHost)
+        .doc("", "sends a test message"),
+    delete("/shoal/webhooks/{name}", "webhook", "remove", Admin).served(LeaderOrHost)
+        .doc("", "removes a webhook"),
     post("/shoal/ui/links", "dashboard", "link", Viewer)
         .doc("", "creates a one-time link to [the dashboard](dashboard.md#api); returns `Code` and `URL`"),
     post("/shoal/ui/tunnel", "dashboard", "connect", Viewer).unaudited()

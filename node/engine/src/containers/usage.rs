@@ -137,6 +137,11 @@ impl Containers {
         self.images.usage(id).await.map_err(crate::images::error)
     }
 
+    /// The state of every container, from memory.
+    pub fn snapshot(&self) -> Vec<Arc<View>> {
+        self.registry.all().iter().map(Handle::view).collect()
+    }
+
     fn running(&self) -> Vec<(Handle, Arc<View>)> {
         let all = self.registry.all().into_iter().map(|handle| {
             let view = handle.view();

@@ -17,6 +17,7 @@ mod task;
 mod users;
 mod volume_options;
 mod volume_records;
+mod webhooks;
 
 use crate::manager::Manager;
 use shoal_api_backend::{ControlPlane, Error, Result};

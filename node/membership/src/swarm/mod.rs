@@ -18,10 +18,12 @@ mod removal;
 mod retry;
 mod unlock;
 mod users;
+mod webhooks;
 
 pub use users::ActiveUsers;
+pub use webhooks::new_webhook_id;
 
-pub use monitoring::{MemberStatus, NodeAddress};
+pub use monitoring::{MemberStatus, NodeAddress, Replica};
 
 use crate::SwarmError;
 use crate::error;
@@ -53,7 +55,7 @@ const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
 pub struct Config {
     /// The cluster's directory, `DATA_ROOT/swarm`. Made when this node joins a cluster.
     pub dir: PathBuf,
-    /// The users of this host while it is in no cluster.
+    /// The users of this host while it is in no cluster. Its webhooks are in the same directory.
     pub users_file: PathBuf,
     pub executor: Arc<dyn Executor>,
     pub events: Arc<dyn Events>,
@@ -69,6 +71,7 @@ pub struct Config {
 pub(crate) struct Inner {
     home: Home,
     users: UserSource,
+    webhooks: webhooks::HostWebhooks,
     executor: Arc<dyn Executor>,
     events: Arc<dyn Events>,
     images: Arc<dyn ImageSource>,
@@ -105,6 +108,7 @@ impl Swarm {
     /// daemon from starting.
     pub async fn open(config: Config) -> Self {
         let inner = Arc::new(Inner {
+            webhooks: webhooks::HostWebhooks::open(config.users_file.with_file_name("webhooks.json")),
             users: UserSource::open(config.users_file, crate::is_member(&config.dir)),
             home: Home::new(config.dir),
             executor: config.executor,

@@ -10,6 +10,8 @@ use shoal_api_wire::engines::FindNodesRequest;
 use shoal_api_wire::engines::engines_client::EnginesClient;
 use shoal_node_manager::known_nodes;
 use shoal_node_metrics::{Labels, Scrape};
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{NodeId, Now};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tonic::transport::Channel;
 
@@ -27,7 +29,33 @@ pub struct MemberStatus {
     pub raft: Option<RaftStatus>,
 }
 
+/// A manager's copy of the cluster's state.
+pub struct Replica {
+    pub state: State,
+    pub now: Now,
+    /// With `false` for those that this manager, as the leader, cannot reach.
+    pub voters: Vec<(NodeId, bool)>,
+}
+
 impl Swarm {
+    /// `None` unless this node is a manager that has received the state.
+    pub fn replica(&self) -> Option<Replica> {
+        let manager = self.membership()?.manager()?;
+        let voters = manager
+            .ledger
+            .consensus()
+            .members()
+            .into_iter()
+            .filter(|member| member.votes);
+        Some(Replica {
+            state: Some(manager.ledger.state()).filter(|state| state.cluster().is_some())?,
+            now: manager.ledger.now(),
+            voters: voters
+                .map(|member| (member.peer.node, member.reachable != Some(false)))
+                .collect(),
+        })
+    }
+
     /// `None` outside a swarm.
     pub fn member_status(&self) -> Option<MemberStatus> {
         let membership = self.membership()?;

@@ -47,6 +47,7 @@ mod orchestration;
 mod own_tasks;
 mod plugins;
 mod port_options;
+mod problems;
 mod recovery;
 mod released;
 mod remote;

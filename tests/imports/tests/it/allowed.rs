@@ -50,6 +50,35 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node-problems",
+        &[
+            "api-backend",
+            "api-http",
+            "api-outbound",
+            "api-tls",
+            "api-types",
+            "node-conditions",
+            "node-core-access",
+            "node-core-problems",
+            "node-engine",
+            "node-membership",
+            "node-os",
+            "node-plugins",
+            "raft-objects",
+        ],
+    ),
+    (
+        "node-core-problems",
+        &[
+            "api-types",
+            "node-core-access",
+            "node-core-cluster",
+            "node-core-host",
+            "raft-objects",
+            "raft-store",
+        ],
+    ),
+    (
         "node-monitor",
         &[
             "api-backend",

@@ -86,6 +86,13 @@ pub(super) async fn describe(
         }
         // A request that lacks its route's role is named by `describe_refused`.
         _ if record.role < Some(found.rule.role) => {}
+        ("webhook", "add") => {
+            let Names { name, .. } = decode(&copy_body(request).await?).unwrap_or_default();
+            // An invalid name may be a misplaced URL.
+            if shoal_api_types::problems::check_webhook_name(&name).is_ok() {
+                record.object = name;
+            }
+        }
         ("container", "start") => {}
         _ => {
             let known = known_service(kind, &record.object, &params, next);

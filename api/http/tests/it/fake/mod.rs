@@ -72,6 +72,7 @@ impl Fake {
             audit: None,
             dashboard: None,
             monitor: None,
+            problems: None,
             users: None,
             remote: None,
         }

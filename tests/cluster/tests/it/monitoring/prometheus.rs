@@ -108,6 +108,16 @@ fn prometheus_discovers_a_cluster_and_fills_the_dashboard() {
     let worker = &c.hosts[2];
     let note = "note=\"} 1\n<b>\\\x1b[2J\u{202e}";
     worker.docker_ok(&["run", "-d", "--label", note, IMAGE, "sleep", "100000"]);
+    let create = "service create -d --no-resolve-image";
+    typed(
+        worker,
+        &format!("{create} --name report --mode replicated-job --label shoal.cron=@yearly {IMAGE} false"),
+    );
+    run_ok(&mut worker.shoal_command(&["service", "run", "--detach", "report"]));
+    typed(
+        worker,
+        &format!("{create} --name later --label shoal.depends-on=report:completed {IMAGE} true"),
+    );
     let _prometheus = Prometheus::start(worker);
     number(worker, "sum(up) == 3");
     // The commit time has a value only while something is committed.
@@ -145,6 +155,7 @@ fn prometheus_discovers_a_cluster_and_fills_the_dashboard() {
         number(worker, metric);
     }
     number(worker, r#"ALERTS{alertname="ShoalServiceDown",service="stuck"}"#);
+    number(worker, r#"ALERTS{alertname="ShoalJobFailed",service="report"}"#);
     number(worker, r#"ALERTS{alertname="ShoalUpdatePaused",service="crash"}"#);
     number(
         worker,

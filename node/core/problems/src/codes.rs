@@ -1,0 +1,62 @@
+//! Every code of a problem, with its title and usual severity. Codes are part of the API.
+
+use shoal_api_types::Timestamp;
+use shoal_api_types::problems::Problem;
+use shoal_api_types::problems::Severity::{self, Error, Warning};
+
+#[derive(Clone, Copy)]
+pub struct Code(pub &'static str, pub &'static str, pub Severity);
+
+pub const NO_QUORUM: Code = Code("no-quorum", "No quorum", Error);
+pub const QUORUM_AT_RISK: Code = Code("quorum-at-risk", "Quorum at risk", Error);
+
+pub const NODE_DOWN: Code = Code("node-down", "Down", Error);
+pub const NODE_UNREACHABLE: Code = Code("node-unreachable", "Not responding", Warning);
+pub const MANAGER_UNREACHABLE: Code = Code("manager-unreachable", "Unreachable", Error);
+pub const DISK_LOW: Code = Code("disk-low", "Disk almost full", Warning);
+pub const CERTIFICATE: Code = Code("certificate", "Certificate", Warning);
+pub const RAFT_LAG: Code = Code("raft-lag", "Raft lag", Warning);
+pub const DAEMON_WARNING: Code = Code("daemon-warning", "Warning", Warning);
+
+pub const CRASH_LOOP: Code = Code("crash-loop", "Crash loop", Error);
+pub const OUT_OF_MEMORY: Code = Code("out-of-memory", "Out of memory", Error);
+pub const UNHEALTHY: Code = Code("unhealthy", "Unhealthy", Error);
+pub const FAILED: Code = Code("failed", "Failed", Error);
+pub const START_FAILED: Code = Code("start-failed", "Cannot start", Error);
+pub const RESTARTING: Code = Code("restarting", "Restarting", Warning);
+pub const DEAD: Code = Code("dead", "Dead", Warning);
+
+pub const PENDING: Code = Code("pending", "Pending", Warning);
+pub const SLOW_START: Code = Code("slow-start", "Slow to start", Warning);
+pub const LOST: Code = Code("lost", "Lost", Warning);
+pub const JOB_FAILED: Code = Code("job-failed", "Job failed", Error);
+pub const DEPENDENCY_FAILED: Code = Code("dependency-failed", "Dependency failed", Error);
+pub const UPDATE_PAUSED: Code = Code("update-paused", "Update paused", Error);
+pub const ROLLBACK_PAUSED: Code = Code("rollback-paused", "Rollback paused", Error);
+pub const ROLLED_BACK: Code = Code("rolled-back", "Rolled back", Warning);
+pub const NO_ELIGIBLE_NODE: Code = Code("no-eligible-node", "No node fits", Warning);
+
+pub const PLUGIN_FAILED: Code = Code("plugin-failed", "Plugin failed", Error);
+pub const WEBHOOK_FAILING: Code = Code("webhook-failing", "Delivery fails", Warning);
+
+impl Code {
+    /// A problem that has no object yet.
+    pub fn because(self, reason: impl Into<String>) -> Problem {
+        Problem {
+            code: self.0.into(),
+            title: self.1.into(),
+            severity: self.2,
+            reason: reason.into(),
+            ..Problem::default()
+        }
+    }
+
+    pub fn error_if(self, is_error: bool) -> Self {
+        Self(self.0, self.1, if is_error { Error } else { Warning })
+    }
+}
+
+/// `None` for 0, which means never.
+pub fn timestamp(unix_nanos: i64) -> Option<Timestamp> {
+    (unix_nanos != 0).then(|| Timestamp::from_unix_nanos(unix_nanos.into()))
+}

@@ -1,0 +1,153 @@
+//! The problem of a container that is no task.
+
+use crate::codes::*;
+use shoal_api_types::problems::{Problem, ProblemKind};
+use shoal_api_types::sizes::binary_size;
+use shoal_node_core_host::health::{Health, Status};
+use shoal_node_core_host::lifecycle::{CrashCause, Crashes, Phase, Policy, State};
+use shoal_raft_objects::Time;
+use std::time::Duration;
+
+const RECOVERY_MIN: Duration = Duration::from_secs(60);
+/// The statuses after SIGINT, SIGKILL and SIGTERM, which Ctrl-C and a shutdown leave.
+const STOP_CODES: [i32; 3] = [130, 137, 143];
+pub(crate) const HEALTH_FAILS: &str = "its health check fails";
+
+pub struct Container<'a> {
+    pub id: &'a str,
+    pub name: &'a str,
+    pub stack: &'a str,
+    pub state: &'a State,
+    pub health: Option<Health>,
+    pub policy: Policy,
+    pub memory_limit: i64,
+    /// It has a terminal and input, so its user has seen how it ended.
+    pub interactive: bool,
+}
+
+impl Container<'_> {
+    pub fn is_unhealthy(&self) -> bool {
+        self.state.phase == Phase::Running
+            && self
+                .health
+                .is_some_and(|health| health.status == Status::Unhealthy)
+    }
+
+    pub fn problem(&self, wall: Time) -> Option<Problem> {
+        let found = match self.state.shown() {
+            Phase::Running | Phase::Restarting => self.while_running(wall)?,
+            Phase::Created | Phase::Exited => self.while_stopped()?,
+            Phase::Dead => DEAD.because("it could not be removed"),
+            Phase::Paused | Phase::Removing => return None,
+        };
+        let has_log = [CRASH_LOOP.0, FAILED.0, RESTARTING.0].contains(&found.code.as_str());
+        let verb = if has_log { "logs --tail 50" } else { "inspect" };
+        Some(Problem {
+            id: format!("container/{}", self.id),
+            kind: ProblemKind::Container,
+            name: self.name.into(),
+            object_id: self.id.into(),
+            stack: self.stack.into(),
+            detail: self.state.error.clone(),
+            since: timestamp(self.state.finished_at.0).filter(|_| !self.is_unhealthy()),
+            hint: format!("shoal {verb} {:.12}", self.id),
+            ..found
+        })
+    }
+
+    fn while_running(&self, wall: Time) -> Option<Problem> {
+        let state = self.state;
+        let waits = state.phase == Phase::Restarting;
+        if waits && self.start_failed() {
+            return Some(START_FAILED.because(start_failure(&state.error)));
+        }
+        let recent = state.crashes.filter(|last| {
+            let limit =
+                recovery_time(Duration::from_millis(last.ran_ms)) + Duration::from_millis(state.backoff_ms);
+            wall.since(Time(last.at.0)) < limit
+        });
+        match recent.map(|last| (last.cause, last.count)) {
+            Some((CrashCause::OutOfMemory, _)) => Some(out_of_memory(self.memory_limit)),
+            Some((CrashCause::Unhealthy, count @ 2..)) => {
+                Some(UNHEALTHY.because(format!("{HEALTH_FAILS}; restarted {count} times")))
+            }
+            Some((CrashCause::Exit, count @ 2..)) => Some(CRASH_LOOP.because(format!(
+                "{}; restarted {count} times",
+                exited(state.last_exit_code)
+            ))),
+            _ => self.is_unhealthy().then(|| UNHEALTHY.because(HEALTH_FAILS)),
+        }
+    }
+
+    fn while_stopped(&self) -> Option<Problem> {
+        let (state, should_run) = (self.state, self.policy != Policy::No);
+        let code = state.exit_code;
+        if state.manually_stopped || code == 0 {
+            None
+        } else if self.start_failed() {
+            Some(
+                START_FAILED
+                    .error_if(should_run)
+                    .because(start_failure(&state.error)),
+            )
+        } else if state.oom_killed {
+            Some(out_of_memory(self.memory_limit))
+        } else if state.gave_up {
+            Some(FAILED.because(gave_up(&exited(code))))
+        } else {
+            let is_expected = self.interactive || STOP_CODES.contains(&code);
+            (!is_expected).then(|| FAILED.error_if(should_run).because(exited(code)))
+        }
+    }
+
+    /// A start that fails sets the exit code, but not that of the last run.
+    fn start_failed(&self) -> bool {
+        let state = self.state;
+        !state.error.is_empty()
+            && (state.exit_code != state.last_exit_code || (126..=128).contains(&state.exit_code))
+    }
+}
+
+/// How long a process must run to end a crash loop whose last run took `ran`. A slow loop must not recover between failures.
+pub(crate) fn recovery_time(ran: Duration) -> Duration {
+    match ran < Crashes::WINDOW {
+        true => (ran * 2).clamp(RECOVERY_MIN, Crashes::WINDOW),
+        false => RECOVERY_MIN,
+    }
+}
+
+pub(crate) fn exited(code: i32) -> String {
+    format!("exited with code {code}")
+}
+
+pub(crate) fn gave_up(cause: &str) -> String {
+    format!("{cause}, and the restart policy allows no further attempt")
+}
+
+pub(crate) fn out_of_memory(limit: i64) -> Problem {
+    OUT_OF_MEMORY.because(match limit {
+        1.. => format!("killed at its memory limit of {}", binary_size(limit as f64)),
+        _ => "killed because the node ran out of memory".into(),
+    })
+}
+
+/// Names the kind of an error without quoting it.
+pub(crate) fn start_failure(error: &str) -> &'static str {
+    const KINDS: [(&str, &str); 9] = [
+        ("no space left", "the disk is full"),
+        ("no such image", "its image is unavailable"),
+        ("pull access denied", "its image is unavailable"),
+        ("port is already allocated", "one of its ports is in use"),
+        (
+            "address already in use",
+            "one of its ports or addresses is in use",
+        ),
+        ("exec: ", "its command cannot be executed"),
+        ("mount", "one of its mounts failed"),
+        ("plugin", "a plugin failed"),
+        ("image", "its image cannot be used"),
+    ];
+    let error = error.to_lowercase();
+    let found = KINDS.iter().find(|(words, _)| error.contains(words));
+    found.map_or("it could not be started", |(_, reason)| reason)
+}

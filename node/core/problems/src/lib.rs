@@ -1,0 +1,23 @@
+//! The rules that say what is wrong with a cluster or a host, and when and how a webhook is notified.
+//!
+//! ```text
+//! on each node     containers, host ─▶ NodeReport ─┐
+//! on the leader    nodes, services ─▶ replicas ────┴▶ list ─▶ tracker (one per webhook) ─▶ message
+//! ```
+//! A problem's reason is built from fixed words, names and numbers. An error's own text may quote a command or a password,
+//! so it goes into the detail. No clock and no I/O. Called by `node/problems`.
+
+mod codes;
+pub mod containers;
+pub mod host;
+mod list;
+pub mod message;
+mod nodes;
+mod replicas;
+mod services;
+#[cfg(test)]
+mod tests;
+pub mod tracker;
+pub mod unsaved;
+
+pub use list::{ClusterView, Input, Response, list};

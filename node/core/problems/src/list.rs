@@ -1,0 +1,205 @@
+//! Merges the managers' state and the nodes' reports into one sorted list.
+
+use crate::codes::WEBHOOK_FAILING;
+use crate::replicas::Context;
+use crate::unsaved::FAILURES_MAX;
+use crate::{host, nodes};
+use shoal_api_types::problems::{CLUSTER_SOURCE, NodeReport, Problem, ProblemKind, ProblemList, Unchecked};
+use shoal_raft_objects::{NodeId, Now, Webhook};
+use shoal_raft_store::State;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const TEXT_CHARS_MAX: usize = 400;
+const NAME_CHARS_MAX: usize = 128;
+
+/// The outcome of the request for a node's report.
+pub enum Response {
+    Report(NodeReport),
+    /// It denies cluster access, or runs an older build.
+    Refused,
+    Silent,
+    /// It is down, or cannot be reached without a leader.
+    NotRequested,
+}
+
+pub enum ClusterView<'a> {
+    SingleHost,
+    /// A worker, or a node that could not resume its membership.
+    Member,
+    Manager {
+        state: &'a State,
+        /// With `false` for those that the leader cannot reach.
+        voters: &'a [(NodeId, bool)],
+    },
+}
+
+pub struct Input<'a> {
+    pub cluster: ClusterView<'a>,
+    /// True on a single host.
+    pub has_leader: bool,
+    /// Id, name and response, with this node first.
+    pub nodes: &'a [(String, String, Response)],
+    pub webhooks: &'a [Arc<Webhook>],
+    pub now: Now,
+}
+
+pub fn list(input: &Input<'_>) -> ProblemList {
+    let mut list = of_nodes(input);
+    let shared = of_state(input)
+        .into_iter()
+        .chain(input.webhooks.iter().filter_map(|webhook| failing(webhook)));
+    list.problems.extend(shared.map(|found| Problem {
+        source: CLUSTER_SOURCE.into(),
+        ..found
+    }));
+    if let Some((_, name, _)) = input.nodes.first().filter(|_| !input.has_leader) {
+        list.problems.push(Problem {
+            source: "quorum".into(),
+            ..nodes::no_quorum(name)
+        });
+    }
+    let gap = match (&input.cluster, input.has_leader) {
+        (ClusterView::Member, _) => {
+            Some("services and other nodes were not checked: no manager provided its list")
+        }
+        (ClusterView::Manager { .. }, false) => {
+            Some("services and other nodes are shown as the last leader saw them")
+        }
+        _ => None,
+    };
+    list.unchecked.extend(gap.map(|reason| Unchecked {
+        source: CLUSTER_SOURCE.into(),
+        reason: reason.into(),
+    }));
+    for found in &mut list.problems {
+        for text in [
+            &mut found.reason,
+            &mut found.detail,
+            &mut found.hint,
+            &mut found.id,
+        ] {
+            *text = one_line(text, TEXT_CHARS_MAX);
+        }
+        for text in [
+            &mut found.name,
+            &mut found.node,
+            &mut found.stack,
+            &mut found.title,
+            &mut found.code,
+            &mut found.object_id,
+        ] {
+            *text = one_line(text, NAME_CHARS_MAX);
+        }
+    }
+    // The sort is stable, so a node's own report of a condition wins over the managers' copy.
+    list.problems.sort_by(order);
+    let mut ids = BTreeSet::new();
+    list.problems.retain(|found| ids.insert(found.id.clone()));
+    list
+}
+
+pub(crate) fn order(a: &Problem, b: &Problem) -> std::cmp::Ordering {
+    (a.severity, a.kind, &a.name).cmp(&(b.severity, b.kind, &b.name))
+}
+
+fn of_nodes(input: &Input<'_>) -> ProblemList {
+    let lifetime = match input.cluster {
+        ClusterView::Manager { state, .. } => {
+            state.cluster().map_or(0, |cluster| cluster.spec.node_cert_expiry)
+        }
+        _ => 0,
+    };
+    let mut list = ProblemList::default();
+    for (id, name, response) in input.nodes {
+        let source = format!("node/{id}");
+        let why = match response {
+            Response::Report(report) => {
+                let all = report.problems.iter().cloned().chain(host::of_status(
+                    &report.status,
+                    lifetime,
+                    input.now.wall,
+                ));
+                list.problems.extend(all.map(|found| Problem {
+                    source: source.clone(),
+                    ..host::on_node(found, id, name)
+                }));
+                continue;
+            }
+            Response::Refused => "it denies cluster access or runs an older version of Shoal",
+            Response::Silent | Response::NotRequested => "it cannot be reached",
+        };
+        let reason = format!(
+            "the containers of node {} were not checked: {why}",
+            one_line(name, NAME_CHARS_MAX)
+        );
+        list.unchecked.push(Unchecked { source, reason });
+    }
+    list
+}
+
+fn of_state(input: &Input<'_>) -> Vec<Problem> {
+    let ClusterView::Manager { state, voters } = input.cluster else {
+        return Vec::new();
+    };
+    let mut context = Context {
+        state,
+        now: input.now,
+        out_of_memory: BTreeSet::new(),
+        unhealthy: BTreeSet::new(),
+    };
+    let mut silent = BTreeSet::new();
+    for (id, _, response) in input.nodes {
+        match response {
+            Response::Report(report) => {
+                context
+                    .out_of_memory
+                    .extend(report.out_of_memory.iter().map(String::as_str));
+                context
+                    .unhealthy
+                    .extend(report.unhealthy.iter().map(String::as_str));
+            }
+            Response::Silent => _ = silent.insert(id.as_str()),
+            Response::Refused | Response::NotRequested => {}
+        }
+    }
+    let mut found = Vec::from_iter(nodes::quorum_at_risk(voters).filter(|_| input.has_leader));
+    for node in state.nodes().iter() {
+        found.extend(nodes::problems(
+            node,
+            voters,
+            silent.contains(node.id.as_str()),
+            input.now,
+        ));
+    }
+    found.extend(
+        state
+            .services()
+            .iter()
+            .flat_map(|service| context.service(service)),
+    );
+    found
+}
+
+fn failing(webhook: &Webhook) -> Option<Problem> {
+    (webhook.delivery.failures >= FAILURES_MAX).then(|| Problem {
+        id: format!("webhook/{}", webhook.id),
+        kind: ProblemKind::Webhook,
+        name: webhook.name.clone(),
+        object_id: webhook.id.to_string(),
+        hint: format!("shoal notify test {}", webhook.name),
+        ..WEBHOOK_FAILING.because(&webhook.delivery.error)
+    })
+}
+
+/// Replaces the characters that could steer a terminal, begin a line or reverse one.
+pub(crate) fn one_line(text: &str, chars_max: usize) -> String {
+    let is_unsafe = |c: char| {
+        c.is_control()
+            || matches!(c, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+    };
+    let mut chars = text.chars().map(|c| if is_unsafe(c) { ' ' } else { c });
+    let mut line: String = chars.by_ref().take(chars_max).collect();
+    line.extend(chars.next().map(|_| '…'));
+    line
+}

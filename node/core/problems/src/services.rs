@@ -1,0 +1,146 @@
+//! The problems of a service: one for its update, one for its replicas or runs.
+
+use crate::codes::*;
+use crate::containers::{exited, start_failure};
+use crate::replicas::Context;
+use shoal_api_types::problems::{Problem, ProblemKind, Severity};
+use shoal_api_types::swarm::{DependencyState, ModeKind, RunState};
+use shoal_node_core_access::stack_of;
+use shoal_node_core_cluster::orchestrator::{Slot, depends, runs};
+use shoal_node_core_cluster::{node_loss, replicas};
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{Service, labels};
+use std::time::Duration;
+
+const ROLLBACK_NOTICE: Duration = Duration::from_secs(3600);
+
+impl Context<'_> {
+    pub fn service(&self, service: &Service) -> Vec<Problem> {
+        let mode = service.spec.mode.kind();
+        if service.stopped || matches!(mode, ModeKind::Replicated { replicas: 0 }) {
+            return Vec::new();
+        }
+        let slots = replicas(self.state, service);
+        let tasks = self
+            .failed_run(service)
+            .or_else(|| self.worst_replica(service, &slots));
+        let tasks = tasks.or_else(|| self.obstacle(service, &slots));
+        let update = self.update(service, tasks.as_ref());
+        let name = &service.spec.name;
+        let named = |(topic, found): (&str, Option<Problem>)| {
+            let found = found?;
+            let verb = if found.code == JOB_FAILED.0 {
+                "runs"
+            } else {
+                "explain"
+            };
+            Some(Problem {
+                id: format!("service/{}/{topic}", service.id),
+                kind: match service.spec.task_template.plugin_spec {
+                    Some(_) => ProblemKind::Plugin,
+                    None => ProblemKind::Service,
+                },
+                name: name.clone(),
+                object_id: service.id.to_string(),
+                stack: stack_of(|key| service.spec.labels.get(key).map(String::as_str))
+                    .unwrap_or_default()
+                    .into(),
+                hint: format!("shoal service {verb} {name}"),
+                ..found
+            })
+        };
+        [("update", update), ("tasks", tasks)]
+            .into_iter()
+            .filter_map(named)
+            .collect()
+    }
+
+    fn worst_replica(&self, service: &Service, slots: &[Slot]) -> Option<Problem> {
+        let troubled: Vec<_> = slots
+            .iter()
+            .filter_map(|slot| Some((slot, self.replica(slot)?)))
+            .collect();
+        let count = troubled.len();
+        let rank = |found: &Problem| (found.severity, found.code == RESTARTING.0);
+        let (slot, mut worst) = troubled.into_iter().min_by_key(|(_, found)| rank(found))?;
+        if let Some(node) = self.state.node(&slot.node) {
+            worst.node = node.display_name().into();
+        }
+        if slots.len() > 1 {
+            worst.reason = format!("{count} of {} replicas: {}", slots.len(), worst.reason);
+        }
+        let mut tasks = self.state.tasks_of_service(&service.id);
+        if worst.code != RESTARTING.0 && !tasks.any(|task| node_loss::is_serving(self.state, task)) {
+            worst.severity = Severity::Error;
+        }
+        Some(worst)
+    }
+
+    /// A failure stands until a later run completes.
+    fn failed_run(&self, job: &Service) -> Option<Problem> {
+        let current = job.spec.mode.is_job().then(|| runs::current(self.state, job))?;
+        let earlier = job.runs.iter().filter(|run| run.iteration != job.job_iteration);
+        let run = earlier
+            .chain(&current)
+            .rfind(|run| !matches!(run.state, RunState::Running | RunState::Replaced))?;
+        let cause = match (run.state, run.exit_code) {
+            (RunState::TimedOut, _) => "timed out".to_owned(),
+            (RunState::Failed, Some(code)) if run.error.starts_with("task: ") => exited(code),
+            (RunState::Failed, Some(_)) => format!("failed: {}", start_failure(&run.error)),
+            (RunState::Failed, None) => "did not complete".to_owned(),
+            _ => return None,
+        };
+        Some(Problem {
+            detail: run.error.clone(),
+            since: timestamp(run.ended_at.unwrap_or(run.started_at).0),
+            ..JOB_FAILED.because(format!("its last run {cause}"))
+        })
+    }
+
+    /// A cause that keeps tasks from being created.
+    fn obstacle(&self, service: &Service, slots: &[Slot]) -> Option<Problem> {
+        if !service.endpoint.err.is_empty() {
+            return Some(Problem {
+                detail: service.endpoint.err.clone(),
+                ..PENDING.because("its ports or addresses could not be allocated")
+            });
+        }
+        if depends::is_held(self.state, service) {
+            let mut statuses = depends::statuses(self.state, service).into_iter();
+            let failed = statuses.find(|status| status.state == DependencyState::Failed)?;
+            let reason = format!("it waits for {}, which has failed", failed.service);
+            return Some(Problem {
+                detail: failed.reason,
+                ..DEPENDENCY_FAILED.because(reason)
+            });
+        }
+        (matches!(service.spec.mode.kind(), ModeKind::Global) && slots.is_empty())
+            .then(|| NO_ELIGIBLE_NODE.because("no available node meets its constraints and platform"))
+    }
+
+    fn update(&self, service: &Service, tasks: Option<&Problem>) -> Option<Problem> {
+        let status = service.update_status.as_ref()?;
+        let since = status.completed_at.or(status.started_at).unwrap_or_default();
+        let cause = tasks.map_or("a new task failed or did not start in time", |tasks| {
+            &tasks.reason
+        });
+        // A user's rollback keeps the spec that it leaves, unless that was still waiting for its dependencies.
+        let was_held = status.slots == 0 && service.spec.labels.contains_key(labels::DEPENDS_ON);
+        let is_automatic = service.previous_spec.is_none() && !was_held;
+        let found = match status.state {
+            UpdateState::Paused => UPDATE_PAUSED.because(cause),
+            UpdateState::RollbackPaused => ROLLBACK_PAUSED.because(cause),
+            UpdateState::RollbackStarted | UpdateState::RollbackCompleted
+                if is_automatic && self.now.wall.since(since) < ROLLBACK_NOTICE =>
+            {
+                ROLLED_BACK.because("an update failed, and the service returned to its previous version")
+            }
+            _ => return None,
+        };
+        Some(Problem {
+            detail: status.message.clone(),
+            since: timestamp(since.0),
+            ..found
+        })
+    }
+}

@@ -1,0 +1,189 @@
+use crate::{ClusterView, Input, Response, list};
+use serde_json::json;
+use shoal_api_types::problems::NodeReport;
+use shoal_api_types::swarm::RunState;
+use shoal_raft_objects::orchestration::Run;
+use shoal_raft_objects::service::UpdateState;
+use shoal_raft_objects::{Node, NodeId, NodeState, Object, Proposal, Service, Task, TaskState, Time, Write};
+use shoal_raft_store::State;
+use std::time::Duration;
+
+const EXIT: &str = "task: non-zero exit (1)";
+
+/// A node, and a service with one slot whose tasks follow each other every 20 s.
+#[derive(Default)]
+struct Scene {
+    node: Node,
+    service: Service,
+    tasks: Vec<Task>,
+    report: NodeReport,
+    voters: Vec<(NodeId, bool)>,
+}
+
+impl Scene {
+    fn new(history: &[(TaskState, &str)]) -> Self {
+        let mut scene = Self::default();
+        (scene.node.id, scene.node.status.state, scene.service.id) =
+            ("n".into(), NodeState::Ready, "s".into());
+        scene.service.spec.mode = serde_json::from_value(json!({"Replicated": {"Replicas": 1}})).unwrap();
+        for (index, (state, error)) in history.iter().enumerate() {
+            let desired = if state.is_terminal() {
+                TaskState::Shutdown
+            } else {
+                TaskState::Running
+            };
+            let mut task = Task {
+                id: format!("t{index}").into(),
+                service_id: "s".into(),
+                node_id: "n".into(),
+                slot: 1,
+                desired,
+                ..Task::default()
+            };
+            (task.status.state, task.status.err) = (*state, (*error).into());
+            scene.tasks.push(task);
+        }
+        scene
+    }
+
+    /// The codes, this many seconds after the last change.
+    fn codes(&self, seconds: u64) -> String {
+        let objects = [Object::from(self.node.clone()), self.service.clone().into()];
+        let (mut state, mut at) = (State::default(), Time::ZERO);
+        for (index, object) in (1..).zip(
+            objects
+                .into_iter()
+                .chain(self.tasks.iter().cloned().map(Object::from)),
+        ) {
+            at = at.after(Duration::from_secs(20));
+            state.apply(
+                index,
+                &Proposal {
+                    at,
+                    clock: at,
+                    writes: vec![Write::Create(object)],
+                },
+            );
+        }
+        let found = list(&Input {
+            cluster: ClusterView::Manager {
+                state: &state,
+                voters: &self.voters,
+            },
+            has_leader: true,
+            nodes: &[("n".into(), "node".into(), Response::Report(self.report.clone()))],
+            webhooks: &[],
+            now: at.after(Duration::from_secs(seconds)).into(),
+        });
+        assert!(
+            found
+                .problems
+                .iter()
+                .all(|problem| !problem.reason.contains("hunter2"))
+        );
+        Vec::from_iter(found.problems.into_iter().map(|problem| problem.code)).join(" ")
+    }
+}
+
+#[test]
+fn a_replicas_history_decides_its_problem() {
+    use TaskState::*;
+    let sick = "dockerexec: unhealthy container: hunter2";
+    for (history, early, late) in [
+        (&[(Running, "")][..], "", ""),
+        (&[(Failed, EXIT), (Running, "")], "", ""),
+        (&[(Failed, EXIT), (Ready, "")], "restarting", "restarting"),
+        (&[(Failed, EXIT), (Failed, EXIT), (Running, "")], "crash-loop", ""),
+        (
+            &[(Failed, sick), (Failed, sick), (Starting, "")],
+            "crash-loop",
+            "crash-loop",
+        ),
+        (
+            &[(Rejected, "mount hunter2"), (Ready, "")],
+            "start-failed",
+            "start-failed",
+        ),
+        (
+            &[(Pending, "no suitable node (/hunter2 is elsewhere)")],
+            "pending",
+            "pending",
+        ),
+        (&[(Preparing, "")], "", "slow-start"),
+    ] {
+        let mut scene = Scene::new(history);
+        assert_eq!([scene.codes(5), scene.codes(200)], [early, late], "{history:?}");
+        scene.service.stopped = true;
+        assert_eq!(scene.codes(200), "");
+    }
+}
+
+#[test]
+fn a_crash_loop_needs_no_task_history() {
+    let mut scene = Scene::new(&[(TaskState::Running, "")]);
+    (scene.tasks[0].restarts, scene.tasks[0].restarts_since) = (3, Some(Time(1)));
+    assert_eq!(scene.codes(5), "crash-loop");
+}
+
+#[test]
+fn nodes_add_what_the_managers_cannot_see() {
+    let mut scene = Scene::new(&[(TaskState::Failed, EXIT), (TaskState::Running, "")]);
+    scene.report.out_of_memory.push("t0".into());
+    assert_eq!(scene.codes(5), "out-of-memory");
+    scene.report.unhealthy.push("t1".into());
+    scene.report.status.disk_total_bytes = 100;
+    scene.report.status.warnings = vec![
+        "No swap limit support".into(),
+        "IPv4 forwarding is disabled".into(),
+    ];
+    assert_eq!(scene.codes(5), "unhealthy disk-low daemon-warning");
+}
+
+#[test]
+fn only_paused_updates_and_automatic_rollbacks_are_problems() {
+    let mut scene = Scene::new(&[(TaskState::Running, "")]);
+    for (state, code) in [
+        (UpdateState::Updating, ""),
+        (UpdateState::Paused, "update-paused"),
+        (UpdateState::RollbackPaused, "rollback-paused"),
+        (UpdateState::RollbackCompleted, "rolled-back"),
+    ] {
+        scene.service.update_status.get_or_insert_default().state = state;
+        assert_eq!(scene.codes(5), code);
+    }
+    assert_eq!(scene.codes(3600), "");
+    scene.service.previous_spec = Some(scene.service.spec.clone());
+    assert_eq!(scene.codes(5), "");
+}
+
+#[test]
+fn a_failed_run_stands_until_one_completes() {
+    let mut scene = Scene::new(&[]);
+    scene.service.spec.mode = serde_json::from_value(json!({"GlobalJob": {}})).unwrap();
+    for (state, code) in [
+        (RunState::Failed, "job-failed"),
+        (RunState::Running, "job-failed"),
+        (RunState::Completed, ""),
+        (RunState::TimedOut, "job-failed"),
+    ] {
+        scene.service.job_iteration += 1;
+        let iteration = scene.service.job_iteration;
+        scene.service.runs.push(Run {
+            iteration,
+            state,
+            error: "hunter2".into(),
+            ..Run::default()
+        });
+        assert_eq!(scene.codes(5), code);
+    }
+}
+
+#[test]
+fn lost_nodes_and_services_without_one_are_problems() {
+    let mut scene = Scene::new(&[]);
+    scene.voters = vec![("n".into(), false), ("a".into(), true), ("b".into(), true)];
+    assert_eq!(scene.codes(0), "quorum-at-risk manager-unreachable");
+    scene.node.status.state = NodeState::Down;
+    scene.service.spec.mode = serde_json::from_value(json!({"Global": {}})).unwrap();
+    assert_eq!(scene.codes(0), "quorum-at-risk node-down no-eligible-node");
+}

@@ -1,0 +1,145 @@
+//! Gathers the input of the rules.
+
+use crate::{ProblemService, wall_time};
+use futures_util::{StreamExt, stream};
+use http::Method;
+use serde::de::DeserializeOwned;
+use shoal_api_backend::{Class, ClusterNode, Duplex, Engines, Error, Forwarding, Result, Route};
+use shoal_api_types::problems::{NodeReport, ProblemList};
+use shoal_node_core_access::stack_of;
+use shoal_node_core_problems::containers::Container;
+use shoal_node_core_problems::{ClusterView, Input, Response, host, list};
+use shoal_node_engine::Owner;
+use std::time::Duration;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// For the reports of all nodes together.
+const REPORTS_TIMEOUT: Duration = Duration::from_secs(3);
+const REPORTS_TIMEOUT_PER_NODE: Duration = Duration::from_millis(5);
+const REQUESTS_MAX: usize = 128;
+/// Covers an ordinary election.
+const ROUTE_TIMEOUT: Duration = Duration::from_secs(4);
+
+impl ProblemService {
+    pub(crate) async fn own_report(&self) -> Result<NodeReport> {
+        let mut report = NodeReport {
+            status: self.monitor.status().await?,
+            ..NodeReport::default()
+        };
+        report
+            .problems
+            .extend(self.conditions.check().await.iter().map(host::condition));
+        let plugins = self.plugins.failing().into_iter();
+        report
+            .problems
+            .extend(plugins.map(|(plugin, error)| host::plugin(&plugin.id, &plugin.name, error)));
+        let wall = wall_time();
+        for view in self.containers.snapshot() {
+            let (record, config) = (&view.record, &view.record.config);
+            let container = Container {
+                id: &record.id,
+                name: &record.name,
+                stack: stack_of(|key| config.labels.get(key).map(String::as_str)).unwrap_or_default(),
+                state: &view.state,
+                health: view.health.as_ref().map(|run| run.health),
+                policy: record.rules().policy,
+                memory_limit: record.host.resources.memory,
+                interactive: config.tty && config.open_stdin,
+            };
+            if let Some(task) = record.task_id() {
+                report
+                    .out_of_memory
+                    .extend(view.state.oom_killed.then(|| task.to_owned()));
+                report
+                    .unhealthy
+                    .extend(container.is_unhealthy().then(|| task.to_owned()));
+            } else if record.owner() == Owner::User {
+                report.problems.extend(container.problem(wall));
+            }
+        }
+        Ok(report)
+    }
+
+    /// `None` on the leader itself, and if no leader provides one.
+    pub(crate) async fn leaders_list(&self) -> Option<ProblemList> {
+        let Ok(Route::Remote(leader)) = timeout(ROUTE_TIMEOUT, self.swarm.route()).await else {
+            return None;
+        };
+        let request = get(leader, "/shoal/problems/cluster");
+        match self.has_leader() {
+            true => request.await.ok(),
+            // A manager accepts a worker's connection, and then waits for a leader itself.
+            false => timeout(ROUTE_TIMEOUT, request).await.ok()?.ok(),
+        }
+    }
+
+    pub(crate) fn has_leader(&self) -> bool {
+        match self.swarm.member_status() {
+            Some(member) => member.raft.map_or(member.connected, |raft| raft.has_quorum),
+            None => self.swarm.is_single_host(),
+        }
+    }
+
+    pub(crate) async fn collect(&self) -> ProblemList {
+        let ((own, others), has_leader) = (self.swarm.known_nodes(), self.has_leader());
+        let deadline = Instant::now() + REPORTS_TIMEOUT + REPORTS_TIMEOUT_PER_NODE * others.len() as u32;
+        let requests: Vec<_> = others
+            .into_iter()
+            .map(|node| self.request_report(node, has_leader, deadline))
+            .collect();
+        let others = stream::iter(requests)
+            .buffer_unordered(REQUESTS_MAX)
+            .collect::<Vec<_>>();
+        let (report, mut nodes) = tokio::join!(timeout_at(deadline, self.own_report()), others);
+        nodes.sort_by(|a, b| a.1.cmp(&b.1));
+        let report = report
+            .ok()
+            .and_then(Result::ok)
+            .map_or(Response::Silent, Response::Report);
+        nodes.insert(0, (own.id, own.name, report));
+
+        let replica = self.swarm.replica();
+        list(&Input {
+            cluster: match &replica {
+                Some(replica) => ClusterView::Manager {
+                    state: &replica.state,
+                    voters: &replica.voters,
+                },
+                None if self.swarm.is_single_host() => ClusterView::SingleHost,
+                None => ClusterView::Member,
+            },
+            has_leader,
+            nodes: &nodes,
+            webhooks: &self.swarm.known_webhooks().unwrap_or_default(),
+            now: replica
+                .as_ref()
+                .map_or_else(|| wall_time().into(), |replica| replica.now),
+        })
+    }
+
+    async fn request_report(
+        &self,
+        node: ClusterNode,
+        has_leader: bool,
+        deadline: Instant,
+    ) -> (String, String, Response) {
+        if node.down || !has_leader || Instant::now() >= deadline {
+            return (node.id, node.name, Response::NotRequested);
+        }
+        let request = async { get(self.swarm.connect(&node).await?, "/shoal/problems/node").await };
+        let response = match timeout_at(deadline, request).await {
+            Ok(Ok(report)) => Response::Report(report),
+            Ok(Err(Error {
+                class: Class::Forbidden | Class::NotFound | Class::NotImplemented,
+                ..
+            })) => Response::Refused,
+            _ => Response::Silent,
+        };
+        (node.id, node.name, response)
+    }
+}
+
+async fn get<T: DeserializeOwned>(connection: Box<dyn Duplex>, path: &str) -> Result<T> {
+    let body = shoal_api_http::ask(connection, Method::GET, path, None::<&()>).await?;
+    serde_json::from_slice(&body).map_err(Error::internal)
+}

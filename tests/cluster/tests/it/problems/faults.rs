@@ -1,0 +1,130 @@
+//! Faults of real nodes, and the time until the webhook has them.
+
+use super::*;
+use shoal_tests_harness::eventually;
+use std::time::{Duration, Instant};
+
+fn cluster(managers: usize, workers: usize) -> (Cluster, Receiver) {
+    let mut c = Cluster::form(managers, workers);
+    let receiver = Receiver::start(&mut c.world);
+    shoal(
+        c.hosts.last().unwrap(),
+        &format!("notify add team {}", receiver.url(200)),
+    );
+    (c, receiver)
+}
+
+/// Waits until the problems are listed, or no longer are, and then at most 30 s for each one's message.
+fn expect(host: &Host, receiver: &Receiver, field: &str, codes: &[&str]) {
+    std::thread::scope(|scope| {
+        for code in codes {
+            scope.spawn(move || {
+                await_problem(host, &format!("={code}"), field == "New");
+                let listed = Instant::now();
+                receiver.expect(field, code, Duration::from_secs(30));
+                println!("{field} {code}: {:.1?}", listed.elapsed());
+            });
+        }
+    });
+}
+
+#[test]
+#[ignore = "takes minutes: tests/long notifications"]
+fn faults_are_sent_when_they_begin_and_end() {
+    let (mut c, receiver) = cluster(1, 2);
+    let (manager, service) = (&c.hosts[0], format!("{SERVICE} --constraint node.role==manager"));
+    with_script(manager, &format!("{service} --name web"), "[ $OK ] && sleep 1000");
+    let job = format!("{service} --name report --mode replicated-job");
+    let rest = ["--label", "shoal.cron=@every 10s", IMAGE, "sh", "-c", "[ $OK ]"];
+    manager.docker_ok(&[&words(&job)[..], &rest].concat());
+    let disk = small_disk(c.hosts[1].data_root().join("volumes"), 1);
+    let filler = fill(&disk);
+    c.hosts[2].crash();
+    let codes = ["crash-loop", "job-failed", "node-down", "disk-full"];
+    expect(&c.hosts[1], &receiver, "New", &codes);
+
+    c.hosts[2].start();
+    std::fs::remove_file(filler).unwrap();
+    for name in ["web", "report"] {
+        ok(&c.hosts[0], &format!("service update -d --env-add OK=1 {name}"));
+    }
+    expect(&c.hosts[1], &receiver, "Resolved", &codes);
+    assert_eq!(codes.map(|code| receiver.counts("New", code)), [[1]; 4]);
+}
+
+#[test]
+#[ignore = "takes minutes: tests/long notifications"]
+fn losing_the_leader_or_the_quorum_loses_no_message() {
+    let (mut c, receiver) = cluster(3, 0);
+    let leader = eventually("a leader", LIMIT, || c.leader(0));
+    let (second, last) = ((leader + 1) % 3, (leader + 2) % 3);
+    let nowhere = format!("{SERVICE} --constraint node.labels.a==b");
+    ok(&c.hosts[last], &format!("{nowhere} --name old {IMAGE}"));
+    with_script(&c.hosts[last], "run -d --name plain", "exit 3");
+    expect(&c.hosts[last], &receiver, "New", &["pending", "failed"]);
+    ok(&c.hosts[last], "service rm old");
+    ok(
+        &c.hosts[last],
+        &format!("{nowhere} --name new --mode global {IMAGE}"),
+    );
+    c.hosts[leader].crash();
+    expect(&c.hosts[last], &receiver, "New", &["quorum-at-risk"]);
+    receiver.expect("New", "no-eligible-node", LIMIT);
+    receiver.expect("Resolved", "pending", LIMIT);
+
+    c.hosts[second].crash();
+    expect(&c.hosts[last], &receiver, "New", &["no-quorum"]);
+    await_problem(&c.hosts[last], "plain=failed", true);
+    // Only this manager knows that the message was sent.
+    c.hosts[last].kill();
+    c.hosts.iter_mut().for_each(Host::start);
+    expect(&c.hosts[last], &receiver, "Resolved", &["no-quorum"]);
+    receiver.expect("Resolved", "quorum-at-risk", LIMIT);
+    for code in ["failed", "no-eligible-node"] {
+        assert_eq!(receiver.counts("New", code), [1]);
+        assert!(receiver.counts("Resolved", code).is_empty());
+    }
+}
+
+#[test]
+#[ignore = "takes minutes: tests/long notifications"]
+fn a_hundred_services_that_fail_together_send_one_message() {
+    let (c, receiver) = cluster(1, 0);
+    let host = &c.hosts[0];
+    let mount = format!(
+        "--network host --mount type=bind,src={},dst=/shared",
+        host.dir().join("shared").display()
+    );
+    std::fs::create_dir(host.dir().join("shared")).unwrap();
+    for n in 0..100 {
+        let line = format!("{SERVICE} --name s{n} {mount},ro");
+        with_script(
+            host,
+            &line,
+            "until [ -e /shared/broken ]; do sleep 2; done; exit 1",
+        );
+    }
+    eventually("all run", LIMIT, || {
+        (ok(host, "ps -q").lines().count() == 100).then_some(())
+    });
+    std::fs::write(host.dir().join("shared/broken"), "").unwrap();
+    expect(host, &receiver, "New", &["crash-loop"]);
+    assert_eq!(receiver.counts("New", "crash-loop"), [100]);
+}
+
+#[test]
+#[ignore = "takes minutes: tests/long notifications"]
+fn the_only_manager_reports_its_own_full_disk() {
+    let mut world = shoal_tests_harness::World::new();
+    let mut host = world.host();
+    std::fs::create_dir_all(host.data_root()).unwrap();
+    let (receiver, disk) = (Receiver::start(&mut world), small_disk(host.data_root(), 256));
+    host.start();
+    ok(&host, &format!("swarm init --advertise-addr {}", host.address));
+    shoal(&host, &format!("notify add team {}", receiver.url(200)));
+    let filler = fill(&disk);
+    expect(&host, &receiver, "New", &["disk-full"]);
+    std::fs::remove_file(filler).unwrap();
+    expect(&host, &receiver, "Resolved", &["disk-full"]);
+    assert_eq!(receiver.counts("New", "disk-full"), [1]);
+}
