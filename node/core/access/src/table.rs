@@ -284,7 +284,7 @@ pub static RULES: &[Rule] = &[
         .doc("node", "returns [each node's view of its health](monitoring.md#status)"),
     get("/shoal/history", "metrics", "history", Viewer).reply(ListIn("Containers")).for_nodes().shows(&shapes::HISTORY)
         .doc("node service stack container points end", "returns [an hour of resource usage](monitoring.md#history)"),
-    get("/shoal/problems", "problem", "list", Viewer).reply(ListIn("Problems"))
+    get("/shoal/problems", "problem", "list", Viewer).reply(ListIn("Problems")).shows(&shapes::PROBLEMS)
         .doc("", "lists the [problems](problems.md#api) of the cluster or host"),
     get("/shoal/problems/cluster", "problem", "compute", Admin).served(Leader)
         .doc("", "returns the leader's list of problems, for other nodes"),

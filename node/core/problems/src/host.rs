@@ -77,8 +77,10 @@ pub(crate) fn of_status(status: &NodeStatus, lifetime: i64, wall: Time) -> Vec<P
         found.push(about(RAFT_LAG.0, RAFT_LAG.because(reason)));
     }
     for warning in &status.warnings {
-        // A feature that the kernel lacks is permanent, and a lost session has a problem of its own.
-        if warning != NOT_CONNECTED && !(warning.starts_with("No ") && warning.ends_with(" support")) {
+        // The kernel's features and the API's listeners are the admin's choice. A lost session has a problem of its own.
+        let is_choice = (warning.starts_with("No ") && warning.ends_with(" support"))
+            || warning.starts_with("API is accessible");
+        if warning != NOT_CONNECTED && !is_choice {
             // Figures in the text may change while the warning lasts.
             let letters = warning.bytes().filter(u8::is_ascii_alphabetic);
             let hash = letters.fold(0u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into()));

@@ -162,6 +162,7 @@ fn a_failed_upgrade_is_shown_resumed_and_rolled_back() {
 
     push(manager, &remote, "two");
     registry.without_layers(|| fails(&install, "shoal service rollback plugin-rec"));
+    crate::problems::await_problem(manager, "plugin-rec=update-paused", true);
     eventually("one node has retried, and the other waits", LIMIT, || {
         let states = shoal(manager, "plugin ls --cluster --format {{.State}},{{.Error}}");
         (states.contains("enabled,") && states.contains("outdated,the upgrade is paused")).then_some(())

@@ -67,3 +67,15 @@ pub(crate) static HISTORY: Shape = Fields(&[
 ]);
 
 pub(crate) static UNUSED: Shape = Fields(&[("Missing", &Text), ("Items", &Fields(&[("Node ID", &Text)]))]);
+
+/// Without `Detail`, which is an error's own text.
+pub(crate) static PROBLEMS: Shape = Fields(&[
+    ("Unchecked", &Fields(&[("Source Reason", &Text)])),
+    (
+        "Problems",
+        &Fields(&[(
+            "ID Kind Code Severity Title Reason Name ObjectID Node Stack Since Hint Source",
+            &Text,
+        )]),
+    ),
+]);

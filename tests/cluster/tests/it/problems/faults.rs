@@ -35,7 +35,14 @@ fn faults_are_sent_when_they_begin_and_end() {
     let (manager, service) = (&c.hosts[0], format!("{SERVICE} --constraint node.role==manager"));
     with_script(manager, &format!("{service} --name web"), "[ $OK ] && sleep 1000");
     let job = format!("{service} --name report --mode replicated-job");
-    let rest = ["--label", "shoal.cron=@every 10s", IMAGE, "sh", "-c", "[ $OK ]"];
+    let rest = [
+        "--label",
+        "shoal.cron=*/10 * * * * *",
+        IMAGE,
+        "sh",
+        "-c",
+        "[ $OK ]",
+    ];
     manager.docker_ok(&[&words(&job)[..], &rest].concat());
     let disk = small_disk(c.hosts[1].data_root().join("volumes"), 1);
     let filler = fill(&disk);

@@ -165,6 +165,8 @@ fn a_crashing_plugin_is_restarted_with_growing_delays() {
     for (restart, least) in [(2, 0.2), (3, 0.4), (4, 0.8)] {
         assert!(starts[restart] - starts[restart - 1] >= least, "{starts:?}");
     }
+    let problems = host(&mut e).api("GET", "/shoal/problems", None).text();
+    assert!(problems.contains("plugin-failed"), "{problems}");
     // A call waits for the plugin to come back.
     std::fs::remove_file(store(&e).join("fail")).unwrap();
     assert_eq!(probe(&e, "p")["version"], "1");
