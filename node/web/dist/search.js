@@ -1,1 +1,1 @@
-addEventListener("message",({data:{pattern:s,texts:r}})=>{let a=[];r.forEach((n,o)=>{if(n.search(s)<0)return;let t=[];for(let e of n.matchAll(s))if(t.push([e.index,e.index+e[0].length])===20)break;a.push([o,t])}),postMessage(a)});
+var a=20;function o(n,r){if(n.search(r)<0)return;let e=[];for(let t of n.matchAll(r))if(e.push([t.index,t.index+t[0].length])===a)break;return e}addEventListener("message",({data:{pattern:n,texts:r}})=>{let e=[];r.forEach((t,i)=>{let s=o(t,n);s&&e.push([i,s])}),postMessage(e)});

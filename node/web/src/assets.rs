@@ -30,10 +30,13 @@ macro_rules! asset {
 }
 
 static INDEX: Asset = asset!("index.html", "text/html");
-static ASSETS: [Asset; 6] = [
+static ASSETS: [Asset; 9] = [
     asset!("app.js", "text/javascript"),
     asset!("charts.js", "text/javascript"),
+    asset!("chunk.js", "text/javascript"),
     asset!("licenses.txt", "text/plain"),
+    asset!("scan.js", "text/javascript"),
+    asset!("screens.js", "text/javascript"),
     asset!("search.js", "text/javascript"),
     asset!("terminal.css", "text/css"),
     asset!("terminal.js", "text/javascript"),

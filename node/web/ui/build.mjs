@@ -24,10 +24,19 @@ async function inline(entry, format) {
 }
 
 await mkdir(outdir, { recursive: true });
+// Yields app.js, screens.js, and chunk.js with what both use. The server embeds them by name.
+await build({
+  ...options,
+  entryPoints: [{ in: "src/main.tsx", out: "app" }],
+  outdir,
+  format: "esm",
+  splitting: true,
+  chunkNames: "[name]",
+});
 await build({
   ...options,
   entryPoints: [
-    { in: "src/main.tsx", out: "app" },
+    { in: "src/logs/scanWorker.ts", out: "scan" },
     { in: "src/logs/worker.ts", out: "search" },
     { in: "src/lazy/charts.ts", out: "charts" },
     { in: "src/lazy/terminal.ts", out: "terminal" },

@@ -2,16 +2,13 @@
 import { useState } from "preact/hooks";
 import { updateSpec } from "../api/http";
 import type { SwarmNode } from "../api/types";
-import { Callout, Status, Text, usePaged } from "../components/basics";
 import { type Action, Confirm } from "../components/Dialog";
-import { type Column, Table } from "../components/Table";
 import type { NodeView } from "../model/cluster";
-import { type Consequence, planDrain } from "../model/drain";
-import { count } from "../model/format";
 import { shoal } from "../model/text";
-import { cluster, nodes } from "../state/cluster";
+import { nodes } from "../state/cluster";
 import { openDialog } from "../state/overlays";
 import { can } from "../state/session";
+import { DrainDialog } from "./drain";
 
 type Props = { view: NodeView };
 
@@ -25,50 +22,7 @@ const setAvailability = (view: NodeView, availability: string) => ({
   run: () => update(view, (spec) => Object.assign(spec, { Availability: availability })),
 });
 
-const DRAIN_COLUMNS: Column<Consequence>[] = [
-  { title: "Replica", cell: ({ name }) => <Text>{name}</Text> },
-  {
-    title: "Outcome",
-    cell: ({ outcome }) => (
-      <>
-        <Status health={outcome} /> {outcome.reason && <span class="muted">({outcome.reason})</span>}
-      </>
-    ),
-  },
-  { title: "Volumes that stay", cell: ({ volumes }) => <Text class="mono">{volumes.join(", ")}</Text> },
-];
-
-function Drain({ view }: Props) {
-  const plan = planDrain(view, cluster.value.nodes);
-  const [rows, more] = usePaged(plan, 50);
-  const losing = plan.filter(({ outcome }) => outcome.tone === "warn").length;
-  const plain = view.instances.filter(({ task }) => !task).length;
-  return (
-    <Confirm
-      verb="Drain"
-      what={`drain ${view.name}`}
-      done={`Draining ${view.name}.`}
-      danger
-      {...setAvailability(view, "drain")}
-    >
-      {losing > 0 && (
-        <Callout tone="warn" title={`${count(losing, "replica")} would start with empty volumes.`}>
-          The data stays on this node.
-        </Callout>
-      )}
-      {plan.length > 0 ? (
-        <Table label="Effects of the drain" columns={DRAIN_COLUMNS} rows={rows} />
-      ) : (
-        <p>No task runs on this node.</p>
-      )}
-      {more}
-      <p class="muted">
-        The node gets no new tasks. A replica that moves still needs a node with enough capacity.
-        {plain > 0 && ` Containers outside of services (${plain}) stay.`}
-      </p>
-    </Confirm>
-  );
-}
+const Drain = ({ view }: Props) => <DrainDialog view={view} drain={setAvailability(view, "drain").run} />;
 
 function Activate({ view }: Props) {
   return (

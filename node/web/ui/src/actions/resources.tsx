@@ -1,9 +1,9 @@
 // Removes unused resources: exactly those that the preview lists, one by one and never by force.
 import { useState } from "preact/hooks";
 import { ApiError, request } from "../api/http";
-import { Callout, Text, usePaged } from "../components/basics";
+import { Text, usePaged } from "../components/basics";
 import { Confirm } from "../components/Dialog";
-import { bytes, count, nameList } from "../model/format";
+import { bytes, count } from "../model/format";
 import { sum } from "../model/health";
 import type { Resource } from "../model/resources";
 
@@ -16,11 +16,10 @@ interface Props {
 }
 
 export function RemoveUnused({ noun, unused, removed }: Props) {
-  const [remaining, setRemaining] = useState(unused.filter(({ removal }) => removal));
+  const [remaining, setRemaining] = useState(unused);
   const [kept, setKept] = useState<ReadonlySet<string>>(new Set());
   const [shown, more] = usePaged(remaining, COMMANDS_SHOWN);
   const chosen = shown.filter(({ key }) => !kept.has(key));
-  const elsewhere = [...new Set(unused.filter(({ removal }) => !removal).map(({ node }) => node))];
   const size = sum(chosen, (resource) => resource.size);
 
   const toggle = (key: string) =>
@@ -31,7 +30,7 @@ export function RemoveUnused({ noun, unused, removed }: Props) {
     const gone = new Set<Resource>();
     for (const resource of chosen) {
       try {
-        for (const path of resource.removal ?? []) await request("DELETE", path);
+        if (resource.removal) await request("DELETE", resource.removal);
         gone.add(resource);
       } catch (error) {
         failures.push(`${resource.name}: ${ApiError.from(error).message}`);
@@ -67,12 +66,6 @@ export function RemoveUnused({ noun, unused, removed }: Props) {
         ))}
       </div>
       {more}
-      {elsewhere.length > 0 && (
-        <Callout tone="idle" title={<Text>{`Unused images on ${nameList(elsewhere)} are not included.`}</Text>}>
-          Images are removed only through their own node: open its dashboard, or run{" "}
-          <code>shoal image prune --all</code> there.
-        </Callout>
-      )}
     </Confirm>
   );
 }

@@ -5,12 +5,14 @@ import type { ServiceSpec } from "../api/types";
 import { Text } from "../components/basics";
 import { type Action, Confirm } from "../components/Dialog";
 import { count, withoutDigest } from "../model/format";
+import { to } from "../model/routes";
 import { isPaused, type ServiceView } from "../model/services";
 import { shoal } from "../model/text";
 import { SpecDiff } from "../screens/service/SpecDiff";
 import { services } from "../state/cluster";
 import { openDialog } from "../state/overlays";
 import { can } from "../state/session";
+import { groupActions } from "./lifecycle";
 
 type Props = { view: ServiceView };
 
@@ -37,7 +39,7 @@ function pace({ service }: ServiceView): string {
 }
 
 function Scale({ view }: Props) {
-  const [text, setText] = useState(String(view.desired));
+  const [text, setText] = useState(String(view.service.Spec.Mode.Replicated?.Replicas ?? 0));
   const replicas = /^\d{1,9}$/.test(text) ? Number(text) : undefined;
   const run = () =>
     update(view, ({ Mode }) => {
@@ -58,23 +60,6 @@ function Scale({ view }: Props) {
       </label>
       <p class="muted">
         {view.running} of {view.desired} are running now.{replicas === 0 && " With 0, the service stops serving."}
-      </p>
-    </Confirm>
-  );
-}
-
-function Restart({ view }: Props) {
-  return (
-    <Confirm
-      verb="Restart"
-      what={`restart ${view.name}`}
-      done={`Restarting ${view.name}.`}
-      command={shoal("service", "update", "--force", view.name)}
-      run={() => update(view, force)}
-    >
-      <p>
-        {pace(view)}{" "}
-        {!imageOf(view).includes("sha256:") && "The image's tag is resolved again, so a newer image may be used."}
       </p>
     </Confirm>
   );
@@ -181,12 +166,12 @@ export function serviceActions(view: ServiceView): Action[] {
     ["Resume", "play", Resume, isPaused(view)],
     ["Run now", "play", Run, view.mode === "job"],
     ["Scale", "scale", Scale, view.mode === "replicated"],
-    ["Restart", "restart", Restart, true],
     ["Pull again", "download", PullAgain, image !== "" && !image.startsWith("sha256:")],
     ["Change image", "edit", ChangeImage, image !== "" && can("deploy")],
     ["Roll back", "rollback", RollBack, view.service.PreviousSpec !== undefined],
   ] as const;
-  return offers
+  const own = offers
     .filter(([, , , offered]) => offered)
     .map(([label, icon, Form]) => ({ label, icon, open: () => openDialog(<Form view={view} />) }));
+  return [...own, ...groupActions([view], { screen: to.service(view.name) })];
 }

@@ -38,7 +38,8 @@ export function withQuery(path: string, query: Query): string {
   return pairs.length > 0 ? `${path}?${pairs.join("&")}` : path;
 }
 
-export async function request(method: string, path: string, body?: unknown): Promise<Response> {
+/** A `signal` replaces the time limit of a GET. */
+export async function request(method: string, path: string, body?: unknown, signal?: AbortSignal): Promise<Response> {
   const headers: Record<string, string> = { Authorization: `Bearer ${token()}` };
   if (body !== undefined) headers["Content-Type"] = "application/json";
   const response = await fetch(`api${path}`, {
@@ -46,7 +47,7 @@ export async function request(method: string, path: string, body?: unknown): Pro
     headers,
     body: body === undefined ? undefined : stringifyExact(body),
     cache: "no-store",
-    signal: method === "GET" ? AbortSignal.timeout(READ_TIMEOUT_MS) : undefined,
+    signal: signal ?? (method === "GET" ? AbortSignal.timeout(READ_TIMEOUT_MS) : undefined),
   }).catch((error: Error) => {
     throw new ApiError(error.name === "TimeoutError" ? "the node did not respond in time" : "the node is unreachable");
   });
@@ -58,6 +59,15 @@ export async function request(method: string, path: string, body?: unknown): Pro
 
 export async function get<T>(path: string): Promise<T> {
   return (await request("GET", path)).json();
+}
+
+/** Deletes an object, unless it is gone already. */
+export async function remove(path: string) {
+  try {
+    await request("DELETE", path);
+  } catch (error) {
+    if (ApiError.from(error).status !== 404) throw error;
+  }
 }
 
 /** The nodes that a list with `node=all` omits. */

@@ -8,6 +8,7 @@ const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, "g");
 
 /** Parses JSON. Integers beyond 2^53 become opaque strings, which `stringifyExact` turns back. */
 export function parseExact<T>(text: string): T {
+  if (!/[:,[]\s*-?\d{16}/.test(text)) return JSON.parse(text);
   const protect = (token: string) =>
     /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token)) ? `"${MARK}${token}"` : token;
   return JSON.parse(text.replace(TOKEN, protect));

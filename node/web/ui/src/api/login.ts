@@ -1,11 +1,11 @@
 // The request that trades a link's one-time code for a token. It imports no code, since it is inlined into the page.
-import type { Container, Identity, Info, Service, SwarmNode, Task } from "./types";
+import type { Container, Identity, Info, ProblemReport, Service, SwarmNode, Task } from "./types";
 
 const containers = (node?: string[]) =>
   `/containers/json?all=1&filters=${encodeURIComponent(JSON.stringify({ "is-task": ["false"], node }))}`;
 
 /** What the first view needs, in a swarm and on a single host. */
-const PRELOAD = ["/info", "/services", "/tasks", "/nodes", containers(["all"]), containers()];
+const PRELOAD = ["/info", "/services", "/tasks", "/nodes", containers(["all"]), containers(), "/shoal/problems"];
 
 /** The responses to PRELOAD. One that was refused, late or too large is null. */
 export type Preloaded = [
@@ -15,6 +15,7 @@ export type Preloaded = [
   nodes: SwarmNode[] | null,
   allContainers: Container[] | null,
   ownContainers: Container[] | null,
+  problems: ProblemReport | null,
 ];
 
 export type Login =

@@ -39,12 +39,12 @@ export interface MountSpec {
   Type?: string;
   Source?: string;
   Target: string;
-  VolumeOptions?: { DriverConfig?: { Name?: string; Options?: Maybe<Labels> } };
 }
 
 export interface TaskSpec {
   ContainerSpec?: {
     Image: string;
+    Labels?: Maybe<Labels>;
     Mounts?: MountSpec[];
     Secrets?: { SecretID: string; SecretName: string }[];
     Configs?: { ConfigID: string; ConfigName: string }[];
@@ -80,7 +80,8 @@ export interface Service extends Stored {
   Spec: ServiceSpec;
   PreviousSpec?: ServiceSpec;
   Endpoint?: { Ports?: PortConfig[] };
-  UpdateStatus?: { State?: string; StartedAt?: string; CompletedAt?: string; Message?: string };
+  UpdateStatus?: { State?: string; StartedAt?: string; CompletedAt?: string; Message?: string; Held?: boolean };
+  Stopped?: boolean;
   JobStatus?: { JobIteration: { Index?: number } };
 }
 
@@ -143,6 +144,7 @@ export interface JobRun {
 }
 
 export interface ReplicaMove {
+  ID: string;
   Replica: string;
   Source: string;
   Target: string;
@@ -174,8 +176,7 @@ export interface SwarmNode extends Stored {
     State: string;
     Message?: string;
     Addr?: string;
-    Conditions?: { Kind: string; Message: string }[];
-    Absence?: { InService: boolean; Hold?: { Reason: string; Message: string; Until: string } };
+    Absence?: { InService: boolean };
   };
   ManagerStatus?: { Leader?: boolean; Reachability?: string };
 }
@@ -195,7 +196,8 @@ export interface NodeStatus {
   CertificateExpiry?: Maybe<string>;
   DiskFreeBytes: number;
   DiskTotalBytes: number;
-  Warnings?: Maybe<string[]>;
+  /** Of the whole host; `CPU` counts busy CPUs. Older nodes do not report it. */
+  Usage?: Maybe<{ CPUs: number; CPU: number; MemoryTotalBytes: number; MemoryUsedBytes: number }>;
 }
 
 export interface ClusterStatus {
@@ -245,7 +247,7 @@ export interface ContainerDetails {
     Health?: { Status: string; Log?: Maybe<{ Start: string; ExitCode: number; Output: string }[]> };
   };
   Config: { Image: string; Env?: Maybe<string[]>; Labels?: Maybe<Labels> };
-  HostConfig?: { Memory?: number; NanoCpus?: number; RestartPolicy?: { Name?: string } };
+  HostConfig?: { AutoRemove?: boolean; Memory?: number; NanoCpus?: number; RestartPolicy?: { Name?: string } };
   Mounts?: Maybe<MountPoint[]>;
   NetworkSettings?: { Networks?: Maybe<Endpoints> };
 }
@@ -272,8 +274,6 @@ export interface Network {
   Created: string;
   Driver: string;
   Scope: string;
-  Ingress?: boolean;
-  ConfigOnly?: boolean;
   IPAM?: { Config?: Maybe<{ Subnet?: string }[]> };
 }
 
@@ -323,4 +323,54 @@ export interface AuditRecord {
   Outcome: string;
   Status?: number;
   Fields?: Maybe<string[]>;
+}
+
+export interface Problem {
+  ID: string;
+  Kind: string;
+  Code: string;
+  Severity: string;
+  Title: string;
+  Reason: string;
+  Name: string;
+  ObjectID: string;
+  Since?: Maybe<string>;
+  Hint?: string;
+  /** The underlying error; only for admins. */
+  Detail?: string;
+}
+
+export interface ProblemReport {
+  /** The worst first. */
+  Problems: Problem[];
+  Unchecked: { Source: string; Reason: string }[];
+}
+
+export interface UnusedList {
+  Items: { Node: string; ID: string }[];
+  Missing?: Maybe<string[]>;
+}
+
+export interface DrainedReplica {
+  Name: string;
+  Outcome: string;
+  Target?: string;
+  Reason?: string;
+  Volumes?: Maybe<string[]>;
+}
+
+export interface DrainPlan {
+  Replicas: DrainedReplica[];
+  Refusal?: string;
+}
+
+export interface FileEntry {
+  Name: string;
+  Type: string;
+  Size: number;
+  Mode: number;
+  UID: number;
+  GID: number;
+  ModifiedAt: string;
+  LinkTarget?: string;
 }

@@ -1,54 +1,43 @@
 // The frame around the screens, and the choice of screen.
+import { signal } from "@preact/signals";
 import { Fragment } from "preact";
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import type { Identity } from "../api/types";
 import { href } from "../model/routes";
-import { Activity } from "../screens/Activity";
-import { ContainerScreen } from "../screens/Container";
-import { Containers } from "../screens/Containers";
-import { Logs } from "../screens/Logs";
-import { NodeScreen } from "../screens/Node";
-import { Nodes } from "../screens/Nodes";
 import { Overview } from "../screens/Overview";
-import { Resources } from "../screens/Resources";
-import { ServiceScreen } from "../screens/Service";
 import { SignedOut } from "../screens/SignedOut";
-import { Stack, Stacks } from "../screens/Stacks";
-import { info, offlineSince, problems, quorumLost } from "../state/cluster";
-import { dialog, dismiss, notices, openDialog } from "../state/overlays";
+import { info, offlineSince } from "../state/cluster";
+import { dialog, dismiss, notices, notify, openDialog } from "../state/overlays";
+import { problems } from "../state/problems";
 import { route } from "../state/router";
 import { session, signOut } from "../state/session";
 import { switchTheme } from "../state/theme";
 import { Banners } from "./Banners";
-import { Button, Callout, Text } from "./basics";
+import { Button, Callout, Loading, Text } from "./basics";
 import { Icon, Logo, ToneIcon } from "./Icon";
-import { NotFound } from "./layout";
 import { Help, handleKey, MODIFIER, SECTIONS } from "./navigation";
-import { Palette } from "./Palette";
 
-const openPalette = () => openDialog(<Palette />);
+const screens = signal<typeof import("../lazy/screens") | "failed" | undefined>(undefined);
 
-function Screen({ path: [section, name, view] }: { path: string[] }) {
-  switch (section) {
-    case undefined:
-      return <Overview />;
-    case "stacks":
-      return name ? <Stack name={name} /> : <Stacks />;
-    case "services":
-      return name ? <ServiceScreen name={name} /> : <Stacks />;
-    case "containers":
-      return name ? <ContainerScreen id={name} terminal={view === "terminal"} /> : <Containers />;
-    case "nodes":
-      return name ? <NodeScreen name={name} /> : <Nodes />;
-    case "logs":
-      return <Logs />;
-    case "resources":
-      return <Resources kind={name} />;
-    case "activity":
-      return <Activity />;
-    default:
-      return <NotFound kind="page" name={section} />;
-  }
+async function loadScreens() {
+  screens.value ??= await import("../lazy/screens").catch(() => "failed" as const);
+  return screens.value;
+}
+
+const NOT_LOADED = "Could not load this part of the page. Check the connection, and reload.";
+
+async function openPalette() {
+  const loaded = await loadScreens();
+  if (loaded === "failed") notify("bad", NOT_LOADED);
+  else openDialog(<loaded.Palette />);
+}
+
+function Screen({ path }: { path: string[] }) {
+  if (path.length === 0) return <Overview />;
+  const loaded = screens.value;
+  if (loaded) return loaded === "failed" ? <Callout tone="bad" title={NOT_LOADED} /> : <loaded.Screen path={path} />;
+  void loadScreens();
+  return <Loading rows={8} />;
 }
 
 /** Keeps the navigation usable if a screen fails on data that it does not expect. */
@@ -84,7 +73,7 @@ function Main() {
 function Sidebar({ identity }: { identity: Identity }) {
   const [first = ""] = route.value.path;
   const current = first === "services" ? "stacks" : first;
-  const trouble = problems.value.length + Number(quorumLost.value);
+  const trouble = problems.value.length;
   const live = info.value && offlineSince.value === undefined;
   return (
     <header class="sidebar">
@@ -157,6 +146,8 @@ function Shell({ identity }: { identity: Identity }) {
   useEffect(() => {
     const listener = (event: KeyboardEvent) => handleKey(event, openPalette);
     addEventListener("keydown", listener);
+    // The other screens arrive before the first click.
+    for (const type of ["pointermove", "keydown"]) addEventListener(type, loadScreens, { once: true });
     return () => removeEventListener("keydown", listener);
   }, []);
   return (

@@ -81,6 +81,10 @@ export function Confirm({ verb, what, done, command, danger, disabled, run, chil
     event.preventDefault();
     if (running || disabled) return;
     setRunning(true);
+    setError(undefined);
+    // An action of several requests would stop halfway with its tab.
+    const warnOfLeaving = (leaving: Event) => leaving.preventDefault();
+    addEventListener("beforeunload", warnOfLeaving);
     try {
       const warnings = await run();
       if (form.current) closeDialog();
@@ -92,6 +96,7 @@ export function Confirm({ verb, what, done, command, danger, disabled, run, chil
       if (form.current) setError(message);
       else notify("bad", `Could not ${what}: ${message}`);
     }
+    removeEventListener("beforeunload", warnOfLeaving);
     setRunning(false);
   }
 

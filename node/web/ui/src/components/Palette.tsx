@@ -1,9 +1,11 @@
 // The command palette: finds any screen, object or action.
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { containerActions } from "../actions/container";
+import { stackActions } from "../actions/lifecycle";
 import { nodeActions } from "../actions/node";
 import { serviceActions } from "../actions/service";
 import { href, to } from "../model/routes";
+import { containersOf } from "../model/subjects";
 import { rank } from "../model/text";
 import { KINDS, useResourceNames } from "../screens/resourceData";
 import { cluster } from "../state/cluster";
@@ -49,10 +51,8 @@ function collectEntries(): Entry[] {
     ...containers.map(({ name, id }) => place("Logs", "logs", `Logs of ${name}`, to.logs({ container: id }))),
     ...services.flatMap((service) => actionsOn(service.name, serviceActions(service))),
     ...nodes.flatMap((node) => actionsOn(node.name, nodeActions(node))),
-    ...instances.flatMap(({ name, node, task, containerId: id, workload }) => {
-      const running = task ? task.Status.State === "running" : workload.running > 0;
-      return id ? actionsOn(name, containerActions({ id, name, node, running, isTask: !!task })) : [];
-    }),
+    ...named.flatMap((stack) => actionsOn(stack.name, stackActions(stack))),
+    ...instances.flatMap(containersOf).flatMap((one) => actionsOn(one.name, containerActions(one))),
     { kind: "Action", icon: "theme", label: "Switch theme", open: switchTheme },
     { kind: "Action", icon: "help", label: "Keyboard shortcuts", open: () => openDialog(<Help />) },
     { kind: "Action", icon: "drain", label: "Sign out", open: signOut },

@@ -2,17 +2,16 @@
 import type { ComponentChildren, RefObject } from "preact";
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { assignKeys } from "../model/rowKeys";
+import { compareNames } from "../model/text";
+import { param, setParams } from "../state/router";
+import { Icon } from "./Icon";
 
 /** As `.table.fixed td` in the style sheet. */
 const ROW_HEIGHT = 44;
 const OVERSCAN = 4;
 
 /** The rows of `list` that are in view, whichever element scrolls. */
-export function useVisibleRows(
-  list: RefObject<HTMLElement | null>,
-  count: number,
-  rowHeight: number,
-): [number, number] {
+function useVisibleRows(list: RefObject<HTMLElement | null>, count: number, rowHeight: number): [number, number] {
   const [first, setFirst] = useState(0);
   const [height, setHeight] = useState(innerHeight);
   const measure = () => {
@@ -38,6 +37,10 @@ export interface Column<T> {
   title: string;
   cell(row: T): ComponentChildren;
   width?: string;
+  /** Replaces the title in the header. */
+  head?: ComponentChildren;
+  /** Lets the user sort a long table by this column. Rows without a value come last. */
+  sortBy?(row: T): string | number | undefined;
   /** `right` aligns figures; `md` and `lg` leave the column out on narrower screens. */
   class?: string;
 }
@@ -48,13 +51,47 @@ interface TableProps<T> {
   rows: T[];
 }
 
+/** The address has the column's title, after a minus for descending order. */
+const orderOf = (title: string) =>
+  param("sort") === title ? "ascending" : param("sort") === `-${title}` ? "descending" : undefined;
+
+function sorted<T>(rows: T[], columns: Column<T>[]): T[] {
+  const { title = "", sortBy } = columns.find((column) => orderOf(column.title)) ?? {};
+  if (!sortBy) return rows;
+  const sign = orderOf(title) === "ascending" ? 1 : -1;
+  return rows
+    .map((row) => ({ row, value: sortBy(row) }))
+    .sort(({ value: a }, { value: b }) => {
+      if (a === undefined || b === undefined) return Number(a === undefined) - Number(b === undefined);
+      return sign * (typeof a === "number" ? a - Number(b) : compareNames(a, String(b)));
+    })
+    .map(({ row }) => row);
+}
+
+function SortButton({ title }: { title: string }) {
+  const order = orderOf(title);
+  const next = !order ? title : order === "ascending" ? `-${title}` : "";
+  return (
+    <button type="button" class="sort" onClick={() => setParams({ sort: next })}>
+      {title}
+      <Icon name="up" />
+    </button>
+  );
+}
+
 function Head<T>({ columns }: { columns: Column<T>[] }) {
   return (
     <thead>
       <tr>
-        {columns.map(({ title, width, class: className }) => (
-          <th key={title} scope="col" class={className} style={{ "--width": width }}>
-            {title}
+        {columns.map(({ title, head, sortBy, width, class: className }) => (
+          <th
+            key={title}
+            scope="col"
+            class={className}
+            style={{ "--width": width }}
+            aria-sort={sortBy && orderOf(title)}
+          >
+            {head ?? (sortBy ? <SortButton title={title} /> : title)}
           </th>
         ))}
       </tr>
@@ -85,7 +122,7 @@ export function Table<T>({ label, columns, rows }: TableProps<T>) {
 
 /** A click anywhere in a row follows the row's link. */
 function followRowLink({ target }: MouseEvent) {
-  if (!(target instanceof Element) || target.closest("a, button") || getSelection()?.toString()) return;
+  if (!(target instanceof Element) || target.closest("a, button, .check") || getSelection()?.toString()) return;
   target.closest("tr")?.querySelector<HTMLElement>("a[data-row]")?.click();
 }
 
@@ -102,7 +139,7 @@ interface LongTableProps<T> extends TableProps<T> {
 export function LongTable<T>({ label, columns, rows, keyOf, classOf }: LongTableProps<T>) {
   const table = useRef<HTMLTableElement>(null);
   const [start, end] = useVisibleRows(table, rows.length, ROW_HEIGHT);
-  const shown = rows.slice(start, end);
+  const shown = useMemo(() => sorted(rows, columns), [rows, columns, param("sort")]).slice(start, end);
   const keys = useRef(new Map<string, number>());
   // The focus must not pass to another object along with its element.
   const focused = document.activeElement?.closest("tr")?.dataset.id;

@@ -76,6 +76,21 @@ export function Button({ icon, label, kind = label ? "quiet" : undefined, presse
   );
 }
 
+interface CheckboxProps extends Children {
+  checked: boolean;
+  disabled?: boolean;
+  onChange(checked: boolean): void;
+}
+
+export function Checkbox({ onChange, children, ...state }: CheckboxProps) {
+  return (
+    <label class="checkbox">
+      <input type="checkbox" {...state} onChange={(event) => onChange(event.currentTarget.checked)} />
+      {children}
+    </label>
+  );
+}
+
 export function LinkButton({ href, icon, children }: Children & { href: string; icon: IconName }) {
   return (
     <a class="button" href={href}>

@@ -19,10 +19,13 @@ function addressOf(node?: string): string {
   return (found !== "0.0.0.0" && found) || info.value?.Swarm?.NodeAddr || location.hostname;
 }
 
-export function Ports({ workload }: { workload: Workload }) {
+/** `node` is the node that the links lead to. Ports beyond `limit` are only counted. */
+export function Ports({ workload, node, limit = Infinity }: { workload: Workload; node?: string; limit?: number }) {
+  const links = portLinks(workload, (own) => addressOf(node || own));
+  const others = links.slice(limit).map(({ label }) => label);
   return (
     <span class="ports">
-      {portLinks(workload, addressOf).map(({ label, title, url }) =>
+      {links.slice(0, limit).map(({ label, title, url }) =>
         url ? (
           <a key={label} class="chip" href={url} title={title} target="_blank" rel="noreferrer">
             {label}
@@ -34,7 +37,26 @@ export function Ports({ workload }: { workload: Workload }) {
           </span>
         ),
       )}
+      {others.length > 0 && (
+        <span class="muted" title={others.join(", ")}>
+          +{others.length}
+        </span>
+      )}
     </span>
+  );
+}
+
+/** In a narrow cell the registry and path are cut first, then the name, and the version last. */
+export function ImageName({ image }: { image: string }) {
+  const [text, path, name, version] = /^(.*\/)?([^:@]*)(.*)$/s.exec(visible(image)) ?? [];
+  return (
+    <bdi class="image mono" dir="ltr" title={text}>
+      {path && <span class="image-path">{path}</span>}
+      <span class="image-file">
+        <span>{name}</span>
+        <span class="image-version">{version}</span>
+      </span>
+    </bdi>
   );
 }
 

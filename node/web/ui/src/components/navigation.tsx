@@ -66,7 +66,7 @@ export function handleKey(event: KeyboardEvent, openPalette: () => void) {
   if (!(target instanceof HTMLElement) || target.closest(".terminal") || dialog.value || event.altKey) return;
   const section = previousKey === "g" && SECTIONS.find((one) => one.key === key);
   const filter = document.querySelector<HTMLElement>("main input[type=search]");
-  const typing = target.matches("input, select, textarea");
+  const typing = target.matches("input:not([type=checkbox]), select, textarea");
   previousKey = typing ? "" : key;
 
   if (event.ctrlKey || event.metaKey) {

@@ -18,6 +18,18 @@ export interface Span {
 /** The line as it is shown and searched. */
 export const plainText = (raw: string) => visible(raw.includes("\x1b") ? raw.replace(SGR, "") : raw);
 
+const MARKS_MAX = 20;
+
+/** The first matches of a global pattern, or nothing if there is none. */
+export function findMarks(text: string, pattern: RegExp): Range[] | undefined {
+  if (text.search(pattern) < 0) return undefined;
+  const marks: Range[] = [];
+  for (const match of text.matchAll(pattern)) {
+    if (marks.push([match.index, match.index + match[0].length]) === MARKS_MAX) break;
+  }
+  return marks;
+}
+
 /** Reduces any colour to the nearest of the eight basic ones, which the themes keep readable. */
 function basicColour([red = 0, green = 0, blue = 0]: number[]): number {
   const half = Math.max(red, green, blue) * 0.6;

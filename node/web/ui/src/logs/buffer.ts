@@ -4,7 +4,7 @@ import type { Line } from "./parse";
 export const LINES_MAX = 50_000;
 const CHARS_MAX = 32 << 20;
 
-const byTime = (a: Line, b: Line) => (a.stamp < b.stamp ? -1 : a.stamp > b.stamp ? 1 : a.id - b.id);
+export const byTime = (a: Line, b: Line) => (a.stamp < b.stamp ? -1 : a.stamp > b.stamp ? 1 : a.id - b.id);
 
 /** Returns the lines of both in order, without the oldest ones that exceed the limits. */
 export function merge(held: readonly Line[], added: Line[]): Line[] {

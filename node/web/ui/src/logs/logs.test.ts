@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { plainText, toSpans } from "./ansi";
 import { LINES_MAX, merge, notYetHeld } from "./buffer";
+import { Excerpt, mergeSpools, Spool } from "./collect";
 import { type Line, LogParser, parseStructured } from "./parse";
 
 const STAMP = "2026-01-01T00:00:00.000000001Z";
 
-function frame(stream: number, text: string): Buffer {
+function frame(stream: number, text: string | Buffer): Buffer {
   const header = Buffer.from([stream, 0, 0, 0, 0, 0, 0, 0]);
   header.writeUInt32BE(Buffer.byteLength(text), 4);
   return Buffer.concat([header, Buffer.from(text)]);
@@ -93,4 +94,45 @@ test("a repeated stream adds only what is outside each source's period", () => {
 test("loading earlier lines does not repeat those that arrive meanwhile", () => {
   const isNew = notYetHeld([line(3), line(5)], true);
   assert.deepEqual([line(2), line(6), line(4, "b"), line(6, "b")].map(isNew), [true, false, true, false]);
+});
+
+test("folding keeps digits, order and repeated fields", () => {
+  const folded = parseStructured('{"order":1234567890123456789,"2":1.10,"2":[1e400,-0],"":""}');
+  assert.equal(
+    folded?.fields.map((field) => field.join("=")).join(" "),
+    "order=1234567890123456789 2=1.10 2=[1e400,-0] =",
+  );
+  assert.deepEqual(parseStructured("{ }")?.fields, []);
+});
+
+test("the pieces of a long line are joined, also within a character", () => {
+  const text = `x${"é".repeat(10_000)}`;
+  const piece = (start: number, end?: number) =>
+    frame(1, Buffer.concat([Buffer.from(`${STAMP} `), Buffer.from(`${text}\n`).subarray(start, end)]));
+  const parse = (...chunks: Buffer[]) => {
+    const parser = new LogParser("c", false);
+    return [...chunks.flatMap((chunk) => parser.push(chunk)), ...parser.finish()].map((line) => line.text);
+  };
+  assert.deepEqual(parse(piece(0, 16_384), frame(2, `${STAMP} other\n`), piece(16_384)), ["other", text]);
+  const full = "x".repeat(16_384);
+  assert.deepEqual(parse(frame(1, `${STAMP} ${full}`)), [full]);
+  assert.deepEqual(parse(Buffer.from(`${STAMP} ${full}${STAMP} end\r\n`)), [`${full}end`]);
+});
+
+test("an excerpt keeps the first or last lines of any order", () => {
+  for (const [keep, expected] of [
+    ["first", [1, 2]],
+    ["last", [8, 9]],
+  ] as const) {
+    const excerpt = new Excerpt(keep, 2);
+    for (const id of [5, 9, 2, 7, 3, 4, 8, 1, 6]) excerpt.add(line(id));
+    assert.deepEqual([excerpt.sorted().map(({ id }) => id), excerpt.isCut], [expected, true]);
+  }
+});
+
+test("a download merges its sources by time, and loses no line", async () => {
+  const lines = Array.from({ length: 30_000 }, (_, index) => `${String(index).padStart(30, "0")} text`);
+  const spools = [new Spool(), new Spool(), new Spool()];
+  for (const [index, text] of lines.entries()) spools[Number(index % 3 === 0)]?.add(text);
+  assert.equal(await (await mergeSpools(spools)).text(), `${lines.join("\n")}\n`);
 });

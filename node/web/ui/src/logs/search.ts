@@ -1,11 +1,11 @@
-// Searches log lines in a worker. Each line is tested once per search.
+// Searches the lines that the page holds, in a worker. Each line is tested once per search.
 import { signal } from "@preact/signals";
 import type { Range } from "./ansi";
 import type { Line } from "./parse";
 import type { SearchRequest, SearchResponse } from "./worker";
 
 const LINES_PER_REQUEST = 10_000;
-const TIMEOUT_MS = 2000;
+const TIMEOUT_MS = 10_000;
 
 let idleWorker: Worker | undefined;
 
@@ -36,7 +36,7 @@ export class Search {
   readonly progress = signal(0);
   /** Null for a line that does not match. */
   private readonly results = new WeakMap<Line, Range[] | null>();
-  private readonly pattern?: RegExp;
+  readonly pattern?: RegExp;
   private lines: readonly Line[] = [];
   private running = false;
 
@@ -55,7 +55,7 @@ export class Search {
   }
 
   marks(line: Line): Range[] | undefined {
-    return this.results.get(line) ?? undefined;
+    return line.marks ?? this.results.get(line) ?? undefined;
   }
 
   /** Tests the lines that are new to it, the newest first. An empty list stops it. */

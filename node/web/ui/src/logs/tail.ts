@@ -18,6 +18,15 @@ export interface Target {
   live: boolean;
 }
 
+export const logPath = ({ kind, id }: Target, query: Record<string, number | undefined>) =>
+  withQuery(`/${kind}s/${id}/logs`, {
+    stdout: 1,
+    stderr: 1,
+    timestamps: 1,
+    details: Number(kind === "service"),
+    ...query,
+  });
+
 interface Follower {
   target: Target;
   stream?: Stream;
@@ -46,6 +55,7 @@ export class Tail {
       clearTimeout(follower.retry);
       follower.stream?.close();
       this.followers.delete(id);
+      this.setError(follower.target, undefined);
     }
     for (const target of targets) {
       const known = this.followers.get(target.id);
@@ -135,9 +145,8 @@ export class Tail {
       if (this.pending.length >= LINES_MAX) this.flush();
       else this.flushTimer ||= window.setTimeout(() => this.flush(), FLUSH_MS);
     };
-    const options = { stdout: 1, stderr: 1, timestamps: 1, details: Number(details), ...query };
     return openStream(
-      { Method: "GET", Path: withQuery(`/${target.kind}s/${target.id}/logs`, options) },
+      { Method: "GET", Path: logPath(target, query) },
       {
         opened: () => {
           this.opened.value = true;

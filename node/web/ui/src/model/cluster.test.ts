@@ -1,12 +1,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Container, Service, SwarmNode, Task, TaskSpec } from "../api/types";
-import { findProblems, hasLostQuorum, summarize } from "./attention";
-import { buildCluster, type Cluster, killedContainers, type Lists } from "./cluster";
-import { planDrain } from "./drain";
+import type { Container, Problem, Service, SwarmNode, Task, TaskSpec } from "../api/types";
+import { summarize } from "./attention";
+import { buildCluster, type Cluster, type Lists } from "./cluster";
+import { TASK_LABEL } from "./containers";
 import { total } from "./history";
 import { portLinks } from "./ports";
 import { findUsage, imageRows, isUnused, volumeRows } from "./resources";
+import { imageName } from "./services";
+import { startOrder, subjectOf } from "./subjects";
 
 const NOW = Date.parse("2026-01-01T12:00:00Z");
 const SPEC: TaskSpec = { ContainerSpec: { Image: "web:1" } };
@@ -49,9 +51,22 @@ const container = (name: string, State: string, Status: string): Container => ({
   Labels: { "com.docker.compose.project": "blog" },
 });
 
+const NO_PROBLEMS: Problem[] = [];
+const problem = (Kind: string, ObjectID: string, Title: string): Problem => ({
+  ID: `${Kind}/${ObjectID}/tasks`,
+  Kind,
+  Code: "",
+  Severity: "error",
+  Title,
+  Reason: "why",
+  Name: ObjectID,
+  ObjectID,
+  Since: at(20),
+});
+
 const build = (lists: Partial<Lists>, previous?: Cluster) =>
   buildCluster(
-    { services: [], tasks: [], nodes: [node("a")], containers: [], oomKilled: new Set(), now: NOW, ...lists },
+    { services: [], tasks: [], nodes: [node("a")], containers: [], problems: NO_PROBLEMS, now: NOW, ...lists },
     previous,
   );
 
@@ -62,117 +77,96 @@ function health(of: Service, tasks: Task[], more: Partial<Lists> = {}): string {
 
 const crashes = [task(1, "failed", 20, "task: non-zero exit (3)"), task(1, "failed", 30, "task: non-zero exit (3)")];
 
-test("a crash loop shows also while its task runs, and ends when the task has lasted", () => {
-  assert.equal(health(service(1), [task(1, "running", 2), ...crashes]), "bad, Crash loop, exited with code 3");
-  assert.equal(health(service(1), [task(1, "running", 2), ...crashes], { now: NOW + 90_000 }), "ok, Running");
+test("trouble is what the daemon lists, also while a container runs", () => {
+  const lists = {
+    services: [service(2)],
+    tasks: [task(1, "running", 2), task(2, "running", 3), ...crashes],
+    containers: [container("db", "running", "Up 2 seconds")],
+  };
+  const calm = build(lists);
+  assert.equal(summarize(calm, []).tone, "ok");
+  const problems = [
+    problem("cluster", "", "Quorum at risk"),
+    problem("service", "s", "Crash loop"),
+    problem("container", "db", "Crash loop"),
+    problem("plugin", "p", "Failed"),
+  ];
+  const troubled = build({ ...lists, problems }, calm);
+  assert.deepEqual(
+    troubled.instances.map(({ name, health }) => `${name} ${health.label}`),
+    ["db Crash loop", "web.1 Crash loop", "web.2 Running"],
+  );
+  assert.equal(summarize(troubled, problems).label, "1 service, 1 container and 1 plugin need attention.");
+  assert.equal(summarize(troubled, problems.slice(0, 1)).label, "The cluster needs attention.");
 });
 
 test("a service keeps its view until its tasks or the nodes change", () => {
   const lists = { services: [service(1)], tasks: [task(1, "running", 99)] };
   const first = build(lists);
   assert.equal(build(lists, first).services[0], first.services[0]);
-  assert.equal(build({ ...lists, nodes: [node("a", "down")] }, first).services[0]?.health.label, "Lost");
+  assert.equal(build({ ...lists, nodes: [node("a", "down")] }, first).services[0]?.slots[0]?.health.label, "Lost");
   assert.equal(build({ ...lists, tasks: [] }, first).services[0]?.running, 0);
 });
 
-test("the failures of an earlier version do not count", () => {
-  const fixed = { ContainerSpec: { Image: "web:2" } };
-  assert.equal(health(service(1, {}, fixed), [task(1, "running", 2, undefined, fixed), ...crashes]), "ok, Running");
-});
-
-test("only the container's details make a kill an OOM", () => {
-  const tasks = [task(1, "ready", 2), ...crashes];
-  assert.deepEqual(killedContainers(build({ services: [service(1)], tasks })), ["c20"]);
-  assert.match(health(service(1), tasks, { oomKilled: new Set(["c20"]) }), /^bad, Out of memory/);
-});
-
-test("a waiting replica gives its reason, and is worse if none runs", () => {
-  const pending = task(2, "pending", 5, "no suitable node");
-  assert.equal(
-    health(service(2), [task(1, "running", 99), pending]),
-    "warn, Pending, 1 of 2 replicas: no suitable node",
-  );
-  assert.equal(health(service(1), [pending]), "bad, Pending, no suitable node");
-});
-
-test("updates, and slots that were scaled away", () => {
-  const paused = service(1, { UpdateStatus: { State: "paused", Message: "deadline" } });
-  assert.equal(health(paused, [task(1, "running", 99)]), "bad, Update paused, deadline");
+test("stopped and held services, and slots that were scaled away", () => {
+  assert.equal(health(service(2, { Stopped: true }), []), "idle, Stopped");
+  assert.equal(health(service(1, { UpdateStatus: { State: "updating", Held: true } }), []), "busy, Waiting");
   assert.equal(health(service(0), [task(1, "shutdown", 5)]), "idle, Scaled to 0");
   assert.equal(health(service(2), [task(1, "running", 5)]), "busy, Starting");
 });
 
-test("a lost manager of three puts the quorum at risk, and that comes first", () => {
-  const cluster = build({
-    nodes: [node("a"), node("b"), node("c", "down")],
-    containers: [container("ok", "exited", "Exited (0) 1 second ago"), container("db", "running", "Up (unhealthy)")],
-  });
-  const problems = findProblems(cluster, NOW);
-  assert.deepEqual(
-    problems.map((problem) => problem.health.label),
-    ["Quorum at risk", "Down", "Unhealthy"],
-  );
-  assert.equal(summarize(cluster, problems).label, "1 node and 1 container need attention.");
-  assert.deepEqual(
-    cluster.stacks.map(({ name, type }) => [name, type]),
-    [["blog", "Compose project"]],
-  );
-  assert.ok(hasLostQuorum(undefined, "The swarm does not have a leader."));
-  assert.ok(!hasLostQuorum({ Nodes: [] }));
+test("a task's container is listed only while its service is unknown", () => {
+  const containers = [{ ...container("web.1.t", "running", ""), Labels: { [TASK_LABEL]: "t" } }];
+  const names = (lists: Partial<Lists>) => build({ containers, ...lists }).instances.map(({ name }) => name);
+  assert.deepEqual(names({}), ["web.1"]);
+  assert.deepEqual(names({ services: [service(1)], tasks: [task(1, "running", 9)] }), ["web.1"]);
 });
 
-test("a drain moves a replica without its volume, unless something holds it", () => {
-  const spec = {
-    ContainerSpec: { Image: "db", Mounts: [{ Type: "volume", Source: "data{{.Task.Slot}}", Target: "/d" }] },
+test("only what the daemon lists for a node is unused there", () => {
+  const usage = { ...findUsage([], [], "a"), unused: new Map([["x", [{ Node: "b", ID: "x" }]]]) };
+  const images = ["a", "b"].map((Node) => ({ Id: "x", Node, Created: 0, Size: 1 }));
+  assert.deepEqual(
+    imageRows(images, usage).map(({ removal }) => removal),
+    [undefined, "/shoal/unused/images/x?node=b"],
+  );
+  const volumes = ["a/x", "b/x", "b/y"].map((Name) => ({ Name, Driver: "local" }));
+  assert.deepEqual(volumeRows(volumes, [], usage).map(isUnused), [false, true, false]);
+});
+
+test("an image's name tells its version", () => {
+  const name = (Image: string) =>
+    imageName(service(1, {}, { ContainerSpec: { Image } }, { "com.docker.stack.image": "built" }));
+  assert.deepEqual(
+    ["", "r:5000/a@", "a:latest@", "a:1@"].map((prefix) => name(`${prefix}sha256:0123456789`)),
+    ["built@0123456", "r:5000/a@0123456", "a@0123456", "a:1"],
+  );
+});
+
+test("uptime is read from a container's status", () => {
+  const statuses = ["Up Less than a second", "Up 45 seconds", "Up About an hour (healthy)", "Exited (0) 2 days ago"];
+  const { containers } = build({ containers: statuses.map((status) => container("c", "running", status)) });
+  assert.deepEqual(
+    containers.map(({ startedAt }) => startedAt && (NOW - startedAt) / 1000),
+    [1, 45, 3600, undefined],
+  );
+});
+
+test("a project starts in the order of its dependencies", () => {
+  const order = (needs: Record<string, string>) => {
+    const containers = Object.entries(needs).map(([name, on]) => ({
+      ...container(name, "exited", ""),
+      Labels: { "com.docker.compose.service": name, "com.docker.compose.depends_on": on },
+    }));
+    return startOrder(build({ containers }).containers.map(subjectOf)).map((group) =>
+      group.map(({ name }) => name).join(),
+    );
   };
-  const plan = (of: Service) => {
-    const { nodes } = build({
-      services: [of],
-      tasks: [task(1, "running", 9, undefined, spec)],
-      nodes: [node("a"), node("b")],
-    });
-    return nodes.flatMap((one) => planDrain(one, nodes)).map(({ outcome, volumes }) => `${outcome.label} ${volumes}`);
-  };
-  assert.deepEqual(plan(service(1, {}, spec)), ["Moves data1"]);
-  assert.deepEqual(plan(service(1, {}, spec, { "shoal.volumes.affinity": "strict" })), ["Waits data1"]);
-  assert.deepEqual(plan(service(1, {}, { ...spec, Placement: { Constraints: ["node.hostname == a"] } })), [
-    "Waits data1",
+  assert.deepEqual(order({ web: "api:service_started:false,gone", api: "db:service_healthy", db: "", cache: "" }), [
+    "db,cache",
+    "api",
+    "web",
   ]);
-});
-
-test("a service without tasks still uses its image and volume", () => {
-  const spec = { ContainerSpec: { Image: "web", Mounts: [{ Type: "volume", Source: "data", Target: "/d" }] } };
-  const usage = findUsage([container("db", "exited", "")], build({ services: [service(0, {}, spec)] }).services, "a");
-  const images = ["web:latest", "db", "old"].map((tag) => ({
-    Id: `sha256:${tag}`,
-    RepoTags: [tag],
-    Created: 0,
-    Size: 1,
-  }));
-  assert.deepEqual(imageRows(images, usage).map(isUnused), [false, false, true]);
-  const volumes = ["b/data", "b/other"].map((Name) => ({ Name, Driver: "local" }));
-  assert.deepEqual(volumeRows(volumes, [], usage).map(isUnused), [false, true]);
-});
-
-test("a volume is used if a template may name it, or if another node mounts it through a plugin", () => {
-  const Mounts = ["{{.Service.Name}}-{{.Task.Slot}}-db", "{{.Task.ID}}"].map((Source) => ({
-    Type: "volume",
-    Source,
-    Target: "/d",
-  }));
-  const { services } = build({ services: [service(0, {}, { ContainerSpec: { Image: "web", Mounts } })] });
-  const mount = { Type: "volume", Name: "nas", Source: "", Destination: "/d", RW: true };
-  const mounting = { ...container("db", "running", ""), Mounts: [mount] };
-  const usage = findUsage([mounting], services, "a");
-  const unused = (Driver: string, ...names: string[]) =>
-    volumeRows(
-      names.map((Name) => ({ Name, Driver })),
-      [],
-      usage,
-    ).map(isUnused);
-  assert.deepEqual(unused("local", "b/web-7-db", "b/api-7-db", "b/web-db", "b/nas"), [false, true, true, true]);
-  assert.deepEqual(unused("nfs", "b/nas", "b/other"), [false, true]);
-  assert.deepEqual(unused("local", "b/web.1.data-0123abcd", "b/api.1.data-0123abcd"), [false, true]);
+  assert.deepEqual(order({ a: "b", b: "a" }), ["a,b"]);
 });
 
 test("a port becomes a link only with a plain host", () => {
@@ -190,18 +184,4 @@ test("a port becomes a link only with a plain host", () => {
 test("series are summed from their common end", () => {
   const series = (CPU: (number | null)[]) => ({ ID: "", Name: "", Node: "", CPU, Memory: [], Rx: [], Tx: [] });
   assert.deepEqual(total([series([null, 1, null, 2]), series([4, 5])], "CPU"), [null, 1, 4, 7]);
-});
-
-test("each condition is one problem, and a hold explains a node that is down", () => {
-  const Conditions = ["disk-full", "memory-pressure"].map((Kind) => ({ Kind, Message: "why" }));
-  const problems = (Status: SwarmNode["Status"]) =>
-    findProblems(build({ nodes: [{ ...node("a"), Status }] }), NOW)
-      .map(({ health }) => `${health.label}: ${health.reason}`)
-      .join();
-  assert.equal(problems({ State: "ready", Conditions }), "Disk full: why,Memory pressure: why");
-  const Absence = { InService: true, Hold: { Reason: "host-responds", Message: "it responds", Until: at(-60) } };
-  assert.match(
-    problems({ State: "down", Conditions, Absence }),
-    /^Down: its tasks still get requests; no task is replaced before [\d:]+, because it responds$/,
-  );
 });

@@ -1,11 +1,18 @@
 // Joins the API's lists into what the screens show. It runs once per change, so that drawing only reads.
-import type { ClusterStatus, Container, Info, NodeStatus, Service, SwarmNode, Task } from "../api/types";
-import { conditionsOf, downReason, isOutOfService } from "./conditions";
-import { buildContainer, type ContainerView, exitCode } from "./containers";
-import { count, shortId } from "./format";
-import { groupBy, type Health, isTrouble, sum, troubleFirst } from "./health";
+import type { ClusterStatus, Container, Info, NodeStatus, Problem, Service, SwarmNode, Task } from "../api/types";
+import { buildContainer, type ContainerView, TASK_LABEL } from "./containers";
+import { capitalize, count, shortId } from "./format";
+import { groupBy, type Health, healthOf, isTrouble, sum, troubleFirst } from "./health";
 import { to } from "./routes";
-import { buildService, type Context, containerOf, hasFailed, isUnchanged, type ServiceView } from "./services";
+import {
+  buildService,
+  type Context,
+  changedAt,
+  containerOf,
+  imageName,
+  isUnchanged,
+  type ServiceView,
+} from "./services";
 
 export type Workload = ServiceView | ContainerView;
 
@@ -15,6 +22,9 @@ export interface Instance {
   name: string;
   node: string;
   containerId?: string;
+  image: string;
+  /** Absent unless it runs. */
+  startedAt?: number;
   health: Health;
   workload: Workload;
   task?: Task;
@@ -50,6 +60,7 @@ export interface Cluster {
   stacks: StackView[];
   nodes: NodeView[];
   instances: Instance[];
+  problems: Problem[];
   context: Context;
 }
 
@@ -60,30 +71,25 @@ export interface Lists {
   nodes: Iterable<SwarmNode>;
   containers: Iterable<Container>;
   status?: ClusterStatus;
-  oomKilled: ReadonlySet<string>;
+  problems: Problem[];
   now: number;
 }
 
 export const linkTo = (workload: Workload) =>
   workload.kind === "service" ? to.service(workload.name) : to.container(workload.id);
 
-function nodeHealth(node: SwarmNode, silent: boolean): Health {
-  const since = Date.parse(node.UpdatedAt);
-  if (node.Status.State === "down") return { tone: "bad", label: "Down", reason: downReason(node), since };
-  if (node.Status.State !== "ready") return { tone: "warn", label: "Not ready", reason: node.Status.Message, since };
-  if (node.ManagerStatus?.Reachability === "unreachable") {
-    return { tone: "bad", label: "Unreachable", reason: "the leader cannot reach this manager" };
-  }
-  const [condition] = conditionsOf(node);
-  if (condition) return condition;
-  if (silent) return { tone: "warn", label: "Not responding", reason: "it did not report its status" };
+const isOutOfService = (node?: SwarmNode) => node?.Status.State === "down" && !node.Status.Absence?.InService;
+
+function nodeHealth(node: SwarmNode | undefined, [problem]: Problem[]): Health {
+  if (problem) return healthOf(problem);
+  if (!node) return { tone: "ok", label: "Ready" };
+  if (node.Status.State !== "ready") return { tone: "idle", label: capitalize(node.Status.State) };
   if (node.Spec.Availability === "drain") return { tone: "idle", label: "Drained" };
   return node.Spec.Availability === "pause" ? { tone: "idle", label: "Paused" } : { tone: "ok", label: "Ready" };
 }
 
-function buildNodes({ nodes, status, info }: Lists): NodeView[] {
+function buildNodes({ nodes, status, info }: Lists, problemsOf: Context["problemsOf"]): NodeView[] {
   const reports = new Map(status?.Nodes?.map((report) => [report.NodeID, report]));
-  const missing = new Set(status?.Missing);
   const views = Array.from(nodes, (node): NodeView => {
     const name = node.Description?.Hostname || node.Spec.Name || shortId(node.ID);
     return {
@@ -96,7 +102,7 @@ function buildNodes({ nodes, status, info }: Lists): NodeView[] {
       node,
       status: reports.get(node.ID),
       instances: [],
-      health: nodeHealth(node, missing.has(name) && !reports.has(node.ID)),
+      health: nodeHealth(node, problemsOf(node.ID)),
     };
   });
   if (views.length > 0 || !info) return views;
@@ -112,7 +118,7 @@ function buildNodes({ nodes, status, info }: Lists): NodeView[] {
       memory: info.MemTotal,
       status: own,
       instances: [],
-      health: { tone: "ok", label: "Ready" },
+      health: nodeHealth(undefined, problemsOf(id)),
     },
   ];
 }
@@ -125,7 +131,7 @@ function buildStack(name: string, workloads: Workload[]): StackView {
   const calm: Health = running > 0 ? { tone: "ok", label: "Running" } : { tone: "idle", label: "Stopped" };
   return {
     name,
-    type: workloads.some(({ kind }) => kind === "service") ? "Stack" : "Compose project",
+    type: workloads.some((one) => one.kind === "service" || one.isTask) ? "Stack" : "Compose project",
     workloads,
     running,
     desired: sum(lasting, (workload) => workload.desired),
@@ -137,14 +143,16 @@ function buildStack(name: string, workloads: Workload[]): StackView {
 
 function instancesOf(workload: Workload, context: Context): Instance[] {
   if (workload.kind === "container") {
-    const { id, name, node, health } = workload;
-    return [{ key: id, name, node, containerId: id, health, workload }];
+    const { id, name, node, image, startedAt, health } = workload;
+    return [{ key: id, name, node, containerId: id, image, startedAt, health, workload }];
   }
   return workload.slots.map(({ name, task, health }) => ({
     key: `${workload.id}/${name}`,
     name,
     node: context.nodeName(task.NodeID),
     containerId: containerOf(task),
+    image: imageName(workload.service, task.Spec),
+    startedAt: task.Status.State === "running" ? changedAt(task) : undefined,
     health,
     workload,
     task,
@@ -165,24 +173,30 @@ const nodeStates = (nodes: NodeView[]) =>
 
 /** `previous` is the last result. Most services are as they were then, and keep their views. */
 export function buildCluster(lists: Lists, previous?: Cluster): Cluster {
-  const nodes = buildNodes(lists).sort(troubleFirst);
+  const { problems } = lists;
+  // A single host has no id, and neither has the cluster.
+  const byObject = groupBy(problems, ({ Kind, ObjectID }) => (Kind === "node" ? ObjectID : ObjectID || Kind));
+  const problemsOf = (id: string) => byObject.get(id) ?? [];
+  const nodes = buildNodes(lists, problemsOf).sort(troubleFirst);
   const nodeById = new Map(nodes.map((node) => [node.id, node]));
   const context: Context = {
     now: lists.now,
-    oomKilled: lists.oomKilled,
+    problemsOf,
     nodeName: (id) => (id ? (nodeById.get(id)?.name ?? shortId(id)) : ""),
     isDown: (id) => isOutOfService(nodeById.get(id ?? "")?.node),
   };
   const tasks = groupBy(lists.tasks, (task) => task.ServiceID);
-  const reusable = previous && nodeStates(previous.nodes) === nodeStates(nodes) ? previous.services : [];
+  const reusable =
+    previous?.problems === problems && nodeStates(previous.nodes) === nodeStates(nodes) ? previous.services : [];
   const views = new Map(reusable.map((view) => [view.service, view]));
   const services = Array.from(lists.services, (service) => {
     const [view, own] = [views.get(service), tasks.get(service.ID) ?? []];
     return view && isUnchanged(view, own) ? view : buildService(service, own, context);
   });
-  const containers = Array.from(lists.containers, (one) =>
-    buildContainer(one, lists.info?.Name ?? "", lists.oomKilled),
-  );
+  // A task's container is listed by itself only while its service is unknown.
+  const containers = [...lists.containers]
+    .filter(({ Labels, State }) => !Labels?.[TASK_LABEL] || (services.length === 0 && State !== "exited"))
+    .map((one) => buildContainer(one, lists.info?.Name ?? "", context));
   const stacks = Array.from(
     groupBy<Workload, string>([...services, ...containers], ({ stack }) => stack),
     ([name, workloads]) => buildStack(name, workloads),
@@ -196,15 +210,5 @@ export function buildCluster(lists: Lists, previous?: Cluster): Cluster {
   );
   const byNode = groupBy(instances, ({ node }) => node);
   for (const node of nodes) node.instances = byNode.get(node.name) ?? [];
-  return { services, containers, stacks, nodes, instances, context };
-}
-
-/** The containers that SIGKILL ended: of each troubled slot the last one, and all plain ones. */
-export function killedContainers({ services, containers }: Cluster): string[] {
-  const slots = services.flatMap((service) => service.slots.filter((slot) => isTrouble(slot.health)));
-  const ofTasks = slots.flatMap(({ tasks }) => {
-    const failed = tasks.find(hasFailed);
-    return (failed?.Status.ContainerStatus?.ExitCode === 137 && containerOf(failed)) || [];
-  });
-  return [...ofTasks, ...containers.filter(({ container }) => exitCode(container) === 137).map(({ id }) => id)];
+  return { services, containers, stacks, nodes, instances, problems, context };
 }

@@ -1,8 +1,9 @@
-// Containers that are not tasks: those of Compose projects, and single ones.
-import type { Container } from "../api/types";
+// Containers that are not tasks: those of Compose projects, and single ones. Without a quorum, tasks too.
+import type { Container, Problem } from "../api/types";
 import { capitalize, shortImage } from "./format";
 import type { Health } from "./health";
-import { STACK_LABEL } from "./services";
+import { healthOf } from "./health";
+import { type Context, STACK_LABEL } from "./services";
 
 export const TASK_LABEL = "com.docker.swarm.task.id";
 export const PROJECT_LABEL = "com.docker.compose.project";
@@ -15,6 +16,8 @@ export interface ContainerView {
   stack: string;
   image: string;
   container: Container;
+  isTask: boolean;
+  startedAt?: number;
   running: number;
   desired: number;
   health: Health;
@@ -26,34 +29,46 @@ export function splitName(name: string, ownNode: string): { node: string; name: 
   return second === undefined ? { node: ownNode, name: first } : { node: first, name: second };
 }
 
-export const exitCode = ({ Status }: Container) => Number(/\((\d+)\)/.exec(Status)?.[1] ?? 0);
-
-export function containerHealth(state: string, code: number, unhealthy: boolean, oomKilled: boolean): Health {
-  if (state === "running") {
-    return unhealthy
-      ? { tone: "bad", label: "Unhealthy", reason: "its health check fails" }
-      : { tone: "ok", label: "Running" };
-  }
-  if (oomKilled) return { tone: "bad", label: "Out of memory", reason: "killed for lack of memory" };
-  if (state === "restarting") return { tone: "bad", label: "Crash loop", reason: `exited with code ${code}` };
-  if (state === "dead") return { tone: "warn", label: "Dead", reason: "it could not be removed" };
-  // 130, 137 and 143 are what Ctrl-C and `docker stop` leave.
-  if (state === "exited" && ![0, 130, 137, 143].includes(code)) {
-    return { tone: "warn", label: "Failed", reason: `exited with code ${code}` };
-  }
-  return { tone: "idle", label: state === "exited" ? "Stopped" : capitalize(state) };
+export function containerHealth(state: string, [problem]: Problem[]): Health {
+  if (problem) return healthOf(problem);
+  if (state === "running") return { tone: "ok", label: "Running" };
+  return { tone: state === "restarting" ? "busy" : "idle", label: state === "exited" ? "Stopped" : capitalize(state) };
 }
 
-export function buildContainer(container: Container, ownNode: string, oomKilled: ReadonlySet<string>): ContainerView {
-  const { Id, Names, State, Status, Labels } = container;
-  const health = containerHealth(State, exitCode(container), Status.includes("(unhealthy)"), oomKilled.has(Id));
+const SECONDS: Record<string, number> = {
+  second: 1,
+  minute: 60,
+  hour: 3600,
+  day: 86400,
+  week: 7 * 86400,
+  month: 30 * 86400,
+  year: 365 * 86400,
+};
+const startTimes = new WeakMap<Container, number>();
+
+/** Docker's list has the uptime only as rounded text, which was true when the entry arrived. */
+function startTime(container: Container, now: number): number | undefined {
+  const [, amount = "1", unit = ""] = /^Up (?:(\d+)|.* an?) ([a-z]+?)s?\b/.exec(container.Status) ?? [];
+  const seconds = SECONDS[unit];
+  if (seconds && !startTimes.has(container)) startTimes.set(container, now - Number(amount) * seconds * 1000);
+  return startTimes.get(container);
+}
+
+export function buildContainer(container: Container, ownNode: string, context: Context): ContainerView {
+  const { Id, Names, State, Labels } = container;
+  const health = containerHealth(State, context.problemsOf(Id));
+  const { node, name } = splitName(Names[0] ?? Id, ownNode);
+  const task = Labels?.[TASK_LABEL];
   return {
     kind: "container",
     id: Id,
-    ...splitName(Names[0] ?? Id, ownNode),
+    node,
+    name: task ? name.replace(`.${task}`, "") : name,
     stack: Labels?.[STACK_LABEL] ?? Labels?.[PROJECT_LABEL] ?? "",
     image: shortImage(container.Image),
     container,
+    isTask: !!task,
+    startedAt: startTime(container, context.now),
     running: State === "running" ? 1 : 0,
     desired: health.tone === "idle" ? 0 : 1,
     health,

@@ -1,4 +1,5 @@
 // The difference between two specs, field by field.
+import { stringifyExact } from "../api/json";
 
 export interface Difference {
   field: string;
@@ -18,11 +19,14 @@ function flatten(value: unknown, path: string, into: Map<string, string>) {
       into.set(`${path}.${name}`, rest.join("="));
     }
   } else if (Array.isArray(value) && value.every((item) => typeof item !== "object")) {
-    if (value.length > 0) into.set(path, JSON.stringify(value));
+    if (value.length > 0) into.set(path, stringifyExact(value));
   } else if (typeof value === "object") {
     for (const [key, item] of Object.entries(value)) flatten(item, path ? `${path}.${key}` : key, into);
   } else if (typeof value === "number" && NANOSECONDS.test(path)) into.set(path, `${value / 1e9}s`);
-  else into.set(path, String(value));
+  else {
+    const json = stringifyExact(value);
+    into.set(path, json.startsWith('"') ? String(value) : json);
+  }
 }
 
 export function diffSpecs(before: unknown, after: unknown): Difference[] {

@@ -50,7 +50,16 @@ export const shortId = (id: string) => id.replace(/^sha256:/, "").slice(0, 12);
 
 export const withoutDigest = (image: string) => image.replace(/@.*$/, "");
 
-export const shortImage = (image: string) => (image.startsWith("sha256:") ? shortId(image) : withoutDigest(image));
+/**
+ * An image's name and version. A digest or id is added where no tag tells versions apart. `builtAs` is the name of an
+ * image that is given by its id.
+ */
+export function shortImage(image: string, builtAs = ""): string {
+  const [name = "", digest] = image.startsWith("sha256:") ? [withoutDigest(builtAs), image] : image.split("@");
+  if (!name || name.startsWith("sha256:")) return shortId(image);
+  const hasVersion = image.startsWith(name) && /:(?!latest$)[^/]+$/.test(name);
+  return !digest || hasVersion ? name : `${name.replace(/:latest$/, "")}@${shortId(digest).slice(0, 7)}`;
+}
 
 export const capitalize = (text: string) => text.charAt(0).toUpperCase() + text.slice(1);
 

@@ -1,4 +1,5 @@
 // The one vocabulary of states that services, containers, nodes and stacks share.
+import type { Problem } from "../api/types";
 import { compareNames } from "./text";
 
 export type Tone = "bad" | "warn" | "busy" | "ok" | "idle";
@@ -12,6 +13,13 @@ export interface Health {
 }
 
 const ORDER: Record<Tone, number> = { bad: 0, warn: 1, busy: 2, ok: 3, idle: 4 };
+
+export const healthOf = ({ Severity, Title, Reason, Since }: Problem): Health => ({
+  tone: Severity === "error" ? "bad" : "warn",
+  label: Title,
+  reason: Reason,
+  since: Date.parse(Since ?? "") || undefined,
+});
 
 export const isTrouble = ({ tone }: Health) => tone === "bad" || tone === "warn";
 

@@ -1,10 +1,11 @@
-// Images, volumes, networks, secrets and configs as rows of one table, each with what uses it.
-import type { Container, Image, Network, ServiceSpec, StoredFile, Volume } from "../api/types";
+// Images, volumes, networks, secrets and configs as rows of one table, each with what uses it. The daemon decides which
+// images, volumes and networks are unused.
+import type { Container, Image, Network, ServiceSpec, StoredFile, UnusedList, Volume } from "../api/types";
 import { splitName } from "./containers";
 import { shortId, withoutDigest } from "./format";
 import { to } from "./routes";
 import type { ServiceView } from "./services";
-import { shoal } from "./text";
+import { commandLine, shoal } from "./text";
 
 export interface User {
   name: string;
@@ -20,10 +21,10 @@ export interface Resource {
   size?: number;
   created: number;
   users: User[];
-  /** Part of the engine, so never unused. */
-  builtIn?: boolean;
-  /** The paths to DELETE, in order. Absent if the serving node cannot remove it. */
-  removal?: string[];
+  /** The path to DELETE. Only an unused resource has one. */
+  removal?: string;
+  /** The address of its files. */
+  files?: string;
   command: string;
 }
 
@@ -31,6 +32,8 @@ export interface Usage {
   ownNode: string;
   /** Maps `image:NODE/ID`, `volume:NODE/NAME`, `network:ID` and the like to their users. */
   users: Map<string, Map<string, User>>;
+  /** The daemon's list for the kind that is shown, by id. */
+  unused?: Map<string, UnusedList["Items"]>;
 }
 
 const withTag = (image: string) => (/:[^/]*$/.test(image) ? image : `${image}:latest`);
@@ -41,8 +44,6 @@ function references({ Name, TaskTemplate, Networks: legacy }: ServiceSpec): stri
   return [
     `tag:${withTag(withoutDigest(container?.Image ?? ""))}`,
     ...volumes.map(({ Source }) => `volume:${Source?.replace(/\{\{\s*\.Service\.Name\s*\}\}/g, Name)}`),
-    // The generated names of its anonymous volumes.
-    `volume:${Name}.{{slot}}.{{path}}-{{hash}}`,
     ...[...(Networks ?? []), ...(legacy ?? [])].map(({ Target }) => `network:${Target}`),
     ...(container?.Secrets ?? []).map(({ SecretName }) => `secret:${SecretName}`),
     ...(container?.Configs ?? []).map(({ ConfigName }) => `config:${ConfigName}`),
@@ -77,10 +78,16 @@ const usersOf = ({ users }: Usage, ...keys: string[]) => [
   ...new Map(keys.flatMap((key) => [...(users.get(key) ?? [])])).values(),
 ];
 
+/** `node` is empty for an object of the whole cluster. */
+function removalOf({ unused, ownNode }: Usage, kind: string, id: string, node: string): string | undefined {
+  const item = unused?.get(id)?.find(({ Node }) => !node || (Node || ownNode) === node);
+  const query = item?.Node && item.Node !== ownNode ? `?node=${encodeURIComponent(item.Node)}` : "";
+  return item && `/shoal/unused/${kind}/${encodeURIComponent(id)}${query}`;
+}
+
 export function imageRows(images: Image[], usage: Usage): Resource[] {
   return images.map(({ Id, RepoTags, Created, Size, Node: node = usage.ownNode }) => {
     const tags = (RepoTags ?? []).filter((tag) => tag !== "<none>:<none>");
-    // An image with several tags is removed tag by tag, which needs no force.
     const names = tags.length > 0 ? tags : [shortId(Id)];
     return {
       key: `${node}/${Id}`,
@@ -89,38 +96,22 @@ export function imageRows(images: Image[], usage: Usage): Resource[] {
       detail: shortId(Id),
       size: Size,
       created: Created * 1000,
-      users: usersOf(usage, `image:${node}/${Id}`, ...tags.map((tag) => `tag:${tag}`)),
-      removal: node === usage.ownNode ? names.map((name) => `/images/${name}`) : undefined,
-      command: shoal("image", "rm", ...names),
+      users: usersOf(usage, `image:${node}/${Id}`, ...[Id, ...tags].map((tag) => `tag:${tag}`)),
+      removal: removalOf(usage, "images", Id, node),
+      command: shoal("image", "rm", ...names) + (node === usage.ownNode ? "" : ` # on ${commandLine([node])}`),
     };
   });
-}
-
-/** Whether a template such as `data-{{.Task.Slot}}` may expand to `text`. */
-function mayExpandTo(template: string, text: string): boolean {
-  const [first = "", ...parts] = template.split(/\{\{[^{}]*\}\}/);
-  const last = parts.pop() ?? "";
-  let at = first.length;
-  for (const part of parts) {
-    const found = text.indexOf(part, at);
-    if (found < 0) return false;
-    at = found + part.length;
-  }
-  return text.startsWith(first) && text.slice(at).endsWith(last);
 }
 
 /** `measured` has the serving node's volumes with their sizes. */
 export function volumeRows(volumes: Volume[], measured: Volume[], usage: Usage): Resource[] {
   const sizes = new Map(measured.map(({ Name, UsageData }) => [`${usage.ownNode}/${Name}`, UsageData?.Size ?? -1]));
-  // No later task uses a volume that is named after one task.
-  const templates = [...usage.users.keys()].filter((key) => key.includes("{{") && !/\.Task\.(ID|Name)/.test(key));
   return volumes.map(({ Name, Driver, CreatedAt }) => {
     const { node, name } = splitName(Name, usage.ownNode);
     const key = `${node}/${name}`;
     const size = sizes.get(key) ?? -1;
     // A plugin's volume may be the same on every node.
     const mounted = Driver === "local" ? `volume:${key}` : `mounted:${name}`;
-    const expansions = templates.filter((template) => mayExpandTo(template, `volume:${name}`));
     return {
       key,
       name,
@@ -128,25 +119,30 @@ export function volumeRows(volumes: Volume[], measured: Volume[], usage: Usage):
       detail: Driver,
       size: size < 0 ? undefined : size,
       created: Date.parse(CreatedAt ?? ""),
-      users: usersOf(usage, mounted, `volume:${name}`, ...expansions),
-      removal: [`/volumes/${Name.split("/").map(encodeURIComponent).join("/")}`],
+      users: usersOf(usage, mounted, `volume:${name}`),
+      removal: removalOf(usage, "volumes", name, node),
+      files: to.files({ volume: name, node: node === usage.ownNode ? "" : node }),
       command: shoal("volume", "rm", Name),
     };
   });
 }
 
 export function networkRows(networks: Network[], usage: Usage): Resource[] {
-  return networks.map(({ Id, Name, Driver, Scope, Created, Ingress, ConfigOnly, IPAM }) => ({
-    key: Id,
-    name: Name,
-    node: Scope === "swarm" ? "" : usage.ownNode,
-    detail: [Driver, ...(IPAM?.Config ?? []).flatMap(({ Subnet }) => Subnet ?? [])].join(" "),
-    created: Date.parse(Created),
-    users: usersOf(usage, `network:${Id}`, `network:${Name}`, `network:${usage.ownNode}/${Name}`),
-    builtIn: Ingress || ConfigOnly || ["bridge", "host", "none", "docker_gwbridge"].includes(Name),
-    removal: [`/networks/${Id}`],
-    command: shoal("network", "rm", Name),
-  }));
+  return networks.map(({ Id, Name, Driver, Scope, Created, IPAM }) => {
+    const node = Scope === "swarm" ? "" : usage.ownNode;
+    const users = usersOf(usage, `network:${Id}`, `network:${Name}`, `network:${usage.ownNode}/${Name}`);
+    return {
+      key: Id,
+      name: Name,
+      node,
+      detail: [Driver, ...(IPAM?.Config ?? []).flatMap(({ Subnet }) => Subnet ?? [])].join(" "),
+      created: Date.parse(Created),
+      users,
+      // Docker's prune also deletes a network that a stopped container or a rollback needs.
+      removal: users.length > 0 ? undefined : removalOf(usage, "networks", Id, node),
+      command: shoal("network", "rm", Name),
+    };
+  });
 }
 
 export function fileRows(kind: "secret" | "config", files: StoredFile[], usage: Usage): Resource[] {
@@ -158,9 +154,9 @@ export function fileRows(kind: "secret" | "config", files: StoredFile[], usage: 
     size: Spec.Data ? Math.floor((Spec.Data.replace(/=+$/, "").length * 3) / 4) : undefined,
     created: Date.parse(CreatedAt),
     users: usersOf(usage, `${kind}:${Spec.Name}`),
-    removal: [`/${kind}s/${ID}`],
+    removal: usage.users.has(`${kind}:${Spec.Name}`) ? undefined : `/${kind}s/${ID}`,
     command: shoal(kind, "rm", Spec.Name),
   }));
 }
 
-export const isUnused = ({ users, builtIn }: Resource) => users.length === 0 && !builtIn;
+export const isUnused = ({ removal }: Resource) => removal !== undefined;

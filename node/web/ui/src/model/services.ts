@@ -1,16 +1,11 @@
-// A service's slots and its health, derived from its tasks.
-import type { Service, Task, TaskSpec } from "../api/types";
-import { bytes, capitalize, count, shortImage } from "./format";
-import { compareTones, groupBy, type Health, isTrouble } from "./health";
+// A service's slots and its progress, derived from its tasks. The daemon decides whether it has a problem.
+import type { Problem, Service, Task, TaskSpec } from "../api/types";
+import { capitalize, shortImage } from "./format";
+import { groupBy, type Health, healthOf } from "./health";
 
 export const STACK_LABEL = "com.docker.stack.namespace";
 
-/** Failures count toward a crash loop for this long. */
-const RECENT_MS = 10 * 60_000;
-/** A task that has run this long has recovered. */
-const STABLE_MS = 60_000;
-const REPLACEMENT_MS = 5000;
-const SLOW_START_MS = 3 * 60_000;
+const IMAGE_LABEL = "com.docker.stack.image";
 const ROLLBACK_NOTICE_MS = 60 * 60_000;
 
 export interface Slot {
@@ -43,7 +38,8 @@ export interface ServiceView {
 
 export interface Context {
   now: number;
-  oomKilled: ReadonlySet<string>;
+  /** The problems of a node, service or container, the worst first. */
+  problemsOf(id: string): Problem[];
   nodeName(id: string | undefined): string;
   isDown(nodeId: string | undefined): boolean;
 }
@@ -56,46 +52,26 @@ export const hasEnded = (task: Task) =>
   hasFailed(task) || ["complete", "shutdown", "orphaned", "remove"].includes(task.Status.State);
 
 export function taskHealth(task: Task, context: Context): Health {
-  const { State: state, Err: error, ContainerStatus: container } = task.Status;
+  const { State: state, Err: error } = task.Status;
   const since = changedAt(task);
-  if (context.oomKilled.has(container?.ContainerID ?? "")) {
-    const limit = task.Spec.Resources?.Limits?.MemoryBytes;
-    const reason = limit
-      ? `killed at its memory limit of ${bytes(limit)}`
-      : "killed because the node ran out of memory";
-    return { tone: "bad", label: "Out of memory", reason, since };
-  }
-  if (hasFailed(task)) {
-    const reason = error?.replace(/^task: non-zero exit \((\d+)\)/, "exited with code $1");
-    return { tone: "bad", label: capitalize(state), reason, since };
-  }
+  if (hasFailed(task)) return { tone: "bad", label: capitalize(state), reason: error, since };
   if (hasEnded(task)) return { tone: "idle", label: state === "complete" ? "Completed" : "Stopped", since };
   if (context.isDown(task.NodeID)) return { tone: "warn", label: "Lost", reason: "its node is down", since };
   if (!isWanted(task)) return { tone: "idle", label: "Stopping", since };
   if (state === "running") return { tone: "ok", label: "Running", since };
   if (error) return { tone: "warn", label: "Pending", reason: error, since };
   if (task.DesiredState === "ready") return { tone: "busy", label: "Waiting", reason: "starts next", since };
-  if (context.now - since > SLOW_START_MS) {
-    return { tone: "warn", label: "Slow to start", reason: `still ${state}`, since };
-  }
+
   return { tone: "busy", label: "Starting", reason: state === "starting" ? undefined : state, since };
 }
 
+/** A replica whose last task has failed shows its service's problem, unless it has run since before that. */
 function slotHealth(task: Task, tasks: Task[], context: Context): Health {
   const own = taskHealth(task, context);
-  const recovered = own.tone === "ok" && context.now - changedAt(task) > STABLE_MS;
-  if (recovered || tasks.length === 1 || task.Status.State === "complete" || own.label === "Pending") return own;
-  // Failures of another version say nothing about this one.
-  const failures = tasks.filter(
-    (other) => hasFailed(other) && context.now - changedAt(other) < RECENT_MS && sameVersion(other.Spec, task.Spec),
-  );
-  const [last] = failures;
-  // A failed task is the newest one for a moment, until its replacement is known.
-  if (!last || (!isWanted(task) && context.now - changedAt(task) > REPLACEMENT_MS)) return own;
-  const causes = failures.map((failure) => taskHealth(failure, context));
-  const cause = causes.find(({ label }) => label === "Out of memory") ?? taskHealth(last, context);
-  if (failures.length === 1) return own.tone === "ok" ? own : { ...cause, tone: "warn", label: "Restarting" };
-  return { ...cause, since: changedAt(last), label: cause.label === "Failed" ? "Crash loop" : cause.label };
+  const problem = context.problemsOf(task.ServiceID).find(({ ID }) => ID.endsWith("/tasks"));
+  if (!problem || own.tone === "warn" || own.tone === "idle" || !tasks.slice(0, 2).some(hasFailed)) return own;
+  const shared = healthOf(problem);
+  return own.tone === "ok" && changedAt(task) < (shared.since ?? Infinity) ? own : shared;
 }
 
 function buildSlots(service: Service, all: Task[], context: Context): Slot[] {
@@ -118,41 +94,20 @@ function buildSlots(service: Service, all: Task[], context: Context): Slot[] {
   return slots.sort((a, b) => (a.task.Slot ?? 0) - (b.task.Slot ?? 0) || (a.name < b.name ? -1 : 1));
 }
 
-function serviceHealth(view: Omit<ServiceView, "health">, now: number): Health {
-  const { State: update, Message: message, StartedAt, CompletedAt } = view.service.UpdateStatus ?? {};
+function serviceHealth(view: Omit<ServiceView, "health">, { now, problemsOf }: Context): Health {
+  const [problem] = problemsOf(view.id);
+  if (problem) return healthOf(problem);
+  if (view.service.Stopped) return { tone: "idle", label: "Stopped" };
+  const { State: update, Message: message, StartedAt, CompletedAt, Held } = view.service.UpdateStatus ?? {};
   const since = Date.parse(CompletedAt ?? StartedAt ?? "") || undefined;
-  const troubled = view.slots.filter((slot) => isTrouble(slot.health));
-  const [worstSlot] = troubled.sort((a, b) => compareTones(a.health.tone, b.health.tone));
-  const worst = worstSlot?.health;
-
-  if (update === "paused" || update === "rollback_paused") {
-    const label = update === "paused" ? "Update paused" : "Rollback paused";
-    return {
-      tone: "bad",
-      label,
-      reason: worst?.reason ? `replica ${worstSlot?.name}: ${worst.reason}` : message,
-      since,
-    };
-  }
-  if (worst) {
-    const share = view.slots.length > 1 ? `${troubled.length} of ${count(view.slots.length, "replica")}: ` : "";
-    const tone = view.running === 0 && worst.label !== "Restarting" ? "bad" : worst.tone;
-    return { ...worst, tone, reason: share + (worst.reason ?? worst.label.toLowerCase()) };
-  }
   const labels = view.service.Spec.Labels;
-  if (labels?.["shoal.cron"] && view.mode === "job" && view.slots.every(({ task }) => hasEnded(task))) {
-    // A run has no slots after a timeout, or while it waits for a dependency.
-    const run = view.service.JobStatus?.JobIteration.Index ?? 0;
-    if (run > 0 && !view.slots.length) {
-      if (view.tasks.some((task) => task.JobIteration?.Index === run)) {
-        return { tone: "warn", label: "Stopped", reason: "its last run did not complete" };
-      }
-      if (labels["shoal.depends-on"]) return { tone: "busy", label: "Waiting" };
-    }
-    return { tone: "idle", label: "Scheduled", reason: labels["shoal.cron"] };
-  }
-  if (labels?.["shoal.depends-on"] && (view.mode === "job" ? !view.slots.length : message?.startsWith("waiting"))) {
+  const run = view.service.JobStatus?.JobIteration.Index ?? 0;
+  const isDue = view.mode === "job" && (run > 0 || !labels?.["shoal.cron"]);
+  if (Held || (isDue && labels?.["shoal.depends-on"] && view.slots.length === 0)) {
     return { tone: "busy", label: "Waiting", reason: message, since };
+  }
+  if (labels?.["shoal.cron"] && view.mode === "job" && view.slots.every(({ task }) => hasEnded(task))) {
+    return { tone: "idle", label: "Scheduled", reason: labels["shoal.cron"] };
   }
   if (update === "updating") return { tone: "busy", label: "Updating", since };
   if (update === "rollback_started") return { tone: "busy", label: "Rolling back", reason: message, since };
@@ -171,8 +126,15 @@ function serviceHealth(view: Omit<ServiceView, "health">, now: number): Health {
   return { tone: "ok", label: "Running" };
 }
 
+/** The image of a service or of one of its tasks. A stack runs a built image by its id, and has its name in a label. */
+export function imageName({ Spec, PreviousSpec }: Service, task = Spec.TaskTemplate): string {
+  const image = task.ContainerSpec?.Image ?? "";
+  const deployed = [Spec, PreviousSpec].find((spec) => spec?.TaskTemplate.ContainerSpec?.Image === image);
+  return shortImage(image, deployed?.Labels?.[IMAGE_LABEL]);
+}
+
 export function buildService(service: Service, tasks: Task[], context: Context): ServiceView {
-  const { Name, Labels, Mode, TaskTemplate } = service.Spec;
+  const { Name, Labels, Mode } = service.Spec;
   const mode = Mode.ReplicatedJob || Mode.GlobalJob ? "job" : Mode.Global ? "global" : "replicated";
   const slots = buildSlots(service, tasks, context);
   const view: Omit<ServiceView, "health"> = {
@@ -180,23 +142,21 @@ export function buildService(service: Service, tasks: Task[], context: Context):
     id: service.ID,
     name: Name,
     stack: Labels?.[STACK_LABEL] ?? "",
-    image: shortImage(TaskTemplate.ContainerSpec?.Image ?? ""),
+    image: imageName(service),
     mode,
     service,
     tasks,
     slots,
     running: slots.filter((slot) => (mode === "job" ? slot.task.Status.State === "complete" : slot.running)).length,
-    desired: Mode.Replicated?.Replicas ?? Mode.ReplicatedJob?.TotalCompletions ?? slots.length,
+    desired: service.Stopped ? 0 : (Mode.Replicated?.Replicas ?? Mode.ReplicatedJob?.TotalCompletions ?? slots.length),
   };
-  return { ...view, health: serviceHealth(view, context.now) };
+  return { ...view, health: serviceHealth(view, context) };
 }
 
 /** Whether a view still holds: it has the same tasks, and no state that changes with time alone. */
 export function isUnchanged(view: ServiceView, tasks: Task[]): boolean {
-  const isSteady = ({ label }: Health) => label === "Running" || label === "Pending";
   return (
-    isSteady(view.health) &&
-    view.slots.every(({ health }) => isSteady(health)) &&
+    view.health.label !== "Rolled back" &&
     view.tasks.length === tasks.length &&
     view.tasks.every((task, index) => task === tasks[index])
   );

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
 import { test } from "node:test";
+import { parseExact } from "../api/json";
 import { allows } from "./access";
 import { diffSpecs } from "./diff";
 import { bytes, cpuPercent, nameList } from "./format";
+import { indentJson, maskEnvironment } from "./jsonText";
 import { href, parseRoute } from "./routes";
 import { commandLine, compareNames, matcher, rank, shoal, visible } from "./text";
 
@@ -59,4 +61,17 @@ test("a difference names each changed field, and marks environment values", () =
 test("names sort by their numbers, whatever their case", () => {
   const sorted = ["api", "Web", "web.2", "web.10", "web.12a", "web.100", "web1", "web1a", "web9", "web10"];
   assert.deepEqual([...sorted].reverse().sort(compareNames), sorted);
+});
+
+test("a difference keeps the digits of large numbers", () => {
+  const [change] = diffSpecs(parseExact('{"Hard":9223372036854775806}'), parseExact('{"Hard":9223372036854775807}'));
+  assert.equal(change?.after, "9223372036854775807");
+});
+
+test("indented JSON keeps its values, and can mask the environment", () => {
+  const value = { Env: ['A=b="]\n', "C"], a: [{}, [], { 'k:",': null }], Cmd: ["x=y"] };
+  const text = indentJson(JSON.stringify(value));
+  assert.equal(text, JSON.stringify(value, null, 2));
+  assert.deepEqual(JSON.parse(maskEnvironment(text)), { ...value, Env: ["A=••••••", "C"] });
+  assert.equal(indentJson("[1234567890123456789, 1.10]"), "[\n  1234567890123456789,\n  1.10\n]");
 });

@@ -1,18 +1,19 @@
 // One container: its health checks, usage, processes, mounts, addresses and environment.
 import { useState } from "preact/hooks";
-import { type ContainerRef, containerActions } from "../actions/container";
+import { containerActions } from "../actions/container";
 import type { ContainerDetails, EngineEvent, MountPoint } from "../api/types";
-import { Ago, Button, Callout, Empty, Facts, Link, LinkButton, Status, Text, usePaged } from "../components/basics";
+import { Ago, Button, Empty, Facts, Link, LinkButton, Status, Text, usePaged } from "../components/basics";
 import { Charts } from "../components/Charts";
 import { NodeLink, Ports } from "../components/cells";
 import { ActionButtons } from "../components/Dialog";
+import { LabelCard, Problems } from "../components/details";
 import { Card, type Crumb, Loaded, NotFound, Page } from "../components/layout";
 import { type Column, Table } from "../components/Table";
 import { containerHealth, PROJECT_LABEL, TASK_LABEL } from "../model/containers";
-import { capitalize, shortId, shortImage } from "../model/format";
-import { isTrouble } from "../model/health";
+import { shortId, shortImage } from "../model/format";
 import { href, to } from "../model/routes";
 import { STACK_LABEL } from "../model/services";
+import type { ContainerRef } from "../model/subjects";
 import { commandLine } from "../model/text";
 import { cluster } from "../state/cluster";
 import { useHistory, useQuery } from "../state/query";
@@ -118,7 +119,7 @@ function Details({ details, node }: Props & { node: string }) {
   );
   const mono = (text = "") => text && <Text class="mono lines">{text}</Text>;
   return (
-    <Card title="Details">
+    <Card title="Details" actions={<a href={to.inspect("container", shortId(Id))}>Inspect</a>}>
       <Facts
         facts={[
           ["Node", node && <NodeLink key="" name={node} />],
@@ -129,10 +130,12 @@ function Details({ details, node }: Props & { node: string }) {
             "Exited",
             !State.Running && Date.parse(State.FinishedAt) > 0 && (
               <span key="">
-                with code {State.ExitCode}, <Ago time={Date.parse(State.FinishedAt)} />
+                with code {State.ExitCode}
+                {State.OOMKilled && " (out of memory)"}, <Ago time={Date.parse(State.FinishedAt)} />
               </span>
             ),
           ],
+          ["Error", State.Error],
           ["Restart policy", HostConfig?.RestartPolicy?.Name],
           ["Restarts", RestartCount > 0 && String(RestartCount)],
           ["ID", mono(shortId(Id))],
@@ -162,6 +165,7 @@ function Panels({ details, node }: Props & { node: string }) {
           <Environment details={details} />
         </div>
       </div>
+      <LabelCard title="Labels" labels={details.Config.Labels} />
       {State.Status === "running" && <Processes id={Id} />}
     </>
   );
@@ -174,13 +178,15 @@ function ContainerPage({ details, terminal }: Props & { terminal: boolean }) {
   const instance = instances.find(({ containerId }) => containerId === id);
   const service = labels["com.docker.swarm.service.name"];
   const container: ContainerRef = {
+    kind: "container",
     id,
     name: instance?.name ?? details.Name.replace(/^\//, ""),
     node: instance?.node ?? context.nodeName(labels["com.docker.swarm.node.id"]),
-    running: State.Running,
+    state: State.Status,
+    labels,
     isTask: TASK_LABEL in labels,
   };
-  const health = containerHealth(State.Status, State.ExitCode, State.Health?.Status === "unhealthy", State.OOMKilled);
+  const health = containerHealth(State.Status, context.problemsOf(id));
   const stack = labels[STACK_LABEL] ?? labels[PROJECT_LABEL];
   const crumbs = [
     ...(stack || service ? stackCrumbs(stack) : CRUMBS),
@@ -189,7 +195,7 @@ function ContainerPage({ details, terminal }: Props & { terminal: boolean }) {
 
   const subtitle = (
     <>
-      <Text class="mono">{shortImage(Config.Image)}</Text>
+      <Text class="mono">{instance?.task ? instance.image : shortImage(Config.Image)}</Text>
       {instance && <Ports workload={instance.workload} />}
     </>
   );
@@ -203,16 +209,17 @@ function ContainerPage({ details, terminal }: Props & { terminal: boolean }) {
       <LinkButton href={to.logs({ container: shortId(id) })} icon="logs">
         Logs
       </LinkButton>
+      {can("administer") && (
+        <LinkButton href={to.files({ container: shortId(id) })} icon="folder">
+          Files
+        </LinkButton>
+      )}
       <ActionButtons actions={containerActions(container).filter(({ icon }) => !terminal || icon !== "terminal")} />
     </>
   );
   return (
     <Page title={container.name} crumbs={crumbs} health={health} subtitle={subtitle} actions={actions}>
-      {isTrouble(health) && (
-        <Callout tone={health.tone} title={`${health.label}.`}>
-          <Text>{capitalize(State.Error || health.reason || "")}</Text>
-        </Callout>
-      )}
+      <Problems of={id} />
       {!terminal ? (
         <Panels details={details} node={container.node} />
       ) : can("exec") ? (

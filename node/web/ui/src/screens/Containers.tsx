@@ -1,50 +1,82 @@
 // Every node's containers in one list: the replicas of services, and all others.
 import { useMemo } from "preact/hooks";
 import type { History } from "../api/types";
-import { Empty, Link, Loading, Status, Text } from "../components/basics";
-import { instanceLink, NodeLink, Trend } from "../components/cells";
+import { Empty, Link, Loading, Status } from "../components/basics";
+import { ImageName, instanceLink, NodeLink, Ports, Trend } from "../components/cells";
 import { Filter, Page, Select, Toggle } from "../components/layout";
-import { type Column, LongTable } from "../components/Table";
+import { SelectableTable } from "../components/Selection";
+import type { Column } from "../components/Table";
 import type { Instance } from "../model/cluster";
-import { shortImage } from "../model/format";
+import { duration } from "../model/format";
 import { isTrouble } from "../model/health";
-import { type Usage, usageBy } from "../model/history";
+import { latest, type Usage, usageBy } from "../model/history";
+import { portLinks } from "../model/ports";
+import { containersOf } from "../model/subjects";
 import { matcher } from "../model/text";
+import { now } from "../state/clock";
 import { cluster, inSwarm, settled } from "../state/cluster";
 import { useRecentHistory } from "../state/query";
 import { param } from "../state/router";
 
-const imageOf = ({ task, workload }: Instance) => shortImage(task?.Spec.ContainerSpec?.Image ?? workload.image);
+function Uptime({ since }: { since?: number }) {
+  return since ? <span class="muted">{duration(now.value - since)}</span> : null;
+}
+
+const firstPort = ({ workload }: Instance) =>
+  Number.parseInt(portLinks(workload, () => "")[0]?.label ?? "", 10) || undefined;
 
 function columnsWith(usage: Map<string, Usage>, showNode?: boolean): Column<Instance>[] {
   const usageOf = ({ containerId = "" }: Instance) => usage.get(containerId);
   const node: Column<Instance> = {
     title: "Node",
-    width: "140px",
+    width: "92px",
+    sortBy: (row) => row.node,
     class: "md",
     cell: (row) => <NodeLink name={row.node} />,
   };
   return [
     {
       title: "Name",
+      sortBy: (row) => row.name,
       cell: (row) => (
         <Link href={instanceLink(row)} row>
           {row.name}
         </Link>
       ),
     },
-    { title: "Status", width: "150px", cell: ({ health }) => <Status health={health} /> },
+    {
+      title: "Status",
+      width: "146px",
+      sortBy: (row) => row.health.label,
+      cell: ({ health }) => <Status health={health} />,
+    },
     ...(showNode ? [node] : []),
-    { title: "Image", class: "md", cell: (row) => <Text class="mono muted">{imageOf(row)}</Text> },
+    { title: "Image", class: "md", sortBy: (row) => row.image, cell: (row) => <ImageName image={row.image} /> },
+    {
+      title: "Ports",
+      width: "104px",
+      class: "md",
+      sortBy: firstPort,
+      cell: (row) => <Ports workload={row.workload} node={row.node} limit={1} />,
+    },
+    {
+      title: "Uptime",
+      width: "80px",
+      class: "lg right",
+      sortBy: ({ startedAt }) => startedAt && -startedAt,
+      cell: (row) => <Uptime since={row.startedAt} />,
+    },
     {
       title: "CPU",
-      width: "130px",
+      width: "104px",
+      sortBy: (row) => latest(usageOf(row)?.cpu),
       class: "lg right",
       cell: (row) => <Trend metric="cpu" samples={usageOf(row)?.cpu} />,
     },
     {
       title: "Memory",
-      width: "156px",
+      width: "130px",
+      sortBy: (row) => latest(usageOf(row)?.memory),
       class: "lg right",
       cell: (row) => <Trend metric="memory" samples={usageOf(row)?.memory} />,
     },
@@ -70,7 +102,16 @@ export function InstanceTable({ instances, history, showNode }: Props) {
     ...instances.filter(({ health }) => isTrouble(health)),
     ...instances.filter(({ health }) => !isTrouble(health)),
   ];
-  return <LongTable label="Containers" columns={columns} rows={rows} keyOf={({ key }) => key} />;
+  return (
+    <SelectableTable
+      label="Containers"
+      columns={columns}
+      rows={rows}
+      keyOf={({ key }) => key}
+      nameOf={({ name }) => name}
+      subjectsOf={containersOf}
+    />
+  );
 }
 
 export function Containers() {
@@ -81,9 +122,7 @@ export function Containers() {
     (one) =>
       (!node || one.node === node) &&
       (!onlyTrouble || isTrouble(one.health)) &&
-      matches(
-        `${one.name} ${one.node} ${one.workload.image} ${one.health.label} ${one.containerId?.slice(0, 12) ?? ""}`,
-      ),
+      matches(`${one.name} ${one.node} ${one.image} ${one.health.label} ${one.containerId?.slice(0, 12) ?? ""}`),
   );
   const filters = (
     <>

@@ -1,14 +1,16 @@
 // The log of a stack, a service or a container; without one in the address, a list to choose from.
-import { Empty, Link, Loading, Status, Text } from "../components/basics";
+import { useRef } from "preact/hooks";
+import { Callout, Empty, Link, Loading, Status, Text } from "../components/basics";
 import { type Crumb, Filter, NotFound, Page } from "../components/layout";
 import { type Column, LongTable } from "../components/Table";
 import type { Target } from "../logs/tail";
 import { linkTo, type Workload } from "../model/cluster";
+import { buildContainer, type ContainerView } from "../model/containers";
 import { capitalize, shortId } from "../model/format";
 import type { Health } from "../model/health";
 import { href, to } from "../model/routes";
 import { matcher, shoal } from "../model/text";
-import { cluster, settled } from "../state/cluster";
+import { cluster, containers, missingFromList, quorumLost, settled } from "../state/cluster";
 import { param } from "../state/router";
 import { LogView } from "./logs/LogView";
 
@@ -19,18 +21,31 @@ interface Source {
   targets: Target[];
 }
 
-const targetOf = ({ kind, id, name, running }: Workload): Target => ({
-  kind,
-  id,
-  name,
-  live: kind === "service" || running > 0,
-});
+/** A service's log needs a quorum. Without one, its containers on this node stand in for it. */
+function targetsOf({ kind, id, name, running }: Workload): Target[] {
+  if (kind === "container" || !quorumLost.value) return [{ kind, id, name, live: kind === "service" || running > 0 }];
+  return [...(containers.items.value?.values() ?? [])]
+    .filter(({ Labels }) => Labels?.["com.docker.swarm.service.id"] === id)
+    .flatMap((container) => targetsOf(buildContainer(container, "", cluster.value.context)));
+}
+
+/** Finds the container that has taken the name of a removed one, as after `docker compose up`. */
+function useSuccessor(id: string): { gone?: ContainerView; successor?: ContainerView } {
+  const seen = useRef<ContainerView | undefined>(undefined);
+  const all = cluster.value.containers.filter(({ isTask }) => !isTask);
+  const listed = all.find((one) => one.id.startsWith(id));
+  // The first name counts, because a container may be renamed to make way for its successor.
+  if (!seen.current?.id.startsWith(id)) seen.current = listed;
+  const gone = seen.current;
+  if (!id || listed || !gone || quorumLost.value || missingFromList.value.includes(gone.node)) return {};
+  return { gone, successor: all.find(({ name, node }) => name === gone.name && node === gone.node) };
+}
 
 function findSource(kind: string, name: string): Source | undefined {
   const { stacks, services, instances } = cluster.value;
   if (kind === "stack") {
     const stack = stacks.find((one) => one.name === name);
-    return stack && { name, link: to.stack(name), targets: stack.workloads.map(targetOf) };
+    return stack && { name, link: to.stack(name), targets: stack.workloads.flatMap(targetsOf) };
   }
   if (kind === "service") {
     const service = services.find((one) => one.name === name);
@@ -39,7 +54,7 @@ function findSource(kind: string, name: string): Source | undefined {
         name,
         link: linkTo(service),
         command: shoal("service", "logs", "-f", name),
-        targets: [targetOf(service)],
+        targets: targetsOf(service),
       }
     );
   }
@@ -109,9 +124,10 @@ function Chooser() {
 
 export function Logs() {
   const kind = ["stack", "service", "container"].find(param);
+  const { gone, successor } = useSuccessor(param("container"));
   if (!kind) return <Chooser />;
   const crumbs: Crumb[] = [["Logs", href(["logs"])]];
-  const source = findSource(kind, param(kind));
+  const source = findSource(kind, successor?.id ?? param(kind));
   if (!source) return <NotFound kind={kind} name={param(kind)} crumbs={crumbs} />;
   const about = (
     <>
@@ -122,8 +138,23 @@ export function Logs() {
     </>
   );
   return (
-    <Page title={source.name} crumbs={crumbs} actions={about}>
-      <LogView key={`${kind}/${param(kind)}`} name={source.name} targets={source.targets} />
+    <Page title={gone?.name ?? source.name} crumbs={crumbs} actions={about}>
+      {successor ? (
+        <Callout tone="idle" title="This container was recreated.">
+          The log continues with the new one.
+        </Callout>
+      ) : (
+        gone && (
+          <Callout tone="warn" title="This container was removed.">
+            The log continues if another one takes its name.
+          </Callout>
+        )
+      )}
+      <LogView
+        key={`${kind}/${param(kind)}/${kind !== "container" && quorumLost.value}`}
+        name={source.name}
+        targets={source.targets}
+      />
     </Page>
   );
 }

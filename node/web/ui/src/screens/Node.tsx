@@ -3,18 +3,30 @@ import { useState } from "preact/hooks";
 import { nodeActions, RemoveLabel } from "../actions/node";
 import { withQuery } from "../api/http";
 import type { Container, History } from "../api/types";
-import { Ago, Button, Callout, Command, Empty, Facts, Meter, Status, Text, usePaged } from "../components/basics";
+import {
+  Ago,
+  Button,
+  Callout,
+  Command,
+  Empty,
+  Facts,
+  LinkButton,
+  Meter,
+  Status,
+  Text,
+  usePaged,
+} from "../components/basics";
 import { Charts } from "../components/Charts";
 import { ActionButtons } from "../components/Dialog";
+import { Problems } from "../components/details";
 import { Card, type Crumb, Loaded, NotFound, Page } from "../components/layout";
 import { type Column, Table } from "../components/Table";
-import { nodeWarnings } from "../model/attention";
 import type { NodeView } from "../model/cluster";
-import { bytes, capitalize, count, cpus, duration } from "../model/format";
-import { isTrouble, sum } from "../model/health";
+import { bytes, count, cpus, duration } from "../model/format";
+import { sum } from "../model/health";
 import { latest, total } from "../model/history";
 import { type OpenPort, openPorts } from "../model/ports";
-import { href } from "../model/routes";
+import { href, to } from "../model/routes";
 import { hasEnded } from "../model/services";
 import { visible } from "../model/text";
 import { now } from "../state/clock";
@@ -23,7 +35,7 @@ import { openDialog } from "../state/overlays";
 import { useHistory, useQuery } from "../state/query";
 import { can } from "../state/session";
 import { InstanceTable } from "./Containers";
-import { DiskMeter } from "./Nodes";
+import { HostMeters } from "./Nodes";
 
 type Props = { view: NodeView };
 
@@ -40,8 +52,11 @@ function Capacity({ view, history }: Props & { history?: History }) {
     </Meter>
   );
   return (
-    <Card title="Capacity" note="as used by containers">
+    <Card title="Capacity">
       <div class="meters wide">
+        <h3>Whole host</h3>
+        <HostMeters view={view} />
+        <h3>Containers</h3>
         {view.node && meter("CPU reserved", sum(reservations, ({ NanoCPUs }) => NanoCPUs) / 1e9, view.cpus, cpus)}
         {meter("CPU used", used("CPU"), view.cpus, cpus)}
         {view.node &&
@@ -52,7 +67,6 @@ function Capacity({ view, history }: Props & { history?: History }) {
             bytes,
           )}
         {meter("Memory used", used("Memory"), view.memory, bytes)}
-        <DiskMeter view={view} />
       </div>
     </Card>
   );
@@ -192,20 +206,24 @@ function NodePage({ view }: Props) {
   const history = useHistory(
     isUp && { node: view.node ? view.name : "self", points: view.instances.length > 100 ? 60 : 360 },
   );
-  const warnings = [view.health, ...nodeWarnings(view, now.value)].filter(isTrouble);
   return (
     <Page
       title={view.name}
       crumbs={CRUMBS}
       health={view.health}
       subtitle={<Text>{[view.role, view.address].filter(Boolean).join(" · ")}</Text>}
-      actions={<ActionButtons actions={nodeActions(view)} />}
+      actions={
+        <>
+          {view.node && (
+            <LinkButton href={to.inspect("node", view.id)} icon="code">
+              Inspect
+            </LinkButton>
+          )}
+          <ActionButtons actions={nodeActions(view)} />
+        </>
+      }
     >
-      {warnings.map(({ tone, label, reason = "" }) => (
-        <Callout key={label + reason} tone={tone} title={`${label}.`}>
-          <Text>{capitalize(reason)}</Text>
-        </Callout>
-      ))}
+      <Problems of={view.id} />
       <div class="columns even">
         <Capacity view={view} history={history.data} />
         <Details view={view} />

@@ -1,32 +1,37 @@
 // All nodes, as tiles with a square for each task.
-import { useMemo } from "preact/hooks";
-import type { History } from "../api/types";
 import { Empty, Link, Loading, Meter, Status, Text, usePaged } from "../components/basics";
 import { Squares } from "../components/cells";
 import { Filter, Page } from "../components/layout";
 import type { NodeView } from "../model/cluster";
 import { bytes, count, cpus } from "../model/format";
-import { latest, type Usage, usageBy } from "../model/history";
 import { to } from "../model/routes";
 import { matcher } from "../model/text";
 import { cluster, settled } from "../state/cluster";
-import { useRecentHistory } from "../state/query";
 import { param } from "../state/router";
 
-export function DiskMeter({ view: { status } }: { view: NodeView }) {
+/** The use of the whole host, by containers and all other programs. */
+export function HostMeters({ view: { status } }: { view: NodeView }) {
+  const usage = status?.Usage;
   return (
-    <Meter
-      label="Disk"
-      value={status && status.DiskTotalBytes - status.DiskFreeBytes}
-      max={status?.DiskTotalBytes ?? 0}
-    >
-      {bytes(status?.DiskFreeBytes ?? 0)} free
-    </Meter>
+    <>
+      <Meter label="CPU" value={usage?.CPU} max={usage?.CPUs ?? 0}>
+        {usage?.CPU.toFixed(2)} <span class="muted">of {cpus(usage?.CPUs ?? 0)}</span>
+      </Meter>
+      <Meter label="Memory" value={usage?.MemoryUsedBytes} max={usage?.MemoryTotalBytes ?? 0}>
+        {bytes(usage?.MemoryUsedBytes ?? 0)} <span class="muted">of {bytes(usage?.MemoryTotalBytes ?? 0)}</span>
+      </Meter>
+      <Meter
+        label="Disk"
+        value={status && status.DiskTotalBytes - status.DiskFreeBytes}
+        max={status?.DiskTotalBytes ?? 0}
+      >
+        {bytes(status?.DiskFreeBytes ?? 0)} free
+      </Meter>
+    </>
   );
 }
 
-function Tile({ view, usage }: { view: NodeView; usage?: Usage }) {
-  const [cpu, memory] = [latest(usage?.cpu), latest(usage?.memory)];
+function Tile({ view }: { view: NodeView }) {
   const active = view.instances.filter(({ health }) => health.tone !== "idle");
   return (
     <li class={`tile ${view.health.tone}`}>
@@ -43,24 +48,17 @@ function Tile({ view, usage }: { view: NodeView; usage?: Usage }) {
       </p>
       <Squares instances={active} />
       <div class="meters">
-        <Meter label="CPU" value={cpu} max={view.cpus}>
-          {cpu?.toFixed(2)} <span class="muted">of {cpus(view.cpus)}</span>
-        </Meter>
-        <Meter label="Memory" value={memory} max={view.memory}>
-          {bytes(memory ?? 0)} <span class="muted">of {bytes(view.memory)}</span>
-        </Meter>
-        <DiskMeter view={view} />
+        <HostMeters view={view} />
       </div>
     </li>
   );
 }
 
-export function NodeTiles({ nodes, history }: { nodes: NodeView[]; history?: History }) {
-  const usage = useMemo(() => usageBy(history, ({ Node }) => Node), [history]);
+export function NodeTiles({ nodes }: { nodes: NodeView[] }) {
   return (
     <ul class="tiles">
       {nodes.map((view) => (
-        <Tile key={view.id} view={view} usage={view.health.tone === "bad" ? undefined : usage.get(view.name)} />
+        <Tile key={view.id} view={view} />
       ))}
     </ul>
   );
@@ -72,7 +70,6 @@ function searchText({ name, role, address, health, node }: NodeView): string {
 }
 
 export function Nodes() {
-  const history = useRecentHistory().data;
   const matches = matcher(param("q"));
   const found = cluster.value.nodes.filter((node) => matches(searchText(node)));
   const [shown, more] = usePaged(found, 48);
@@ -82,7 +79,7 @@ export function Nodes() {
       {!settled.value ? (
         <Loading />
       ) : found.length > 0 ? (
-        <NodeTiles nodes={shown} history={history} />
+        <NodeTiles nodes={shown} />
       ) : (
         <Empty icon="search" title="No node matches" />
       )}

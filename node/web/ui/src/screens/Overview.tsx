@@ -1,29 +1,33 @@
 // The first screen: the cluster's health in a sentence, what needs attention, and where everything runs.
 import { useMemo } from "preact/hooks";
-import type { History } from "../api/types";
+import type { History, Problem } from "../api/types";
 import { Ago, Command, Empty, Loading, Sparkline, Status, Text, usePaged } from "../components/basics";
 import { Replicas } from "../components/cells";
 import { Icon, ToneIcon } from "../components/Icon";
 import { Card, isUnavailable, useTitle } from "../components/layout";
-import { type Problem, summarize } from "../model/attention";
+import { problemLink, summarize } from "../model/attention";
 import { linkTo } from "../model/cluster";
-import { isCondition } from "../model/conditions";
 import { bytes, capitalize, count, cpuPercent, rate } from "../model/format";
-import { type Health, isTrouble, sum } from "../model/health";
+import { type Health, healthOf, sum } from "../model/health";
 import { latest, type Metric, span, total } from "../model/history";
 import { href, to } from "../model/routes";
 import { isCurrent, type ServiceView } from "../model/services";
-import { cluster, inSwarm, problems, quorumLost, settled } from "../state/cluster";
+import { cluster, inSwarm, quorumLost, settled } from "../state/cluster";
+import { problemReport, problems } from "../state/problems";
 import { useRecentHistory } from "../state/query";
 import { NodeTiles } from "./Nodes";
 
 const STACKS_SHOWN = 8;
 const NODES_SHOWN = 12;
+const UNCHECKED_SHOWN = 3;
+
+const isKnown = () => settled.value && problemReport.value !== undefined;
+const isIncomplete = () => isUnavailable() || !!problemReport.value?.Unchecked.length;
 
 function headline(): Health {
   if (quorumLost.value) return { tone: "bad", label: "The cluster has no leader." };
-  if (!settled.value) return { tone: "busy", label: "Loading…" };
-  if (problems.value.length === 0 && isUnavailable()) return { tone: "warn", label: "Part of the state is unknown." };
+  if (!isKnown()) return { tone: "busy", label: "Loading…" };
+  if (problems.value.length === 0 && isIncomplete()) return { tone: "warn", label: "Part of the state is unknown." };
   return summarize(cluster.value, problems.value);
 }
 
@@ -38,7 +42,7 @@ function Vitals({ history }: { history?: History }) {
     ];
   }, [history]);
   return (
-    <dl class="vitals lg">
+    <dl class="vitals lg" title="Used by all containers together">
       {vitals.map(({ title, samples, format, floor }) => {
         const value = latest(samples);
         return (
@@ -61,7 +65,7 @@ function Headline({ history }: { history?: History }) {
   const { stacks, nodes, services } = cluster.value;
   const { tone, label } = headline();
   const ready = nodes.filter(
-    ({ node, health }) => node?.Status.State === "ready" && (!isTrouble(health) || isCondition(node, health)),
+    ({ node }) => node?.Status.State === "ready" && node.ManagerStatus?.Reachability !== "unreachable",
   );
   const facts = [
     inSwarm.value ? `${ready.length} of ${count(nodes.length, "node")} up` : "A single host",
@@ -89,17 +93,20 @@ function Headline({ history }: { history?: History }) {
   );
 }
 
-function ProblemRow({ problem: { kind, name, link, health } }: { problem: Problem }) {
+function ProblemRow({ problem }: { problem: Problem }) {
+  const [health, link] = [healthOf(problem), problemLink(problem)];
+  // Other problems have their hint on their object's screen.
+  const reason = [problem.Reason, problem.Detail, !link && problem.Hint].filter(Boolean).join(" · ");
   return (
     <li>
-      <a class={`problem ${health.tone}`} href={link} data-row>
+      <a class={`problem ${health.tone}`} href={link} tabIndex={0} data-row>
         <ToneIcon tone={health.tone} />
         <span class="problem-title">
-          <Text class="strong">{name}</Text> <span class="problem-label">{health.label}</span>
+          <Text class="strong">{problem.Name}</Text> <span class="problem-label">{health.label}</span>
         </span>
-        <Text class="problem-reason">{capitalize(health.reason ?? `this ${kind} needs attention`)}</Text>
+        <Text class="problem-reason">{capitalize(reason)}</Text>
         <Ago time={health.since} />
-        <Icon name="next" />
+        {link && <Icon name="next" />}
       </a>
     </li>
   );
@@ -110,15 +117,15 @@ function Attention() {
   const isEmpty = cluster.value.stacks.length === 0;
   return (
     <Card title="Needs attention">
-      {!settled.value ? (
+      {!isKnown() ? (
         <Loading />
       ) : shown.length > 0 ? (
         <ul class="rows">
           {shown.map((problem) => (
-            <ProblemRow key={problem.link + (problem.kind === "node" ? problem.health.reason : "")} problem={problem} />
+            <ProblemRow key={problem.ID} problem={problem} />
           ))}
         </ul>
-      ) : isUnavailable() ? (
+      ) : isIncomplete() ? (
         <Empty icon="warn" title="Unknown until the cluster responds" />
       ) : isEmpty ? (
         <Empty icon="stack" title="Deploy something, and it appears here at once">
@@ -130,6 +137,11 @@ function Attention() {
         </Empty>
       )}
       {more}
+      {problemReport.value?.Unchecked.slice(0, UNCHECKED_SHOWN).map(({ Source, Reason }) => (
+        <p key={Source} class="footnote">
+          <Text>{`Not checked: ${Reason}`}</Text>
+        </p>
+      ))}
     </Card>
   );
 }
@@ -198,7 +210,7 @@ export function Overview() {
           <h2>Nodes</h2>
           {nodes.length > NODES_SHOWN && <a href={href(["nodes"])}>All {nodes.length} nodes</a>}
         </header>
-        {settled.value && <NodeTiles nodes={nodes.slice(0, NODES_SHOWN)} history={history} />}
+        {settled.value && <NodeTiles nodes={nodes.slice(0, NODES_SHOWN)} />}
       </section>
     </>
   );

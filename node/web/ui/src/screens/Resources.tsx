@@ -2,15 +2,17 @@
 import { useMemo } from "preact/hooks";
 import { RemoveUnused } from "../actions/resources";
 import { withQuery } from "../api/http";
-import type { Container, Volume } from "../api/types";
+import type { Container, UnusedList, Volume } from "../api/types";
 import { Ago, Button, Empty, Link, Text } from "../components/basics";
-import { NodeLink } from "../components/cells";
+import { ImageName, NodeLink } from "../components/cells";
+import { Icon } from "../components/Icon";
 import { Filter, isUnavailable, Loaded, Page, Toggle } from "../components/layout";
 import { type Column, LongTable } from "../components/Table";
 import { bytes, count } from "../model/format";
+import { groupBy } from "../model/health";
 import { findUsage, isUnused, type Resource } from "../model/resources";
 import { href } from "../model/routes";
-import { compareNames, matcher } from "../model/text";
+import { compareNames, matcher, visible } from "../model/text";
 import { cluster, info, inSwarm, settled } from "../state/cluster";
 import { openDialog } from "../state/overlays";
 import { useQuery } from "../state/query";
@@ -20,9 +22,17 @@ import { availableKinds, KINDS, type Kind, reachableNodes, toRows, useResourceLi
 
 const USERS_SHOWN = 2;
 
-function UsedBy({ resource: { users, builtIn }, known }: { resource: Resource; known: boolean }) {
+function UsedBy({ resource, known }: { resource: Resource; known: boolean }) {
+  const { users } = resource;
+  if (known && isUnused(resource)) return <span class="tag">unused</span>;
   if (users.length === 0)
-    return builtIn ? <span class="muted">built in</span> : known && <span class="tag">unused</span>;
+    return (
+      known && (
+        <span class="muted" title="Built in, or needed by the cluster">
+          kept
+        </span>
+      )
+    );
   return (
     <span class="users" title={users.map(({ name }) => name).join(", ")}>
       {users.slice(0, USERS_SHOWN).map(({ name, link }) => (
@@ -39,15 +49,17 @@ function columns(kind: Kind, known: boolean): Column<Resource>[] {
   const all: (Column<Resource> | false)[] = [
     {
       title: "Name",
+      sortBy: ({ name }) => name,
       cell: ({ name }) => (
         <span data-row tabIndex={-1}>
-          <Text class="strong">{name}</Text>
+          {kind === "images" && !name.includes(",") ? <ImageName image={name} /> : <Text class="strong">{name}</Text>}
         </span>
       ),
     },
     { title: "Used by", cell: (resource) => <UsedBy resource={resource} known={known} /> },
     inSwarm.value && {
       title: "Node",
+      sortBy: ({ node }) => node,
       width: "100px",
       cell: ({ node }) => (node ? <NodeLink name={node} /> : <span class="muted">cluster</span>),
     },
@@ -60,11 +72,29 @@ function columns(kind: Kind, known: boolean): Column<Resource>[] {
     kind !== "networks" &&
       kind !== "secrets" && {
         title: "Size",
+        sortBy: ({ size }) => size,
         width: "96px",
         class: "md right",
         cell: ({ size }) => (size === undefined ? "–" : bytes(size)),
       },
-    { title: "Created", width: "130px", class: "md right", cell: ({ created }) => <Ago time={created} /> },
+    {
+      title: "Created",
+      sortBy: ({ created }) => created || undefined,
+      width: "130px",
+      class: "md right",
+      cell: ({ created }) => <Ago time={created} />,
+    },
+    kind === "volumes" &&
+      can("administer") && {
+        title: "Files",
+        width: "60px",
+        class: "right",
+        cell: ({ name, files }) => (
+          <a class="button quiet" href={files} aria-label={visible(`Files of ${name}`)}>
+            <Icon name="folder" />
+          </a>
+        ),
+      },
   ];
   return all.filter((column) => column !== false);
 }
@@ -87,15 +117,26 @@ export function Resources({ kind: requested }: { kind?: string }) {
   );
   const sizes = useQuery<{ Volumes: Volume[] | null }>(kind === "volumes" && can("survey") && "/system/df?type=volume");
 
+  const verdict = useQuery<UnusedList>(
+    needsContainers && can("survey") && withQuery(`/shoal/unused/${kind}`, { node: reachableNodes()?.[0] }),
+    {
+      on: ({ Type, Action }) =>
+        `${Type}s` === kind || Type === "service" || Action === "create" || Action === "destroy",
+    },
+  );
   const { services } = cluster.value;
   const all = useMemo(() => {
     const usage = findUsage(containers.data ?? [], services, info.value?.Name ?? "");
+    usage.unused = groupBy(verdict.data?.Items ?? [], ({ ID }) => ID);
     const rows = list.data ? toRows(kind, list.data, usage, sizes.data?.Volumes ?? []) : [];
     return rows.sort((a, b) => compareNames(a.name, b.name) || compareNames(a.node, b.node));
-  }, [list.data, containers.data, sizes.data, services]);
+  }, [list.data, containers.data, sizes.data, verdict.data, services]);
 
   // Nothing counts as unused until every possible user is known.
-  const known = settled.value && !isUnavailable() && (!needsContainers || (!!containers.data && !containers.error));
+  const known =
+    settled.value &&
+    !isUnavailable() &&
+    (!needsContainers || [containers, verdict].every(({ data, error }) => data && !error));
   const matches = matcher(param("q"));
   const rows = all.filter(
     (row) =>
@@ -127,6 +168,11 @@ export function Resources({ kind: requested }: { kind?: string }) {
       <div class="card">
         {containers.error && (
           <Loaded query={containers} what="the containers that use these">
+            {() => null}
+          </Loaded>
+        )}
+        {verdict.error && (
+          <Loaded query={verdict} what={`the list of unused ${kind}`}>
             {() => null}
           </Loaded>
         )}

@@ -2,14 +2,14 @@
 import { useEffect, useState } from "preact/hooks";
 import { serviceActions } from "../actions/service";
 import type { Explanation, NodeVerdict, ResolvedImage } from "../api/types";
-import { Ago, Callout, Facts, LinkButton, Status, Text, usePaged } from "../components/basics";
+import { Ago, Facts, LinkButton, Status, Text, usePaged } from "../components/basics";
 import { Charts } from "../components/Charts";
 import { NodeLink, Ports } from "../components/cells";
 import { ActionButtons } from "../components/Dialog";
+import { LabelCard, Problems } from "../components/details";
 import { Card, Loaded, NotFound, Page } from "../components/layout";
 import { type Column, Table } from "../components/Table";
 import { bytes, capitalize, count, cpus, shortId } from "../model/format";
-import { isTrouble } from "../model/health";
 import { to } from "../model/routes";
 import { deployTimes, isRollingOut, type ServiceView } from "../model/services";
 import { cluster } from "../state/cluster";
@@ -77,7 +77,7 @@ function Details({ view: { service }, found }: { view: ServiceView; found?: Expl
     [NanoCPUs && cpus(NanoCPUs / 1e9), MemoryBytes && bytes(MemoryBytes)].filter(Boolean).join(", ");
   const mono = (lines: string[] = []) => lines.length > 0 && <Text class="mono lines">{lines.join("\n")}</Text>;
   return (
-    <Card title="Details">
+    <Card title="Details" actions={<a href={to.inspect("service", service.Spec.Name)}>Inspect</a>}>
       <Facts
         facts={[
           ["Image", mono(ContainerSpec && [ContainerSpec.Image])],
@@ -119,7 +119,9 @@ function ServicePage({ view }: { view: ServiceView }) {
     view.desired > 100 ? 30_000 : 10_000,
   );
   const limits = service.Spec.TaskTemplate.Resources?.Limits;
-  const isWaiting = view.slots.some((slot) => slot.health.label === "Pending") || health.label === "No node fits";
+  const isWaiting =
+    view.slots.some((slot) => slot.health.label === "Pending") ||
+    (view.mode === "global" && view.desired === 0 && !service.Stopped);
 
   const subtitle = (
     <>
@@ -142,11 +144,7 @@ function ServicePage({ view }: { view: ServiceView }) {
   );
   return (
     <Page title={name} crumbs={stackCrumbs(view.stack)} health={health} subtitle={subtitle} actions={actions}>
-      {isTrouble(health) && (
-        <Callout tone={health.tone} title={`${health.label}.`}>
-          <Text>{capitalize(health.reason ?? "")}</Text>
-        </Callout>
-      )}
+      <Problems of={id} />
       {explanation.data && <Orchestration view={view} found={explanation.data} />}
       {isRollingOut(view) && !explanation.data?.Held && <Rollout view={view} />}
       {isWaiting && <Placement query={explanation} />}
@@ -167,6 +165,10 @@ function ServicePage({ view }: { view: ServiceView }) {
             <p class="footnote">There is no previous version.</p>
           )}
         </Card>
+      </div>
+      <div class="columns even">
+        <LabelCard title="Labels" labels={service.Spec.Labels} />
+        <LabelCard title="Container labels" labels={service.Spec.TaskTemplate.ContainerSpec?.Labels} />
       </div>
       {!isWaiting && <Placement query={explanation} />}
     </Page>

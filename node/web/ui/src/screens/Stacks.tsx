@@ -1,17 +1,21 @@
 // Stacks and Compose projects, with their services and containers.
 import { useMemo } from "preact/hooks";
+import { stackActions } from "../actions/lifecycle";
 import type { History } from "../api/types";
-import { Command, Empty, Link, LinkButton, Loading, Status, Text } from "../components/basics";
+import { Command, Empty, Link, LinkButton, Loading, Status } from "../components/basics";
 import { Charts } from "../components/Charts";
-import { Ports, Replicas, Trend } from "../components/cells";
+import { ImageName, Ports, Replicas, Trend } from "../components/cells";
+import { ActionButtons } from "../components/Dialog";
 import { Icon } from "../components/Icon";
 import { type Crumb, Filter, isUnavailable, NotFound, Page, Toggle } from "../components/layout";
-import { type Column, LongTable } from "../components/Table";
+import { SelectableTable } from "../components/Selection";
+import type { Column } from "../components/Table";
 import { linkTo, type StackView, type Workload } from "../model/cluster";
 import { count } from "../model/format";
 import { isTrouble } from "../model/health";
 import { type Usage, usageBy } from "../model/history";
 import { href, to } from "../model/routes";
+import { subjectOf } from "../model/subjects";
 import { matcher, visible } from "../model/text";
 import { cluster, inSwarm, settled } from "../state/cluster";
 import { useHistory, useRecentHistory } from "../state/query";
@@ -75,17 +79,17 @@ function columnsWith(usage: Map<string, Usage>): Column<Row>[] {
       class: "right",
       cell: (row) => <Replicas running={row.running} desired={row.desired} />,
     },
-    { title: "Image", class: "md apart", cell: ofWorkload(({ image }) => <Text class="mono muted">{image}</Text>) },
-    { title: "Ports", width: "104px", class: "md", cell: ofWorkload((row) => <Ports workload={row} />) },
+    { title: "Image", class: "md apart", cell: ofWorkload(({ image }) => <ImageName image={image} />) },
+    { title: "Ports", width: "104px", class: "md", cell: ofWorkload((row) => <Ports workload={row} limit={1} />) },
     {
       title: "CPU",
-      width: "130px",
+      width: "104px",
       class: "lg right",
       cell: ofWorkload(({ id }) => <Trend metric="cpu" samples={usage.get(id)?.cpu} />),
     },
     {
       title: "Memory",
-      width: "156px",
+      width: "130px",
       class: "lg right",
       cell: ofWorkload(({ id }) => <Trend metric="memory" samples={usage.get(id)?.memory} />),
     },
@@ -102,14 +106,16 @@ function Workloads({ stacks, history, grouped }: { stacks: StackView[]; history?
       ({ name, image, health }) =>
         (!onlyTrouble || isTrouble(health)) && matches(`${stack.name} ${name} ${image} ${health.label}`),
     );
-    return grouped && found.length > 0 ? [stack, ...found] : found;
+    return grouped && found.length > 0 ? [{ ...stack, workloads: found }, ...found] : found;
   });
   if (rows.length === 0) return <Empty icon="search" title="Nothing matches" />;
   return (
-    <LongTable
+    <SelectableTable
       label="Services and containers"
       columns={columns}
       rows={rows}
+      nameOf={({ name }) => name || "those of no stack"}
+      subjectsOf={(row) => (isStack(row) ? row.workloads : [row]).map(subjectOf)}
       keyOf={(row) => (isStack(row) ? `stack/${row.name}` : row.id)}
       classOf={(row) => (isStack(row) ? "group" : grouped ? "member" : undefined)}
     />
@@ -157,6 +163,7 @@ export function Stack({ name }: { name: string }) {
       <LinkButton href={to.activity(name)} icon="activity">
         Activity
       </LinkButton>
+      <ActionButtons actions={stackActions(stack)} />
     </>
   );
   const subtitle = `${stack.type} · ${stack.running} of ${count(stack.desired, "container")} running`;

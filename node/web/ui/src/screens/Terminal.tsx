@@ -1,19 +1,15 @@
 // A shell in a container.
 import { useEffect, useRef, useState } from "preact/hooks";
-import { type ContainerRef, cliName } from "../actions/container";
+import { cliName } from "../actions/lifecycle";
 import { ApiError, get, request, withQuery } from "../api/http";
 import { openStream, type Stream } from "../api/socket";
 import { Button, Callout, Text } from "../components/basics";
 import { loadModule } from "../components/Charts";
 import type { Screen } from "../lazy/terminal";
+import type { ContainerRef } from "../model/subjects";
 import { shoal } from "../model/text";
 
 const SHELL = ["sh", "-c", "command -v bash >/dev/null && exec bash || exec sh"];
-
-const [CTRL_C, CTRL_D] = [3, 4];
-/** For the shell to return to its prompt after Ctrl-C. */
-const INTERRUPT_MS = 500;
-const EXIT_MS = 5000;
 
 let styles: Promise<unknown> | undefined;
 
@@ -58,7 +54,7 @@ function connect(containerId: string, element: HTMLElement, setState: (state: St
     const exec = `/exec/${(await created.json()).Id}`;
     if (!active) return;
     stream = openStream(
-      { Method: "POST", Path: `${exec}/start`, Body: { Tty: true, ConsoleSize: [h, w] }, Upgrade: true },
+      { Method: "POST", Path: `${exec}/start?hangUp=1`, Body: { Tty: true, ConsoleSize: [h, w] }, Upgrade: true },
       {
         opened() {
           // A resize fails only if the shell has ended, which the stream reports.
@@ -79,16 +75,9 @@ function connect(containerId: string, element: HTMLElement, setState: (state: St
 
   setState({ phase: "connecting" });
   start().catch((error) => end(ApiError.from(error).message, true));
-  // An exec outlives its stream, so the shell is told to exit. A page that is being closed cannot wait between keys.
-  const hangUp = () => stream?.send(Uint8Array.of(CTRL_C, CTRL_D));
-  addEventListener("pagehide", hangUp);
   return () => {
     active = false;
-    removeEventListener("pagehide", hangUp);
-    stream?.send(Uint8Array.of(CTRL_C));
-    setTimeout(() => stream?.send(Uint8Array.of(CTRL_D)), INTERRUPT_MS);
-    // Closing discards the input that is still on its way.
-    setTimeout(() => stream?.close(), EXIT_MS);
+    stream?.close();
     screen?.destroy();
   };
 }

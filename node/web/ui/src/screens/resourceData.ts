@@ -7,8 +7,14 @@ import { type Query, useQuery } from "../state/query";
 
 export const KINDS = {
   images: { title: "Images", noun: "Image", path: "/images/json", detail: "ID", removal: "administer" },
-  volumes: { title: "Volumes", noun: "Volume", path: "/volumes", detail: "Driver", removal: "deploy" },
-  networks: { title: "Networks", noun: "Network", path: "/networks", detail: "Driver and subnet", removal: "deploy" },
+  volumes: { title: "Volumes", noun: "Volume", path: "/volumes", detail: "Driver", removal: "administer" },
+  networks: {
+    title: "Networks",
+    noun: "Network",
+    path: "/networks",
+    detail: "Driver and subnet",
+    removal: "administer",
+  },
   secrets: { title: "Secrets", noun: "Secret", path: "/secrets", detail: "ID", removal: "deploy" },
   configs: { title: "Configs", noun: "Config", path: "/configs", detail: "ID", removal: "deploy" },
 } as const;

@@ -1,24 +1,15 @@
 // The cluster as the page knows it: lists that are loaded once and kept current by the event stream.
-import { computed, effect, signal } from "@preact/signals";
+import { computed, signal } from "@preact/signals";
 import { ApiError, get, missingNodes, request, withQuery } from "../api/http";
-import { jsonLines } from "../api/json";
+import { jsonLines, parseExact } from "../api/json";
 import type { Preloaded } from "../api/login";
 import { backoffMs, connect, openStream } from "../api/socket";
-import type {
-  ClusterStatus,
-  Container,
-  ContainerDetails,
-  EngineEvent,
-  Info,
-  Service,
-  SwarmNode,
-  Task,
-} from "../api/types";
-import { findProblems, hasLostQuorum } from "../model/attention";
-import { buildCluster, type Cluster, killedContainers } from "../model/cluster";
+import type { ClusterStatus, Container, EngineEvent, Info, Service, SwarmNode, Task } from "../api/types";
+import { buildCluster, type Cluster } from "../model/cluster";
 import { TASK_LABEL } from "../model/containers";
 import { everyVisible, now, serverTime, setServerTime } from "./clock";
 import { type Changes, LiveList, sleep } from "./list";
+import { expectProblemChanges, pollProblems, problemReport, problems } from "./problems";
 import { session } from "./session";
 
 const STATUS_INTERVAL_MS = 20_000;
@@ -29,7 +20,6 @@ const LOCAL_EVENTS_MS = 10_000;
 /** An election or a node's return shows in the status a moment after its event. */
 const SETTLE_MS = 3000;
 const SUBSCRIBE_WAIT_MS = 500;
-const OOM_CHECKS_AT_ONCE = 4;
 
 const EVENT_TYPES = ["container", "service", "task", "node", "image", "volume", "network", "secret", "config"];
 /** Leaves out the exec events that every health check causes. */
@@ -45,21 +35,24 @@ export const status = signal<ClusterStatus | undefined>(undefined);
 export const offlineSince = signal<number | undefined>(undefined);
 /** Nodes whose containers the list lacks. */
 export const missingFromList = signal<string[]>([]);
-const oomKilled = signal<ReadonlySet<string>>(new Set());
 
 /** The filter for every node's objects. A single host refuses it. */
 export const allNodes = () => (inSwarm.value ? ["all"] : undefined);
 
 function swarmList<T extends { ID: string }>(path: string) {
-  const read = async (changes?: Changes) =>
-    inSwarm.value ? get<T[]>(withQuery(path, { filters: changes && { id: changes.map(([id]) => id) } })) : [];
+  const read = async (changes?: Changes) => {
+    if (!inSwarm.value) return [];
+    const response = await request("GET", withQuery(path, { filters: changes && { id: changes.map(([id]) => id) } }));
+    return parseExact<T[]>(await response.text());
+  };
   return new LiveList<T>((item) => item.ID, read);
 }
 
-/** Reads the containers that are no tasks. Those of tasks are described by the list of tasks. */
+/** Reads the containers that are no tasks. Those of tasks are described by the list of tasks, which needs a quorum. */
 async function readContainers(changes?: Changes): Promise<Container[]> {
+  const isTask = quorumLost.value ? undefined : ["false"];
   const path = (node?: string[]) =>
-    withQuery("/containers/json", { all: 1, filters: { "is-task": ["false"], id: changes?.map(([id]) => id), node } });
+    withQuery("/containers/json", { all: 1, filters: { "is-task": isTask, id: changes?.map(([id]) => id), node } });
   if (!inSwarm.value || quorumLost.value) return get(path());
   const response = await request(
     "GET",
@@ -75,7 +68,11 @@ export const nodes = swarmList<SwarmNode>("/nodes");
 export const containers = new LiveList<Container>((container) => container.Id, readContainers);
 export const lists = { services, tasks, nodes, containers };
 
-export const quorumLost = computed((): boolean => hasLostQuorum(status.value, services.failure.value?.error.message));
+export const quorumLost = computed((): boolean => {
+  const managers = status.value?.Nodes?.flatMap(({ Manager }) => Manager ?? []) ?? [];
+  const isReported = problems.value.some(({ Code }) => Code === "no-quorum");
+  return isReported || (managers.length > 0 && !managers.some(({ HasQuorum }) => HasQuorum));
+});
 
 /** Whether the lists that every screen needs have arrived or failed. */
 export const settled = computed(
@@ -96,18 +93,13 @@ export const cluster = computed(() => {
       nodes: nodes.items.value?.values() ?? [],
       containers: containers.items.value?.values() ?? [],
       status: status.value,
-      oomKilled: oomKilled.value,
+      problems: problems.value,
       now: now.value,
     },
     previous,
   );
   return previous;
 });
-
-export const problems = computed(() =>
-  // That the quorum was at risk is out of date once it is lost.
-  findProblems(cluster.value, now.value).filter(({ kind }) => kind !== "cluster" || !quorumLost.value),
-);
 
 type Listener = (event?: EngineEvent) => void;
 const listeners = new Set<Listener>();
@@ -156,12 +148,14 @@ function readStatusSoon() {
 
 function handle(event: EngineEvent) {
   const { ID: id, Attributes: attributes } = event.Actor;
+  expectProblemChanges();
   if (event.Type === "service") services.refresh(id);
   else if (event.Type === "task") {
     tasks.refresh(id);
     // A service gets its ports and addresses with its tasks, and has no event for that.
     if (event.Action === "create" && attributes?.["service.id"]) services.refresh(attributes["service.id"]);
-  } else if (event.Type === "container" && !attributes?.[TASK_LABEL]) containers.refresh(id, attributes?.["node.id"]);
+  } else if (event.Type === "container" && (quorumLost.value || !attributes?.[TASK_LABEL]))
+    containers.refresh(id, attributes?.["node.id"]);
   else if (event.Type === "node") {
     nodes.refresh(id);
     readStatusSoon();
@@ -183,14 +177,17 @@ function followEvents(path: string, opened: () => void, limitMs?: number): Promi
 }
 
 function loadLists() {
+  expectProblemChanges();
   for (const list of Object.values(lists)) list.reload();
   for (const listener of listeners) listener();
 }
 
 /** Shows what came with the login. It predates the subscription to events, so `startSync` reads it again. */
-export function seed([ownInfo, allServices, allTasks, allSwarmNodes, allContainers, ownContainers]: Preloaded) {
+export function seed(preloaded: Preloaded) {
+  const [ownInfo, allServices, allTasks, allSwarmNodes, allContainers, ownContainers, report] = preloaded;
   if (!ownInfo) return;
   info.value = ownInfo;
+  problemReport.value = report ?? undefined;
   setServerTime(Date.parse(ownInfo.SystemTime));
   containers.seed(inSwarm.value ? allContainers : ownContainers);
   services.seed(inSwarm.value ? allServices : []);
@@ -219,29 +216,15 @@ async function synchronize(connected: () => void) {
   }
 }
 
-/** Exit code 137 means only SIGKILL. Whether the kernel sent it for lack of memory is in the container's details. */
-function watchForOomKills() {
-  const checked = new Set<string>();
-  let running = 0;
-  effect(() => {
-    for (const id of killedContainers(cluster.value)) {
-      if (checked.has(id) || running >= OOM_CHECKS_AT_ONCE) continue;
-      if (checked.size >= 10_000) checked.clear();
-      checked.add(id);
-      running++;
-      get<ContainerDetails>(`/containers/${id}/json`)
-        .then(({ State }) => {
-          if (State.OOMKilled) oomKilled.value = new Set([...oomKilled.value, id].slice(-1000));
-        })
-        .catch(() => {})
-        .finally(() => running--);
-    }
-  });
-}
-
 export async function startSync() {
   setTimeout(readStatus, FIRST_STATUS_DELAY_MS);
-  watchForOomKills();
+  const stopProblems = pollProblems();
+  // The quorum decides which containers are read.
+  let wasLost = quorumLost.value;
+  quorumLost.subscribe((isLost) => {
+    if (isLost !== wasLost) containers.reload();
+    wasLost = isLost;
+  });
   const stopPolling = everyVisible(STATUS_INTERVAL_MS, () => {
     void readStatus();
     for (const list of Object.values(lists))
@@ -265,5 +248,6 @@ export async function startSync() {
     }
   }
   stopPolling();
+  stopProblems();
   stopQuorumPolling();
 }

@@ -4,8 +4,13 @@ import { signal } from "@preact/signals";
 import { linkCode, type Preloaded } from "../api/login";
 import type { Identity } from "../api/types";
 import { allows, type Permission } from "../model/access";
+import { parseRoute } from "../model/routes";
+import { route } from "./router";
+import { onOffer, requestToken, shareToken } from "./tabs";
 
 const TOKEN_KEY = "shoal.token";
+/** The view that was open when a link was pasted into this tab. */
+const VIEW_KEY = "shoal.view";
 
 export type Session =
   | { state: "starting" }
@@ -26,7 +31,11 @@ async function authenticate(preloaded: (data: Preloaded) => void): Promise<Sessi
   const login = await window.pendingLogin;
   window.pendingLogin = undefined;
   // Not earlier, when it would compete with the requests for the browser's main process.
-  if (login) history.replaceState(null, "", "#/");
+  if (login) {
+    history.replaceState(null, "", sessionStorage.getItem(VIEW_KEY) ?? "#/");
+    sessionStorage.removeItem(VIEW_KEY);
+    route.value = parseRoute(location.hash);
+  }
   if (login?.ok) {
     sessionStorage.setItem(TOKEN_KEY, login.body.Token);
     if (login.body.Preloaded) preloaded(login.body.Preloaded);
@@ -35,6 +44,14 @@ async function authenticate(preloaded: (data: Preloaded) => void): Promise<Sessi
   // A tab that is signed in may open its used link again.
   if (login && !token())
     return { state: login.status > 0 && login.status < 500 ? "refused" : "unreachable", detail: login.message };
+  const own = await resume();
+  const offered = (own.state === "none" || own.state === "ended") && (await requestToken());
+  if (!offered) return own;
+  sessionStorage.setItem(TOKEN_KEY, offered);
+  return resume();
+}
+
+async function resume(): Promise<Session> {
   if (!token()) return { state: "none" };
   const response = await fetch("api/shoal/whoami", authorized());
   if (response.ok) return { state: "active", identity: await response.json() };
@@ -44,8 +61,20 @@ async function authenticate(preloaded: (data: Preloaded) => void): Promise<Sessi
 /** Calls `preloaded` if the login brings the first view's data. */
 export async function signIn(preloaded: (data: Preloaded) => void): Promise<boolean> {
   // A link that is pasted into an open tab changes only the fragment.
-  addEventListener("hashchange", () => linkCode() && location.reload());
+  addEventListener("hashchange", ({ oldURL }) => {
+    if (!linkCode()) return;
+    const { hash } = new URL(oldURL);
+    if (hash.startsWith("#/")) sessionStorage.setItem(VIEW_KEY, hash);
+    location.reload();
+  });
   session.value = await authenticate(preloaded).catch((): Session => ({ state: "unreachable" }));
+  onOffer((offered) => {
+    const { state } = session.value;
+    if ((state !== "none" && state !== "ended") || offered === token()) return;
+    sessionStorage.setItem(TOKEN_KEY, offered);
+    location.reload();
+  });
+  if (session.value.state === "active") shareToken(token);
   return session.value.state === "active";
 }
 

@@ -1,57 +1,32 @@
 // The merged log of some services and containers, with its filters.
-import { useEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useEffect, useMemo, useState } from "preact/hooks";
 import { Button, Callout, Empty, Loading, Text } from "../../components/basics";
-import { colour } from "../../components/Charts";
 import { Filter, Select, Toggle } from "../../components/layout";
-import { LINES_MAX } from "../../logs/buffer";
+import { LINES_MAX, merge } from "../../logs/buffer";
 import type { Line } from "../../logs/parse";
+import type { ScanOptions } from "../../logs/scan";
+import type { ScanReport } from "../../logs/scanWorker";
 import { Search } from "../../logs/search";
 import { TARGETS_MAX, Tail, type Target } from "../../logs/tail";
-import { count, shortId } from "../../model/format";
-import { compareNames } from "../../model/text";
-import { cluster, services, tasks } from "../../state/cluster";
-import { param } from "../../state/router";
-import { LogList, type Origin } from "./LogList";
+import { bytes, count, dateTime } from "../../model/format";
+import { serverTime } from "../../state/clock";
+import { openDialog } from "../../state/overlays";
+import { param, setParams } from "../../state/router";
+import { LogList } from "./LogList";
+import { type Origin, useOrigins } from "./origins";
+import { DownloadButton, GoToTime, useExcerpt } from "./wholeLog";
 
 const ERRORS_SHOWN = 2;
 
-function describe({ source, nodeId }: Line, targets: Target[]): Omit<Origin, "colour"> | undefined {
-  const { context, instances } = cluster.peek();
-  const task = tasks.items.peek()?.get(source);
-  const service = task && services.items.peek()?.get(task.ServiceID);
-  if (task && service) {
-    const node = context.nodeName(nodeId);
-    return { name: `${service.Spec.Name}.${task.Slot || node}`, node };
-  }
-  const name = targets.find(({ id }) => id === source)?.name;
-  return name
-    ? { name, node: instances.find(({ containerId }) => containerId?.startsWith(source))?.node ?? "" }
-    : undefined;
-}
+const EXCERPT_LINES = 5000;
 
-/** Names each line's task, and remembers the name after the task is gone. A replica keeps its colour. */
-function useOrigins(targets: Target[]) {
-  const { current: known } = useRef({ origins: new Map<string, Origin>(), colours: new Map<string, string>() });
-  const originOf = (line: Line): Origin => {
-    const cached = known.origins.get(line.source);
-    if (cached) return cached;
-    const found = describe(line, targets);
-    if (!found)
-      return { name: shortId(line.source), node: cluster.peek().context.nodeName(line.nodeId), colour: colour(7) };
-    const origin = { ...found, colour: known.colours.get(found.name) ?? colour(known.colours.size) };
-    known.colours.set(found.name, origin.colour);
-    known.origins.set(line.source, origin);
-    return origin;
-  };
-  const all = (key: "name" | "node") =>
-    [...new Set(Array.from(known.origins.values(), (origin) => origin[key]))].sort(compareNames);
-  return { originOf, all };
-}
-
-function download(name: string, text: string) {
-  const url = URL.createObjectURL(new Blob([text], { type: "text/plain" }));
-  Object.assign(document.createElement("a"), { href: url, download: `${name}.log` }).click();
-  setTimeout(() => URL.revokeObjectURL(url), 10_000);
+function describeScan({ done, bytes: read, matches, isCut, errors }: ScanReport, shown: number, from: number): string {
+  if (!done) return `Reading the log: ${bytes(read)} so far`;
+  if (from) return `${count(shown, "line")} from ${dateTime(from)}`;
+  const found = isCut
+    ? `The last ${shown.toLocaleString("en")} of ${count(matches, "matching line")}`
+    : count(shown, "matching line");
+  return `${found} in ${errors.size > 0 ? "a part of the" : "the whole"} log`;
 }
 
 export function LogView({ name, targets }: { name: string; targets: Target[] }) {
@@ -69,27 +44,65 @@ export function LogView({ name, targets }: { name: string; targets: Target[] }) 
   useEffect(() => void search.scan(held), [search, held]);
   useEffect(() => () => void search.scan([]), [search]);
 
-  const { originOf, all } = useOrigins(targets);
+  const { originOf, all, everySource } = useOrigins(targets);
+  const isChosen = (origin: Origin) => (!task || origin.name === task) && (!node || origin.node === node);
+  const from = Date.parse(param("from")) || 0;
+  const scanOptions = (output: ScanOptions["output"]): ScanOptions => ({
+    targets,
+    output,
+    pattern: search.pattern,
+    since: from ? Math.floor(from / 1000) : undefined,
+    sources: task || node ? new Set(everySource().flatMap(([id, origin]) => (isChosen(origin) ? id : []))) : undefined,
+  });
+  const fileOptions = () =>
+    scanOptions({ labels: new Map(everySource().map(([id, origin]) => [id, `${origin.name} ${origin.node}`])) });
+
+  const scanKey = (search.active || from > 0) && JSON.stringify([search.active && query, regex, task, node, from]);
+  const [extended, setExtended] = useState({ scanKey, limit: EXCERPT_LINES });
+  const limit = extended.scanKey === scanKey ? extended.limit : EXCERPT_LINES;
+  const scan = useExcerpt(scanKey, limit, () => scanOptions({ keep: from ? "first" : "last", limit }));
   const lines = useMemo(() => {
+    if (from) return scan?.lines ?? [];
     const { active } = search;
-    return held.filter((line) => {
-      const origin = originOf(line);
-      return (!task || origin.name === task) && (!node || origin.node === node) && (!active || search.marks(line));
-    });
-  }, [held, search, search.progress.value, search.error.value, task, node]);
+    const matching = held.filter((line) => isChosen(originOf(line)) && (!active || search.marks(line)));
+    if (!scan) return matching;
+    return merge(
+      scan.lines ?? [],
+      matching.filter(({ source, stamp }) => stamp > (scan.reached.get(source) ?? "")),
+    );
+  }, [held, scan, search, search.progress.value, search.error.value, task, node, from]);
 
   async function loadEarlier() {
     pause();
     await tail.loadEarlier();
     pause();
   }
-  const save = () =>
-    download(
-      name,
-      lines.map((line) => `${line.stamp} ${originOf(line).name} ${originOf(line).node} ${line.text}\n`).join(""),
-    );
+  function follow() {
+    setFrozen(undefined);
+    setParams({ from: "" });
+  }
 
-  const errors = [...tail.errors.value];
+  function extend() {
+    pause();
+    setExtended({ scanKey, limit: Math.min(LINES_MAX, limit * 2) });
+  }
+  const fitsMore = limit < LINES_MAX && scan?.lines?.length === limit;
+  const more = scan?.isCut && (
+    <div class="more">
+      <Button kind="quiet" disabled={!scan.done || !fitsMore} onClick={extend}>
+        {!scan.done
+          ? "Loading…"
+          : fitsMore
+            ? `Load ${from ? "later" : "earlier"} lines`
+            : "No more lines fit: go to a time, or download"}
+      </Button>
+    </div>
+  );
+
+  const following = !frozen && !from;
+  const hasNewLines = frozen && frozen.at(-1) !== tail.lines.value.at(-1);
+  const liveState = targets.some(({ live }) => live) ? "Following" : "Not running";
+  const errors = [...new Map([...tail.errors.value, ...(scan?.errors ?? [])])];
   const earlier = tail.earlier.value;
   return (
     <div class="card log-card">
@@ -99,28 +112,40 @@ export function LogView({ name, targets }: { name: string; targets: Target[] }) 
         <Select name="task" label="Task" all="All tasks" options={all("name")} />
         <Select name="node" label="Node" all="All nodes" options={all("node")} />
         <span class="spacer" />
+        <Toggle name="wrap">Wrap</Toggle>
+        <Button icon="activity" onClick={() => openDialog(<GoToTime initial={from || serverTime()} />)}>
+          <span class="wide-label">Go to time</span>
+        </Button>
         <Button
-          icon={frozen ? "play" : "pause"}
-          kind={frozen ? "primary" : undefined}
-          onClick={frozen ? () => setFrozen(undefined) : pause}
+          icon={following ? "pause" : "play"}
+          kind={following ? undefined : "primary"}
+          onClick={following ? pause : follow}
         >
-          {frozen ? "Follow" : "Pause"}
+          {following ? "Pause" : "Follow"}
         </Button>
-        <Button icon="download" disabled={lines.length === 0} onClick={save}>
-          <span class="wide-label">Download</span>
-        </Button>
+        <DownloadButton name={name} label={search.active ? "Download matches" : "Download"} options={fileOptions} />
       </div>
       {search.error.value && <Callout tone="bad" title={<Text>{search.error.value}</Text>} />}
       {targets.length > TARGETS_MAX && (
-        <Callout tone="warn" title={`Only the first ${TARGETS_MAX} of ${targets.length} services are shown.`} />
+        <Callout tone="warn" title={`Only the first ${TARGETS_MAX} of ${targets.length} services are followed.`} />
       )}
       {errors.slice(0, ERRORS_SHOWN).map(([target, message]) => (
         <Callout key={target} tone="warn" title={<Text>{`${target}:`}</Text>}>
           <Text>{message}</Text>
         </Callout>
       ))}
-      <LogList lines={lines} search={search} originOf={originOf} following={!frozen} pause={pause}>
-        {held.length > 0 && (
+      <LogList
+        key={from}
+        lines={lines}
+        search={search}
+        originOf={originOf}
+        following={following}
+        wrap={!!param("wrap")}
+        pause={pause}
+        footer={from > 0 && more}
+      >
+        {!from && more}
+        {!scan && held.length > 0 && (
           <div class="more">
             <Button kind="quiet" icon="up" disabled={earlier !== "available"} onClick={loadEarlier}>
               {
@@ -134,21 +159,24 @@ export function LogView({ name, targets }: { name: string; targets: Target[] }) 
           </div>
         )}
         {lines.length === 0 &&
-          (tail.opened.value ? (
-            <Empty icon="logs" title={held.length > 0 ? "No line matches" : "No lines yet"} />
+          ((scan ? scan.done : tail.opened.value) ? (
+            <Empty
+              icon="logs"
+              title={from && !query ? "No lines since then" : held.length > 0 ? "No line matches" : "No lines yet"}
+            />
           ) : (
             <Loading />
           ))}
       </LogList>
       <p class="footnote log-count">
         <span>
-          {lines.length === held.length
-            ? count(held.length, "line")
-            : `${lines.length.toLocaleString("en")} of ${count(held.length, "line")}`}
+          {scan
+            ? describeScan(scan, lines.length, from)
+            : lines.length === held.length
+              ? count(held.length, "line")
+              : `${lines.length.toLocaleString("en")} of ${count(held.length, "line")}`}
         </span>
-        <span>
-          {!frozen ? "Following" : frozen.at(-1) === tail.lines.value.at(-1) ? "Paused" : "Paused; there are new lines"}
-        </span>
+        <span>{following ? liveState : hasNewLines ? "Paused; there are new lines" : "Paused"}</span>
         {errors.length > ERRORS_SHOWN && <span>{errors.length - ERRORS_SHOWN} more logs are incomplete</span>}
       </p>
     </div>

@@ -31,7 +31,7 @@ const DEPENDENCY_COLUMNS: Column<Dependency>[] = [
   { title: "State", width: "60%", cell: ({ State, Reason }) => state(State, Reason) },
 ];
 
-const MOVE_COLUMNS: Column<ReplicaMove>[] = [
+export const MOVE_COLUMNS: Column<ReplicaMove>[] = [
   { title: "Replica", cell: (move) => <Text>{`${move.Replica}: ${move.Source} → ${move.Target}`}</Text> },
   { title: "State", width: "40%", cell: (move) => state(move.Phase, move.Error || move.Message) },
   {

@@ -1,10 +1,10 @@
 // An update in progress: for each replica, the old task above the new one.
 import type { Task } from "../../api/types";
 import { Ago, Text } from "../../components/basics";
+import { ImageName } from "../../components/cells";
 import { Card } from "../../components/layout";
-import { shortImage } from "../../model/format";
 import type { Health } from "../../model/health";
-import { isCurrent, type ServiceView, type Slot } from "../../model/services";
+import { imageName, isCurrent, type ServiceView, type Slot } from "../../model/services";
 import { visible } from "../../model/text";
 
 const SLOTS_MAX = 60;
@@ -12,17 +12,17 @@ const SLOTS_MAX = 60;
 interface LaneProps {
   title: string;
   tasks: (Task | undefined)[];
-  slots: Slot[];
+  view: ServiceView;
   healthOf(slot: Slot): Health;
 }
 
-function Lane({ title, tasks, slots, healthOf }: LaneProps) {
+function Lane({ title, tasks, view: { service, slots }, healthOf }: LaneProps) {
   const running = tasks.filter((task) => task?.Status.State === "running");
-  const image = (running[0] ?? tasks.find(Boolean))?.Spec.ContainerSpec?.Image ?? "";
+  const spec = (running[0] ?? tasks.find(Boolean))?.Spec;
   return (
     <div class={`lane lane-${title.toLowerCase()}`}>
       <div>
-        <strong>{title}</strong> <Text class="mono muted">{shortImage(image)}</Text>
+        <strong>{title}</strong> {spec && <ImageName image={imageName(service, spec)} />}
       </div>
       <div class="lane-cells">
         {slots.slice(0, SLOTS_MAX).map((slot, index) => {
@@ -59,8 +59,8 @@ export function Rollout({ view }: { view: ServiceView }) {
   return (
     <Card title={State.startsWith("rollback") ? "Rollback" : "Update"} note={note}>
       <div class="lanes">
-        <Lane title="Old" tasks={old} slots={slots} healthOf={() => ({ tone: "ok", label: "Running" })} />
-        <Lane title="New" tasks={fresh} slots={slots} healthOf={(slot) => slot.health} />
+        <Lane title="Old" tasks={old} view={view} healthOf={() => ({ tone: "ok", label: "Running" })} />
+        <Lane title="New" tasks={fresh} view={view} healthOf={(slot) => slot.health} />
       </div>
       {State !== "updating" && (
         <p class="footnote">

@@ -2,11 +2,11 @@
 import { useState } from "preact/hooks";
 import type { Task } from "../../api/types";
 import { Ago, Empty, Link, Status, Text, usePaged } from "../../components/basics";
-import { NodeLink } from "../../components/cells";
+import { ImageName, NodeLink } from "../../components/cells";
 import { Icon } from "../../components/Icon";
 import { Card, Loaded } from "../../components/layout";
 import { type Line, LogParser } from "../../logs/parse";
-import { count, shortId, shortImage } from "../../model/format";
+import { count, shortId } from "../../model/format";
 import { isTrouble } from "../../model/health";
 import { to } from "../../model/routes";
 import {
@@ -14,6 +14,7 @@ import {
   containerOf,
   hasEnded,
   hasFailed,
+  imageName,
   isCurrent,
   type ServiceView,
   type Slot,
@@ -65,12 +66,13 @@ function Tasks({ view, slot }: { view: ServiceView; slot: Slot }) {
         const health = taskHealth(task, context);
         const container = containerOf(task);
         const exit = hasEnded(task) && container ? `exit code ${task.Status.ContainerStatus?.ExitCode ?? 0}` : "";
-        const reason = health.reason?.replace(/^exited with code \d+:? ?/, "");
         return (
           <li key={task.ID}>
             <div class="task">
               <Status health={health} />
-              <Text class="muted">{[exit, reason, context.nodeName(task.NodeID)].filter(Boolean).join(" · ")}</Text>
+              <Text class="muted">
+                {[exit, health.reason, context.nodeName(task.NodeID)].filter(Boolean).join(" · ")}
+              </Text>
               {container && (
                 <span class="task-links">
                   {task !== shown && (
@@ -119,8 +121,8 @@ function SlotRow({ view, slot, startsOpen }: { view: ServiceView; slot: Slot; st
         <span class="md">
           <NodeLink name={cluster.value.context.nodeName(task.NodeID)} />
         </span>
-        <span class="md">
-          <Text class="mono muted">{shortImage(task.Spec.ContainerSpec?.Image ?? "")}</Text>
+        <span class="md slot-image">
+          <ImageName image={imageName(view.service, task.Spec)} />
           {!isCurrent(view, task) && <span class="tag">old</span>}
         </span>
         <span class="md muted right">{tasks.length > 1 && `${count(tasks.length - 1, "earlier task")}`}</span>
@@ -136,7 +138,7 @@ function SlotRow({ view, slot, startsOpen }: { view: ServiceView; slot: Slot; st
 export function Slots({ view }: { view: ServiceView }) {
   const troubled = view.slots.filter(({ health }) => isTrouble(health));
   const [shown, more] = usePaged([...troubled, ...view.slots.filter(({ health }) => !isTrouble(health))], 25);
-  const firstFailed = troubled.find(({ tasks }) => tasks.some(hasFailed));
+  const firstFailed = isTrouble(view.health) && shown.find(({ tasks }) => tasks.some(hasFailed));
   return (
     <Card title="Replicas">
       {shown.length === 0 && <Empty title="No replicas" />}
