@@ -1,19 +1,25 @@
 // Every action does what its command line says, and a role is offered only its own.
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
-import { button, confirm, go, heading, link, problem, region, row, see, setUp, signIn } from "./browser.mjs";
-import { api, cluster, eventually, shoal } from "./cluster.mjs";
+import {
+  act,
+  button,
+  confirm,
+  go,
+  heading,
+  link,
+  openContainer,
+  problem,
+  region,
+  row,
+  see,
+  setUp,
+  signIn,
+} from "./browser.mjs";
+import { api, cluster, container, eventually, runningTasks, service, shoal } from "./cluster.mjs";
 
-const service = (name) => api("GET", `/services/${name}`);
-const container = (name) => api("GET", `/containers/${name}/json`);
 const imageOf = async (name) => (await service(name)).Spec.TaskTemplate.ContainerSpec.Image;
 const forcedUpdates = async (name) => (await service(name)).Spec.TaskTemplate.ForceUpdate;
-const openContainer = async (page, name) => go(page, `#/containers/${(await container(name)).Id.slice(0, 12)}`);
-
-async function act(page, label, verb, command) {
-  await button(page, label).click();
-  await confirm(page, verb, command);
-}
 
 /** The labels of the buttons beside the screen's title. */
 async function offered(page, title) {
@@ -62,11 +68,13 @@ describe("actions", () => {
 
   it("restarts, pulls again and resumes", async (t) => {
     const page = await signIn(t);
+    const before = await runningTasks("monitoring_agent");
     await go(page, "#/services/monitoring_agent");
-    await act(page, "Restart", "Restart", "shoal service update --force monitoring_agent");
-    assert.equal(await forcedUpdates("monitoring_agent"), 1);
+    await act(page, "Restart", "Restart", "shoal service restart monitoring_agent");
+    await eventually(async () => (await runningTasks("monitoring_agent")).some((id) => !before.includes(id)));
+    const forced = await forcedUpdates("monitoring_agent");
     await act(page, "Pull again", "Pull and redeploy", "shoal service update --force --image tools:1 monitoring_agent");
-    assert.equal(await forcedUpdates("monitoring_agent"), 2);
+    assert.equal(await forcedUpdates("monitoring_agent"), forced + 1);
 
     const paused = (await service("batch_mailer")).UpdateStatus;
     await go(page, "#/services/batch_mailer");
@@ -95,7 +103,7 @@ describe("actions", () => {
     const { StartedAt } = await state();
     await act(page, "Restart", "Restart", "shoal restart node1/wiki-db-1");
     assert.notEqual((await state()).StartedAt, StartedAt);
-    await act(page, "Remove", "Remove", "shoal rm --force node1/wiki-db-1");
+    await act(page, "Remove", "Remove", "shoal stop node1/wiki-db-1 && shoal rm node1/wiki-db-1");
     await heading(page, "Containers").waitFor();
     await link(page, "wiki-db-1").waitFor({ state: "detached" });
     await assert.rejects(state(), /No such container/);
@@ -149,7 +157,7 @@ describe("actions", () => {
     await row(page.getByRole("dialog"), /shop_web.*Moves/)
       .first()
       .waitFor();
-    await confirm(page, "Drain", "shoal node update --availability drain node2");
+    await confirm(page, "Drain", "shoal node drain node2");
     await see(page, "Nothing runs on this node");
     await act(page, "Activate", "Activate", "shoal node update --availability active node2");
     await row(region(page, "Containers"), /shop_db.1.*Running/).waitFor();
@@ -233,9 +241,16 @@ describe("actions", () => {
     for (const address of ["stacks", "containers", "resources/images", "resources/volumes", "resources/configs"]) {
       await go(page, `#/${address}`);
       await row(page, "shop").first().waitFor();
+      assert.equal(await page.getByRole("checkbox").count(), 0);
     }
     await go(page, "#/logs?service=shop_web");
     await see(page.getByRole("log"), "GET /");
+    await go(page, "#/inspect/service/shop_api");
+    await see(page, '"TaskTemplate"');
+    for (const reveal of await button(page, "Show environment values").all()) await reveal.click();
+    assert.doesNotMatch(await page.content(), /correct-horse/);
+    await go(page, "#/files?volume=shop_data");
+    await see(page, "Only admins can read files");
     await go(page, "#/activity");
     await see(page, "Only admins see the audit log.");
     assert.equal(await statusOf(page, "POST", "/containers/node1/wiki-app-1/stop"), 403);
@@ -251,7 +266,7 @@ describe("actions", () => {
     await link(page, "shop_web").waitFor();
     assert.doesNotMatch(await page.getByRole("main").textContent(), /batch|wiki|monitoring/);
     await link(page, "shop_web").click();
-    assert.deepEqual(await offered(page, "shop_web"), ["Scale", "Restart", "Pull again", "Roll back"]);
+    assert.deepEqual(await offered(page, "shop_web"), ["Scale", "Pull again", "Roll back", "Restart", "Stop"]);
     await button(page, "Scale").click();
     await page.getByRole("spinbutton").fill("2");
     await confirm(page, "Scale", "shoal service scale shop_web=2");
@@ -261,7 +276,7 @@ describe("actions", () => {
 
     // The daemon hides this service's environment from an operator, and must keep it.
     await go(page, "#/services/shop_api");
-    await act(page, "Restart", "Restart", "shoal service update --force shop_api");
+    await act(page, "Restart", "Restart", "shoal service restart shop_api");
     await act(page, "Pull again", "Pull and redeploy", "shoal service update --force --image shop/api:2.1 shop_api");
     assert.deepEqual((await service("shop_api")).Spec.TaskTemplate.ContainerSpec.Env, ["PAYMENT_KEY=correct-horse"]);
     await go(page, "#/services/shop_db");

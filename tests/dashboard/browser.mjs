@@ -1,10 +1,11 @@
 // Opens the dashboard in Chromium, and finds its parts by role and accessible name.
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { readFile } from "node:fs/promises";
 import { after, before } from "node:test";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
-import { cluster, startUi, stopUis } from "./cluster.mjs";
+import { cluster, containerId, startUi, stopUis } from "./cluster.mjs";
 
 const TIMEOUT_MS = 60_000;
 export const DESKTOP = { width: 1440, height: 900 };
@@ -85,6 +86,25 @@ export async function confirm(page, verb, command) {
   await dialog.getByText(command, { exact: true }).waitFor();
   await button(dialog, verb).click();
   await dialog.waitFor({ state: "detached" });
+}
+
+export async function act(page, label, verb, command) {
+  await button(page, label).click();
+  await confirm(page, verb, command);
+}
+
+export const openContainer = async (page, name) => go(page, `#/containers/${await containerId(name)}`);
+
+/** Clicks a button, and returns the file that the browser saves. */
+export async function download(page, label = "Download") {
+  const [file] = await Promise.all([page.waitForEvent("download"), button(page, label).click()]);
+  return readFile(await file.path());
+}
+
+/** Checks the current view for flaws, and saves a picture of it if SHOAL_SCREENSHOTS names a directory. */
+export async function review(page, name) {
+  if (process.env.SHOAL_SCREENSHOTS) await page.screenshot({ path: `${process.env.SHOAL_SCREENSHOTS}/${name}.png` });
+  assert.deepEqual(await findFlaws(page), []);
 }
 
 /** The serious and critical findings of axe, and content that is wider than the window. */

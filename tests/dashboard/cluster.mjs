@@ -33,6 +33,21 @@ export function api(method, path, body) {
   });
 }
 
+export const service = (name) => api("GET", `/services/${name}`);
+export const container = (name) => api("GET", `/containers/${name}/json`);
+export const containerId = async (name) => (await container(name)).Id.slice(0, 12);
+
+/** Starts a shell script in a new container on node1. */
+export async function runScript(name, script, config = {}) {
+  await api("POST", `/containers/create?name=${name}`, { Image: "tools:1", Cmd: ["sh", "-c", script], ...config });
+  await api("POST", `/containers/${name}/start`);
+}
+
+export async function runningTasks(name) {
+  const tasks = await api("GET", `/tasks?filters=${encodeURIComponent(JSON.stringify({ service: [name] }))}`);
+  return tasks.filter(({ Status }) => Status.State === "running").map(({ ID }) => ID);
+}
+
 const uis = [];
 
 export function stopUis() {

@@ -35,6 +35,49 @@ describe("failures", () => {
     await heading(page, "Sign in with a link").waitFor();
   });
 
+  it("other tabs share the session, which ends with the last one", async (t) => {
+    const page = await newTab(t);
+    const context = page.context();
+    const address = await startUi()();
+    const bookmark = address.replace(/#.*/, "#/services/shop_web");
+    const open = async (url) => {
+      const tab = await context.newPage();
+      await tab.goto(url);
+      return tab;
+    };
+    const waiting = await open(bookmark);
+    await heading(waiting, "Sign in with a link").waitFor();
+    const first = await open(address);
+    await heading(waiting, "shop_web").waitFor();
+
+    const [clicked] = await Promise.all([
+      context.waitForEvent("page"),
+      link(first, "Stacks").click({ modifiers: ["Control"] }),
+    ]);
+    await heading(clicked, "Stacks").waitFor();
+    for (const tab of [first, waiting]) await tab.close();
+    const later = await open(bookmark);
+    await heading(later, "shop_web").waitFor();
+    assert.deepEqual(await context.storageState(), { cookies: [], origins: [] });
+
+    for (const tab of [clicked, later]) await tab.close();
+    await page.goto(bookmark);
+    await heading(page, "Sign in with a link").waitFor();
+  });
+
+  it("a pasted link keeps the view, and signing out ends every tab's session", async (t) => {
+    const page = await newTab(t, { expected: FAILED_REQUEST });
+    const address = await startUi()();
+    await page.goto(address.replace(/#.*/, "#/nodes"));
+    await heading(page, "Sign in with a link").waitFor();
+    await page.goto(address);
+    await heading(page, "Nodes").waitFor();
+    const second = await page.context().newPage();
+    await second.goto(page.url());
+    await button(second, "Sign out").click();
+    await heading(page, "Your session has ended").waitFor();
+  });
+
   it("a page on another port can neither use a link nor open the socket", async (t) => {
     const page = await newTab(t, { expected: /CORS|Failed to load|WebSocket/ });
     const other = createServer((_, response) => response.end()).listen(0, "127.0.0.1");
@@ -105,6 +148,13 @@ describe("failures", () => {
     await link(fresh, "wiki-app-1").click();
     await link(fresh.getByRole("main"), "Logs").click();
     await see(fresh.getByRole("log"), "GET /");
+    await link(fresh, "Containers").click();
+    await link(fresh, /^monitoring_agent\./).click();
+    await link(fresh.getByRole("main"), "Logs").click();
+    await see(fresh.getByRole("log"), "tools:1 started");
+    await go(open, "#/logs?service=monitoring_agent");
+    await see(open.getByRole("log"), "tools:1 started");
+    await go(open, "#/");
     await link(fresh, /^Overview/).click();
 
     await cluster("start 2");

@@ -1,10 +1,10 @@
 // Every screen shows the cluster's state and its trouble, to every kind of user and device.
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
 import { describe, it } from "node:test";
 import {
   button,
   DESKTOP,
+  download,
   findFlaws,
   go,
   heading,
@@ -17,11 +17,10 @@ import {
   setUp,
   signIn,
 } from "./browser.mjs";
-import { api, eventually } from "./cluster.mjs";
+import { containerId, eventually } from "./cluster.mjs";
 
 const MARKUP = "<img src=x onerror=alert(1)>";
 
-const containerId = async (name) => (await api("GET", `/containers/${name}/json`)).Id.slice(0, 12);
 const logOf = (page) => page.getByRole("log", { name: "Log lines" });
 
 describe("screens", () => {
@@ -117,8 +116,9 @@ describe("screens", () => {
     await see(region(page, "Selected line"), '"plan": "pro"');
 
     await page.getByRole("combobox", { name: "Task" }).selectOption("");
-    const [download] = await Promise.all([page.waitForEvent("download"), button(page, "Download").click()]);
-    const lines = (await readFile(await download.path(), "utf8")).trim().split("\n");
+    const lines = String(await download(page))
+      .trim()
+      .split("\n");
     const times = lines.map((line) => line.split(" ")[0]);
     assert.deepEqual(times, [...times].sort());
     assert.deepEqual([...new Set(lines.map((line) => line.split(" ")[2]))].sort(), ["node1", "node2", "node3"]);
@@ -208,6 +208,8 @@ describe("screens", () => {
     await go(page, `#/containers/${id}`);
     await button(page, "Show values").click();
     await isInert(MARKUP);
+    await go(page, `#/inspect/container/${id}`);
+    await isInert("onerror=alert(1)");
     await go(page, `#/logs?container=${id}`);
     for (const text of ["<script>alert(1)</script>", "<b>bold</b>", "gnp.exe and text after it"]) await isInert(text);
     assert.equal(await page.evaluate(() => ({}).polluted), undefined);
@@ -225,6 +227,7 @@ describe("screens", () => {
         for (const address of [
           ...["", "stacks", "stacks/shop", "containers", `containers/${id}`, `containers/${id}/terminal`],
           ...["nodes", "nodes/node2", "logs", "logs?stack=shop", "resources/volumes", "activity"],
+          ...[`inspect/container/${id}`, `files?container=${id}`, "logs?stack=shop&wrap=1"],
           ...["services/batch_trainer", "services/batch_mailer"],
         ]) {
           await go(page, `#/${address}`);
