@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
+import { connect, createServer as createTcpServer } from "node:net";
 import { describe, it } from "node:test";
 import { button, findFlaws, go, heading, link, newTab, problem, see, setUp, signIn } from "./browser.mjs";
 import { api, cluster, eventually, shoal, startUi } from "./cluster.mjs";
@@ -76,6 +77,31 @@ describe("failures", () => {
     await second.goto(page.url());
     await button(second, "Sign out").click();
     await heading(page, "Your session has ended").waitFor();
+  });
+
+  it("under a path prefix only a clicked link passes the session on", async (t) => {
+    const page = await newTab(t);
+    const { port, hash } = new URL(await startUi()());
+    const proxy = createTcpServer((client) => {
+      const server = connect(port, "127.0.0.1");
+      client.on("data", (data) => server.write(data.toString("latin1").replace(/^(\w+) \/ops\//, "$1 /"), "latin1"));
+      server.pipe(client);
+      for (const socket of [client, server]) socket.on("error", () => client.destroy());
+      client.on("close", () => server.destroy());
+    })
+      .listen(0, "127.0.0.1")
+      .unref();
+    await once(proxy, "listening");
+    const origin = `http://127.0.0.1:${proxy.address().port}`;
+    await page.goto(`${origin}/ops/${hash}`);
+    const [clicked] = await Promise.all([
+      page.context().waitForEvent("page"),
+      link(page, "Stacks").click({ modifiers: ["Control"] }),
+    ]);
+    await heading(clicked, "Stacks").waitFor();
+    const neighbour = await page.context().newPage();
+    await neighbour.goto(origin);
+    await heading(neighbour, "Sign in with a link").waitFor();
   });
 
   it("a page on another port can neither use a link nor open the socket", async (t) => {

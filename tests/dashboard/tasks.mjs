@@ -269,4 +269,22 @@ describe("daily tasks", () => {
       await eventually(async () => assert.doesNotMatch(await shoal(`${kind} ls`), /shop_/));
     assert.match(await shoal("volume ls --filter node=all"), /shop_data/);
   });
+
+  it("works on a single host", async (t) => {
+    await cluster("shoal 2 swarm leave --force");
+    await cluster("shoal 2 volume create spare");
+    const [image] = (await cluster("shoal 2 images --quiet")).split("\n");
+    await cluster(`shoal 2 run --detach --name broken ${image} app crash`);
+    const page = await signIn(t, { node: 2, expected: GONE });
+    await see(page, "A single host");
+    await problem(page, /broken.*Failed.*code 2/).click();
+    await act(page, "Remove", "Remove", "shoal rm broken");
+    await go(page, "#/resources/volumes?q=spare");
+    await link(page, "Files of spare").click();
+    await see(page, "This directory is empty");
+    await page.goBack();
+    await act(page, "Remove unused", "Remove 1 volume", "shoal volume rm spare");
+    await go(page, "#/");
+    await heading(page, "Nothing is running yet.").waitFor();
+  });
 });
