@@ -69,7 +69,8 @@ if [ "$boot" = 1 ]; then
   succeeds "it runs the project" systemctl start shop || return
   echo orders >"$(volume)/index.html"
   await "the port answers under Docker $(docker version -f '{{.Server.Version}}')" serves 8080 orders
-  has "the installation names the command" "shoal-switch to-shoal" "$(/var/lib/dpkg/info/shoal.postinst configure)"
+  has "the installation names the command" "shoal-switch to-shoal" \
+    "$(DPKG_MAINTSCRIPT_PACKAGE=shoal /var/lib/dpkg/info/shoal.postinst configure)"
 
   docker save -o images.tar shop
   docker compose --progress quiet stop
