@@ -129,7 +129,7 @@ impl VolumeTable {
             container: String::new(),
             points: vec![point],
         };
-        let _lease = self.lease(&mounts).await?;
+        let _lease = self.lease(&mounts, false).await?;
         let place = self
             .places(&mounts)
             .remove(name)
