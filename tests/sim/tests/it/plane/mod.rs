@@ -1,4 +1,5 @@
 mod clocks;
+mod drain_plan;
 mod huge;
 mod moves;
 mod node_loss;
@@ -9,6 +10,7 @@ mod restarts;
 mod schedules;
 mod start_first;
 mod start_order;
+mod stopping;
 mod stories;
 
 use shoal_tests_sim::plane::story::command;

@@ -1,0 +1,166 @@
+//! The routes behind the dashboard, for a manager's objects through a worker and the other way round.
+
+use crate::across_nodes::{LIMIT, has, name, ok, sh, words};
+use serde_json::json;
+use shoal_tests_cluster::{Cluster, IMAGE};
+use shoal_tests_harness::{Host, eventually, run_ok};
+use std::io::Write;
+use std::os::unix::net::UnixStream;
+
+fn shoal(host: &Host, line: &str) -> String {
+    run_ok(&mut host.shoal_command(&words(line)))
+}
+
+#[test]
+fn daily_tasks_reach_other_nodes() {
+    let c = Cluster::form(1, 1);
+    let (manager, worker) = (&c.hosts[0], &c.hosts[1]);
+    let id = ok(
+        worker,
+        &format!("run -d --name box --stop-timeout 0 -v files:/v {IMAGE} sleep 999"),
+    );
+    for through in [manager, worker] {
+        a_closed_terminal_hangs_up(through, &id);
+    }
+    files_stay_inside_their_root(manager, worker, &id);
+    shoal(manager, &format!("container recreate {}/box", name(worker)));
+    assert_eq!(ok(worker, "inspect -f {{.State.Status}} box"), "created");
+    a_stopped_service_keeps_its_image_and_data(manager, worker);
+
+    let usage = &manager.api("GET", "/shoal/status", None).json()["Nodes"][0]["Usage"];
+    assert!(
+        usage["MemoryUsedBytes"].as_u64() > Some(0) && usage["CPUs"].as_u64() > Some(0),
+        "{usage}"
+    );
+    let audit = manager.api("GET", "/shoal/audit", None).text();
+    for action in ["read-file", "list-files", "recreate", "remove-unused"] {
+        has(&audit, action);
+    }
+}
+
+fn a_closed_terminal_hangs_up(through: &Host, id: &str) {
+    let exec = json!({"Cmd": ["sh", "-ic", "sleep 777 & vi /note; true"], "Tty": true, "AttachStdin": true, "AttachStdout": true});
+    let exec = through
+        .api("POST", &format!("/containers/{id}/exec"), Some(&exec))
+        .json();
+    let mut terminal = UnixStream::connect(through.socket()).unwrap();
+    let head = "Host: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\nContent-Type: application/json\r\nContent-Length: 12";
+    write!(
+        terminal,
+        "POST /exec/{}/start?hangUp=1 HTTP/1.1\r\n{head}\r\n\r\n{{\"Tty\":true}}",
+        exec["Id"].as_str().unwrap()
+    )
+    .unwrap();
+    let processes = || {
+        ok(through, &format!("top {id}"))
+            .lines()
+            .filter(|line| line.contains("sleep 777") || line.contains("/note"))
+            .count()
+    };
+    eventually("the shell and its jobs run", LIMIT, || {
+        (processes() == 3).then_some(())
+    });
+    drop(terminal);
+    eventually("they have ended", LIMIT, || (processes() == 0).then_some(()));
+}
+
+fn files_stay_inside_their_root(through: &Host, owner: &Host, id: &str) {
+    let outside = owner.dir().join("outside");
+    std::fs::write(&outside, "of the host").unwrap();
+    sh(
+        owner,
+        "exec -w /v box",
+        &format!(
+            "echo text > a; ln -s {} link; mkfifo pipe; mkdir many; cd many; seq 5001 | xargs touch",
+            outside.display()
+        ),
+    );
+    for (object, top) in [
+        (format!("containers/{id}"), "/v"),
+        ("volumes/files".into(), ""),
+        (format!("containers/{id}"), "/v"),
+    ] {
+        let get = |verb: &str, path: &str| {
+            through.api(
+                "GET",
+                &format!("/shoal/{object}/{verb}?node={}&path={top}{path}", name(owner)),
+                None,
+            )
+        };
+        let listed = get("files", "/").json();
+        assert_eq!(
+            [0, 1, 2, 3].map(|at| listed["Entries"][at]["Type"].clone()),
+            ["file", "symlink", "directory", "other"],
+            "{listed}"
+        );
+        assert_eq!(get("file", "/a").text(), "text\n");
+        assert_eq!(get("files", "/many").json()["Truncated"], true);
+        let above = format!("{}{}", "/..".repeat(12), outside.display());
+        assert_eq!(
+            ["/link", &above, "/pipe", "/many", "/%00"].map(|path| get("file", path).status),
+            [404, 404, 400, 400, 400]
+        );
+        ok(owner, "stop box");
+    }
+}
+
+fn a_stopped_service_keeps_its_image_and_data(manager: &Host, worker: &Host) {
+    let node = name(worker);
+    let [first, second, spare] =
+        ["first", "second", "spare"].map(|tag| ok(worker, &format!("commit -m {tag} box {tag}")));
+    ok(
+        manager,
+        &format!("node update --availability pause {}", name(manager)),
+    );
+    ok(
+        manager,
+        "service create -d --no-resolve-image --name job --mode replicated-job -l shoal.cron=@yearly first true",
+    );
+    ok(manager, "service update -d --no-resolve-image --image second job");
+    shoal(
+        manager,
+        &format!(
+            "service create --name db --stop-grace-period 0s -l shoal.volumes.affinity=strict --mount src=data,dst=/d {IMAGE} sleep 999"
+        ),
+    );
+    sh(manager, "exec db.1", "echo kept > /d/row");
+    ok(
+        manager,
+        &format!("node update --availability active {}", name(manager)),
+    );
+    has(&shoal(worker, &format!("node drain --dry-run {node}")), "waits");
+    shoal(worker, "service stop db");
+    ok(worker, "container prune -f");
+    let network = ok(worker, "network create spare");
+
+    for (kind, unused, needed) in [
+        ("images", spare.as_str(), vec![first.as_str(), &second]),
+        ("volumes", "files", vec!["data"]),
+        ("networks", &network, vec!["bridge"]),
+    ] {
+        let listed = eventually("all nodes respond", LIMIT, || {
+            Some(
+                manager
+                    .api("GET", &format!("/shoal/unused/{kind}?node=all"), None)
+                    .json(),
+            )
+            .filter(|list| list["Missing"] == json!([]))
+        });
+        assert_eq!(listed["Items"], json!([{"Node": node, "ID": unused}]));
+        let remove = |id: &str| {
+            manager
+                .api("DELETE", &format!("/shoal/unused/{kind}/{id}?node={node}"), None)
+                .status
+        };
+        assert!(needed.into_iter().all(|id| remove(id) == 409));
+        assert_eq!([remove(unused), remove(unused)], [204, 409]);
+    }
+
+    has(
+        &shoal(worker, &format!("node drain --dry-run --move-volumes {node}")),
+        "moves-with-data",
+    );
+    shoal(manager, &format!("node drain --move-volumes {node}"));
+    shoal(worker, "service start db");
+    assert_eq!(ok(manager, "exec db.1 cat /d/row"), "kept");
+}
