@@ -118,11 +118,11 @@ impl AsFd for OpenVolume {
 
 impl VolumeTable {
     pub(crate) async fn open_for_reading(&self, name: &str) -> Result<OpenVolume> {
-        self.get(name)?;
         let _hold = Hold::new(self, name, "browse");
         let point = MountPoint {
             kind: MountType::Volume,
             name: name.into(),
+            driver: self.get(name)?.driver,
             ..MountPoint::default()
         };
         let mounts = Mounts {
