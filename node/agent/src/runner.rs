@@ -198,7 +198,8 @@ impl Runner {
                 }
                 Err(Failure::Task(error)) => error,
             };
-            tracing::warn!(task = %self.wanted.borrow().task.id, operation = ?act, %error, "could not complete a task operation; retrying");
+            // `act` was the operation's key until 0.2.0.
+            tracing::warn!(task = %self.wanted.borrow().task.id, operation = ?act, ?act, %error, "could not complete a task operation; retrying");
             self.unless_changed(act, tokio::time::sleep(pause)).await?;
             pause = (pause * 2).min(RETRY_MAX);
         }

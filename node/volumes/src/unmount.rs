@@ -75,6 +75,8 @@ impl VolumeTable {
                 tracing::warn!(
                     volume = volume.name,
                     used_by = id,
+                    // Its key until 0.2.0.
+                    user = id,
                     error = error.message,
                     "could not unmount a volume"
                 );
