@@ -10,7 +10,10 @@ from functools import partial
 from pathlib import Path
 
 import cluster
+import tutorial
 from machine import MEMORY_MIB, Files, Machine, MachineError
+
+THREE_HOSTS = {"cluster": cluster.run, "tutorial": tutorial.run}
 
 
 @dataclass(frozen=True)
@@ -103,14 +106,13 @@ def main() -> int:
     files = Files(*(Path(argument).resolve() for argument in sys.argv[1:4]))
     files.logs.mkdir(parents=True, exist_ok=True)
     folder = Path(os.environ["SHOAL_CASES"])
-    parts = sys.argv[4:] or [*sorted(path.stem for path in folder.glob("*.sh") if not Case.read(path).only_named), "cluster"]
-    cases = [Case.read(folder / f"{name}.sh") for name in parts if name != "cluster"]
+    parts = sys.argv[4:] or [*sorted(path.stem for path in folder.glob("*.sh") if not Case.read(path).only_named), *THREE_HOSTS]
+    cases = [Case.read(folder / f"{name}.sh") for name in parts if name not in THREE_HOSTS]
     cases.sort(key=lambda case: (case.own_boot, case.kernel))
     host = Host(files)
     failed = [case.name for case in cases if not report(case.name, partial(host.run, case))]
     host.close()
-    if "cluster" in parts and not report("cluster", partial(cluster.run, files)):
-        failed.append("cluster")
+    failed += [name for name, run in THREE_HOSTS.items() if name in parts and not report(name, partial(run, files))]
     print(f"failed: {' '.join(failed)}" if failed else f"all {len(parts)} parts passed")
     return 1 if failed else 0
 

@@ -1,6 +1,6 @@
 //! Runs the commands of `docs/tutorial.md` and compares the output that the page shows.
 
-use shoal_tests_harness::{Host, World, busybox_tar, docker, run_ok};
+use shoal_tests_harness::{Host, World, binary, busybox_tar, docker, run};
 
 const PAGE: &str = include_str!("../../../../docs/tutorial.md");
 
@@ -28,7 +28,31 @@ fn steps() -> Vec<Step> {
 
 #[test]
 fn the_tutorial_works_as_written() {
-    let mut world = World::new();
+    follow(World::new(), &format!("'{}'", docker()));
+}
+
+#[test]
+fn the_tutorial_works_with_the_package_alone() {
+    let world = World::new();
+    let bin = world.dir().join("bin");
+    std::fs::create_dir(&bin).unwrap();
+    std::fs::write(
+        bin.join("docker"),
+        include_str!("../../../../deploy/packaging/docker"),
+    )
+    .unwrap();
+    // The stand-in needs `dirname`, and would prefer a docker CLI in its PATH.
+    for program in [binary("shoal"), "/usr/bin/dirname".into()] {
+        std::os::unix::fs::symlink(&program, bin.join(program.file_name().unwrap())).unwrap();
+    }
+    follow(
+        world,
+        &format!("env PATH='{0}' /bin/sh '{0}/docker'", bin.display()),
+    );
+}
+
+/// `docker` is the shell command that the page's `docker` runs.
+fn follow(mut world: World, docker: &str) {
     let mut hosts: Vec<Host> = (0..3).map(|_| world.host()).collect();
     hosts.iter_mut().for_each(Host::start);
     // Stands in for the pull of the base image.
@@ -43,16 +67,19 @@ fn the_tutorial_works_as_written() {
             command = command.replace(&format!("10.0.0.{}", index + 1), &host.address);
         }
         let host = &hosts[step.node];
-        let script = format!(
-            "docker() {{ timeout 120 '{}' \"$@\"; }}; [ ! -d web ] || cd web; {command}",
-            docker()
-        );
-        let output = run_ok(
-            host.command("bash")
-                .args(["-c", &script])
-                .current_dir(host.dir())
-                .env("DOCKER_HOST", host.url())
-                .env("DOCKER_CONFIG", host.dir().join("docker-config")),
+        let script =
+            format!("docker() {{ timeout 120 {docker} \"$@\"; }}; [ ! -d web ] || cd web; {command}");
+        let ended = run(host
+            .command("bash")
+            .args(["-c", &script])
+            .current_dir(host.dir())
+            .env("DOCKER_HOST", host.url())
+            .env("DOCKER_CONFIG", host.dir().join("docker-config")));
+        let [output, errors] = [&ended.stdout, &ended.stderr].map(|text| String::from_utf8_lossy(text));
+        // The page's next commands check whether the right update was rolled back.
+        assert!(
+            ended.status.success() || errors.contains("service rolled back"),
+            "{command}: {errors}"
         );
         if let Some(expected) = step.output {
             assert_eq!(output.trim(), expected, "{command}");
