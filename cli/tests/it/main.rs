@@ -1,5 +1,7 @@
 //! The translation of stacks against a real Compose, `SHOAL_TEST_COMPOSE` (see `tests/tools`), which has the specification's schema built in.
 
+mod parity;
+
 use serde_json::{Value as Json, json};
 use shoal_node_core_compose::{Document, File, Findings, Sources, Stack, UNKNOWN_KEY, translate};
 use std::collections::BTreeSet;

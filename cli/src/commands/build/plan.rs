@@ -129,10 +129,9 @@ impl Plan {
             Context::Local { folder, dockerfile } => {
                 let mut definition = vec![("Dockerfile", dockerfile)];
                 let files = folder.map_or(Directory::Memory(Vec::new()), |folder| {
-                    definition.push((
-                        "Dockerfile.dockerignore",
-                        folder.ignored.lines().join("\n").into(),
-                    ));
+                    // The space keeps a pattern that begins with `#` from becoming a comment.
+                    let patterns = format!(" {}", folder.ignored.lines().join("\n "));
+                    definition.push(("Dockerfile.dockerignore", patterns.into()));
                     Directory::Disk(folder.path)
                 });
                 self.offer.directories.extend([

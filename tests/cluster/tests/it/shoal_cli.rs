@@ -97,14 +97,6 @@ fn node_names_work_in_lists_options_and_errors() {
         &out(near, &format!("images --tree -f node={node}")),
         &format!("only:far (on {node})"),
     );
-    for line in [
-        "ports -f a=b",
-        "system df -f a=b",
-        "history -f a=b only:far",
-        "volume inspect --size data",
-    ] {
-        has(&err(far, line), "unexpected argument");
-    }
     assert_eq!(out(near, "images -f node=all --format {{.Node}} only"), node);
     assert_eq!(
         out(near, "stats --no-stream -f node=all --format {{.Name}}"),

@@ -3,6 +3,7 @@
 use crate::builds::{Project, built, service};
 use crate::cli::shoal;
 use shoal_tests_conformance::Engine;
+use shoal_tests_harness::{Guests, binary, run_ok};
 
 /// Exit code and standard error.
 fn build(e: &Engine, project: &Project, args: &[&str]) -> (i32, String) {
@@ -58,7 +59,12 @@ fn ignored_files_and_a_dockerfile_from_elsewhere_stay_out() {
 fn a_failure_shows_its_output_and_its_line() {
     let e = Engine::start();
     let project = Project::new(&[("Dockerfile", "FROM shoaltest\nRUN printf $((6 * 7))nd; exit 3\n")]);
-    for mode in ["--progress=plain", "--progress=tty", "--quiet"] {
+    for mode in [
+        "--progress=plain",
+        "--progress=tty",
+        "--quiet",
+        "--output=type=image",
+    ] {
         let (code, said) = build(&e, &project, &[mode]);
         assert_eq!(code, 1, "{said}");
         for part in ["42nd", ">   2 | RUN printf", "code: 3", "docker run --rm -it"] {
@@ -68,6 +74,117 @@ fn a_failure_shows_its_output_and_its_line() {
     project.write("Dockerfile", "FROM shoaltest\n\nRUM true\n");
     let (_, said) = build(&e, &project, &[]);
     assert!(said.contains(">   3 | RUM true"), "{said}");
-    let (code, said) = build(&e, &project, &["--secret", "id=a"]);
-    assert!(code == 1 && said.contains("use `docker build`"), "{said}");
+}
+
+/// Runs a script in the project, with `shoal` connected to the engine. Returns its output.
+fn script(e: &Engine, project: &Project, text: &str) -> String {
+    let config = Project::new(&[]);
+    let text = format!("shoal() {{ '{}' \"$@\"; }}\n{text}", binary("shoal").display());
+    let mut bash = e.command_of("bash");
+    bash.args(["-exo", "pipefail", "-c", &text])
+        .current_dir(project.path());
+    run_ok(
+        bash.env("DOCKER_HOST", e.url())
+            .env("DOCKER_CONFIG", config.path()),
+    )
+    .trim()
+    .into()
+}
+
+#[test]
+fn secrets_agents_and_contexts_reach_the_steps() {
+    let e = Engine::start();
+    let dockerfile = "FROM base AS steps\n\
+        ARG A\n\
+        COPY . /out/\n\
+        COPY --from=more link /out/linked\n\
+        RUN --mount=type=secret,id=file --mount=type=secret,id=VARIABLE \
+        echo $A $(cat /run/secrets/file /run/secrets/VARIABLE) $(ulimit -n) $(grep -c gate /etc/hosts) >/out/seen\n\
+        RUN --mount=type=ssh,required test -S $SSH_AUTH_SOCK\n\
+        FROM scratch\n\
+        COPY --from=steps /out /\n";
+    let project = Project::new(&[
+        ("app/Dockerfile", dockerfile),
+        ("app/.dockerignore", ".*\nDockerfile\n/#draft\ngrüße"),
+        ("app/#draft", ""),
+        ("app/grüße", ""),
+        ("more/real/file", "linked\n"),
+        ("token", "file\n"),
+    ]);
+    let _agent = std::os::unix::net::UnixListener::bind(project.path().join("agent")).unwrap();
+    let text = "ln -s real/file more/link
+        for lines in 400000 500000; do
+          seq $lines >app/large
+          VARIABLE=variable SSH_AUTH_SOCK=agent shoal build --secret id=file,src=token --secret id=VARIABLE --ssh default --build-arg A=a \
+            --build-context more=more --build-context base=docker-image://shoaltest --ulimit nofile=77 --add-host gate:host-gateway -o out app
+          cmp app/large out/large
+        done
+        ls -A out; cat out/seen out/linked";
+    assert_eq!(
+        script(&e, &project, text),
+        "large\nlinked\nseen\na file variable 77 1\nlinked"
+    );
+}
+
+#[test]
+fn outputs_and_caches_arrive_at_the_client() {
+    let e = Engine::start();
+    let dockerfile = "FROM shoaltest AS random\nRUN cat /proc/sys/kernel/random/uuid >/id\nFROM scratch\nCOPY --from=random /id /\n";
+    let project = Project::new(&[
+        ("app/Dockerfile", dockerfile),
+        ("copy/Dockerfile", "FROM scratch\nCOPY --from=saved /id /\n"),
+    ]);
+    let text = "shoal build --cache-from type=local,src=cache --cache-to type=local,dest=cache,mode=max -o first app
+        tar -C app -c . | shoal build -qo - - | tar -xO id | cmp - first/id
+        shoal build -t app:one --load -o type=oci,dest=layout,tar=false --annotation key=noted --metadata-file metadata --iidfile iid app
+        grep -rq noted layout/blobs; grep -qf iid metadata; shoal images -q --no-trunc app:one | grep -qf iid; shoal rmi app:one
+        shoal build --build-context saved=oci-layout://layout:one --platform linux/amd64,linux/arm64 --provenance true -o both copy
+        cmp first/id both/linux_arm64/id; test -s both/linux_amd64/provenance.json
+        shoal build --no-cache-filter random --progress rawjson -o type=tar,dest=new/tar app 2>progress
+        grep -q vertexes progress; test -s new/tar; test \"$(tar -xOf new/tar id)\" != \"$(cat first/id)\"";
+    script(&e, &project, text);
+    e.ok(&["builder", "prune", "-af"]);
+    script(
+        &e,
+        &project,
+        "shoal build --cache-from type=local,src=cache -o second app; cmp first/id second/id",
+    );
+}
+
+#[test]
+fn check_and_call_build_nothing() {
+    let e = Engine::start();
+    let project = Project::new(&[("Dockerfile", "FROM shoaltest as only\nRUN false\n")]);
+    let text = script(
+        &e,
+        &project,
+        "shoal build --check . || echo status $?; shoal build --call targets .",
+    );
+    for part in ["FromAsCasing", "status 1", "only (default)"] {
+        assert!(text.contains(part), "no {part} in {text}");
+    }
+    project.write("Dockerfile", "FROM shoaltest\nRUN false\n");
+    assert_eq!(build(&e, &project, &["--check"]).0, 0);
+    assert!(
+        build(&e, &project, &["--sbom", "true"])
+            .1
+            .contains("remove --sbom")
+    );
+    project.write("Dockerfile", "FROM shoaltest\nRUM true\n");
+    assert_eq!(build(&e, &project, &["--check"]).0, 1);
+}
+
+#[test]
+fn several_platforms_are_pushed_with_the_clients_login() {
+    let e = Engine::start();
+    let registry = e.registry(Guests::User).expect("a registry: source tests/tools");
+    let project = Project::new(&[("Dockerfile", "FROM scratch\nCOPY Dockerfile /\n")]);
+    let (host, name) = (&registry.host, registry.name("app"));
+    let text = format!(
+        "shoal login -u user -p secret {host}
+        shoal build --platform linux/amd64 --platform linux/arm64 -t {name} --push .
+        shoal rmi {name}; shoal pull --all-tags --platform linux/arm64 {name}
+        shoal image inspect -f {{{{.Architecture}}}} {name}"
+    );
+    assert!(script(&e, &project, &text).ends_with("arm64"));
 }
