@@ -36,11 +36,14 @@ pub fn leaf() -> Leaf {
 async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     let id = required(m, "name")?;
     let (kind, spec) = match s.client.get::<Service>(&format!("/services/{id}")).await {
-        Ok(service) => ("services", service.spec.task_template),
+        Ok(service) => ("services", service.spec.task_template.into()),
         Err(_) => ("tasks", s.client.get::<Task>(&format!("/tasks/{id}")).await?.spec),
     };
     let path = format!("/{kind}/{id}/logs");
-    let tty = spec.container_spec.is_some_and(|container| container.tty);
+    let tty = spec
+        .container_spec
+        .as_ref()
+        .is_some_and(|container| container.tty);
     // Scripts for earlier releases read plain lines.
     let prefixed = match given(m, "raw") {
         true => !on(m, "raw"),
