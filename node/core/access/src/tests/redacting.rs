@@ -46,7 +46,7 @@ const UNFILTERED: &str = "/_ping /version /distribution/{*name}/json /containers
 const OPTIONS: &str = "Driver.options LogConfig.config DeviceRequest.options EndpointSettings.driver_opts
     NetworkAttachmentConfig.driver_opts Network.options Ipam.options Volume.options Volume.status ExternalCa.options
     ContainerSpec.pull_auth PluginSpec.pull_auth CaConfig.signing_ca_key Descriptor.urls Descriptor.data
-    ServiceSpec.unknown TaskSpec.unknown ContainerSpec.unknown";
+    ServiceSpec.unknown TaskSpec.unknown ContainerSpec.unknown Problem.detail";
 /// Objects without a type, in whose place a string is not expected.
 const UNTYPED: &str =
     "Storage.root_fs ImageInspect.container_config SwarmNetwork.spec SwarmNetwork.ipam_options";
@@ -55,7 +55,7 @@ const VALUES: &str = "Config.env Config.cmd Config.entrypoint Config.on_build He
     ContainerInspect.path ContainerInspect.args ContainerSummary.command ProcessConfig.entrypoint ProcessConfig.arguments
     ImageConfig.env ImageConfig.cmd ImageConfig.entrypoint ImageConfig.on_build HistoryItem.created_by BuildCache.description
     ContainerSpec.env ContainerSpec.command ContainerSpec.args PluginSpec.env SecretSpec.data ConfigSpec.data
-    Info.http_proxy Info.https_proxy RegistryServiceConfig.mirrors IndexInfo.mirrors Runtime.args ExternalCa.url";
+    Info.http_proxy Info.https_proxy RegistryServiceConfig.mirrors IndexInfo.mirrors Runtime.runtime_args ExternalCa.url";
 /// Hidden from the discovery role only.
 const ERRORS: &str =
     "State.error TaskStatus.err TaskStatus.stop_reason ContainerStatus.warnings ResolvedImage.detail
