@@ -34,7 +34,7 @@ const RESPONSES: &[(&str, &str, &str)] = &[
     ("/shoal/unused/images /shoal/unused/volumes /shoal/unused/networks", "unused.rs", "UnusedList"),
     ("/shoal/status", "monitor.rs", "StatusResponse"),
     ("/shoal/history", "monitor.rs", "HistoryResponse"),
-("/shoal/problems", "problems.rs", "ProblemList"),
+    ("/shoal/problems", "problems.rs", "ProblemList"),
 ];
 
 /// The reads that are sent as they are, since they hold no part of a spec.
