@@ -167,6 +167,10 @@ fn schedule(mut state: State, now: Now) -> State {
     for _ in 0..ROUNDS_MAX {
         let mut memory = Memory::new(now.clock);
         memory.scan(&state);
+        state
+            .nodes()
+            .iter()
+            .for_each(|node| memory.fleet.forget(&node.id));
         let mut draft = Draft::new(&state, now);
         scheduler::place(&mut draft, &mut memory, &services);
         if draft.changes() == 0 {
