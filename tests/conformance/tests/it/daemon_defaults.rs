@@ -33,7 +33,7 @@ fn configure(e: &mut Engine, config: &Value) {
     host.start();
 }
 
-/// The output of each way to run `script`, which stays in the running container `c`.
+/// The output of each way to run `script`, which stays in the running container `app`.
 fn everywhere(e: &mut Engine, script: &str) -> Vec<(&'static str, String)> {
     let address = host(e).address.clone();
     e.ok(&["swarm", "init", "--advertise-addr", &address]);
@@ -56,7 +56,7 @@ fn everywhere(e: &mut Engine, script: &str) -> Vec<(&'static str, String)> {
     e.ok(&[
         "run",
         "-d",
-        "--name=c",
+        "--name=app",
         gateway,
         "--health-interval=500ms",
         "--health-cmd",
@@ -72,7 +72,7 @@ fn everywhere(e: &mut Engine, script: &str) -> Vec<(&'static str, String)> {
         })
     };
     let health = || {
-        let shown = e.api("GET", "/containers/c/json", None).json();
+        let shown = e.api("GET", "/containers/app/json", None).json();
         Some(shown["State"]["Health"]["Log"][0]["Output"].as_str()?.to_owned())
     };
     let dockerfile = format!("FROM {IMAGE}\nRUN ({script}) >/out\n");
@@ -93,11 +93,11 @@ fn everywhere(e: &mut Engine, script: &str) -> Vec<(&'static str, String)> {
         ])
     };
     vec![
-        ("run", logged(&["logs", "c"])),
-        ("exec", e.ok(&["exec", "c", "sh", "-c", script])),
+        ("run", logged(&["logs", "app"])),
+        ("exec", e.ok(&["exec", "app", "sh", "-c", script])),
         (
             "privileged exec",
-            e.ok(&["exec", "--privileged", "c", "sh", "-c", script]),
+            e.ok(&["exec", "--privileged", "app", "sh", "-c", script]),
         ),
         ("health check", eventually("a health check", LIMIT, health)),
         ("task", logged(&["service", "logs", "--raw", "s"])),
@@ -214,7 +214,7 @@ fn default_log_options_apply_by_driver() {
     };
     e.ok(&[
         "run",
-        "--name=c",
+        "--name=app",
         "--log-driver=syslog",
         "--log-opt=syslog-address=udp://127.0.0.1:9",
         IMAGE,
@@ -222,10 +222,10 @@ fn default_log_options_apply_by_driver() {
         "secret",
     ]);
     assert_eq!(
-        shown("c"),
+        shown("app"),
         json!({"syslog-address": "udp://127.0.0.1:9", "cache-disabled": "true", "cache-max-size": "1m"})
     );
-    assert!(e.code(&["logs", "c"]).2.contains("does not support reading"));
+    assert!(e.code(&["logs", "app"]).2.contains("does not support reading"));
     assert_eq!(shown(&e.ok(&["create", IMAGE, "true"])), options);
 }
 

@@ -298,27 +298,27 @@ fn umask_annotation_filter_and_restarting_work() {
     let e = crate::managed_plugins::engine();
     let create = |host| {
         let body = json!({"Image": IMAGE, "Cmd": ["sleep", "1000"], "HostConfig": host});
-        e.api("POST", "/v1.56/containers/create?name=c", Some(&body))
+        e.api("POST", "/v1.56/containers/create?name=app", Some(&body))
     };
     assert_eq!(create(json!({"Umask": 512})).status, 400);
     assert_eq!(
         create(json!({"Umask": 63, "Annotations": {"a": "b"}})).status,
         201
     );
-    e.ok(&["start", "c"]);
+    e.ok(&["start", "app"]);
     assert_eq!(
-        e.ok(&["exec", "c", "sh", "-c", "umask; grep Umask /proc/1/status"]),
+        e.ok(&["exec", "app", "sh", "-c", "umask; grep Umask /proc/1/status"]),
         "0077\nUmask:\t0077"
     );
     for (filter, names) in [
-        ("annotation=a", "c"),
-        ("annotation=a=b", "c"),
+        ("annotation=a", "app"),
+        ("annotation=a=b", "app"),
         ("annotation=a=c", ""),
     ] {
         assert_eq!(e.ok(&["ps", "--format={{.Names}}", "-f", filter]), names);
     }
-    e.ok(&["restart", "-t0", "c"]);
-    e.ok(&["stop", "-t0", "c"]);
+    e.ok(&["restart", "-t0", "app"]);
+    e.ok(&["stop", "-t0", "app"]);
     let until = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs() + 1;
     for (version, marked) in [("1.57", [true, false]), ("1.56", [false, false])] {
         let events = e

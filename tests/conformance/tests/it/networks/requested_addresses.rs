@@ -123,7 +123,7 @@ fn a_second_connect_to_an_overlay_replaces_the_settings() {
         "hostname -i; for i in $(seq 300); do ping -c1 db >/dev/null && exit; sleep 0.1; done; exit 1";
     e.ok(&[
         "create",
-        "--name=c",
+        "--name=app",
         "--network=n",
         "--dns=127.0.0.1",
         shoal_tests_conformance::IMAGE,
@@ -133,7 +133,7 @@ fn a_second_connect_to_an_overlay_replaces_the_settings() {
     ]);
     // First while it is new, then after its exit.
     for ip in ["10.7.0.50", "10.7.0.51"] {
-        e.ok(&["network", "connect", "--alias=db", "--ip", ip, "n", "c"]);
-        assert_eq!(e.ok(&["start", "-a", "c"]), ip);
+        e.ok(&["network", "connect", "--alias=db", "--ip", ip, "n", "app"]);
+        assert_eq!(e.ok(&["start", "-a", "app"]), ip);
     }
 }

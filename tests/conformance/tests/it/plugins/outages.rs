@@ -27,47 +27,59 @@ impl Plugin {
     }
 }
 
-/// The container `c` runs with the plugin's volume `v`.
+/// The container `app` runs with the plugin's volume `vol`.
 fn running(what: &str) -> (Engine, Plugin) {
     let e = engine();
     let plugin = Plugin::start(&e, what);
-    e.ok(&["volume", "create", "-d", &plugin.name, "-o", "strict=1", "v"]);
-    e.ok(&["run", "-d", "--name=c", "-v", "v:/data", IMAGE, "sleep", "1000"]);
+    e.ok(&["volume", "create", "-d", &plugin.name, "-o", "strict=1", "vol"]);
+    e.ok(&[
+        "run",
+        "-d",
+        "--name=app",
+        "-v",
+        "vol:/data",
+        IMAGE,
+        "sleep",
+        "1000",
+    ]);
     (e, plugin)
 }
 
 #[test]
 fn a_failed_lookup_never_separates_container_and_volume() {
     let (mut e, plugin) = running("lookup");
-    let has = |file: &str| plugin.root.join("v").join(file).exists();
-    plugin.failing(&["Get", "List"], || e.docker(&["volume", "inspect", "v"]));
-    e.ok(&["restart", "-t0", "c"]);
-    e.ok(&["exec", "c", "touch", "/data/restarted"]);
+    let has = |file: &str| plugin.root.join("vol").join(file).exists();
+    plugin.failing(&["Get", "List"], || e.docker(&["volume", "inspect", "vol"]));
+    e.ok(&["restart", "-t0", "app"]);
+    e.ok(&["exec", "app", "touch", "/data/restarted"]);
     assert!(has("restarted"));
     assert_eq!((plugin.asked("Mount"), plugin.asked("Unmount")), (2, 1));
 
     plugin.failing(&["Get", "List"], || {
-        e.sh(&["-v", "v:/data"], "touch /data/second");
+        e.sh(&["-v", "vol:/data"], "touch /data/second");
         host(&mut e).kill();
         host(&mut e).start();
     });
-    e.ok(&["cp", "/etc/passwd", "c:/data/copied"]);
+    e.ok(&["cp", "/etc/passwd", "app:/data/copied"]);
     assert!(has("second") && has("copied"));
 
     // An earlier release has forgotten the volume.
-    e.ok(&["stop", "-t0", "c"]);
+    e.ok(&["stop", "-t0", "app"]);
     host(&mut e).stop();
     fs::remove_file(host(&mut e).data_root().join("volumes/.plugin-volumes.json")).unwrap();
     host(&mut e).start();
-    for command in [&["start", "c"][..], &["create", "-v", "v:/www", IMAGE, "true"]] {
+    for command in [
+        &["start", "app"][..],
+        &["create", "-v", "vol:/www", IMAGE, "true"],
+    ] {
         let (code, _, error) = plugin.failing(&["Mount"], || e.code(command));
         assert!(
             code != 0 && error.contains("the controller is down"),
             "{command:?}: {error}"
         );
     }
-    e.ok(&["start", "c"]);
-    e.ok(&["exec", "c", "cat", "/data/restarted"]);
+    e.ok(&["start", "app"]);
+    e.ok(&["exec", "app", "cat", "/data/restarted"]);
 }
 
 #[test]
@@ -83,11 +95,11 @@ fn a_missed_or_refused_unmount_is_repeated() {
     }
     fs::rename(&hidden, &socket).unwrap();
     plugin.await_unmounts(1);
-    e.ok(&["start", "c"]);
+    e.ok(&["start", "app"]);
 
     for (end, next) in [
-        (["stop", "-t0", "c"], ["container", "start", "c"]),
-        (["rm", "-f", "c"], ["volume", "rm", "v"]),
+        (["stop", "-t0", "app"], ["container", "start", "app"]),
+        (["rm", "-f", "app"], ["volume", "rm", "vol"]),
     ] {
         plugin.failing(&["Unmount"], || {
             let before = plugin.asked("Unmount");
