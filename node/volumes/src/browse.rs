@@ -44,7 +44,7 @@ pub async fn read(
                 "could not read {path}: it is not a regular file"
             )));
         }
-        let mut file = descriptor::regular_file(found)
+        let mut file = descriptor::regular_file(&found)
             .map_err(failed)?
             .take(stat.st_size.unsigned_abs());
         produce(cancel, move |mut out| {
