@@ -95,6 +95,8 @@ impl View<'_> {
     fn sees(self, subject: Option<Subject>, item: &Value) -> bool {
         match subject {
             Some(subject) => subject.passes(Check::Visible, self.0, item),
+            // Every user sees the nodes, and so their problems and a lost quorum.
+            None if matches!(item["Kind"].as_str(), Some("cluster" | "node")) => true,
             None => covers(self.0, item["Stack"].as_str().filter(|stack| !stack.is_empty())),
         }
     }

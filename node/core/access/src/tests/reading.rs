@@ -65,6 +65,11 @@ fn lists_hold_only_the_users_stacks() {
         shown(&viewer, "/shoal/history", &history),
         json!({"Containers": [{"Stack": "a"}]})
     );
+    let problems = ["cluster", "node", "service", "webhook"].map(|kind| json!({"Kind": kind}));
+    assert_eq!(
+        shown(&viewer, "/shoal/problems", &json!({"Problems": problems})),
+        json!({"Problems": &problems[..2]})
+    );
     let shared = json!([{"Labels": {"shoal.shared-with": "a"}, "Containers": {"c": {"Name": "b_db"}}}]);
     let expected = json!([{"Labels": {"shoal.shared-with": "a"}, "Containers": null}]);
     assert_eq!(shown(&viewer, "/networks", &shared), expected);

@@ -199,3 +199,26 @@ fn an_error_keeps_its_cause_without_the_quoted_value() {
         );
     }
 }
+
+/// `tests/cluster` provokes the other quotations.
+#[test]
+fn errors_still_have_the_phrases_that_are_cut() {
+    for (file, phrase) in [
+        ("plugins/src/process.rs", "before it listened on "),
+        (
+            "engine/src/logging/mod.rs",
+            "failed to initialize logging driver: ",
+        ),
+        (
+            "engine/src/containers/validate.rs",
+            "invalid environment variable: ",
+        ),
+        ("core/host/src/task/template.rs", "expanding {member} "),
+    ] {
+        let source = std::fs::read_to_string(format!("{}/../../{file}", env!("CARGO_MANIFEST_DIR")));
+        assert!(
+            source.unwrap().contains(phrase),
+            "update QUOTATIONS in redact.rs for {file}"
+        );
+    }
+}

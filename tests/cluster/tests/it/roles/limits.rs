@@ -77,7 +77,7 @@ fn no_node_lets_a_deployer_publish_another_nodes_port() {
     let create = |port: u16| format!("{IDLE} {SHOP} --name shop_web --network shop_net -p {port}:80 {IMAGE}");
     eventually("the worker has reported its port", SOON, || {
         let ports = manager.api("GET", "/shoal/nodes/-/ports", None);
-        (ports.status != 200 || ports.text().contains("8443")).then_some(())
+        ports.text().contains("8443").then_some(())
     });
     for port in [8443, 4790, 8081] {
         refused(
