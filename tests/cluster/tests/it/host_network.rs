@@ -40,6 +40,29 @@ fn a_services_ports_have_listening_sockets() {
 }
 
 #[test]
+fn a_port_changes_from_ingress_to_host_mode() {
+    let cluster = Cluster::form(1, 0);
+    let host = &cluster.hosts[0];
+    servers(&cluster, "web", 1, &["-p", "8080:80", "--stop-signal=KILL"]);
+    let port = "published=8080,target=80,mode=host";
+    host.docker_ok(&[
+        "service",
+        "update",
+        "-d",
+        "--publish-rm",
+        "80",
+        "--publish-add",
+        port,
+        "web",
+    ]);
+    eventually("the container has the port", LIMIT, || {
+        host.docker_ok(&["ps"]).contains(":8080->80").then_some(())
+    });
+    let tasks = host.docker_ok(&["service", "ps", "--no-trunc", "web"]);
+    assert!(!tasks.contains("in use"), "{tasks}");
+}
+
+#[test]
 fn a_services_port_answers_link_local_clients() {
     let mut cluster = Cluster::form(1, 0);
     let neighbour = cluster.world.host();

@@ -117,6 +117,16 @@ fn labels_of_published_ports_do_what_they_say() {
         let found = host.api("GET", "/shoal/networks/doctor", None).json();
         assert_eq!(found["Differences"], serde_json::json!([]));
     }
+    for (host, address) in [(&cluster.hosts[0], "fe80::1/64"), (&client, "fe80::2/64")] {
+        shoal_tests_harness::run_ok(
+            host.command("ip")
+                .args(["address", "add", address, "dev", "eth0", "nodad"]),
+        );
+    }
+    let (_, got) = eventually("a link-local client is served", LIMIT, || {
+        exchange(&client, "fe80::1%eth0", 8082)
+    });
+    assert!(got.contains("21210024fe80"), "the header has its address: {got}");
     cluster.hosts[0].docker_ok(&["service", "rm", "told"]);
     for host in &cluster.hosts {
         eventually("the port is closed", LIMIT, || {
