@@ -1,8 +1,9 @@
 //! Flags that scripts for `docker` or for an earlier `shoal` pass, and that do nothing here. The help does not list them.
+//! Also the flags that earlier releases read after the image.
 
-use crate::commands::parse::{given, many, on, spelled, switch, warn_ignored};
+use crate::commands::parse::{given, list, many, on, spelled, switch, warn_ignored};
 use anyhow::{Result, bail};
-use clap::{ArgMatches, Command};
+use clap::{Arg, ArgMatches, Command};
 
 enum Effect {
     /// Asks for what happens anyway.
@@ -22,7 +23,7 @@ const FLAGS: &[(&str, &str, Effect)] = &[
     ("image history,network ports,system df,checkpoint ls", "filter f=", Ignored("this list has no filters")),
     ("image inspect,network inspect,volume inspect,plugin inspect,node inspect,service inspect,secret inspect,config inspect", "size s",
         Ignored("it applies only to containers")),
-    // `trust::refuse_content_trust` refuses its `=false`.
+    // `trust::refuse_content_trust` handles its `=false`.
     (CONTENT_TRUST, "disable-content-trust", Implied),
     ("container update", "kernel-memory=", Ignored("Linux no longer limits kernel memory separately")),
     ("image build", "rm,force-rm", Ignored("a build leaves no containers")),
@@ -83,4 +84,50 @@ pub fn check(m: &ArgMatches, path: &[&str]) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Flags that 0.3.0 lacked, and so passed to the container when they followed the image.
+fn is_newer(noun: &str, flag: &str) -> bool {
+    let newer = match noun {
+        "service" => {
+            "credential-spec dns-option dns-search env-file health- isolation max-concurrent no-healthcheck oom-score-adj sysctl ulimit"
+        }
+        _ => "use-api-socket umask net-alias",
+    };
+    newer.split(' ').any(|start| flag.starts_with(start))
+}
+
+/// Earlier releases took their own flags also between the image and the command, as in `service create IMAGE --name web`.
+/// Parses such a command line again in their way. None for any other.
+pub fn flags_after_image(root: fn() -> Command, matches: &ArgMatches) -> Option<ArgMatches> {
+    fn leaf(matches: &ArgMatches) -> &ArgMatches {
+        matches.subcommand().map_or(matches, |(_, inner)| leaf(inner))
+    }
+    fn split_image(command: Command, matches: &ArgMatches) -> Command {
+        match matches.subcommand() {
+            Some((name, inner)) => command.mut_subcommand(name, |command| split_image(command, inner)),
+            None => command.mut_arg("image", |_| Arg::new("image")).arg(
+                Arg::new("command")
+                    .num_args(0..)
+                    .trailing_var_arg(true)
+                    .allow_hyphen_values(true),
+            ),
+        }
+    }
+    let mut words = leaf(matches).try_get_many::<String>("image").ok()??.skip(1);
+    let flag = words.next()?.split('=').next()?;
+    if !flag.starts_with('-')
+        || flag == "--"
+        || is_newer(matches.subcommand_name()?, flag.trim_start_matches('-'))
+    {
+        return None;
+    }
+    let earlier = split_image(root(), matches).try_get_matches().ok()?;
+    if list(leaf(&earlier), "command").len() > words.len() {
+        return None;
+    }
+    eprintln!(
+        "WARNING: {flag} follows the image and is read as a flag of shoal: put it before the image, or after `--` for the container"
+    );
+    Some(earlier)
 }

@@ -22,6 +22,7 @@ pub fn run() -> ExitCode {
     let matches = app::command()
         .try_get_matches()
         .unwrap_or_else(|e| app::wrong_words(&e));
+    let matches = compat::flags_after_image(app::command, &matches).unwrap_or(matches);
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(e) => {

@@ -123,6 +123,10 @@ pub fn image_and_command(command: Command) -> Command {
 
 /// The words after the image, without a leading `--`.
 pub fn container_command(matches: &ArgMatches) -> Vec<String> {
+    // Set by `compat::flags_after_image`.
+    if let Ok(Some(words)) = matches.try_get_many::<String>("command") {
+        return words.cloned().collect();
+    }
     let mut words = list(matches, "image").into_iter().skip(1).peekable();
     words.next_if(|word| word == "--");
     words.collect()

@@ -81,9 +81,10 @@ pub fn refuse_content_trust(path: &[&str], m: &ArgMatches) -> Result<()> {
     let is_waived = m.try_get_one::<bool>(flag).ok().flatten() == Some(&true)
         && m.value_source(flag) == Some(clap::parser::ValueSource::CommandLine);
     if m.try_get_one::<bool>(flag).ok().flatten() == Some(&false) && super::parse::given(m, flag) {
-        bail!(
-            "--disable-content-trust=false is not supported: shoal does not check Notary v1 signatures; use a trust policy (shoal trust policy set)"
-        );
+        let why = "shoal does not check Notary v1 signatures; use a trust policy (shoal trust policy set)";
+        // Earlier releases accepted the flag for containers.
+        anyhow::ensure!(path[0] == "container", "--{flag}=false is not supported: {why}");
+        super::parse::warn_ignored(flag, why);
     }
     if is_affected && !is_waived && !settings::env("DOCKER_CONTENT_TRUST").is_none_or(is_off) {
         bail!(

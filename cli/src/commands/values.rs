@@ -84,7 +84,11 @@ pub fn mount(spec: &str) -> Result<Json> {
     for field in csv(spec)? {
         let (key, value) = field.split_once('=').unwrap_or((&field, "true"));
         let invalid = || format!("invalid value for {key}: {value}");
-        let boolean = || parse_bool(value).map(Json::from).with_context(invalid);
+        let boolean = || match value {
+            "yes" | "on" => Ok(json!(true)),
+            "no" | "off" | "" => Ok(json!(false)),
+            _ => parse_bool(value).map(Json::from).with_context(invalid),
+        };
         let (inner_key, inner_value) = value.split_once('=').unwrap_or((value, ""));
         match key.to_lowercase().as_str() {
             "type" => mount["Type"] = value.to_lowercase().into(),
@@ -142,7 +146,7 @@ mod tests {
         for bad in [
             "type=bind",
             "dst=/x,what=1",
-            "dst=/x,ro=yes",
+            "dst=/x,ro=ture",
             "dst=/x,bind-recursive",
         ] {
             assert!(mount(bad).is_err(), "{bad}");

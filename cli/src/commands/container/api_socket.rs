@@ -43,7 +43,11 @@ pub async fn copy_config(client: &Client, id: &str, config: Json) -> Result<()> 
         )
     });
     let copied = client
-        .plain(Method::PUT, &format!("/containers/{id}/archive?path=/"), body)
+        .plain(
+            Method::PUT,
+            &format!("/containers/{id}/archive?path=/&noOverwriteDirNonDir=true"),
+            body,
+        )
         .await;
     upload.finish().await?;
     copied.with_context(|| format!("could not copy the registry logins into container {id}"))

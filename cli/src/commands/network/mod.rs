@@ -199,7 +199,12 @@ fn connect() -> Leaf {
                 apply(m, ENDPOINT, &mut endpoint)?;
                 let mut options: Vec<String> = Vec::new();
                 for record in list(m, "driver-opt") {
-                    options.extend(super::values::csv(&record)?);
+                    // Without quotes a comma belongs to the value, as in earlier releases.
+                    options.extend(if record.starts_with('"') {
+                        super::values::csv(&record)?
+                    } else {
+                        vec![record]
+                    });
                 }
                 if !options.is_empty() {
                     endpoint["DriverOpts"] = Json::Object(pairs(&options));

@@ -1,8 +1,8 @@
 //! The lists and maps of a service's spec. `create` fills each with `--NAME`; `update` edits it with `--NAME-rm`, then `--NAME-add`.
 
 use super::options::{generic_resource, publish};
-use crate::commands::container_shared::options::{ulimit, variable};
-use crate::commands::parse::{list, many, pairs, spelled};
+use crate::commands::container_shared::options::ulimit;
+use crate::commands::parse::{environment, list, many, pairs, spelled};
 use crate::commands::values::{extra_host, mount};
 use crate::json::JsonExt;
 use anyhow::{Context, Result, bail, ensure};
@@ -26,7 +26,7 @@ const TEXTS: Kind = Keyed(|text| Ok(text.into()), |entry| entry.text().into());
 /// Flag, place in the spec, kind, the help for adding, and the help for removing.
 #[rustfmt::skip]
 const LISTS: &[(&str, &str, Kind, &str, &str)] = &[
-    ("env e", "TaskTemplate/ContainerSpec/Env", Keyed(|text| Ok(variable(text)?.into()), |entry| name_of(entry.text()).into()),
+    ("env e", "TaskTemplate/ContainerSpec/Env", Keyed(|text| Ok(text.into()), |entry| name_of(entry.text()).into()),
         "Set an environment variable (NAME=VALUE, or NAME to copy it from this shell)", "Unset the environment variable with this name"),
     ("label l", "Labels", Map, "Set a label of the service (KEY=VALUE)", "Remove the service's label with this key"),
     ("container-label", "TaskTemplate/ContainerSpec/Labels", Map, "Set a label of each container (KEY=VALUE)", "Remove the containers' label with this key"),
@@ -81,6 +81,7 @@ pub fn apply(m: &ArgMatches, spec: &mut Json) -> Result<()> {
     for (flag, path, kind, ..) in LISTS.iter().filter(|row| !matches!(row.2, Reference)) {
         let (name, _) = spelled(flag);
         let (added, removed) = (list(m, name), removed(m, name));
+        let added = if name == "env" { environment(&added) } else { added };
         // An empty parent object would count as a change, and restart the tasks.
         if added.is_empty() && spec.pointer(&format!("/{path}")).is_none_or(Json::is_null) {
             removed.iter().for_each(|value| warn_absent(name, value));

@@ -18,7 +18,7 @@ pub fn common(command: Command) -> Command {
 #[rustfmt::skip]
 const OPTIONS: &[Opt] = &[
     opt("replicas", Int, "", "Number of replicas"),
-    opt("max-concurrent", Int, "", "Tasks of a replicated job that run at a time (default: --replicas)"),
+    opt("max-concurrent", Int, "", "Tasks of a replicated job that run at a time (default 1)"),
     opt("user u", Text, "TaskTemplate/ContainerSpec/User", "Run as USER[:GROUP], by name or number"),
     opt("workdir w", Text, "TaskTemplate/ContainerSpec/Dir", "Directory in which the process starts"),
     opt("hostname", Text, "TaskTemplate/ContainerSpec/Hostname", "Host name inside the containers"),

@@ -94,11 +94,11 @@ async fn create(s: &Session, m: &ArgMatches) -> Result<u8> {
         "replicated" => json!({"Replicated": {"Replicas": 1}}),
         "global" => json!({"Global": {}}),
         "replicated-job" => {
-            // Each of the two flags is the other's default.
-            let count = number::<u64>(m, "replicas")?
-                .or(number(m, "max-concurrent")?)
-                .unwrap_or(1);
-            json!({"ReplicatedJob": {"MaxConcurrent": count.max(1), "TotalCompletions": count}})
+            if number::<u64>(m, "replicas")? > Some(1) && !given(m, "max-concurrent") {
+                eprintln!("The job's tasks run one at a time; --max-concurrent runs more at once.");
+            }
+            let count = number::<u64>(m, "max-concurrent")?.unwrap_or(1);
+            json!({"ReplicatedJob": {"MaxConcurrent": 1, "TotalCompletions": count}})
         }
         "global-job" => json!({"GlobalJob": {}}),
         other => bail!("Unknown mode: {other}, only replicated and global supported"),

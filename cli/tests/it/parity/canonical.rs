@@ -5,7 +5,8 @@ use base64::Engine;
 use serde_json::{Map, Value as Json, json};
 
 /// The end of a field's path, and the value that a daemon assumes without it.
-const DEFAULTS: [(&str, &str); 15] = [
+const DEFAULTS: &[(&str, &str)] = &[
+    ("/services/create/body/TaskTemplate/ContainerSpec/Init", "false"),
     ("/HostConfig/MemorySwappiness", "-1"),
     ("/EndpointSpec/Mode", "vip"),
     ("/Replicated/Replicas", "1"),
@@ -22,11 +23,15 @@ const DEFAULTS: [(&str, &str); 15] = [
     ("/query/rm", "true"),
     ("/query/networkmode", "default"),
 ];
-/// Fields that differ by design: `shoal build` sends its own copy of the Dockerfile, and reads BuildKit's progress.
-/// The others repeat a field that is compared.
-const SKIPPED: [&str; 5] = [
+const SKIPPED: &[&str] = &[
+    // `shoal build` sends its own copy of the Dockerfile, and reads BuildKit's progress.
     "/build/query/version",
     "/build/query/dockerfile",
+    // There is no terminal.
+    "/ConsoleSize",
+    // `docker service update` drops this flag.
+    "/update/body/TaskTemplate/ContainerSpec/Healthcheck/StartInterval",
+    // These repeat a field that is compared.
     "/containers/create/body/MacAddress",
     "/exec/body/Detach",
     "/swarm/init/body/Spec/EncryptionConfig",
@@ -57,11 +62,13 @@ const ORDERED: [&str; 7] = [
 
 /// All changes of both programs. For a command that changes nothing, the reads of the docker CLI and their counterparts.
 pub fn comparable(theirs: &[Request], ours: &[Request]) -> [Json; 2] {
-    let is_change = |request: &Request| !matches!(request.method.as_str(), "GET" | "HEAD");
+    let is_change = |request: &Request| {
+        !matches!(request.method.as_str(), "GET" | "HEAD") && !request.path.ends_with("/wait")
+    };
+    // `docker stats` also follows events, at no fixed point.
     let main_read = theirs
         .iter()
-        .rfind(|request| !request.query.is_empty())
-        .or(theirs.last());
+        .max_by_key(|request| (request.path != "/events", !request.query.is_empty()));
     let main_read = main_read.filter(|_| !theirs.iter().any(is_change));
     let is_compared =
         |request: &&Request| is_change(request) || main_read.is_some_and(|read| read.path == request.path);

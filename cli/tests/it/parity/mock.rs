@@ -195,7 +195,7 @@ fn object(method: &str, path: &str) -> Json {
         ("POST" | "PUT", _) => json!({"Id": "x", "StatusCode": 0}),
         (_, ["services", id]) => {
             let specs: Json = serde_json::from_str(include_str!("services.json")).unwrap();
-            json!({"ID": id, "Version": version, "Spec": specs.get(id).unwrap_or(&specs["web"])})
+            json!({"ID": id, "Version": version, "ServiceStatus": {}, "Spec": specs.get(id).unwrap_or(&specs["web"])})
         }
         (_, ["services"]) => json!([object(method, "/services/web")]),
         (_, ["tasks", id]) => json!({"ID": id, "Slot": 2}),

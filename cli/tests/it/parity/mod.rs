@@ -178,3 +178,27 @@ fn summaries_and_exact_sizes_are_printed() {
         );
     }
 }
+
+#[test]
+fn flags_after_the_image_keep_their_released_meaning() {
+    let mock = Mock::start();
+    for (rest, name, args) in [
+        ("--name web sleep -d", "web", "sleep -d"),
+        ("-- --name web", "", "--name web"),
+        ("--port 80 --name web", "", "--port 80 --name web"),
+    ] {
+        let line = format!("service create -d r.test/i:a {rest}");
+        let ran = mock.run(&shoal(), &line.split(' ').collect::<Vec<_>>());
+        let spec: Json = serde_json::from_slice(&ran.requests.last().expect(&ran.stderr).body).unwrap();
+        assert_eq!(spec["Name"], name, "{rest}");
+        assert_eq!(
+            spec["TaskTemplate"]["ContainerSpec"]["Args"],
+            Json::from_iter(args.split(' '))
+        );
+        assert_eq!(
+            ran.stderr.contains("--name follows the image"),
+            !name.is_empty(),
+            "{rest}"
+        );
+    }
+}

@@ -13,4 +13,4 @@ pub use health::{HEALTH, health};
 pub use host::{restart, ulimit};
 pub use networks::{advanced as endpoint, name_of as network_name};
 pub use ports::expand as expand_ports;
-pub use request::{Streams, env_files, env_of, request, streams, variable};
+pub use request::{Streams, env_files, env_of, request, streams};

@@ -124,16 +124,7 @@ pub fn env_files(m: &ArgMatches) -> Result<Vec<String>> {
 
 /// The files come first, so that `--env` wins.
 pub fn env_of(m: &ArgMatches) -> Result<Vec<String>> {
-    let flags = list(m, "env").into_iter().map(|text| variable(&text));
-    env_files(m)?.into_iter().map(Ok).chain(flags).collect()
-}
-
-/// A bare name that this shell lacks stays bare, which unsets the image's variable.
-pub fn variable(text: &str) -> Result<String> {
-    if text.is_empty() || text.starts_with('=') {
-        bail!("an environment variable has no name: use NAME=VALUE");
-    }
-    Ok(environment(&[text.into()]).pop().unwrap_or_else(|| text.into()))
+    Ok([env_files(m)?, environment(&list(m, "env"))].concat())
 }
 
 /// A relative source is relative to our own folder, not the daemon's.
