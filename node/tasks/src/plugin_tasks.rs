@@ -129,9 +129,17 @@ async fn set_enabled(plugins: &dyn Plugins, id: &str, enabled: bool) -> Result<(
 }
 
 async fn require(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<Plugin, TaskError> {
-    find(runner, task, spec)
+    let plugin = find(runner, task, spec)
         .await?
-        .ok_or_else(|| fatal("plugin removed"))
+        .ok_or_else(|| fatal("plugin removed"))?;
+    // By a user, or by the upgrade of a cancelled task.
+    let is_replaced = spec
+        .digest()
+        .is_some_and(|digest| !plugin.plugin_reference.ends_with(digest));
+    match is_replaced {
+        true => Err(fatal(format!("plugin replaced by {}", plugin.plugin_reference))),
+        false => Ok(plugin),
+    }
 }
 
 pub(crate) async fn start(runner: &TaskRunner, task: &Task, spec: &PluginSpec) -> Result<(), TaskError> {
