@@ -71,16 +71,18 @@ async fn has_new_data(s: &Session, content: &Content, stored: &Secret) -> Result
         return Ok(stored.spec.data != content.spec.data);
     }
     let path = format!("/shoal/secrets/{}/compare", stored.id);
-    match s.client.submit::<SecretComparison>(&path, &content.spec).await {
-        Err(error) if super::api::is_unavailable(&error) => {
-            eprintln!(
-                "note: {}: could not compare the content, which needs the role admin and upgraded daemons; its users restart if it changed",
-                content.path
-            );
-            Ok(false)
+    // A refusal would be recorded in the audit log.
+    if super::api::is_admin(s).await? {
+        match s.client.submit::<SecretComparison>(&path, &content.spec).await {
+            Err(error) if super::api::is_unavailable(&error) => {}
+            compared => return Ok(!compared?.same),
         }
-        compared => Ok(!compared?.same),
     }
+    eprintln!(
+        "note: {}: could not compare the content, which needs the role admin and upgraded daemons; its users restart if it changed",
+        content.path
+    );
+    Ok(false)
 }
 
 pub fn started(name: &str) -> String {
