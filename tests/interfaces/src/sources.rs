@@ -42,6 +42,11 @@ pub fn add(list: &mut List) {
         r#""([a-z]+_[a-z0-9_]+)",\s*(?:"[A-Z0-9]|help\b)"#,
         &files.concat(),
     );
+    add(
+        "metric for kubelet ",
+        r#""(container_[a-z0-9_]+)""#,
+        &source("node/cri/src/metrics.rs"),
+    );
     for key in keys {
         list.add(format!("log {key}"));
     }
