@@ -52,7 +52,7 @@ pub fn respecified(row: &mut Service, wanted: &Service, at: At) {
         _ => at.index,
     };
     let runs_again = row.spec.task_template.force_update != spec.task_template.force_update;
-    if is_held(row) {
+    if is_held(row) && !row.restarted {
         // A spec that never started must not become the target of a rollback.
         if row.previous_spec_version == Some(spec_version) {
             (row.previous_spec, row.previous_spec_version, row.previous_image) = (None, None, None);

@@ -118,3 +118,17 @@ fn a_failed_update_does_not_spread_through_a_stop() {
     send(world, Start, &["web", "held"], "30s");
     assert_eq!(["web", "held"].map(|name| running(world, name).len()), [2, 1]);
 }
+
+#[test]
+fn an_update_during_a_held_restart_keeps_the_release() {
+    let world = &mut World::new(1, 1);
+    play(
+        world,
+        &["create db", "create web image=one shoal.depends-on=db", "run 20s"],
+    );
+    send(world, Stop, &["db"], "10s");
+    send(world, Restart, &["web"], "10s");
+    perform(world, "update web image=two");
+    let previous = world.service("web").unwrap().previous_spec.unwrap();
+    assert_eq!(image_of(&previous.task_template), "one");
+}

@@ -140,6 +140,7 @@ pub fn is_previous_held(state: &State, service: &Service) -> bool {
     };
     !service.spec.mode.is_job()
         && !service.stopped
+        && !service.restarted
         && is_unreleased(state, service)
         && is_unreleased(state, &previous)
 }
