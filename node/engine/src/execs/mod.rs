@@ -157,7 +157,8 @@ impl Execs {
             tty: request.tty,
             size: size.map(|[height, width]| (side(width), side(height))),
             attach,
-            unconfined: request.privileged,
+            // As in Docker, `--privileged` adds only capabilities.
+            unconfined: false,
         };
         shim.exec(exec).await.map_err(|e| match e {
             shim::Error::NotStarted(reason) => {

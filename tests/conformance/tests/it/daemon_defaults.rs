@@ -41,18 +41,10 @@ fn everywhere(e: &mut Engine, script: &str) -> Vec<(&'static str, String)> {
         format!("{script}; echo end; exec sleep 1000"),
         "--add-host=gw:host-gateway",
     );
-    e.ok(&[
-        "service",
-        "create",
-        "-d",
-        "--no-resolve-image",
-        "--name=s",
-        "--host=gw:host-gateway",
-        IMAGE,
-        "sh",
-        "-c",
-        &stays,
-    ]);
+    // The CLI would send `Init: false`.
+    let spec = json!({"Image": IMAGE, "Command": ["sh", "-c", stays], "Hosts": ["host-gateway gw"]});
+    let service = json!({"Name": "s", "TaskTemplate": {"ContainerSpec": spec}});
+    assert_eq!(e.api("POST", "/services/create", Some(&service)).status, 201);
     e.ok(&[
         "run",
         "-d",

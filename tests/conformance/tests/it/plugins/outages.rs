@@ -88,11 +88,10 @@ fn a_missed_or_refused_unmount_is_repeated() {
     let socket = std::path::PathBuf::from(format!("/run/docker/plugins/{}.sock", plugin.name));
     let hidden = socket.with_extension("hidden");
     fs::rename(&socket, &hidden).unwrap();
-    // The second daemon has only the journal to go by.
-    for _ in 0..2 {
-        host(&mut e).crash();
-        host(&mut e).start();
-    }
+    e.ok(&["stop", "-t0", "app"]);
+    // The next daemon has only the journal to go by.
+    host(&mut e).kill();
+    host(&mut e).start();
     fs::rename(&hidden, &socket).unwrap();
     plugin.await_unmounts(1);
     e.ok(&["start", "app"]);
