@@ -73,5 +73,6 @@ pub async fn demultiplex(mut read: impl AsyncRead + Unpin) -> Result<()> {
             }
         }
         out.flush().await?;
+        err.flush().await?;
     }
 }
