@@ -18,6 +18,7 @@ const DEFAULTS: &[(&str, &str)] = &[
     ("/body/Availability", "active"),
     ("/body/SubnetSize", "24"),
     ("/query/registryAuthFrom", "spec"),
+    ("/query/rollback", "none"),
     ("/query/tail", "all"),
     ("/query/pause", "true"),
     ("/query/rm", "true"),
@@ -31,6 +32,9 @@ const SKIPPED: &[&str] = &[
     "/ConsoleSize",
     // `docker service update` drops this flag.
     "/update/body/TaskTemplate/ContainerSpec/Healthcheck/StartInterval",
+    // These mean nothing in API 1.50.
+    "/KernelMemory",
+    "/system/df/query/verbose",
     // These repeat a field that is compared.
     "/containers/create/body/MacAddress",
     "/exec/body/Detach",
@@ -148,6 +152,8 @@ fn simplify(path: &str, value: Json) -> Option<Json> {
             items.sort_by_key(Json::to_string);
             items.into()
         }
+        // For `--use-api-socket`, version 28 mounts the socket that it uses, and 29 the usual one.
+        Json::String(source) if source.ends_with("/socket") => json!("/var/run/docker.sock"),
         other => other,
     };
     let text = value.as_str().map_or(value.to_string(), str::to_owned);

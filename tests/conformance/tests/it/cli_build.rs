@@ -160,7 +160,7 @@ fn check_and_call_build_nothing() {
         &project,
         "shoal build --check . || echo status $?; shoal build --call targets .",
     );
-    for part in ["FromAsCasing", "status 1", "only (default)"] {
+    for part in ["FromAsCasing", "status 1", "DESCRIPTION\nonly"] {
         assert!(text.contains(part), "no {part} in {text}");
     }
     project.write("Dockerfile", "FROM shoaltest\nRUN false\n");
