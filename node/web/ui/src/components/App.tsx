@@ -3,7 +3,7 @@ import { signal } from "@preact/signals";
 import { Fragment } from "preact";
 import { useEffect, useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
 import type { Identity } from "../api/types";
-import { href } from "../model/routes";
+import { href, sectionOf } from "../model/routes";
 import { Overview } from "../screens/Overview";
 import { SignedOut } from "../screens/SignedOut";
 import { info, offlineSince } from "../state/cluster";
@@ -71,8 +71,7 @@ function Main() {
 }
 
 function Sidebar({ identity }: { identity: Identity }) {
-  const [first = ""] = route.value.path;
-  const current = first === "services" ? "stacks" : first;
+  const current = sectionOf(route.value);
   const trouble = problems.value.length;
   const live = info.value && offlineSince.value === undefined;
   return (

@@ -23,6 +23,13 @@ export function href(path: string[], query: Record<string, string> = {}): string
   return `#/${path.map(encodeURIComponent).join("/")}${search && `?${search}`}`;
 }
 
+/** The section of the sidebar that a view belongs to. */
+export function sectionOf({ path: [first = "", kind], query }: Route): string {
+  if (first === "files") return query.volume ? "resources" : "containers";
+  const section = first === "inspect" ? `${kind}s` : first;
+  return section === "services" ? "stacks" : section;
+}
+
 export const to = {
   stack: (name: string) => href(["stacks", name]),
   service: (name: string) => href(["services", name]),

@@ -76,7 +76,7 @@ function Processes({ id }: { id: string }) {
 }
 
 const MOUNT_COLUMNS: Column<MountPoint>[] = [
-  { title: "Path", cell: ({ Destination }) => <Text class="mono">{Destination}</Text> },
+  { title: "Path", width: "32%", cell: ({ Destination }) => <Text class="mono">{Destination}</Text> },
   {
     title: "Source",
     cell: ({ Name, Source }) =>
@@ -86,7 +86,7 @@ const MOUNT_COLUMNS: Column<MountPoint>[] = [
         <Text class="mono">{Source}</Text>
       ),
   },
-  { title: "Type", class: "muted", cell: ({ Type, RW }) => (RW ? Type : `${Type}, read-only`) },
+  { title: "Type", width: "20%", class: "muted", cell: ({ Type, RW }) => (RW ? Type : `${Type}, read-only`) },
 ];
 
 function Environment({ details }: Props) {

@@ -54,10 +54,10 @@ function columnsWith(usage: Map<string, Usage>, showNode?: boolean): Column<Inst
     { title: "Image", class: "md", sortBy: (row) => row.image, cell: (row) => <ImageName image={row.image} /> },
     {
       title: "Ports",
-      width: "104px",
+      width: "132px",
       class: "md",
       sortBy: firstPort,
-      cell: (row) => <Ports workload={row.workload} node={row.node} limit={1} />,
+      cell: (row) => <Ports workload={row.workload} node={row.node} limit={2} />,
     },
     {
       title: "Uptime",

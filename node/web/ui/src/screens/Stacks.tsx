@@ -80,7 +80,7 @@ function columnsWith(usage: Map<string, Usage>): Column<Row>[] {
       cell: (row) => <Replicas running={row.running} desired={row.desired} />,
     },
     { title: "Image", class: "md apart", cell: ofWorkload(({ image }) => <ImageName image={image} />) },
-    { title: "Ports", width: "104px", class: "md", cell: ofWorkload((row) => <Ports workload={row} limit={1} />) },
+    { title: "Ports", width: "132px", class: "md", cell: ofWorkload((row) => <Ports workload={row} limit={2} />) },
     {
       title: "CPU",
       width: "104px",
