@@ -1,7 +1,7 @@
 //! Faults of real nodes, and the time until the webhook has them.
 
 use super::*;
-use shoal_tests_harness::eventually;
+use shoal_tests_harness::{Guests, Registry, eventually};
 use std::time::{Duration, Instant};
 
 fn cluster(managers: usize, workers: usize) -> (Cluster, Receiver) {
@@ -134,4 +134,44 @@ fn the_only_manager_reports_its_own_full_disk() {
     std::fs::remove_file(filler).unwrap();
     expect(&host, &receiver, "Resolved", &["disk-full"]);
     assert_eq!(receiver.counts("New", "disk-full"), [1]);
+}
+
+#[test]
+#[ignore = "takes minutes: tests/long notifications"]
+fn a_worker_lists_oom_kills_rollbacks_and_a_lost_quorum() {
+    let mut c = Cluster::form(1, 1);
+    let worker = &c.hosts[1];
+    with_script(worker, "run -d --name plain -m 16m", "tail /dev/zero");
+    with_script(
+        worker,
+        &format!("{SERVICE} --name task --limit-memory 16m"),
+        "tail /dev/zero",
+    );
+    c.sleepers(0, "web", 1, &words("--update-failure-action rollback"));
+    ok(worker, "service update -d --args false web");
+    for part in ["plain=out-of-memory", "task=out-of-memory", "web=rolled-back"] {
+        await_problem(worker, part, true);
+    }
+    c.hosts[0].crash();
+    for part in ["=no-quorum", "plain=out-of-memory"] {
+        await_problem(&c.hosts[1], part, true);
+    }
+}
+
+#[test]
+#[ignore = "needs a registry: tests/long notifications"]
+fn an_https_webhook_needs_a_trusted_certificate() {
+    let mut world = shoal_tests_harness::World::new();
+    let mut host = world.host();
+    let server = Registry::start_tls(Guests::Everybody, &host.address, |program| host.command(program));
+    let server = server.expect("SHOAL_TEST_REGISTRY names docker-registry");
+    let test = |host: &Host| output(host.shoal_command(&words("notify test team")));
+    host.start();
+    shoal(&host, &format!("notify add team https://{}", server.name(TOKEN)));
+    has(&test(&host), "the TLS handshake failed");
+    host.kill();
+    host.vars
+        .push(("SSL_CERT_FILE".into(), server.authority().display().to_string()));
+    host.start();
+    has(&test(&host), "the server responded with 404");
 }
