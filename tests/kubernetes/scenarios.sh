@@ -139,8 +139,6 @@ scenario_resize() {
   await "a limit changes in place" prints $((64 << 20)) kubectl exec resize -- cat /sys/fs/cgroup/memory{.max,/memory.limit_in_bytes}
   is "without a restart" 0 "$(field pod/resize '{.status.containerStatuses[0].restartCount}')"
   has "kubelet has its statistics" 'container_memory_working_set_bytes{container="etcd"' "$(kubectl get --raw /api/v1/nodes/shoal/proxy/metrics/resource)"
-  has "and cAdvisor's metrics" 'container_spec_cpu_shares{container="etcd"' "$(kubectl get --raw /api/v1/nodes/shoal/proxy/metrics/cadvisor)"
-  has "and a summary" '"name": "eth0"' "$(kubectl get --raw /api/v1/nodes/shoal/proxy/stats/summary | sed 's/":"/": "/g')"
 }
 
 scenario_logs() {

@@ -153,8 +153,6 @@ fn defaults(network: Network, host: &Host<'_>) -> [Value; 4] {
             "cgroupDriver": "cgroupfs",
             "failCgroupV1": false,
             "failSwapOn": false,
-            // kubelet's own cAdvisor can name the containers of containerd and CRI-O only.
-            "featureGates": {"PodAndContainerStatsFromCRI": true},
             "makeIPTablesUtilChains": false,
             // A workstation's disk is often 85% full for reasons that evicting pods does not cure.
             "imageGCHighThresholdPercent": 100,
