@@ -1,7 +1,7 @@
 //! `shoal` prints what `docker` prints, over the same daemon.
 
 use shoal_tests_conformance::{Engine, IMAGE};
-use shoal_tests_harness::{binary, run};
+use shoal_tests_harness::{binary, eventually, run};
 use std::process::{Command, Stdio};
 
 pub fn shoal(e: &Engine, args: &[&str]) -> (i32, String, String) {
@@ -149,4 +149,54 @@ fn secrets_and_configs_as_docker_shows_them() {
         assert_eq!(e.ok(&[kind, "ls", "-q"]), "");
     }
     std::fs::remove_file(&file).expect("the file goes");
+}
+
+#[test]
+fn flags_of_swarms_and_services_take_effect() {
+    let e = Engine::ours();
+    let ok = |line: &str| {
+        let (code, out, err) = shoal(&e, &line.split(' ').collect::<Vec<_>>());
+        assert_eq!(code, 0, "{line}: {err}");
+        out
+    };
+    ok(
+        "swarm init --advertise-addr 127.0.0.1 --data-path-port 7789 --default-addr-pool 10.77.0.0/16 \
+        --default-addr-pool-mask-length 26 --task-history-limit 3 --cert-expiry 48h",
+    );
+    let swarm = e.api("GET", "/swarm", None).json();
+    assert_eq!(
+        [
+            &swarm["DataPathPort"],
+            &swarm["SubnetSize"],
+            &swarm["Spec"]["Orchestration"]["TaskHistoryRetentionLimit"]
+        ],
+        [7789, 26, 3]
+    );
+    let [_, new] = ["old", "new"].map(|name| ok(&format!("network create -d overlay {name}")));
+    ok(&format!(
+        "service create --name web --network old --host old:192.0.2.1 --dns-search a.test --sysctl net.core.somaxconn=777 \
+         --stop-signal KILL --update-monitor 1ms {IMAGE} tail -f /etc/hosts"
+    ));
+    let template = || e.api("GET", "/services/web", None).json()["Spec"]["TaskTemplate"].take();
+    let before = template();
+    ok("service update --label-add a=b --constraint-rm a==b --generic-resource-rm a web");
+    assert_eq!(template(), before);
+    ok("service update --network-rm old --network-add new --host-rm old --host-add new:192.0.2.2 web");
+    assert_eq!(template()["Networks"], serde_json::json!([{"Target": new}]));
+    let files = ok("exec web.1 cat /etc/hosts /etc/resolv.conf /proc/sys/net/core/somaxconn");
+    assert!(
+        files.ends_with("777") && files.contains("a.test") && !files.contains("\told"),
+        "{files}"
+    );
+    eventually(
+        "a line with its replica",
+        std::time::Duration::from_secs(60),
+        || {
+            let log = ok("service logs --no-task-ids web");
+            log.lines()
+                .any(|line| line.starts_with("web.1@") && line.ends_with("| 192.0.2.2\tnew"))
+                .then_some(())
+        },
+    );
+    ok("service rm web");
 }

@@ -43,7 +43,7 @@ fn ignored_files_and_a_dockerfile_from_elsewhere_stay_out() {
     ]);
     let elsewhere = Project::new(&[("recipe", "FROM shoaltest\nCOPY . /c\nCMD find /c | sort")]);
     let file = elsewhere.path().join("recipe").display().to_string();
-    let (code, said) = build(&e, &project, &["-t", "ours", "-f", &file]);
+    let (code, said) = build(&e, &project, &["--compress", "-t", "ours", "-f", &file]);
     assert_eq!(code, 0, "{said}");
     built(&e, &project, &["-t", "dockers", "-f", &file]);
     for image in ["ours", "dockers"] {
@@ -100,7 +100,8 @@ fn secrets_agents_and_contexts_reach_the_steps() {
         COPY --from=more link /out/linked\n\
         RUN --mount=type=secret,id=file --mount=type=secret,id=VARIABLE \
         echo $A $(cat /run/secrets/file /run/secrets/VARIABLE) $(ulimit -n) $(grep -c gate /etc/hosts) >/out/seen\n\
-        RUN --mount=type=ssh,required test -S $SSH_AUTH_SOCK\n\
+        COPY --from=more tools /\n\
+        RUN --mount=type=ssh,required /ssh-add -L | grep -q test-key\n\
         FROM scratch\n\
         COPY --from=steps /out /\n";
     let project = Project::new(&[
@@ -111,11 +112,11 @@ fn secrets_agents_and_contexts_reach_the_steps() {
         ("more/real/file", "linked\n"),
         ("token", "file\n"),
     ]);
-    let _agent = std::os::unix::net::UnixListener::bind(project.path().join("agent")).unwrap();
-    let text = "ln -s real/file more/link
+    let text = "ln -s real/file more/link; ssh-keygen -qt ed25519 -N '' -C test-key -f key
+        install -Dt more/tools /usr/bin/ssh-add; cp --parents $(ldd /usr/bin/ssh-add | grep -o '/[^ ]*') more/tools
         for lines in 400000 500000; do
           seq $lines >app/large
-          VARIABLE=variable SSH_AUTH_SOCK=agent shoal build --secret id=file,src=token --secret id=VARIABLE --ssh default --build-arg A=a \
+          VARIABLE=variable shoal build --secret id=file,src=token --secret id=VARIABLE --ssh default=key --build-arg A=a \
             --build-context more=more --build-context base=docker-image://shoaltest --ulimit nofile=77 --add-host gate:host-gateway -o out app
           cmp app/large out/large
         done
@@ -175,13 +176,14 @@ fn check_and_call_build_nothing() {
 }
 
 #[test]
-fn several_platforms_are_pushed_with_the_clients_login() {
+fn the_clients_login_reaches_pushes_pulls_and_containers() {
     let e = Engine::start();
     let registry = e.registry(Guests::User).expect("a registry: source tests/tools");
     let project = Project::new(&[("Dockerfile", "FROM scratch\nCOPY Dockerfile /\n")]);
     let (host, name) = (&registry.host, registry.name("app"));
     let text = format!(
         "shoal login -u user -p secret {host}
+        shoal run --rm --use-api-socket shoaltest sh -c 'test -S /var/run/docker.sock && grep -q {host} $DOCKER_CONFIG/config.json'
         shoal build --platform linux/amd64 --platform linux/arm64 -t {name} --push .
         shoal rmi {name}; shoal pull --all-tags --platform linux/arm64 {name}
         shoal image inspect -f {{{{.Architecture}}}} {name}"
