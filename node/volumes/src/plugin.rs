@@ -210,16 +210,17 @@ impl Foreign {
             .call::<_, Answer>(&format!("{INTERFACE}.Mount"), &which, LONG)
             .await;
         is_counted |= matches!(answer, Err(plugins::Error::TimedOut { .. }));
-        let answer = accepted(answer);
+        let answer = accepted("Mount", answer);
         if answer.is_err() && !is_counted {
             self.journal.remove(volume, id).await;
         }
-        let answer =
-            answer.map_err(|e| Error::system(format!("error while mounting volume '': {}", e.message)))?;
+        let answer = answer
+            .map_err(|e| Error::system(format!("error while mounting volume '{name}': {}", e.message)))?;
         match answer.mountpoint {
             Some(path) if path.starts_with('/') => host_path(plugin, path).await,
             other => Err(Error::system(format!(
-                "error while mounting volume '': plugin {driver:?} has mounted it at {other:?}, which is not a valid path"
+                "error while mounting volume '{name}': invalid response of plugin {driver:?} to {INTERFACE}.Mount: {:?} is not an absolute path",
+                other.unwrap_or_default()
             ))),
         }
     }
@@ -246,7 +247,7 @@ impl Foreign {
             .call::<_, Answer>(&format!("{INTERFACE}.Unmount"), &which, LOOK)
             .await;
         let was_received = !matches!(answer, Err(plugins::Error::Unreachable { .. }));
-        accepted(answer).map_err(|error| NotUnmounted { error, was_received })?;
+        accepted("Unmount", answer).map_err(|error| NotUnmounted { error, was_received })?;
         self.journal.remove(volume, id).await;
         Ok(())
     }
@@ -424,14 +425,17 @@ async fn has_lost(plugin: &Plugin, name: &str) -> bool {
 
 /// A call whose answer carries no `Err`.
 async fn ask(plugin: &Plugin, method: &str, request: &serde_json::Value, call: Call) -> Result<Answer> {
-    let method = format!("{INTERFACE}.{method}");
-    accepted(plugin.call(&method, request, call).await)
+    accepted(
+        method,
+        plugin.call(&format!("{INTERFACE}.{method}"), request, call).await,
+    )
 }
 
-fn accepted(answer: plugins::Result<Answer>) -> Result<Answer> {
+/// The plugin's text follows the method's name whatever the response's status, since redaction cuts it there.
+fn accepted(method: &str, answer: plugins::Result<Answer>) -> Result<Answer> {
     let answer = answer.map_err(Error::internal)?;
     match answer.err.as_deref() {
         None | Some("") => Ok(answer),
-        Some(why) => Err(Error::new(shoal_api_backend::Class::System, why)),
+        Some(why) => Err(Error::system(format!("{INTERFACE}.{method}: {why}"))),
     }
 }

@@ -5,7 +5,11 @@ use serde_json::Value;
 pub(crate) const HIDDEN: &str = "[hidden]";
 
 /// The phrases after which our error messages quote a hidden value, and the level that hides it.
-const QUOTATIONS: [(&str, Hide); 8] = [
+const QUOTATIONS: [(&str, Hide); 11] = [
+    // The text of a network plugin, of a secret provider, and of a volume plugin on a node of an earlier release.
+    ("remote: ", Hide::Options),
+    ("from its provider: ", Hide::Options),
+    ("error while mounting volume '': ", Hide::Options),
     ("failed to initialize logging driver: ", Hide::Options),
     ("failed to mount local volume: ", Hide::Options),
     ("expanding volume label or option ", Hide::Values),
@@ -13,8 +17,18 @@ const QUOTATIONS: [(&str, Hide); 8] = [
     ("invalid environment variable: ", Hide::Values),
     ("the last check exited with ", Hide::Values),
     // A plugin's last line of output follows.
-    ("before it listened on ", Hide::Values),
+    ("before it listened on ", Hide::Options),
     ("exec: ", Hide::Values),
+];
+/// A plugin's text follows `INTERFACE.METHOD: `. It may quote anything that the plugin knows, so only admins get it.
+const PLUGIN_INTERFACES: [&str; 7] = [
+    "Plugin.",
+    "VolumeDriver.",
+    "NetworkDriver.",
+    "IpamDriver.",
+    "LogDriver.",
+    "SecretProvider.",
+    "MetricsCollector.",
 ];
 /// These stay after a hidden quotation. Docker's CLI derives its exit status from some of them.
 const CAUSES: [&str; 7] = [
@@ -149,12 +163,25 @@ fn is_public_option(name: &str) -> bool {
 /// Cuts a message where it begins to quote a hidden value.
 pub(crate) fn redact_message(text: &mut String, hide: Hide) {
     let phrases = QUOTATIONS.iter().filter(|(_, level)| *level <= hide);
-    let starts = phrases.filter_map(|(phrase, _)| Some(text.find(phrase)? + phrase.len()));
-    if let Some(start) = starts.min() {
+    let starts = phrases.filter_map(|(phrase, _)| end_of(phrase, text));
+    let of_plugins = PLUGIN_INTERFACES.iter().filter_map(|interface| {
+        let method = end_of(interface, text)?;
+        Some(method + text[method..].find(": ")? + 2)
+    });
+    if let Some(start) = starts.chain(of_plugins).min() {
         let cause = CAUSES.into_iter().find(|cause| text[start..].contains(*cause));
         text.replace_range(start.., HIDDEN);
         text.push_str(cause.unwrap_or_default());
     }
+}
+
+/// Skips a match that is the end of a name, such as the volume `shop_remote`.
+fn end_of(phrase: &str, text: &str) -> Option<usize> {
+    let is_in_name = |c: char| c.is_alphanumeric() || matches!(c, '_' | '-');
+    let (start, _) = text
+        .match_indices(phrase)
+        .find(|(at, _)| !text[..*at].ends_with(is_in_name))?;
+    Some(start + phrase.len())
 }
 
 /// Cuts each command in the table of `docker top` down to its program.

@@ -194,19 +194,25 @@ fn what_a_plugin_refuses_is_said_in_its_words() {
     let (status, answer) = create(&e, &bad, driver, json!({"fail": "1"}));
     assert_eq!(
         (status, answer["message"].as_str()),
-        (500, Some(&*format!("create {bad}: told to fail")))
+        (
+            500,
+            Some(&*format!("create {bad}: VolumeDriver.Create: told to fail"))
+        )
     );
     assert_eq!(create(&e, &stuck, driver, json!({"nomount": "1"})).0, 201);
     let id = e.ok(&["create", "-v", &format!("{stuck}:/v"), IMAGE, "true"]);
     let (_, _, err) = e.code(&["start", &id]);
     assert!(
-        err.contains("error while mounting volume '': will not mount"),
+        err.contains("': VolumeDriver.Mount: will not mount") && !err.contains("volume ''"),
         "{err}"
     );
     e.ok(&["rm", &id]);
     assert_eq!(create(&e, &sticky, driver, json!({"sticky": "1"})).0, 201);
     let (_, _, err) = e.code(&["volume", "rm", &sticky]);
-    assert!(err.contains(&format!("remove {sticky}: cannot let go")), "{err}");
+    assert!(
+        err.contains(&format!("remove {sticky}: VolumeDriver.Remove: cannot let go")),
+        "{err}"
+    );
     // It refuses that only once.
     e.ok(&["volume", "rm", &sticky, &stuck]);
 }

@@ -200,10 +200,34 @@ fn an_error_keeps_its_cause_without_the_quoted_value() {
     }
 }
 
+#[test]
+fn only_admins_read_a_plugins_error() {
+    let task = |error: &str| json!({"Spec": {}, "Status": {"Err": error}});
+    for role in [Role::Viewer, Role::Operator, Role::Deployer] {
+        for prefix in [
+            "create shop_remote: VolumeDriver.Create: ",
+            "error while mounting volume '': ",
+            "plugin \"p\" sent an invalid response to Plugin.Activate: ",
+            "failed to create endpoint: remote: ",
+            "IpamDriver.RequestAddress: ",
+            "could not get secret s from its provider: ",
+        ] {
+            let mut read = task(&format!("{prefix}hush: remote: hush"));
+            let rule = RULES.iter().find(|rule| rule.pattern == "/tasks/{id}").unwrap();
+            View(&grant(role, &["a"])).redact(Some(Subject::Task), rule.shape, &mut read);
+            assert_eq!(read, task(&format!("{prefix}[hidden]")));
+        }
+    }
+}
+
 /// `tests/cluster` provokes the other quotations.
 #[test]
 fn errors_still_have_the_phrases_that_are_cut() {
     for (file, phrase) in [
+        ("drivers/plugins/src/error.rs", "{method}: {message}"),
+        ("volumes/src/plugin.rs", "{INTERFACE}.{method}: {why}"),
+        ("networks/src/plugin/client.rs", "remote: {text}"),
+        ("agent/src/provided_secrets.rs", "from its provider: "),
         ("plugins/src/process.rs", "before it listened on "),
         (
             "engine/src/logging/mod.rs",
