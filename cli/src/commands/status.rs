@@ -2,13 +2,14 @@
 
 use crate::app::{Leaf, Session};
 use crate::commands::build::view::Colour;
-use crate::commands::parse::{one, text};
+use crate::commands::parse::{filtered, one, text};
 use crate::commands::stack::paint;
 use crate::format::{Listing, ago, align_to, render};
 use anyhow::{Result, bail};
 use clap::ArgMatches;
-use serde_json::json;
+use serde_json::{Value as Json, json};
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemList, Severity};
+use shoal_node_core_compose::STACK_LABEL;
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -37,7 +38,12 @@ async fn status(s: &Session, m: &ArgMatches) -> Result<u8> {
         }
         list => list?,
     };
-    problems.retain(|problem| text(m, "stack").is_none_or(|stack| problem.stack == stack));
+    if let Some(stack) = text(m, "stack") {
+        problems.retain(|problem| problem.stack == stack);
+        if problems.is_empty() && unchecked.is_empty() && !exists(s, stack).await? {
+            bail!("could not check stack {stack}: it has no service or container");
+        }
+    }
     match text(m, "format").filter(|format| *format != "table") {
         Some(template) => {
             for problem in &problems {
@@ -60,6 +66,27 @@ async fn status(s: &Session, m: &ArgMatches) -> Result<u8> {
     Ok(u8::from(
         !problems.is_empty() || unchecked.iter().any(|gap| gap.source == CLUSTER_SOURCE),
     ))
+}
+
+async fn exists(s: &Session, stack: &str) -> Result<bool> {
+    let info: Json = s.client.get("/info").await?;
+    let in_cluster = info["Swarm"]["LocalNodeState"] == "active";
+    for key in [STACK_LABEL, "com.docker.compose.project"] {
+        let (mut filters, mut paths) = (vec![format!("label={key}={stack}")], Vec::new());
+        if in_cluster {
+            paths.push(filtered("/services", &filters)?);
+            filters.push("node=all".into());
+        }
+        paths.push(filtered("/containers/json", &filters)? + "&all=1");
+        for path in paths {
+            // A node that refuses the list leaves the question open.
+            let found: Result<Vec<Json>, _> = s.client.get(&path).await;
+            if !found.is_ok_and(|found| found.is_empty()) {
+                return Ok(true);
+            }
+        }
+    }
+    Ok(false)
 }
 
 fn print_table(problems: &[Problem]) {
