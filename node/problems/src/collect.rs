@@ -13,6 +13,7 @@ use shoal_node_engine::Owner;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
+const COMPOSE_ONE_OFF: &str = "com.docker.compose.oneoff";
 /// For the reports of all nodes together.
 const REPORTS_TIMEOUT: Duration = Duration::from_secs(3);
 const REPORTS_TIMEOUT_PER_NODE: Duration = Duration::from_millis(5);
@@ -45,6 +46,10 @@ impl ProblemService {
                 policy: record.rules().policy,
                 memory_limit: record.host.resources.memory,
                 interactive: config.tty && config.open_stdin,
+                is_compose_service: config
+                    .labels
+                    .get(COMPOSE_ONE_OFF)
+                    .is_some_and(|value| value == "False"),
             };
             if let Some(task) = record.task_id() {
                 report

@@ -9,8 +9,10 @@ use shoal_raft_objects::Time;
 use std::time::Duration;
 
 const RECOVERY_MIN: Duration = Duration::from_secs(60);
-/// The statuses after SIGINT, SIGKILL and SIGTERM, which Ctrl-C and a shutdown leave.
-const STOP_CODES: [i32; 3] = [130, 137, 143];
+/// The status after Ctrl-C.
+const INTERRUPTED: i32 = 130;
+/// The statuses after SIGKILL and SIGTERM, which a shutdown leaves too.
+const KILLED: [i32; 2] = [137, 143];
 pub(crate) const HEALTH_FAILS: &str = "its health check fails";
 
 pub struct Container<'a> {
@@ -23,6 +25,8 @@ pub struct Container<'a> {
     pub memory_limit: i64,
     /// It has a terminal and input, so its user has seen how it ended.
     pub interactive: bool,
+    /// From `docker compose up`, which attaches to containers that are meant to keep running.
+    pub is_compose_service: bool,
 }
 
 impl Container<'_> {
@@ -58,7 +62,7 @@ impl Container<'_> {
     fn while_running(&self, wall: Time) -> Option<Problem> {
         let state = self.state;
         let waits = state.phase == Phase::Restarting;
-        if waits && self.start_failed() {
+        if waits && state.start_failed {
             return Some(START_FAILED.because(start_failure(&state.error)));
         }
         let recent = state.crashes.filter(|last| {
@@ -82,9 +86,11 @@ impl Container<'_> {
     fn while_stopped(&self) -> Option<Problem> {
         let (state, should_run) = (self.state, self.policy != Policy::No);
         let code = state.exit_code;
-        if state.manually_stopped || code == 0 {
+        // Its client got the result, which does not show an OOM kill.
+        let is_one_off = state.foreground && !should_run && !self.is_compose_service && !state.oom_killed;
+        if state.manually_stopped || code == 0 || is_one_off {
             None
-        } else if self.start_failed() {
+        } else if state.start_failed {
             Some(
                 START_FAILED
                     .error_if(should_run)
@@ -95,16 +101,12 @@ impl Container<'_> {
         } else if state.gave_up {
             Some(FAILED.because(gave_up(&exited(code))))
         } else {
-            let is_expected = self.interactive || STOP_CODES.contains(&code);
+            let is_expected = match KILLED.contains(&code) {
+                true => !state.exit_unrequested,
+                false => self.interactive || code == INTERRUPTED,
+            };
             (!is_expected).then(|| FAILED.error_if(should_run).because(exited(code)))
         }
-    }
-
-    /// A start that fails sets the exit code, but not that of the last run.
-    fn start_failed(&self) -> bool {
-        let state = self.state;
-        !state.error.is_empty()
-            && (state.exit_code != state.last_exit_code || (126..=128).contains(&state.exit_code))
     }
 }
 

@@ -34,6 +34,13 @@ impl Waiting {
         Ok(slot)
     }
 
+    pub fn has_clients(&self) -> bool {
+        self.clients
+            .lock()
+            .iter()
+            .any(|(_, slot)| Arc::strong_count(slot) > 1)
+    }
+
     /// Connects everybody to a process that has not begun.
     pub async fn connect(&self, shim: &shim::Shim) {
         let clients = std::mem::take(&mut *self.clients.lock());

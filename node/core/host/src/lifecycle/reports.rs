@@ -21,6 +21,7 @@ pub(super) fn launched(mut s: State, pid: i32, at: Time, now: Now) -> Answer {
     s.error.clear();
     s.oom_killed = false;
     s.gave_up = false;
+    s.start_failed = false;
     s.starts += 1;
     s.running_since = now.tick;
     s.restart_at = Tick::NEVER;
@@ -36,6 +37,7 @@ pub(super) fn launched(mut s: State, pid: i32, at: Time, now: Now) -> Answer {
 pub(super) fn launch_failed(mut s: State, rules: &Rules, exit_code: i32, error: String, now: Now) -> Answer {
     let restarting = s.phase == Phase::Restarting;
     s.stopping = None;
+    s.start_failed = true;
     s.starts += 1;
     s.pid = 0;
     s.exit_code = exit_code;
@@ -79,6 +81,7 @@ pub(super) fn exited(mut s: State, rules: &Rules, end: End, now: Now) -> Answer 
         at,
         error,
     } = end;
+    s.exit_unrequested = s.stopping.is_none() && s.running_since != Tick::NEVER;
     let ran_ms = match std::mem::take(&mut s.running_since) {
         // It ended while there was no daemon: only its dates are left.
         Tick::NEVER => at.ms_since(s.started_at).max(0),
@@ -167,6 +170,7 @@ pub(super) fn found_running(mut s: State, pid: i32, at: Time, now: Now) -> Answe
     s.running_since = Tick(now.tick.0.saturating_sub(ran).max(1));
     s.exit_code = 0;
     s.error.clear();
+    s.start_failed = false;
     // What is written down counts: a pause, an unpause or a commit that was cut short may have left it otherwise, and nobody
     // else would ever thaw it.
     let freezer = if paused { Effect::Freeze } else { Effect::Thaw };
@@ -202,6 +206,8 @@ pub(super) fn boot(mut s: State, rules: &Rules, now: Now) -> Answer {
         .policy
         .starts_at_boot(s.manually_stopped, s.exit_code, s.gave_up);
     if s.started_at > Time::NEVER && starts {
+        // `always` overrides a stop here, and must apply to the next exit too.
+        s.manually_stopped = false;
         s.phase = Phase::Restarting;
         s.restart_at = now.tick;
         return Ok((s, Vec::new()));

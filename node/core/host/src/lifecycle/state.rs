@@ -114,6 +114,15 @@ pub struct State {
     pub gave_up: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub crashes: Option<Crashes>,
+    /// The last start failed. The exit code does not show that, since it may be an earlier run's.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub start_failed: bool,
+    /// The last run ended while the daemon ran and was not stopping it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub exit_unrequested: bool,
+    /// A client was attached to the last start, as by `docker run` without `--detach`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub foreground: bool,
     /// Starts that were tried since this daemon began, whatever came of them.
     #[serde(skip)]
     pub starts: u64,

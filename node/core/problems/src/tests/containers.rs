@@ -55,6 +55,14 @@ impl Life {
         })
     }
 
+    fn stop(&mut self, then: Then) -> &mut Self {
+        self.input(Input::Stop {
+            signal: None,
+            timeout_ms: None,
+            then,
+        })
+    }
+
     fn code(&self) -> String {
         let container = Container {
             id: "c",
@@ -65,6 +73,7 @@ impl Life {
             policy: self.policy,
             memory_limit: 0,
             interactive: false,
+            is_compose_service: false,
         };
         let found = container
             .problem(shoal_raft_objects::Time(self.time.0))
@@ -131,12 +140,7 @@ fn giving_up_is_a_problem_and_a_stop_is_not() {
             .code(),
         "failed"
     );
-    let stop = Input::Stop {
-        signal: None,
-        timeout_ms: None,
-        then: Then::Stay,
-    };
-    assert_eq!(Life::new(Policy::Always).input(stop).exit(1).code(), "");
+    assert_eq!(Life::new(Policy::Always).stop(Then::Stay).exit(1).code(), "");
 }
 
 #[test]
@@ -153,4 +157,35 @@ fn a_failed_start_after_a_reboot_is_a_problem() {
             .code(),
         "start-failed"
     );
+}
+
+#[test]
+fn a_failed_restart_is_a_problem_whatever_code_it_keeps() {
+    for exit_code in [1, 137, 143] {
+        let mut life = Life::new(Policy::Always);
+        let failed = Input::LaunchFailed {
+            exit_code,
+            error: "no bind".into(),
+        };
+        assert_eq!(
+            life.stop(Then::Start).exit(exit_code).input(failed).code(),
+            "start-failed"
+        );
+        assert_eq!(life.input(Input::Start).launch().wait(60).exit(1).code(), "");
+    }
+}
+
+#[test]
+fn a_kill_from_outside_is_a_problem_and_a_shutdown_is_not() {
+    for code in [137, 143] {
+        assert_eq!(Life::new(Policy::No).exit(code).code(), "failed");
+        assert_eq!(Life::new(Policy::No).stop(Then::Shutdown).exit(code).code(), "");
+    }
+}
+
+#[test]
+fn a_stop_before_a_reboot_hides_no_later_crash() {
+    let mut life = Life::new(Policy::Always);
+    life.stop(Then::Stay).exit(0).input(Input::Boot);
+    assert_eq!(life.launch().exit(1).launch().exit(1).code(), "crash-loop");
 }

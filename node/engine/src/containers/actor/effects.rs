@@ -56,6 +56,7 @@ impl Actor {
 
     async fn launch(&mut self) -> Input {
         let run = self.run.state.exits;
+        self.run.state.foreground = self.waiting.has_clients();
         if let Err(error) = self.complete_network_mode() {
             tracing::warn!(id = %self.record.id, %error, "could not save the full ID of the container's network");
         }

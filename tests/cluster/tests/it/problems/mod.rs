@@ -113,6 +113,40 @@ fn any_node_lists_problems_as_the_role_allows() {
 }
 
 #[test]
+fn outages_are_listed_and_foreground_commands_are_not() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let bind = host.dir().join("bind");
+    std::fs::create_dir(&bind).unwrap();
+    let mount = format!("--mount type=bind,src={},dst=/x", bind.display());
+    with_script(
+        host,
+        &format!("run -d --name bound --restart always {mount}"),
+        "sleep 1000",
+    );
+    std::fs::remove_dir(&bind).unwrap();
+    host.docker_err(&words("restart -t 0 bound"));
+    with_script(host, "run -d --name killed", "exit 137");
+    for line in [
+        format!("run --name seen1 -l com.docker.compose.project=tools {IMAGE} false"),
+        format!("run --name seen2 {IMAGE} typo"),
+        format!("run --name up -l com.docker.compose.oneoff=False {IMAGE} false"),
+    ] {
+        host.docker_err(&words(&line));
+    }
+    for part in ["bound=start-failed", "killed=failed", "up=failed"] {
+        await_problem(host, part, true);
+    }
+    for part in ["seen1=", "seen2="] {
+        await_problem(host, part, false);
+    }
+    has(&shoal(host, "status --stack tools"), "No problems");
+    await_text("has no service or container", true, || {
+        output(host.shoal_command(&words("status --stack nope")))
+    });
+}
+
+#[test]
 fn a_single_hosts_webhooks_stay_secret_and_survive_init() {
     let mut c = Cluster::form(1, 0);
     let receiver = Receiver::start(&mut c.world);
@@ -124,7 +158,7 @@ fn a_single_hosts_webhooks_stay_secret_and_survive_init() {
     host.start();
     let disk = small_disk(host.data_root().join("volumes"), 1);
     let filler = fill(&disk);
-    host.docker_err(&["run", IMAGE, "hunter2"]);
+    host.docker_err(&["run", "-d", IMAGE, "hunter2"]);
     receiver.expect("New", "disk-full", LIMIT);
     receiver.expect("New", "start-failed", LIMIT);
     await_text("team=0", false, || {
