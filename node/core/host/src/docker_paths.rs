@@ -9,7 +9,9 @@ pub const ROOT: &str = "/var/lib/docker";
 /// The directories that have the same layout in both data roots.
 pub const TREES: [&str; 2] = ["volumes", "containers"];
 /// A [`List`] may stop after this many names.
-pub const NAMES_NEEDED: usize = 4;
+pub const NAMES_NEEDED: usize = 256;
+/// Also ends a loop of links.
+const DEPTH_MAX: usize = 16;
 
 /// Reads the names in a directory of the host.
 pub type List<'a> = &'a dyn Fn(&Path) -> io::Result<Vec<String>>;
@@ -20,6 +22,8 @@ pub enum Source {
     Unrelated,
     /// This path is bound instead.
     Redirected(PathBuf),
+    /// A new container gets this path instead, with a warning: other binds have put files at Docker's path.
+    Hiding(PathBuf, String),
     /// Bound as it is, with this warning.
     Misleading(String),
 }
@@ -49,6 +53,12 @@ pub fn resolve(source: &Path, read_only: bool, data_root: &Path, list: List<'_>)
     } else if list(&in_ours).is_err() {
         // The user's own directory must not be created among the daemon's.
         format!("{} does not exist", in_ours.display())
+    } else if has_files(&in_dockers, list) {
+        let warning = format!(
+            "the bind of {} shows Shoal's data, without the host's own directories there: bind each of those too",
+            source.display()
+        );
+        return Source::Hiding(ours, warning);
     } else {
         return Source::Redirected(ours);
     };
@@ -58,12 +68,30 @@ pub fn resolve(source: &Path, read_only: bool, data_root: &Path, list: List<'_>)
     ))
 }
 
-/// Whether a path in [`ROOT`] has more than the empty directories that `-v` creates. An unreadable one may have.
+/// Whether a path in [`ROOT`] has files, apart from those in directories that binds may have created in one of the [`TREES`].
 pub fn has_data(path: &Path, list: List<'_>) -> bool {
-    let is_skeleton =
-        |name: &str| (TREES.contains(&name) || name == "_data") && !has_data(&path.join(name), list);
+    let is_tree = TREES.iter().any(|tree| path == Path::new(ROOT).join(tree));
+    any_entry(path, list, |entry| match is_tree {
+        // dockerd leaves `metadata.db` among its volumes, and names its containers' directories by id.
+        true => {
+            let is_id = entry.file_name().is_some_and(|name| name.len() == 64);
+            list(entry).is_err() || is_id && has_files(entry, list)
+        }
+        false if path == Path::new(ROOT) => has_data(entry, list),
+        false => list(entry).is_err() || has_files(entry, list),
+    })
+}
+
+fn has_files(path: &Path, list: List<'_>) -> bool {
+    any_entry(path, list, |entry| {
+        entry.iter().count() > DEPTH_MAX || list(entry).is_err() || has_files(entry, list)
+    })
+}
+
+/// Also true for a file, and for a directory that cannot be read completely.
+fn any_entry(path: &Path, list: List<'_>, test: impl Fn(&Path) -> bool) -> bool {
     match list(path) {
-        Ok(names) => !names.iter().all(|name| is_skeleton(name)),
+        Ok(names) => names.len() >= NAMES_NEEDED || names.iter().any(|name| test(&path.join(name))),
         Err(error) => error.kind() != io::ErrorKind::NotFound,
     }
 }
@@ -87,6 +115,9 @@ mod tests {
             let names = below.iter().filter_map(|rest| rest.iter().next()?.to_str());
             match below.is_empty() {
                 true => Err(io::ErrorKind::NotFound.into()),
+                false if dir.ends_with("f") || dir.ends_with("metadata.db") => {
+                    Err(io::ErrorKind::NotADirectory.into())
+                }
                 false => Ok(names.map(str::to_owned).collect()),
             }
         };
@@ -98,7 +129,7 @@ mod tests {
         ) {
             Source::Unrelated => "unrelated".into(),
             Source::Redirected(path) => path.display().to_string(),
-            Source::Misleading(warning) => warning,
+            Source::Misleading(warning) | Source::Hiding(_, warning) => warning,
         }
     }
 
@@ -115,13 +146,21 @@ mod tests {
             ),
             ("/volumes/v/_data", "/volumes/v/_data", "/s/volumes/v/_data"),
             ("/containers/c/c-json.log", "", "/s/containers/c/c-json.log"),
+            ("/volumes", "/volumes/typo/_data/sub", "/s/volumes"),
+            ("", "/overlay2", "/s"),
             ("/volumes2", "", "unrelated"),
             ("-data", "", "unrelated"),
         ] {
             assert_eq!(outcome(source, true, left), expected);
         }
         for (source, left, warning) in [
-            ("", "/image", "old data"),
+            ("", "/image/f", "old data"),
+            (
+                "/containers",
+                format!("/containers/{:064}/f", 0).as_str(),
+                "old data",
+            ),
+            ("/volumes", "/volumes/portainer/data/f", "shows Shoal's data"),
             ("", "", "writable"),
             ("/volumes", "/volumes/metadata.db", "old data"),
             ("/volumes/v/_data/sub", "/volumes/v/_data/f", "old data"),

@@ -77,7 +77,7 @@ struct Resolver<'a> {
 fn check_bind_source(mount: &Mount, data_root: &Path) -> Result<()> {
     let source = binds::clean(&mount.source);
     let (path, hint) = match bind_source(&source, mount.read_only, data_root) {
-        Source::Redirected(ours) => (ours, String::new()),
+        Source::Redirected(ours) | Source::Hiding(ours, _) => (ours, String::new()),
         Source::Misleading(warning) => (source.as_str().into(), format!("; {warning}")),
         Source::Unrelated => (source.as_str().into(), String::new()),
     };
@@ -171,19 +171,25 @@ impl Resolver<'_> {
             .iter_mut()
             .filter(|m| m.point.kind == MountType::Bind)
         {
-            match bind_source(
+            let warning = match bind_source(
                 &binds::clean(&mount.point.source),
                 !mount.point.rw,
                 &self.creator.roots.data_root,
             ) {
-                Source::Unrelated => {}
-                Source::Redirected(ours) => mount.redirect(&ours),
-                Source::Misleading(warning) => {
-                    // No client reads the warnings of a task or a pod.
-                    tracing::warn!(id = self.id, "{warning}");
-                    self.out.warnings.push(warning);
+                Source::Unrelated => continue,
+                Source::Redirected(ours) => {
+                    mount.redirect(&ours);
+                    continue;
                 }
-            }
+                Source::Hiding(ours, warning) => {
+                    mount.redirect(&ours);
+                    warning
+                }
+                Source::Misleading(warning) => warning,
+            };
+            // No client reads the warnings of a task or a pod.
+            tracing::warn!(id = self.id, "{warning}");
+            self.out.warnings.push(warning);
         }
     }
 

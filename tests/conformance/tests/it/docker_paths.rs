@@ -81,6 +81,14 @@ fn dockers_paths_reach_our_volumes_and_logs() {
         written.exists().then_some(())
     });
     assert!(!dockers.exists());
+
+    for script in ["true", "touch /m/own"] {
+        e.sh(&["-v=/var/lib/docker/volumes/app/data:/m"], script);
+        assert_eq!(
+            e.sh(&["-v=/var/lib/docker/volumes:/m"], "cat /m/db/_data/f"),
+            "ours"
+        );
+    }
 }
 
 #[test]
