@@ -9,7 +9,7 @@ use axum::extract::{Path, State};
 use axum::routing::post;
 use futures_util::TryStreamExt;
 use http::HeaderMap;
-use shoal_api_backend::{Error, PullImage, Result};
+use shoal_api_backend::{Error, PullImage, Result, SHORT_ID};
 
 pub(super) fn routes() -> Routes {
     Routes::new().route("/shoal/containers/{id}/recreate", post(recreate))
@@ -22,6 +22,15 @@ async fn recreate(State(api): Api, Path(id): Path<String>, params: Params, heade
             "could not pull {}, so container {id} is unchanged",
             old.config.image
         );
+        let name = &old.config.image;
+        if name.starts_with("sha256:")
+            || name.len() >= SHORT_ID && old.image.starts_with(&format!("sha256:{name}"))
+        {
+            return Err(Error::invalid(format!(
+                "{attempt}: it was created from an image id; recreate it without a pull"
+            ))
+            .into());
+        }
         let request = PullImage {
             name: old.config.image,
             platform: old

@@ -11,8 +11,9 @@ use shoal_api_types::container::{ContainerInspect, CreateResponse};
 use shoal_api_types::go::percent_encode;
 
 const HELP: &str = "\
-The new container keeps the name, settings, networks and all volumes. Files outside of volumes and the log
-are lost. If it does not start, exits within 3 seconds or becomes unhealthy, the old container runs again.
+The new container keeps the name, settings, networks, all volumes and the files that were copied in before
+the first start. Other files and the log are lost.
+If it does not start, exits within 3 seconds or becomes unhealthy, the old container runs again.
 
 Examples:
   shoal container recreate --pull web

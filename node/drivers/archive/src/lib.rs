@@ -29,7 +29,7 @@ pub use exact::{Mirror, backup, data_bytes};
 pub use layer::{Whole, exact_layer, layer};
 pub use lower::lower;
 pub use make_directory::make_directory;
-pub use pack::{export, pack, volume};
+pub use pack::{export, pack, pack_for, volume};
 pub use path::{ClientPath, within};
 pub use shift::Shift;
 pub use stat::{Stat, stat};

@@ -36,6 +36,30 @@ pub fn pack<W: Write>(root: BorrowedFd<'_>, path: &ClientPath, shift: &Shift, ou
     packer.finish()
 }
 
+/// Writes those of the absolute `paths` that exist in `root`, without descending. Directories that `target` has are left out, so
+/// that they keep their owner and mode there.
+pub fn pack_for<'a, W: Write>(
+    root: BorrowedFd<'_>,
+    paths: impl Iterator<Item = &'a String>,
+    target: BorrowedFd<'_>,
+    shift: &Shift,
+    out: W,
+) -> Result<W> {
+    let mut packer = Packer::new(out);
+    (packer.shift, packer.strict) = (Shifted::new(shift, root), true);
+    for path in paths {
+        let (name, path) = (path.trim_start_matches('/').as_bytes(), path.as_bytes());
+        let Some(fd) = packer.present(root::open_itself(root, path), path)? else {
+            continue;
+        };
+        let stat = fstat(&fd).map_err(Error::on("lstat", path))?;
+        if descriptor::kind(&stat) != FileType::Directory || root::open_itself(target, path).is_err() {
+            packer.one(fd.as_fd(), &stat, name)?;
+        }
+    }
+    packer.finish()
+}
+
 /// Writes everything in `root`, with names that are relative to it.
 pub fn export<W: Write>(root: BorrowedFd<'_>, shift: &Shift, out: W) -> Result<W> {
     let mut packer = Packer::new(out);

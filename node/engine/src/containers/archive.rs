@@ -81,6 +81,9 @@ impl Containers {
         })?;
         let (done, ()) = tokio::join!(work, feed);
         done?;
+        if let Err(error) = self.record_copied_files(&record.id).await {
+            tracing::warn!(id = record.id, %error, "could not record the copied files, so a recreate will not keep them");
+        }
         self.events
             .publish("container", "extract-to-dir", &record.id, attributes(&record));
         Ok(())

@@ -178,6 +178,7 @@ impl Creator {
             whole_layer: true,
             inherited: Default::default(),
             requested,
+            copied: predecessor.map(|old| old.copied.clone()).unwrap_or_default(),
             recreate: None,
         };
         if let Some(old) = predecessor {

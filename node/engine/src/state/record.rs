@@ -11,7 +11,7 @@ use shoal_node_core_host::health::Health;
 use shoal_node_core_host::lifecycle::{Policy, Rules, State, Time};
 use shoal_node_networks::{Endpoint, EndpointRequest, is_shown};
 use shoal_node_os::file::Draft;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -53,6 +53,9 @@ pub struct Record {
     /// `config` before the image's defaults were added. Only a user's container has it, and none of an earlier release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub requested: Option<Box<Config>>,
+    /// The paths in its own layer that a client wrote before its first start.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub copied: BTreeSet<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recreate: Option<Box<Recreate>>,
 }

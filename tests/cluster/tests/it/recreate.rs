@@ -98,7 +98,7 @@ fn a_failure_or_crash_brings_the_old_container_back() {
     assert!(!failed.status.success());
     has(
         &String::from_utf8_lossy(&failed.stderr),
-        "the old container is kept",
+        "exited with code 3; the old container is kept",
     );
     check_pair(host, "1");
 
@@ -117,4 +117,43 @@ fn a_failure_or_crash_brings_the_old_container_back() {
         (host.api("POST", &format!("/containers/{old}/start"), None).status == 304).then_some(())
     });
     check_pair(host, "1");
+}
+
+#[test]
+fn files_from_before_the_first_start_are_kept() {
+    let c = Cluster::form(1, 0);
+    let host = &c.hosts[0];
+    let image = ok(host, &format!("image inspect -f {{{{.Id}}}} {IMAGE}"));
+    ok(
+        host,
+        &format!("create --name web --stop-timeout 0 -v /v {image} sleep 999"),
+    );
+    let secrets = host.dir().join("copied/run/secrets");
+    std::fs::create_dir_all(&secrets).unwrap();
+    std::fs::write(secrets.join("s"), "text ").unwrap();
+    ok(host, &format!("cp {}/copied/. web:/", host.dir().display()));
+    for path in ["/config", "/deleted", "/v/file"] {
+        ok(host, &format!("cp {}/s web:{path}", secrets.display()));
+    }
+    ok(host, "start web");
+    sh(
+        host,
+        "exec web",
+        "rm /deleted; chmod 400 /config; echo later | tee /run/secrets/later /v/file",
+    );
+    run_ok(&mut recreate(host, "web"));
+    ok(host, "stop web");
+    run_ok(&mut recreate(host, "web"));
+    ok(host, "start web");
+    assert_eq!(
+        sh(
+            host,
+            "exec web",
+            "cat /config /run/secrets/* /v/file; stat -c %a /config"
+        ),
+        "text text later\n400"
+    );
+
+    let refused = run(&mut recreate(host, "--pull web"));
+    has(&String::from_utf8_lossy(&refused.stderr), "from an image id");
 }

@@ -7,13 +7,9 @@ use shoal_api_types::image::ImageConfig;
 
 /// `image` is the old container's, if it still exists.
 pub fn request(old: &Record, image: &ImageConfig) -> CreateRequest {
-    // A tool that copies a container from its inspect, as a move does, sends the image's defaults as its own.
-    let is_copy =
-        |config: &Config| !image.env.is_empty() && image.env.iter().all(|entry| config.env.contains(entry));
-    let config = match old.requested.as_deref() {
-        Some(requested) if !is_copy(requested) => requested.clone(),
-        _ => without_defaults(old, image),
-    };
+    let config = original(old, image)
+        .cloned()
+        .unwrap_or_else(|| without_defaults(old, image));
     let mut host_config = old.host.clone();
     old.inherited.remove_dns(&mut host_config);
     let endpoints = old
@@ -27,6 +23,25 @@ pub fn request(old: &Record, image: &ImageConfig) -> CreateRequest {
             endpoints_config: endpoints.collect(),
         },
     }
+}
+
+/// The user's request. None if the container was moved, or created by an earlier release.
+fn original<'a>(old: &'a Record, image: &ImageConfig) -> Option<&'a Config> {
+    // A tool that copies a container from its inspect, as a move does, sends the image's defaults as its own.
+    let is_copy =
+        |config: &Config| !image.env.is_empty() && image.env.iter().all(|entry| config.env.contains(entry));
+    old.requested.as_deref().filter(|config| !is_copy(config))
+}
+
+/// Warns if Compose may have copied files into the container of which there is no record.
+pub fn unrecorded_files(old: &Record, image: &ImageConfig) -> Option<String> {
+    let service = old.config.labels.get("com.docker.compose.service")?;
+    (original(old, image).is_none() && old.copied.is_empty()).then(|| {
+        format!(
+            "it was moved, or created by an earlier release, so Compose's configs and secrets from `content` or `environment` \
+             are not kept; if it has any, run `docker compose up -d --force-recreate {service}`"
+        )
+    })
 }
 
 /// Takes each value that equals the image's for a default.
@@ -103,14 +118,20 @@ mod tests {
         let host = json!({"PortBindings": {"80/tcp": []}});
         let mut old: Record =
             from_value(json!({"id": "a".repeat(64), "config": config, "host": host})).unwrap();
+        old.config
+            .labels
+            .to_mut()
+            .insert("com.docker.compose.service".into(), "web".into());
         // From an earlier release, and from a move.
         for requested in [None, Some(Box::new(old.config.clone()))] {
             old.requested = requested;
+            assert!(unrecorded_files(&old, &image).is_some());
             let own = request(&old, &image).config;
             assert_eq!(own.env.as_slice(), ["A=b"]);
             assert!(own.cmd.is_empty() && own.exposed_ports.keys().eq(["80/tcp"]));
         }
         old.requested = from_value(json!({"Env": ["DIR=/d"]})).unwrap();
+        assert_eq!(unrecorded_files(&old, &image), None);
         assert_eq!(request(&old, &image).config.env.as_slice(), ["DIR=/d"]);
     }
 }

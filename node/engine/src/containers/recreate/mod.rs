@@ -3,6 +3,7 @@
 //! The old container stays intact until the new one has proved itself. The journal in their records suspends `--rm` and restart
 //! policies, refuses other changes, and lets the next daemon complete or undo the work.
 
+mod copied;
 mod definition;
 mod steps;
 
@@ -105,11 +106,18 @@ impl Containers {
                 added.point.destination
             ));
         }
+        let copied = self.pass_on_copied_files(old, &new).await;
+        copied.map_err(|error| error.context("could not keep the files that were copied into it"))?;
         self.stop_with_sharers(old, journal).await?;
         self.rename(old.id(), &aside(old.id())).await?;
         self.rename(new.id(), &journal.name).await?;
         self.repoint(old.id(), new.id()).await?;
-        self.start_with_sharers(&new, journal).await?;
+        let started = self.start_with_sharers(&new, journal).await;
+        if started.is_err() && new.view().state.started_at.0 > 0 {
+            // A sharer cannot join a container that has exited, and that exit is the error to report.
+            verify(&new, false).await?;
+        }
+        started?;
         if journal.was_running {
             created
                 .warnings
@@ -140,7 +148,11 @@ impl Containers {
         };
         self.registry.reserve(name, id)?;
         let created = self.creator.create(id, name, None, Some(old), request).await;
-        created.inspect_err(|_| self.registry.release(name, id))
+        let mut created = created.inspect_err(|_| self.registry.release(name, id))?;
+        created
+            .warnings
+            .extend(definition::unrecorded_files(old, &defaults));
+        Ok(created)
     }
 }
 
