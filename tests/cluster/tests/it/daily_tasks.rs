@@ -130,6 +130,13 @@ fn a_stopped_service_keeps_its_image_and_data(manager: &Host, worker: &Host) {
     );
     has(&shoal(worker, &format!("node drain --dry-run {node}")), "waits");
     shoal(worker, "service stop db");
+    has(&shoal(worker, &format!("node drain --dry-run {node}")), "waits");
+    has(
+        &manager
+            .api("GET", &format!("/shoal/nodes/{node}/bound-replicas"), None)
+            .text(),
+        "db.1",
+    );
     ok(worker, "container prune -f");
     let network = ok(worker, "network create spare");
 

@@ -76,6 +76,12 @@ pub fn containers_with_volumes(state: &State, node: &NodeId) -> Vec<(String, Str
 
 /// The replicas and jobs that can run only on `node`, because it has their data or that of their group.
 pub fn bound_replicas(state: &State, node: &Node) -> Vec<String> {
+    bound_members(state, node, |member| {
+        member.wanted.is_some() || member.is_job() || member.service.stopped
+    })
+}
+
+pub(super) fn bound_members(state: &State, node: &Node, include: impl Fn(&Member) -> bool) -> Vec<String> {
     let site = Site::of(state, node);
     let is_bound = |member: &&Member| {
         let bound = binding(state, &member.next).filter(|_| !member.data.is_empty());
@@ -87,7 +93,7 @@ pub fn bound_replicas(state: &State, node: &Node) -> Vec<String> {
         .filter(is_bound)
         .flat_map(|member| site.group(member));
     let names: BTreeSet<String> = groups
-        .filter(|member| member.wanted.is_some() || member.is_job())
+        .filter(|member| include(member))
         .map(Member::name)
         .collect();
     names.into_iter().collect()

@@ -1,7 +1,8 @@
 //! The preview of a drain: the scheduler and the planner of moves run on a copy of the state, which is then dropped.
 
+use super::drain::bound_members;
 use super::group::{Member, Site};
-use super::{all, bound_replicas, evacuate, includes_replica};
+use super::{all, evacuate, includes_replica};
 use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::orchestrator::restart;
@@ -70,7 +71,7 @@ pub fn plan_drain(
         }));
     }
     let after = schedule(draft.state().clone(), now);
-    let bound = bound_replicas(&after, node);
+    let bound = bound_members(&after, node, |_| true);
     for (member, successor) in members.iter().zip(successors) {
         let successor = successor.and_then(|id| after.task(&id).cloned());
         let mut volumes: Vec<String> = member
