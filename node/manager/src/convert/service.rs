@@ -4,7 +4,7 @@ use super::{as_stored, meta, timestamp};
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::node_loss;
-use shoal_node_core_cluster::orchestrator::depends;
+use shoal_node_core_cluster::orchestrator::{depends, lacks_task};
 use shoal_node_core_cluster::{defaults, validate};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::{ModeKind, UpdateState};
@@ -179,9 +179,11 @@ pub fn counts(state: &State, service: &Service) -> api::ServiceStatus {
         ModeKind::Replicated { replicas } => replicas,
         ModeKind::ReplicatedJob { max_concurrent, .. } => max_concurrent,
         // One for each node that may run it: exactly those that the orchestrator wants.
-        // While its image or a dependency is pending it has no tasks yet, and clients must not take it for converged.
+        ModeKind::Global if wanted > 0 => wanted,
+        // Clients must not take it for converged before it has its first task.
         ModeKind::Global => {
-            wanted.max((service.is_image_pending() || depends::is_held(state, service)).into())
+            (service.is_image_pending() || depends::is_held(state, service) || lacks_task(state, service))
+                .into()
         }
         // What is done is not wanted any more: clients add the two up.
         ModeKind::GlobalJob => wanted.saturating_sub(counts.completed_tasks),

@@ -7,6 +7,7 @@ use crate::scheduler::filter::platform;
 use crate::step::earliest;
 use crate::task::{self, is_lost, shut_down};
 use shoal_raft_objects::{Availability, Membership, Node, Service, StopReason, Task, TaskState, Time};
+use shoal_raft_store::State;
 use std::collections::BTreeSet;
 
 pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<Time> {
@@ -31,8 +32,7 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
         }
     }
     for node in nodes.iter() {
-        let new_here = node.spec.availability == Availability::Active && qualifies(service, node);
-        if new_here && !occupied.contains(&node.id) && !scene.draft.is_full() {
+        if takes_new_task(service, node) && !occupied.contains(&node.id) && !scene.draft.is_full() {
             let mut new = task::new(service, 0, node.id.clone(), scene.wall(), scene.ids);
             if let Some(earlier) = stopping::earlier_version(scene.draft.state(), service, &new) {
                 new = task::new(&earlier, 0, node.id.clone(), scene.wall(), scene.ids);
@@ -55,6 +55,24 @@ pub(crate) fn reconcile(scene: &mut Scene<'_, '_>, service: &Service) -> Option<
     let update_at = update::advance(scene, service, &slots);
     let restart_at = restart::promote(scene, &scene.tasks(&service.id));
     earliest(update_at, restart_at)
+}
+
+/// Whether the global service is about to get a task on some node.
+pub fn lacks_task(state: &State, service: &Service) -> bool {
+    let slots = slot::group(state.tasks_of_service(&service.id).cloned().collect());
+    let occupied: BTreeSet<_> = slots
+        .iter()
+        .filter(|slot| slot.counts(service))
+        .map(|slot| &slot.node)
+        .collect();
+    state
+        .nodes()
+        .iter()
+        .any(|node| takes_new_task(service, node) && !occupied.contains(&node.id))
+}
+
+fn takes_new_task(service: &Service, node: &Node) -> bool {
+    node.spec.availability == Availability::Active && qualifies(service, node)
 }
 
 /// Could run a task of the service, or keep the one that it has.

@@ -22,6 +22,7 @@ pub(crate) mod succession;
 pub(crate) mod update;
 
 pub use dirty::is_dirty;
+pub use global::lacks_task;
 pub use slot::Slot;
 pub(crate) use slot::{group as slots, replica_tasks};
 

@@ -2,6 +2,7 @@
 
 use super::{perform, unreliable, watch};
 use shoal_api_types::swarm::ServiceCommand::{self, Restart, Start, Stop};
+use shoal_node_core_cluster::orchestrator::lacks_task;
 use shoal_raft_objects::{NodeId, TaskState, image_of};
 use shoal_tests_sim::plane::world::World;
 use std::collections::BTreeSet;
@@ -131,4 +132,17 @@ fn an_update_during_a_held_restart_keeps_the_release() {
     perform(world, "update web image=two");
     let previous = world.service("web").unwrap().previous_spec.unwrap();
     assert_eq!(image_of(&previous.task_template), "one");
+}
+
+#[test]
+fn a_started_global_service_lacks_a_task_until_it_gets_one() {
+    let world = &mut World::new(1, 1);
+    let lacks = |world: &World| lacks_task(&world.state, &world.service("agent").unwrap());
+    play(world, &["create agent mode=global", "run 10s"]);
+    send(world, Stop, &["agent"], "10s");
+    assert!(lacks(world));
+    send(world, Start, &["agent"], "10s");
+    assert!(!lacks(world));
+    play(world, &["drain n1", "run 10s"]);
+    assert!(!lacks(world));
 }
