@@ -99,7 +99,7 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["stack", "stop"],
             also: &[],
-            about: "Stop the services and schedules of a stack, and keep their settings and data",
+            about: "Stop the services and schedules of a stack, and keep their settings and named volumes",
             args: |c| stack_arg(c).arg(detach()),
             run: |s, m| Box::pin(stopping::run(s, m, ServiceCommand::Stop)),
         },

@@ -2,7 +2,7 @@
 
 use crate::draft::Draft;
 use crate::orchestrator;
-use crate::task::{is_assigned, is_over, is_wanted};
+use crate::task::{by_age, is_assigned, is_over, is_wanted, was_stopped};
 use crate::volumes;
 use shoal_raft_objects::{ServiceId, Task, TaskState};
 use std::sync::Arc;
@@ -51,7 +51,14 @@ pub(crate) fn reap(draft: &mut Draft<'_>, service: &ServiceId, limit: i64) {
         let with_volumes = specs
             .clone()
             .filter_map(|spec| volumes::last_user(slot.tasks.iter(), &spec.task_template));
-        let needed: Vec<_> = with_volumes.chain(rested).collect();
+        // Its anonymous volumes would be deleted with it.
+        let stopped = slot.tasks.iter().filter(|task| {
+            let container = task.status.container.as_ref();
+            was_stopped(task)
+                && container.is_some_and(|own| own.writes_volume && own.generated_volumes.is_empty())
+        });
+        let stopped = stopped.max_by(|a, b| by_age(a, b));
+        let needed: Vec<_> = with_volumes.chain(rested).chain(stopped).collect();
         for task in history.into_iter().filter(|t| is_over(t) && !is_wanted(t)) {
             if left <= limit {
                 break;

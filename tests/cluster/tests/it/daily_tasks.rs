@@ -3,7 +3,7 @@
 use crate::across_nodes::{LIMIT, has, name, ok, sh, words};
 use serde_json::json;
 use shoal_tests_cluster::{Cluster, IMAGE};
-use shoal_tests_harness::{Host, eventually, run_ok};
+use shoal_tests_harness::{Host, eventually, run, run_ok};
 use std::io::Write;
 use std::os::unix::net::UnixStream;
 
@@ -170,4 +170,32 @@ fn a_stopped_service_keeps_its_image_and_data(manager: &Host, worker: &Host) {
     shoal(manager, &format!("node drain --move-volumes {node}"));
     shoal(worker, "service start db");
     assert_eq!(ok(manager, "exec db.1 cat /d/row"), "kept");
+}
+
+#[test]
+fn a_stop_warns_of_an_anonymous_volume_and_keeps_it() {
+    let c = Cluster::form(1, 1);
+    let host = &c.hosts[0];
+    ok(host, "swarm update --task-history-limit 0");
+    ok(host, &format!("node update --availability pause {}", name(host)));
+    shoal(
+        host,
+        &format!("service create --name db --stop-grace-period 0s --mount dst=/d {IMAGE} sleep 999"),
+    );
+    // The scheduler now prefers the node without the data.
+    shoal(
+        host,
+        &format!("service create --name other --stop-grace-period 0s {IMAGE} sleep 999"),
+    );
+    ok(host, &format!("node update --availability active {}", name(host)));
+    sh(host, "exec db.1", "echo kept > /d/row");
+    let stop = |name: &str| {
+        String::from_utf8(run(&mut host.shoal_command(&["service", "stop", name])).stderr).unwrap()
+    };
+    let (warning, advice) = (stop("db"), "service update --label-add shoal.compose=true db");
+    has(&warning, "db has anonymous volumes (/d)");
+    has(&warning, advice);
+    shoal(host, advice);
+    assert_eq!(ok(host, "exec db.1 cat /d/row"), "kept");
+    assert_eq!(stop("db") + &stop("other"), "");
 }
