@@ -10,14 +10,21 @@ use clap::ArgMatches;
 use shoal_api_types::swarm::{Service, ServiceCommand};
 use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::waves;
+use shoal_node_core_schedule::cron;
 
 pub async fn run(s: &Session, m: &ArgMatches, command: ServiceCommand) -> Result<u8> {
     let stack = project::stack_name(m)?;
     let lock = Lock::take(s, m, &stack, command.name()).await?;
     lock.during(async {
-        let services = api::retry(async || api::services(s, &stack).await).await?;
+        let mut services = api::retry(async || api::services(s, &stack).await).await?;
         if command == ServiceCommand::Stop {
             return Ok(stop(s, m, services).await);
+        }
+        if command == ServiceCommand::Restart && !services.iter().all(|service| service.stopped) {
+            // Somebody has suspended these schedules on their own.
+            for job in services.extract_if(.., |job| job.stopped && cron::is_scheduled(&job.spec)) {
+                println!("{} stays stopped", job.spec.name);
+            }
         }
         let watched = start(s, services, command).await?;
         if !on(m, "detach") {

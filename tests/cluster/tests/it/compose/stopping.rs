@@ -1,7 +1,8 @@
 //! `stack stop`, `start` and `restart` between deploys and rollbacks.
 
 use super::{DEPLOY, Project};
-use shoal_tests_cluster::Cluster;
+use shoal_tests_cluster::{Cluster, IMAGE};
+use shoal_tests_harness::run_ok;
 
 const FILE: &str = r#"
 x-quick: &quick
@@ -53,4 +54,11 @@ fn stops_and_restarts_are_no_releases() {
 
     p.edit("conf", "conf1", "conf2");
     p.expect("diff", 0, &["secret app_token: new content"]);
+
+    let labels = "-l com.docker.stack.namespace=app -l shoal.cron=@yearly";
+    p.docker(&format!(
+        "service create -d --no-resolve-image --name app_job --mode replicated-job {labels} {IMAGE} true"
+    ));
+    run_ok(&mut c.hosts[0].shoal_command(&["service", "stop", "app_job"]));
+    p.expect("restart --detach app", 0, &["app_job stays stopped"]);
 }
