@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use shoal_api_backend::{Class, Error, Forwarding, Networks, Result, Route, Swarm as _};
 use shoal_api_http::escaped;
 use shoal_api_types::network::*;
+use shoal_api_types::swarm::Service;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_engine::{NameFilter, OverlayNetworks, PruneFilter, SWARM_SCOPE_LABEL};
 use shoal_node_membership::Swarm;
@@ -76,6 +77,20 @@ impl AllNetworks {
             }
             Route::Refuse(error) => Err(error),
         }
+    }
+
+    /// The ids or names of the networks that a rollback of some service would need.
+    async fn of_rollbacks(&self) -> Result<Vec<String>> {
+        let services: Vec<Service> = match self.membership.route().await {
+            Route::Local => self.membership.control()?.services(Filters::new(), false).await?,
+            Route::Remote(duplex) => {
+                read(&shoal_api_http::ask(duplex, Method::GET, "/services", NOTHING).await?)?
+            }
+            Route::Refuse(error) => return Err(error),
+        };
+        let specs = services.iter().flat_map(|service| &service.previous_spec);
+        let networks = specs.flat_map(|spec| spec.task_template.networks.iter().chain(&spec.networks));
+        Ok(networks.map(|network| network.target.clone()).collect())
     }
 
     /// Whether the cluster has a network of this name, as far as it answers.
@@ -276,8 +291,13 @@ impl Networks for AllNetworks {
             // Removing this host's instance of a network would remove the cluster's.
             false => own.contains(&network.id) && !is_dependent(network),
         };
-        let listed = self.list(dangling).await?.into_iter();
-        Ok(listed.filter(is_unused).map(|network| network.id).collect())
+        let mut listed = self.list(dangling).await?;
+        listed.retain(is_unused);
+        if listed.iter().any(|network| network.scope == SWARM) {
+            let needed = self.of_rollbacks().await?;
+            listed.retain(|network| !needed.contains(&network.id) && !needed.contains(&network.name));
+        }
+        Ok(listed.into_iter().map(|network| network.id).collect())
     }
 
     async fn prune(&self, filters: Filters) -> Result<NetworkPruneReport> {

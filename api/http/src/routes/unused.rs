@@ -13,7 +13,8 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::routing::{delete, get};
 use http::{Method, Uri};
-use shoal_api_backend::{Error, Result};
+use shoal_api_backend::{Error, ListContainers, Result};
+use shoal_api_types::Filters;
 use shoal_api_types::unused::{UnusedItem, UnusedList};
 
 #[derive(Clone, Copy)]
@@ -53,10 +54,41 @@ async fn unused(api: &Backends, kind: Kind) -> Result<Vec<String>> {
     }
 }
 
+/// The cluster's networks that a container on some node may need. Managers know only those of running containers, so the node that
+/// serves the client asks all nodes.
+async fn held_networks(api: &Backends, kind: Kind, others: &OtherNodes) -> Result<Vec<String>> {
+    let (Kind::Network, Some(remote)) = (kind, &others.0) else {
+        return Ok(Vec::new());
+    };
+    let mut networks = api.networks.list(Filters::new()).await?;
+    networks.retain(|network| network.scope == "swarm" && network.attachable);
+    let mut options = ListContainers {
+        all: true,
+        ..ListContainers::default()
+    };
+    options.filters.add("node", "all");
+    options.filters.add("is-task", "false");
+    // A node that does not respond may need any of them.
+    if !networks.is_empty()
+        && let Ok(found) = remote.list(options).await
+        && found.missing.is_empty()
+    {
+        networks.retain(|network| {
+            let mut joined = found
+                .items
+                .iter()
+                .map(|container| &container.network_settings.networks);
+            joined.any(|names| names.contains_key(&network.name) || names.contains_key(&network.id))
+        });
+    }
+    Ok(networks.into_iter().map(|network| network.id).collect())
+}
+
 async fn list(
     State(api): Api,
     Extension(kind): Extension<Kind>,
     Extension(origin): Extension<Origin>,
+    others: OtherNodes,
     uri: Uri,
     params: Params,
 ) -> Answer {
@@ -79,6 +111,8 @@ async fn list(
             }
         }
     }
+    let held = held_networks(&api, kind, &others).await?;
+    merged.items.retain(|item| !held.contains(&item.id));
     Ok(reply::json(&merged))
 }
 
@@ -90,11 +124,12 @@ async fn remove(
     uri: Uri,
     params: Params,
 ) -> Answer {
-    if let Some(node) = params.text("node") {
+    let is_held = held_networks(&api, kind, &others).await?.contains(&id);
+    if let Some(node) = params.text("node").filter(|_| !is_held) {
         drop(call(others, &node, Method::DELETE, uri.path(), Body::empty()).await?);
         return Ok(reply::no_content());
     }
-    if !unused(&api, kind).await?.contains(&id) {
+    if is_held || !unused(&api, kind).await?.contains(&id) {
         return Err(
             Error::conflict(format!("could not remove {id}: it is in use, or does not exist")).into(),
         );

@@ -26,6 +26,7 @@ fn daily_tasks_reach_other_nodes() {
     shoal(manager, &format!("container recreate {}/box", name(worker)));
     assert_eq!(ok(worker, "inspect -f {{.State.Status}} box"), "created");
     a_stopped_service_keeps_its_image_and_data(manager, worker);
+    networks_of_stopped_containers_and_rollbacks_are_in_use(manager, worker);
 
     let usage = &manager.api("GET", "/shoal/status", None).json()["Nodes"][0]["Usage"];
     assert!(
@@ -36,6 +37,32 @@ fn daily_tasks_reach_other_nodes() {
     for action in ["read-file", "list-files", "recreate", "remove-unused"] {
         has(&audit, action);
     }
+}
+
+fn networks_of_stopped_containers_and_rollbacks_are_in_use(manager: &Host, worker: &Host) {
+    let [joined, earlier, free] = ["joined", "earlier", "free"]
+        .map(|name| ok(manager, &format!("network create -d overlay --attachable {name}")));
+    ok(worker, &format!("create --network joined {IMAGE} true"));
+    ok(
+        manager,
+        &format!("service create -d --no-resolve-image --name idle --replicas 0 --network earlier {IMAGE}"),
+    );
+    ok(manager, "service update -d --network-rm earlier idle");
+    let node = name(manager);
+    eventually("only the free network is listed", LIMIT, || {
+        let listed = worker.api("GET", "/shoal/unused/networks?node=all", None).json();
+        (listed["Items"] == json!([{"Node": node, "ID": free}])).then_some(())
+    });
+    let remove = |id: String| {
+        worker
+            .api(
+                "DELETE",
+                &format!("/shoal/unused/networks/{id}?node={node}"),
+                None,
+            )
+            .status
+    };
+    assert_eq!([joined, earlier, free].map(remove), [409, 409, 204]);
 }
 
 fn a_closed_terminal_hangs_up(through: &Host, id: &str) {
