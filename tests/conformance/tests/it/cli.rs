@@ -1,7 +1,7 @@
 //! `shoal` prints what `docker` prints, over the same daemon.
 
 use shoal_tests_conformance::{Engine, IMAGE};
-use shoal_tests_harness::{binary, eventually, run};
+use shoal_tests_harness::{binary, busybox_tar, eventually, run};
 use std::process::{Command, Stdio};
 
 pub fn shoal(e: &Engine, args: &[&str]) -> (i32, String, String) {
@@ -154,6 +154,7 @@ fn secrets_and_configs_as_docker_shows_them() {
 #[test]
 fn flags_of_swarms_and_services_take_effect() {
     let e = Engine::ours();
+    e.ok(&["import", &busybox_tar().display().to_string(), IMAGE]);
     let ok = |line: &str| {
         let (code, out, err) = shoal(&e, &line.split(' ').collect::<Vec<_>>());
         assert_eq!(code, 0, "{line}: {err}");
