@@ -69,7 +69,7 @@ async fn add(s: &Session, m: &ArgMatches) -> Result<u8> {
         url: WebhookUrl(url.trim().into()),
         format: serde_json::from_value(json!(text(m, "format")))?,
     };
-    let WebhookSummary { name, format, .. } = s.client.submit(PATH, &request).await?;
+    let WebhookSummary { name, format, .. } = s.client.submit(PATH, &request).await.map_err(explain)?;
     println!("{name}");
     eprintln!(
         "Messages have the format {}. To send one now, run: shoal notify test {name}",
@@ -87,7 +87,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("OPEN PROBLEMS", "Open"),
         Column("ERROR", "Error"),
     ];
-    let webhooks: Vec<WebhookSummary> = s.client.get(PATH).await?;
+    let webhooks: Vec<WebhookSummary> = s.client.get(PATH).await.map_err(explain)?;
     let rows = webhooks.into_iter().map(|webhook| {
         json!({
             "Name": webhook.name, "Format": webhook.format, "CreatedAt": ago(webhook.created_at.seconds),
@@ -106,6 +106,16 @@ async fn test(s: &Session, m: &ArgMatches) -> Result<u8> {
 async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {
     let remove = async |name: &str| s.client.delete(&format!("{PATH}/{name}")).await;
     each(&valid_names(m)?, remove).await
+}
+
+/// For requests that name no webhook, where 404 means that the route is missing.
+fn explain(error: shoal_api_client::Error) -> Error {
+    match error.status() {
+        Some(404) => Error::msg(
+            "could not manage webhooks: the daemon or its leader is not Shoal, or is an older version",
+        ),
+        _ => error.into(),
+    }
 }
 
 /// A URL that is given in place of a name must not reach the audit log.
