@@ -30,6 +30,7 @@ pub const PENDING: Code = Code("pending", "Pending", Warning);
 pub const SLOW_START: Code = Code("slow-start", "Slow to start", Warning);
 pub const LOST: Code = Code("lost", "Lost", Warning);
 pub const JOB_FAILED: Code = Code("job-failed", "Job failed", Error);
+pub const JOB_OVERDUE: Code = Code("job-overdue", "Job overdue", Warning);
 pub const DEPENDENCY_FAILED: Code = Code("dependency-failed", "Dependency failed", Error);
 pub const UPDATE_PAUSED: Code = Code("update-paused", "Update paused", Error);
 pub const ROLLBACK_PAUSED: Code = Code("rollback-paused", "Rollback paused", Error);

@@ -1,18 +1,22 @@
 //! The problems of a service: one for its update, one for its replicas or runs.
 
 use crate::codes::*;
-use crate::containers::{exited, start_failure};
+use crate::containers::{exited, gave_up, start_failure};
 use crate::replicas::Context;
 use shoal_api_types::problems::{Problem, ProblemKind, Severity};
 use shoal_api_types::swarm::{DependencyState, ModeKind, RunState};
 use shoal_node_core_access::stack_of;
 use shoal_node_core_cluster::orchestrator::{Slot, depends, runs};
-use shoal_node_core_cluster::{node_loss, replicas};
+use shoal_node_core_cluster::{is_wanted, node_loss, replicas};
 use shoal_raft_objects::service::UpdateState;
-use shoal_raft_objects::{Service, labels};
+use shoal_raft_objects::{Service, TaskState, labels};
 use std::time::Duration;
 
 const ROLLBACK_NOTICE: Duration = Duration::from_secs(3600);
+/// A run of this age is overdue at the first time that it blocks, and a younger one at about the third.
+const LONG_RUN: Duration = Duration::from_secs(3600);
+/// A deploy creates and starts its services in any order.
+const DEPLOY_TIME: Duration = Duration::from_secs(60);
 
 impl Context<'_> {
     pub fn service(&self, service: &Service) -> Vec<Problem> {
@@ -24,12 +28,15 @@ impl Context<'_> {
         let tasks = self
             .failed_run(service)
             .or_else(|| self.worst_replica(service, &slots));
-        let tasks = tasks.or_else(|| self.obstacle(service, &slots));
+        let tasks = tasks
+            .or_else(|| self.obstacle(service, &slots))
+            .or_else(|| overdue_run(service))
+            .or_else(|| ended_server(service, &slots));
         let update = self.update(service, tasks.as_ref());
         let name = &service.spec.name;
         let named = |(topic, found): (&str, Option<Problem>)| {
             let found = found?;
-            let verb = if found.code == JOB_FAILED.0 {
+            let verb = if [JOB_FAILED.0, JOB_OVERDUE.0].contains(&found.code.as_str()) {
                 "runs"
             } else {
                 "explain"
@@ -106,11 +113,29 @@ impl Context<'_> {
             });
         }
         if depends::is_held(self.state, service) {
-            let mut statuses = depends::statuses(self.state, service).into_iter();
-            let failed = statuses.find(|status| status.state == DependencyState::Failed)?;
+            let statuses = depends::statuses(self.state, service);
+            let Some(failed) = statuses
+                .iter()
+                .find(|status| status.state == DependencyState::Failed)
+            else {
+                // Any other dependency makes progress, or has a problem of its own.
+                let absent = statuses.iter().find(|status| {
+                    status.state == DependencyState::Waiting
+                        && self
+                            .state
+                            .service_named(&status.service)
+                            .is_none_or(|other| other.stopped)
+                })?;
+                let reason = format!(
+                    "it waits for {}, which is stopped or does not exist",
+                    absent.service
+                );
+                return (self.now.clock.since(service.meta.changed) > DEPLOY_TIME)
+                    .then(|| PENDING.because(reason));
+            };
             let reason = format!("it waits for {}, which has failed", failed.service);
             return Some(Problem {
-                detail: failed.reason,
+                detail: failed.reason.clone(),
                 ..DEPENDENCY_FAILED.because(reason)
             });
         }
@@ -143,4 +168,29 @@ impl Context<'_> {
             ..found
         })
     }
+}
+
+fn overdue_run(job: &Service) -> Option<Problem> {
+    let cursor = job.schedule.as_ref()?;
+    let run = job.runs.last().filter(|run| run.state == RunState::Running)?;
+    let skipped = cursor.last_skipped?;
+    let limit = (cursor.next?.since(cursor.handled) * 2).min(LONG_RUN);
+    (skipped.since(run.started_at) > limit).then(|| Problem {
+        since: timestamp(run.started_at.0),
+        ..JOB_OVERDUE.because(format!(
+            "run {} has not ended, so later runs are skipped",
+            run.iteration
+        ))
+    })
+}
+
+/// Stacks often run a one-time step as a service that ends with status 0. Such a step publishes no port.
+fn ended_server(service: &Service, slots: &[Slot]) -> Option<Problem> {
+    let is_server = !service.spec.mode.is_job() && !service.spec.endpoint_spec.as_ref()?.ports.is_empty();
+    let has_ended = |slot: &Slot| {
+        slot.newest()
+            .is_some_and(|task| !is_wanted(task) && task.status.state == TaskState::Complete)
+    };
+    (is_server && !slots.is_empty() && slots.iter().all(has_ended))
+        .then(|| FAILED.because(gave_up(&exited(0))))
 }

@@ -187,3 +187,47 @@ fn lost_nodes_and_services_without_one_are_problems() {
     scene.service.spec.mode = serde_json::from_value(json!({"Global": {}})).unwrap();
     assert_eq!(scene.codes(0), "quorum-at-risk node-down no-eligible-node");
 }
+
+#[test]
+fn a_run_that_keeps_blocking_its_schedule_is_overdue() {
+    for (interval, skips, code) in [
+        (60, 0, ""),
+        (60, 1, ""),
+        (60, 3, "job-overdue"),
+        (86_400, 1, "job-overdue"),
+    ] {
+        let mut scene = Scene::new(&[]);
+        scene.service.spec.mode = serde_json::from_value(json!({"GlobalJob": {}})).unwrap();
+        scene.service.runs.push(Run {
+            state: RunState::Running,
+            ..Run::default()
+        });
+        let time = |count: u64| Time::ZERO.after(Duration::from_secs(interval * count));
+        let cursor = scene.service.schedule.get_or_insert_default();
+        cursor.handled = time(skips);
+        (cursor.last_skipped, cursor.next) = (Some(time(skips)), Some(time(skips + 1)));
+        assert_eq!(scene.codes(5), code);
+        scene.service.runs[0].state = RunState::Completed;
+        assert_eq!(scene.codes(5), "");
+    }
+}
+
+#[test]
+fn a_long_wait_for_an_absent_dependency_is_a_problem() {
+    let mut scene = Scene::new(&[]);
+    scene
+        .service
+        .spec
+        .labels
+        .insert("shoal.depends-on".into(), "db".into());
+    assert_eq!([scene.codes(5), scene.codes(200)], ["", "pending"]);
+}
+
+#[test]
+fn a_clean_exit_is_a_problem_if_it_leaves_a_port_unserved() {
+    let mut scene = Scene::new(&[(TaskState::Complete, "")]);
+    assert_eq!(scene.codes(5), "");
+    scene.service.spec.endpoint_spec =
+        serde_json::from_value(json!({"Ports": [{"TargetPort": 80}]})).unwrap();
+    assert_eq!(scene.codes(5), "failed");
+}
