@@ -30,9 +30,11 @@ pub(crate) async fn enable(manager: &Manager) -> Result<bool> {
 /// Looks for the data of a service that is about to be written. Returns warnings about it.
 pub(crate) async fn before_write(manager: &Manager, spec: &ServiceSpec) -> Result<Vec<String>> {
     let state = manager.ledger.state();
-    let Some(query) = volumes::survey::of_services(&state, [spec]) else {
+    let Some(mut query) = volumes::survey::of_services(&state, [spec]) else {
         return Ok(volumes::warnings_of_unused(&state, spec));
     };
+    // The write starts it. If it gets generated names, the scheduler must know by then where its anonymous volumes are.
+    query.adopt = state.service_named(&spec.name).is_some_and(|old| old.stopped);
     let reports = match enable(manager).await? {
         true => survey(manager, &query, None).await?,
         false => Reports::new(),
