@@ -76,11 +76,14 @@ impl Dispatcher for Service {
         let state = manager.ledger.current().await.map_err(to_status)?;
         let node = state.node(&caller.node);
         let node = node.ok_or_else(|| Status::failed_precondition("the managers do not know this node"))?;
-        let names = volumes::needed(
+        let bound = shoal_node_core_cluster::volumes::bound_by_path(&state);
+        let asked = request.into_inner().names.into_iter();
+        let (mut names, others): (Vec<_>, Vec<_>) = asked.partition(|name| bound.contains(name));
+        names.extend(volumes::needed(
             state.services().iter().map(|service| &**service),
             node,
-            request.into_inner().names,
-        );
+            others,
+        ));
         Ok(Response::new(VolumeNames { names }))
     }
 

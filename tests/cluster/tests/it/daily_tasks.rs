@@ -166,10 +166,16 @@ fn a_stopped_service_keeps_its_image_and_data(manager: &Host, worker: &Host) {
     );
     ok(worker, "container prune -f");
     let network = ok(worker, "network create spare");
+    ok(worker, "volume create bound");
+    let bind = "type=bind,src=/var/lib/docker/volumes/bound/_data/sub,dst=/b";
+    ok(
+        manager,
+        &format!("service create -d --no-resolve-image --name binder --replicas 0 --mount {bind} {IMAGE}"),
+    );
 
     for (kind, unused, needed) in [
         ("images", spare.as_str(), vec![first.as_str(), &second]),
-        ("volumes", "files", vec!["data"]),
+        ("volumes", "files", vec!["data", "bound"]),
         ("networks", &network, vec!["bridge"]),
     ] {
         let listed = eventually("all nodes respond", LIMIT, || {

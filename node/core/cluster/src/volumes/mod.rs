@@ -118,6 +118,26 @@ pub(crate) fn network_owner(spec: &TaskSpec) -> Option<&str> {
         .map(String::as_str)
 }
 
+/// The volumes whose directory a service binds, now or after a rollback. The nodes' data roots are unknown, so any root counts.
+pub fn bound_by_path(state: &State) -> BTreeSet<String> {
+    let specs = state
+        .services()
+        .iter()
+        .flat_map(|service| service.previous_spec.iter().chain([&service.spec]));
+    let mut names = BTreeSet::new();
+    for mount in specs.flat_map(|spec| spec.task_template.mounts()) {
+        let parts = mount.source.split('/').filter(|part| !matches!(*part, "" | "."));
+        // The path may end at the volume's name.
+        let parts: Vec<&str> = parts.chain(["_data"]).collect();
+        for window in parts.windows(3) {
+            if let ["volumes", name, "_data"] = window {
+                names.insert((*name).to_owned());
+            }
+        }
+    }
+    names
+}
+
 /// A cheap test that is false for most tasks without data.
 pub(crate) fn may_have_data(task: &Task) -> bool {
     let container = task.status.container.as_ref();
