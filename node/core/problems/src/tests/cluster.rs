@@ -226,6 +226,8 @@ fn a_long_wait_for_an_absent_dependency_is_a_problem() {
 #[test]
 fn a_clean_exit_is_a_problem_if_it_leaves_a_port_unserved() {
     let mut scene = Scene::new(&[(TaskState::Complete, "")]);
+    scene.tasks[0].spec =
+        serde_json::from_value(json!({"RestartPolicy": {"Condition": "on-failure"}})).unwrap();
     assert_eq!(scene.codes(5), "");
     scene.service.spec.endpoint_spec =
         serde_json::from_value(json!({"Ports": [{"TargetPort": 80}]})).unwrap();
