@@ -30,8 +30,8 @@ function Recreate({ container }: { container: ContainerRef }) {
       run={run}
     >
       <p>
-        A new container replaces it, with the same name, settings and volumes. Its log and its files outside of volumes
-        are deleted. If the new one cannot start, the old one returns.
+        A new container replaces it, with the same name, settings and volumes. Its log and the files that it wrote
+        outside of volumes are deleted. If the new one cannot start, the old one returns.
       </p>
       <Checkbox checked={pull} onChange={setPull}>
         Pull the image first

@@ -106,6 +106,12 @@ function Lifecycle({ verb, subjects, skipped, stack, screen }: Props) {
         </p>
       )}
       {services.length > 0 && <p>{VERBS[verb].service}</p>}
+      {(verb === "stop" || verb === "restart") &&
+        services.some(({ service }) => service.Spec.Labels?.["shoal.compose"] !== "true") && (
+          <Callout tone="warn" title="Anonymous volumes, if any, start empty.">
+            Their data stays in the stopped containers. A service with the label shoal.compose=true continues with it.
+          </Callout>
+        )}
       {containers.length > 0 && (
         <p>
           {VERBS[verb].container}{" "}
