@@ -1,6 +1,6 @@
 //! The problems that a node knows of itself: conditions, disk, certificate, warnings and plugins.
 //!
-//! Until [`crate::list`] adds the node, the id of such a problem is only its topic.
+//! Until [`crate::list()`] adds the node, the id of such a problem is only its topic.
 
 use crate::codes::*;
 use shoal_api_types::durations::human;
