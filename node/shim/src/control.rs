@@ -201,6 +201,12 @@ impl EventLoop {
     }
 
     fn start(&mut self) -> Reply {
+        // The request can arrive together with the exit, after which the watchdog is gone and a closed gate looks like an exec.
+        if self.over.is_some() && !matches!(self.container.gate, Gate::Open) {
+            let exit = shoal_node_drivers_shim::read_exit(&self.container.exit_file);
+            let error = exit.ok().flatten().and_then(|exit| exit.error);
+            return Reply::Refused(error.unwrap_or_else(|| "the process ended before its start".into()));
+        }
         if !matches!(self.container.gate, Gate::Open)
             && let Some(reason) = self.lease_refusal()
         {
