@@ -19,7 +19,9 @@ describe("failures", () => {
   setUp("stacks");
 
   it("a link works once, and signing out ends its session", async (t) => {
-    const [page, second] = [await newTab(t), await newTab(t, { expected: /status of 401/ })];
+    // A poll can reach the node just after the sign-out.
+    const page = await newTab(t, { expected: /status of 401.*shoal\/problems/ });
+    const second = await newTab(t, { expected: /status of 401/ });
     const address = await startUi()();
     await page.goto(address);
     await heading(page, HEALTHY).waitFor();
