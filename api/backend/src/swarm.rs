@@ -130,6 +130,9 @@ pub trait Services: Send + Sync {
     fn records(&self) -> Result<&dyn crate::VolumeRecords> {
         Err(crate::Error::not_implemented("recording volumes"))
     }
+    fn standbys(&self) -> Result<&dyn crate::Standbys> {
+        Err(crate::Error::not_implemented("keeping standby copies"))
+    }
     async fn remove_service(&self, id: &str) -> Result<()>;
 }
 

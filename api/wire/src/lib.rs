@@ -10,6 +10,7 @@
 //! follower ──Membership.Propose──▶ leader             manager ◀─Raft─▶ manager
 //! node     ──Engines.ConnectEngine──▶ its session's manager ◀──Engines.DialBack── any node
 //! node     ──Images.Resolve, Meet, Read──▶ any node
+//! owner    ──Standby.SendPoint, RenewLease──▶ its standby
 //! ```
 
 pub mod channel;
@@ -30,3 +31,4 @@ pub use packages::shoal::images::v1 as images;
 pub use packages::shoal::logs::v1 as logs;
 pub use packages::shoal::membership::v1 as membership;
 pub use packages::shoal::raft::v1 as raft;
+pub use packages::shoal::standby::v1 as standby;

@@ -21,6 +21,7 @@ mod project_files;
 mod recreate;
 mod secrets;
 mod services;
+mod standbys;
 mod streams;
 mod swarm;
 mod system;
@@ -52,6 +53,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(volumes::routes())
         .merge(volume_data::routes())
         .merge(volume_records::routes())
+        .merge(standbys::routes())
         .merge(project_files::routes())
         .merge(swarm::routes())
         .merge(trust::routes())

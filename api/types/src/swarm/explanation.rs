@@ -29,6 +29,8 @@ pub struct ServiceExplanation {
     /// Replicas that move with their volumes, or did within the last hour.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<super::MoveStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub standbys: Vec<super::StandbyStatus>,
     /// Every node, by name.
     pub nodes: Vec<NodeVerdict>,
     /// Sentences about volumes that hold replicas, and about earlier versions of secrets and configs.

@@ -15,6 +15,7 @@ pub mod run_options;
 mod secret;
 mod service;
 mod stack_lock;
+mod standby;
 pub mod stored;
 mod task;
 mod task_spec;
@@ -51,6 +52,10 @@ pub use service::{
     UpdateStatus, VirtualIp,
 };
 pub use stack_lock::{LockAction, STACK_LOCK_LEASE, StackLockRequest};
+pub use standby::{
+    KeptVolume, PastPromotion, PromoteRequest, PromoteResponse, StandbyPoint, StandbyProblem,
+    StandbyProblemKind, StandbyState, StandbyStatus,
+};
 pub use task::{
     ContainerStatus, NetworkAttachment, PortStatus, ResolvedImage, SwarmNetwork, Task, TaskStatus,
     VolumeAttachment,

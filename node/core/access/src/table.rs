@@ -192,6 +192,12 @@ pub static RULES: &[Rule] = &[
         .doc("", "[moves a replica with its volumes](../deploy/moving-data.md). Takes `Slot`, `Node` and `Force`; `explain` reports it under `Moves`"),
     delete("/shoal/services/{id}/move", "service", "cancel-move", Admin).served(Leader)
         .doc("slot", "cancels a replica's move"),
+    get("/shoal/standbys", "service", "list-standbys", Viewer).reply(List).served(Leader).shows(&shapes::STANDBY)
+        .doc("", "lists the standby copies; `explain` has a service's under `Standbys`"),
+    post("/shoal/services/{id}/promote", "service", "promote", Admin).served(Leader)
+        .doc("", "switches a replica to its standby copy. Takes `Slot` and `DryRun`, and the `Epoch` and `Lossless` of a preview"),
+    post("/shoal/services/{id}/reset-standby", "service", "reset-standby", Admin).served(Leader)
+        .doc("slot", "lets recreated volumes replace their standby copy"),
 
     get("/tasks", "task", "list", Discovery).reply(List).served(Leader).shows(&shapes::TASK),
     get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document).served(Leader).shows(&shapes::TASK),

@@ -78,6 +78,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
         waiting: not_running(wanted),
         failed: not_running(ended),
         moves: crate::moves::statuses(state, Some(&service.id), state.clock()),
+        standbys: Vec::new(),
         nodes: verdicts(state, service, &bindings(state, &slots)),
         notes,
     }

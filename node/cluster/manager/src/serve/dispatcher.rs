@@ -8,7 +8,7 @@ use shoal_api_wire::dispatcher::{
     AttachRequest, AttachResponse, CrossCheckRequest, CrossCheckResponse, DetachRequest, DetachResponse,
     FindRequest, FindResponse, FromAgent, FromManager, GetSecretRequest, GetSecretResponse,
     NeededImagesRequest, NeededImagesResponse, RenewLeasesRequest, RenewLeasesResponse,
-    ServerCertificateRequest, ServerCertificateResponse, VolumeNames,
+    ServerCertificateRequest, ServerCertificateResponse, StandbyReports, StandbysReported, VolumeNames,
 };
 use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_node_core_cluster::lease;
@@ -97,6 +97,14 @@ impl Dispatcher for Service {
         let mut task_ids = request.into_inner().task_ids;
         task_ids.retain(|task| lease::may_renew(&state, &caller.node, &task.as_str().into()));
         Ok(Response::new(RenewLeasesResponse { task_ids }))
+    }
+
+    async fn report_standbys(
+        &self,
+        request: Request<StandbyReports>,
+    ) -> Result<Response<StandbysReported>, Status> {
+        self.0.known_caller(request.extensions()).await?;
+        Err(Status::unimplemented("standby copies"))
     }
 
     async fn get_secret(

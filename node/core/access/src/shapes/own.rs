@@ -41,7 +41,20 @@ pub(crate) static EXPLANATION: Shape = Fields(&[
             ("Message Error", &Message),
         ]),
     ),
+    ("Standbys", &STANDBY),
     ("Nodes", &Fields(&[("ID Name Reasons", &Text)])),
+]);
+
+pub(crate) static STANDBY: Shape = Fields(&[
+    (
+        "ID ServiceID Service Stack Replica Companions Volumes Uncovered Owner Standby State",
+        &Text,
+    ),
+    ("Message", &Message),
+    ("Point", &Fields(&[("TakenAt", &Text)])),
+    ("Problem", &Fields(&[("Kind", &Text), ("Message", &Message)])),
+    ("LastPromotion", &Fields(&[("At From PointAt", &Text)])),
+    ("Kept", &Fields(&[("Node Name", &Text)])),
 ]);
 
 pub(crate) static VOLUME_RECORD: Shape =

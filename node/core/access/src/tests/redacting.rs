@@ -26,6 +26,7 @@ const RESPONSES: &[(&str, &str, &str)] = &[
     ("/volumes/{*name}", "volume.rs", "Volume"),
     ("/services /services/{id}", "swarm/service.rs", "Service"),
     ("/services/{id}/explain", "swarm/explanation.rs", "ServiceExplanation"),
+    ("/shoal/standbys", "swarm/standby.rs", "StandbyStatus"),
     ("/tasks /tasks/{id} /containers/{id}/json", "swarm/task.rs", "Task"),
     ("/secrets /secrets/{id}", "swarm/secret.rs", "Secret"),
     ("/configs /configs/{id}", "swarm/secret.rs", "Config"),
