@@ -29,6 +29,8 @@ pub enum TransferAction {
     Release,
     /// Source: deletes the volume if this move has locked it.
     Delete,
+    /// Source: the same, but its files seed the standby copy with this id. Only for a node that `reads_manifests`.
+    SeedStandby(String),
     /// Target: creates the volume, locked.
     Reserve(TransferReport),
     /// Target: unlocks the copy.
@@ -46,6 +48,27 @@ pub struct TransferReport {
     pub bytes: u64,
     /// The id of the last complete pass; empty for none.
     pub pass: String,
+    /// As a source, the node accepts [`Pass::MANIFEST`].
+    pub reads_manifests: bool,
+    /// As a target, the node can start from a standby copy of the volume.
+    pub has_standby: bool,
+}
+
+/// Tells a volume from a later one of the same name.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct VolumeIdentity {
+    #[serde(rename = "ID")]
+    pub id: String,
+    /// A restore, a move or a promotion has published the volume, so it did not begin empty.
+    pub filled: bool,
+}
+
+impl VolumeIdentity {
+    /// Whether this volume's data may supersede the backups and standby copies of `previous`.
+    pub fn continues(&self, previous: &VolumeIdentity) -> bool {
+        self.id == previous.id || self.filled
+    }
 }
 
 /// One copy of the changes since the pass `base`, or of everything if that is empty.
@@ -55,6 +78,11 @@ pub struct Pass {
     pub base: String,
     /// The source locks the volume first.
     pub last: bool,
+}
+
+impl Pass {
+    /// The `base` of a pass in the other direction, in which the target lists the blocks that it has already.
+    pub const MANIFEST: &str = "manifest";
 }
 
 /// Passes are repeated while the volume is in use, until one is small or they stop shrinking.

@@ -246,7 +246,7 @@ impl VolumeTable {
             bytes: archive::data_bytes(open(&self.path(&volume.name))?.as_fd()),
             labels: volume.labels,
             options: volume.options,
-            pass: String::new(),
+            ..TransferReport::default()
         })
     }
 
