@@ -5,6 +5,7 @@
 
 mod audit;
 mod authorization;
+mod backups;
 mod build;
 mod caller;
 mod containers;
@@ -34,6 +35,7 @@ mod volumes;
 
 pub use audit::{Audit, ReadAudit};
 pub use authorization::{Authorizer, Call, CallAnswer};
+pub use backups::Backups;
 pub use build::*;
 pub use caller::Caller;
 pub use containers::*;

@@ -1,8 +1,8 @@
 //! The implementations behind the API.
 
 use shoal_api_backend::{
-    Audit, BuildKit, Builds, Containers, Dashboard, Execs, Forwarding, Images, Monitor, Networks, Plugins,
-    Problems, Remote, Swarm, System, Trust, Users, Volumes,
+    Audit, Backups, BuildKit, Builds, Containers, Dashboard, Execs, Forwarding, Images, Monitor, Networks,
+    Plugins, Problems, Remote, Swarm, System, Trust, Users, Volumes,
 };
 use std::sync::Arc;
 
@@ -23,6 +23,8 @@ pub struct Backends {
     pub forwarding: Arc<dyn Forwarding>,
     /// Without it nothing is audited.
     pub audit: Option<Arc<dyn Audit>>,
+    /// Without it there are no scheduled backups.
+    pub backups: Option<Arc<dyn Backups>>,
     /// Without it there are no links to the dashboard.
     pub dashboard: Option<Arc<dyn Dashboard>>,
     /// Without it there is no status, history or list of targets.

@@ -332,6 +332,7 @@ fn backends(
         dashboard: None,
         monitor: None,
         problems: None,
+        backups: None,
         remote: Some(remote.clone()),
     })
 }

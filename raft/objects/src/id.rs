@@ -129,6 +129,8 @@ ids! {
     ConfigId,
     VolumeId,
     WebhookId,
+    BackupTargetId,
+    BackupSourceId,
 }
 
 /// A manager's id inside Raft. Never reused: it is the log index of the write that admitted the manager, so a

@@ -7,6 +7,7 @@
 //! only `api/types`, whose [`ServiceSpec`] is stored as it is. `raft/store` applies these values, `node/core/cluster`
 //! decides over them, `node/cluster/manager` serves them, `node/cluster/agent` carries tasks out.
 
+pub mod backup;
 pub mod cluster;
 pub mod codec;
 pub mod feature_level;
@@ -33,12 +34,13 @@ pub mod volume;
 pub mod volume_record;
 pub mod webhook;
 
+pub use backup::{BackupSource, BackupTarget};
 pub use cluster::{CaState, Cluster, ClusterSpec, JoinTokens, RootCa};
 pub use feature_level::{FeatureLevel, RequiredLevels};
 pub use health::{Absence, Condition, ConditionKind, Hold, HoldReason};
 pub use id::{
-    ClusterId, ConfigId, IdSource, NetworkId, NodeId, RaftId, SecretId, ServiceId, TaskId, VolumeId,
-    WebhookId,
+    BackupSourceId, BackupTargetId, ClusterId, ConfigId, IdSource, NetworkId, NodeId, RaftId, SecretId,
+    ServiceId, TaskId, VolumeId, WebhookId,
 };
 pub use image::{HELD_IMAGES_MAX, held_image, image_key};
 pub use meta::{Annotations, Meta, Now, Time};

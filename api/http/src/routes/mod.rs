@@ -1,6 +1,7 @@
 //! The routes, one file per resource: each reads parameters, calls one action of a backend and renders its answer.
 
 mod audit;
+mod backups;
 mod build;
 mod buildkit;
 mod checkpoints;
@@ -60,6 +61,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(users::routes())
         .merge(monitor::routes())
         .merge(problems::routes())
+        .merge(backups::routes())
         .merge(cluster_networks::routes())
         .merge(nodes::routes())
         .merge(services::routes())

@@ -31,6 +31,8 @@ pub struct ServiceExplanation {
     pub moves: Vec<super::MoveStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub standbys: Vec<super::StandbyStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub backups: Vec<crate::backup::SourceStatus>,
     /// Every node, by name.
     pub nodes: Vec<NodeVerdict>,
     /// Sentences about volumes that hold replicas, and about earlier versions of secrets and configs.

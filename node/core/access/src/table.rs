@@ -304,6 +304,30 @@ pub static RULES: &[Rule] = &[
         .doc("", "sends a test message"),
     delete("/shoal/webhooks/{name}", "webhook", "remove", Admin).served(LeaderOrHost)
         .doc("", "removes a webhook"),
+    get("/shoal/backups", "backup", "list", Admin).served(LeaderOrHost)
+        .doc("", "lists what is backed up, with the last good backup and any failure"),
+    get("/shoal/backups/targets", "backup-target", "list", Admin).served(LeaderOrHost)
+        .doc("", "lists the backup targets, without their keys and credentials"),
+    post("/shoal/backups/targets", "backup-target", "add", Admin).served(LeaderOrHost)
+        .doc("", "adds a backup target"),
+    post("/shoal/backups/targets/{name}/update", "backup-target", "update", Admin).served(LeaderOrHost)
+        .doc("", "changes a target's address or credentials"),
+    delete("/shoal/backups/targets/{name}", "backup-target", "remove", Admin).served(LeaderOrHost)
+        .doc("force", "removes a target, but not its backups"),
+    post("/shoal/backups/pause", "backup-target", "pause", Admin).served(LeaderOrHost)
+        .doc("target", "stops all writes to one target, or to all"),
+    post("/shoal/backups/resume", "backup-target", "resume", Admin).served(LeaderOrHost)
+        .doc("target", "allows them again"),
+    get("/shoal/backups/snapshots", "backup", "snapshots", Admin).served(LeaderOrHost)
+        .doc("name", "lists a source's complete snapshots"),
+    post("/shoal/backups/run", "backup", "run", Admin).served(LeaderOrHost)
+        .doc("", "runs backups now, and streams their progress"),
+    post("/shoal/backups/restore", "backup", "restore", Admin).served(LeaderOrHost)
+        .doc("", "restores volumes from a snapshot, and streams the progress"),
+    post("/shoal/backups/check", "backup", "check", Admin).served(LeaderOrHost)
+        .doc("", "verifies repositories, and streams the progress"),
+    get("/shoal/backups/dump", "backup", "read-dump", Admin).audited().served(LeaderOrHost)
+        .doc("name snapshot", "returns the saved output of a dump command"),
     post("/shoal/ui/links", "dashboard", "link", Viewer)
         .doc("", "creates a one-time link to [the dashboard](../operate/dashboard.md#api); returns `Code` and `URL`"),
     post("/shoal/ui/tunnel", "dashboard", "connect", Viewer).unaudited()

@@ -69,6 +69,8 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
         dependencies,
         schedule: cron::status(service),
         runs: runs::list(state, service),
+        // They depend on the wall clock, so the manager adds them.
+        backups: Vec::new(),
         rebalance: service
             .rebalance
             .as_ref()

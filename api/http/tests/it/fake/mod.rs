@@ -73,6 +73,7 @@ impl Fake {
             dashboard: None,
             monitor: None,
             problems: None,
+            backups: None,
             users: None,
             remote: None,
         }

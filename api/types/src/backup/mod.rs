@@ -1,0 +1,9 @@
+//! `/shoal/backups`: scheduled backups.
+
+mod requests;
+mod source;
+mod target;
+
+pub use requests::*;
+pub use source::*;
+pub use target::*;

@@ -1,0 +1,152 @@
+//! Sources: what is backed up, and how its last attempts ended. Raft and a target's catalog store [`Source`] as it is.
+
+use super::PauseReason;
+use crate::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SourceKind {
+    /// A replica, or a group of services.
+    #[default]
+    Service,
+    /// Plain containers that share volumes.
+    Container,
+    /// The cluster's state and the catalog of sources.
+    Cluster,
+}
+
+/// The data that one snapshot holds.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Source {
+    /// `SERVICE.SLOT`, a container's name or `cluster`, with `@NODE` if that is taken. Also the host of its snapshots.
+    pub name: String,
+    pub target: String,
+    /// The path below the target's URL.
+    pub repository: String,
+    pub subject: Subject,
+    /// False once the label or its owner is gone. The backups can still be restored.
+    pub active: bool,
+    /// When it last became active.
+    pub since: Timestamp,
+    /// It comes from a catalog or a restored cluster, and was neither restored nor backed up here.
+    pub awaits_restore: bool,
+    pub last: Option<GoodBackup>,
+    /// The ids of the volumes in the last good backup, by name.
+    pub identities: BTreeMap<String, String>,
+    /// Set if the last backup failed.
+    pub failure: Option<Failure>,
+    /// Set if old snapshots could not be removed.
+    pub retention_failure: Option<Failure>,
+    /// Set if the last check of the repository failed.
+    pub check_failure: Option<Failure>,
+    pub pruned_at: Option<Timestamp>,
+    pub checked_at: Option<Timestamp>,
+}
+
+/// The part of a source that follows from its services or containers.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Subject {
+    pub kind: SourceKind,
+    /// The service or container whose labels apply.
+    pub owner: String,
+    /// 0 for anything but a replica.
+    pub slot: u64,
+    /// The owner, and the services or containers that share its volumes.
+    pub members: Vec<String>,
+    /// The stack or the Compose project.
+    pub stack: String,
+    /// Empty on a single host.
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    pub node: String,
+    pub volumes: Vec<String>,
+    /// The output of a command is saved instead of the volumes.
+    pub dump: bool,
+    /// Writable mounts that are not backed up, such as `bind mount /srv/files`.
+    pub skipped: Vec<String>,
+    pub schedule: String,
+    pub timezone: String,
+    pub keep: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct GoodBackup {
+    pub snapshot: String,
+    /// When it began, by the scheduler's clock.
+    pub time: Timestamp,
+    pub bytes: u64,
+    pub added_bytes: u64,
+    pub duration_ms: u64,
+    pub frozen_ms: u64,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct Failure {
+    pub kind: FailureKind,
+    /// May quote a dump command's output, so it is only for admins.
+    pub message: String,
+    /// The first and the last of `count` failures in a row.
+    pub since: Timestamp,
+    pub time: Timestamp,
+    pub count: u32,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FailureKind {
+    /// A label is invalid, or there is nothing to back up.
+    Config,
+    /// The node is down or does not accept the job.
+    Node,
+    /// The node has no restic, or an old one.
+    Restic,
+    /// The target refuses the credentials or the key.
+    Credentials,
+    /// The target is unreachable, too slow or not mounted.
+    Target,
+    TargetFull,
+    Locked,
+    /// The repository is damaged or gone.
+    Damaged,
+    Dump,
+    /// No consistent point could be taken.
+    Point,
+    /// A volume is missing or was recreated.
+    Discontinued,
+    /// A restore would replace files.
+    NotEmpty,
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+/// A source, with what follows from its target and the time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SourceStatus {
+    pub source: Source,
+    pub paused: Option<PauseReason>,
+    /// The next attempt. It is in the past while that waits or runs.
+    pub next: Option<Timestamp>,
+    /// A scheduled backup is long past its time.
+    pub overdue: bool,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct SnapshotSummary {
+    #[serde(rename = "ID")]
+    pub id: String,
+    pub source: String,
+    pub target: String,
+    pub time: Timestamp,
+    pub bytes: u64,
+    pub volumes: Vec<String>,
+    pub dump: bool,
+}
