@@ -5,8 +5,8 @@ use crate::stream::BoxStream;
 use async_trait::async_trait;
 use bytes::Bytes;
 use shoal_api_types::backup::{
-    AddTarget, CheckBackups, RestoreBackup, RunBackups, SnapshotSummary, SourceStatus, TargetSummary,
-    UpdateTarget,
+    AddTarget, CheckBackups, RecoverRequest, Recovered, RestoreBackup, RunBackups, SnapshotSummary,
+    SourceStatus, TargetSummary, UpdateTarget,
 };
 use shoal_api_types::message::JsonMessage;
 
@@ -27,6 +27,8 @@ pub trait Backups: Send + Sync + 'static {
     async fn snapshots(&self, name: &str) -> Result<Vec<SnapshotSummary>>;
     async fn run(&self, request: RunBackups) -> Result<BoxStream<Result<JsonMessage>>>;
     async fn restore(&self, request: RestoreBackup) -> Result<BoxStream<Result<JsonMessage>>>;
+    /// Restores the state, the images and the catalog on an empty host. May be repeated after an interruption.
+    async fn recover(&self, request: RecoverRequest) -> Result<Recovered>;
     async fn check(&self, request: CheckBackups) -> Result<BoxStream<Result<JsonMessage>>>;
     /// The saved output of a dump command. An empty `snapshot` means the last good one.
     async fn dump(&self, name: &str, snapshot: &str) -> Result<BoxStream<Result<Bytes>>>;

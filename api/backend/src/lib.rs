@@ -5,6 +5,7 @@
 
 mod audit;
 mod authorization;
+mod backup_jobs;
 mod backups;
 mod build;
 mod caller;
@@ -35,6 +36,7 @@ mod volumes;
 
 pub use audit::{Audit, ReadAudit};
 pub use authorization::{Authorizer, Call, CallAnswer};
+pub use backup_jobs::BackupJobs;
 pub use backups::Backups;
 pub use build::*;
 pub use caller::Caller;

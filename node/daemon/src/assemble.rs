@@ -333,6 +333,7 @@ fn backends(
         monitor: None,
         problems: None,
         backups: None,
+        backup_jobs: None,
         remote: Some(remote.clone()),
     })
 }

@@ -23,6 +23,7 @@ pub(super) fn routes() -> Routes {
         .route("/shoal/backups/snapshots", get(snapshots))
         .route("/shoal/backups/run", post(run))
         .route("/shoal/backups/restore", post(restore))
+        .route("/shoal/backups/recover", post(recover))
         .route("/shoal/backups/check", post(check))
         .route("/shoal/backups/dump", get(dump))
 }
@@ -85,6 +86,11 @@ async fn run(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
 async fn restore(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
     let request = body::json(&headers, body).await?;
     reply::progress(backups(&api)?.restore(request).await?, false).await
+}
+
+async fn recover(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
+    let request = body::json(&headers, body).await?;
+    Ok(reply::json(&backups(&api)?.recover(request).await?))
 }
 
 async fn check(State(api): Api, headers: HeaderMap, body: Body) -> Answer {

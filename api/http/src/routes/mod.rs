@@ -1,6 +1,7 @@
 //! The routes, one file per resource: each reads parameters, calls one action of a backend and renders its answer.
 
 mod audit;
+mod backup_jobs;
 mod backups;
 mod build;
 mod buildkit;
@@ -62,6 +63,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(monitor::routes())
         .merge(problems::routes())
         .merge(backups::routes())
+        .merge(backup_jobs::routes())
         .merge(cluster_networks::routes())
         .merge(nodes::routes())
         .merge(services::routes())

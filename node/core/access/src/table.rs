@@ -328,6 +328,10 @@ pub static RULES: &[Rule] = &[
         .doc("", "verifies repositories, and streams the progress"),
     get("/shoal/backups/dump", "backup", "read-dump", Admin).audited().served(LeaderOrHost)
         .doc("name snapshot", "returns the saved output of a dump command"),
+    post("/shoal/backups/recover", "backup", "recover", Admin)
+        .doc("", "restores a cluster's state, images and catalog from a target, on an empty host"),
+    post("/shoal/backup-jobs", "backup", "run-job", Admin).for_nodes()
+        .doc("", "between nodes: runs restic for one repository"),
     post("/shoal/ui/links", "dashboard", "link", Viewer)
         .doc("", "creates a one-time link to [the dashboard](../operate/dashboard.md#api); returns `Code` and `URL`"),
     post("/shoal/ui/tunnel", "dashboard", "connect", Viewer).unaudited()

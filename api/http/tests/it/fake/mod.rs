@@ -74,6 +74,7 @@ impl Fake {
             monitor: None,
             problems: None,
             backups: None,
+            backup_jobs: None,
             users: None,
             remote: None,
         }
