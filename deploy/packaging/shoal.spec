@@ -12,6 +12,7 @@ Summary: Docker-compatible container engine with clustering built in
 License: Apache-2.0
 Requires(post): /usr/sbin/groupadd
 Recommends: ca-certificates
+Recommends: restic
 Conflicts: podman-docker
 
 %description
