@@ -75,9 +75,9 @@ require_micromamba() {
   return 1
 }
 
-# install_from_conda NAME: installs the program as $SHOAL_CACHE/tools/NAME/bin/NAME.
+# install_from_conda NAME [PROGRAM]: installs the package, with its program as $SHOAL_CACHE/tools/NAME/bin/PROGRAM.
 install_from_conda() {
-  [ ! -x "$SHOAL_CACHE/tools/$1/bin/$1" ] || return 0
+  [ ! -x "$SHOAL_CACHE/tools/$1/bin/${2:-$1}" ] || return 0
   require_micromamba
   micromamba create -qy -p "$SHOAL_CACHE/tools/$1" -c conda-forge "$1"
 }

@@ -90,6 +90,14 @@ impl Host {
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     }
 
+    /// Puts a tool first in the daemon's `PATH`, from its next start on.
+    pub fn install(&mut self, tool: crate::Tool) {
+        let program = PathBuf::from(crate::require(tool));
+        let directory = program.parent().expect("a tool's directory").display();
+        let path = std::env::var("PATH").unwrap_or_default();
+        self.vars.push(("PATH".into(), format!("{directory}:{path}")));
+    }
+
     /// Starts the daemon without waiting for it.
     pub fn spawn(&mut self) {
         assert!(self.daemon.is_none(), "{} has a daemon already", self.name);

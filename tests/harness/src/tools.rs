@@ -15,7 +15,10 @@ pub enum Tool {
     /// An interpreter with docker-py, Testcontainers and gRPC.
     Python,
     Registry,
+    Restic,
     Runc,
+    /// An S3 server. Only the long tier installs it.
+    SeaweedFs,
     Skopeo,
 }
 
@@ -41,6 +44,8 @@ impl Tool {
             Tool::Faketime => ("libfaketimeMT.so.1", "SHOAL_TEST_FAKETIME"),
             Tool::Python => ("python3", "SHOAL_TEST_PYTHON"),
             Tool::Registry => ("docker-registry", "SHOAL_TEST_REGISTRY"),
+            Tool::Restic => ("restic", "SHOAL_TEST_RESTIC"),
+            Tool::SeaweedFs => ("weed", "SHOAL_TEST_SEAWEEDFS"),
             Tool::Runc => ("runc", "SHOAL_TEST_RUNC"),
             Tool::Skopeo => ("skopeo", "SHOAL_TEST_SKOPEO"),
         }
@@ -83,6 +88,8 @@ impl Tool {
             Tool::Faketime => vec![format!("/usr/lib/{}-linux-gnu/faketime", env::consts::ARCH).into()],
             Tool::Python => vec![tools.join("venv/bin")],
             Tool::Registry => vec![tools.join("registry/usr/bin")],
+            Tool::Restic => vec![tools.join("restic/usr/bin")],
+            Tool::SeaweedFs => vec![tools.join("seaweedfs/bin")],
             Tool::Crun | Tool::Runc | Tool::Skopeo => vec!["/usr/sbin".into(), "/usr/bin".into()],
         };
         directories.extend(search_path());
