@@ -54,6 +54,11 @@ pub fn format(duration: Duration) -> String {
     }
 }
 
+/// Like [`format()`], without trailing units that are 0: `1m`, `1h30m`.
+pub fn short(duration: Duration) -> String {
+    format(duration).replace("m0s", "m").replace("h0m", "h")
+}
+
 /// The rounded form in `docker ps`: "Less than a second", "About a minute", "3 hours".
 pub fn human(seconds: i64) -> String {
     let (minutes, hours) = (seconds / 60, seconds.saturating_add(1800) / 3600);

@@ -15,6 +15,19 @@ pub const COMPOSE: &str = "shoal.compose";
 /// Container label of a service: use the network namespace of this service's task, and run on its node.
 pub const NETWORK_OF: &str = "shoal.network-of";
 
+/// Service or plain container: the name of the target for its backups.
+pub const BACKUP: &str = "shoal.backup";
+pub const BACKUP_SCHEDULE: &str = "shoal.backup.schedule";
+pub const BACKUP_TIMEZONE: &str = "shoal.backup.timezone";
+pub const BACKUP_KEEP: &str = "shoal.backup.keep";
+pub const BACKUP_DUMP: &str = "shoal.backup.dump";
+pub const MAX_FREEZE: &str = "shoal.volumes.max-freeze";
+/// Service: the interval at which its volumes are copied to a second node.
+pub const STANDBY: &str = "shoal.volumes.standby";
+pub const STANDBY_RATE: &str = "shoal.volumes.standby.rate";
+pub const FAILOVER: &str = "shoal.volumes.failover";
+pub const FAILOVER_MAX_LOSS: &str = "shoal.volumes.failover.max-loss";
+
 pub const WORKER_FORWARDING: &str = "io.shoal.worker-forwarding";
 pub const MANAGERS: &str = "io.shoal.managers";
 pub const FULL_MESH_NODES: &str = "io.shoal.full-mesh-nodes";

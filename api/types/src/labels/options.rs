@@ -1,6 +1,8 @@
 //! A typed view of the labels that decide where a service's data is and who writes to it.
 
-use super::{COMPOSE, SHARED_PATHS, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED};
+use super::{
+    BACKUP, COMPOSE, SHARED_PATHS, STANDBY, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED,
+};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -45,6 +47,7 @@ impl<'a> ServiceOptions<'a> {
             affinity: match get(VOLUME_AFFINITY) {
                 Some("strict") => Affinity::Strict,
                 Some("none") => Affinity::None,
+                None if get(BACKUP).or(get(STANDBY)).is_some() => Affinity::Strict,
                 _ => Affinity::Sticky,
             },
             group: get(VOLUME_GROUP),

@@ -29,11 +29,13 @@ const fn row(
 
 const SWARM: &[Place] = &[Place::Swarm];
 const SERVICE: &[Place] = &[Place::Service];
+const SERVICE_OR_CONTAINER: &[Place] = &[Place::Service, Place::Container];
 const SWITCH: Values = OneOf(&["true", "false"]);
 const ANY_BUILD: Levels = &[];
 const MANAGERS_3: Levels = &[(None, Managers(3))];
 const MANAGERS_5: Levels = &[(None, Managers(5))];
 const NODES_5: Levels = &[(None, Nodes(5))];
+const NODES_7: Levels = &[(None, Nodes(7))];
 
 /// A deployer may set a label that affects only its own service. If the value names another object, `core/access` must check that.
 #[rustfmt::skip]
@@ -49,7 +51,7 @@ pub const ALL: &[Label] = &[
     row(PROGRESS_DEADLINE, SERVICE, Duration, Deployer, ANY_BUILD,
         "[when a stuck update stops](../deploy/services.md#the-progress-deadline)"),
     row(VOLUME_AFFINITY, SERVICE, OneOf(&["sticky", "strict", "none"]), Deployer, ANY_BUILD,
-        "[whether a replica stays with its volumes](../deploy/volumes.md#volume-affinity); default `sticky`, and `strict` with `shoal stack deploy`"),
+        "[whether a replica stays with its volumes](../deploy/volumes.md#volume-affinity); default `sticky`, and `strict` with `shoal stack deploy`, a backup or a standby"),
     row(VOLUME_GROUP, SERVICE, Name, Deployer, MANAGERS_5,
         "its [volumes](../deploy/volumes.md#sharing-a-volume) and writable host paths have one copy, to which services with the same name may write too"),
     row(VOLUME_FOLLOW, SERVICE, Name, Deployer, MANAGERS_5,
@@ -58,12 +60,32 @@ pub const ALL: &[Label] = &[
         "its own replicas, or with `true` any tasks, may write to its volumes at the same time; default `false`"),
     row(SHARED_PATHS, SERVICE, Paths, Deployer, MANAGERS_5,
         "host paths that show the same files on all nodes"),
+    row(BACKUP, SERVICE_OR_CONTAINER, Name, Deployer, NODES_7,
+        "[backs up its volumes](../operate/backups.md) to this target"),
+    row(BACKUP_SCHEDULE, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
+        "[the times of its backups](../operate/backups.md#schedule-and-retention), or `off`; default `0 3 * * *`"),
+    row(BACKUP_TIMEZONE, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
+        "the time zone of that schedule; default `UTC`"),
+    row(BACKUP_KEEP, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
+        "[the backups to keep](../operate/backups.md#schedule-and-retention): a number, `all` or rules; default `last=7,daily=7,weekly=4,monthly=6`"),
+    row(BACKUP_DUMP, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
+        "[a shell command](../operate/backups.md#dumps) whose output is saved instead of the volumes"),
+    row(MAX_FREEZE, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
+        "[the longest freeze](../operate/consistent-points.md) for a backup or a standby copy: up to `10m`; default `2s`"),
+    row(STANDBY, SERVICE, Parsed, Deployer, NODES_7,
+        "[copies its volumes to a second node](../operate/standby.md) at this interval: `1s` to `24h`"),
+    row(STANDBY_RATE, SERVICE, Parsed, Deployer, NODES_7,
+        "limits that copy to so many bytes per second, such as `20MB`"),
+    row(FAILOVER, SERVICE, OneOf(&["manual", "auto"]), Deployer, NODES_7,
+        "[whether the standby takes over by itself](../operate/standby.md#automatic-failover); default `manual`"),
+    row(FAILOVER_MAX_LOSS, SERVICE, Parsed, Deployer, NODES_7,
+        "the longest period of writes that an automatic failover may lose; default three intervals plus the lease, and at least `5m`"),
     row(COMPOSE, SERVICE, SWITCH, Deployer, MANAGERS_5,
         "its tasks [behave like Compose's containers](../deploy/stacks.md); default `false`, and `true` with `shoal stack deploy`"),
     row(NODE_LOSS, SERVICE, OneOf(&["replace", "wait", "at-most-once"]), Deployer, &[(Some("wait"), Managers(4)), (Some("at-most-once"), Nodes(4))],
         "[what happens to a task whose node is down](../operate/failures.md#choosing-a-policy-for-a-service); default `replace`"),
     row(NODE_LOSS_LEASE, SERVICE, Parsed, Deployer, ANY_BUILD,
-        "[how long an at-most-once task runs without the managers](../operate/failures.md#at-most-once): `5s` to `1h`; default `30s`"),
+        "[how long an at-most-once task runs without the managers](../operate/failures.md#at-most-once), and the lease for [automatic failover](../operate/standby.md#automatic-failover): `5s` to `1h`; default `30s`"),
     row(DEPENDS_ON, SERVICE, Parsed, Deployer, MANAGERS_3,
         "[start order](../deploy/services.md#start-order): `NAME:started`, `NAME:healthy` or `NAME:completed`, with commas between them"),
     row(DEPENDS_ON_SETTLE, SERVICE, Parsed, Deployer, MANAGERS_3,

@@ -90,3 +90,77 @@ fn options_read_wrong_values_as_defaults_and_paths_by_component() {
         assert!(!options.is_shared_path(path), "{path}");
     }
 }
+
+/// `text` has `KEY=VALUE` without the prefix `shoal.`, with spaces between them.
+fn labelled(text: &str) -> BTreeMap<String, String> {
+    let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
+    pairs
+        .map(|(key, value)| (format!("shoal.{key}"), value.into()))
+        .collect()
+}
+
+#[test]
+fn retention_never_parses_to_keeping_nothing() {
+    for (text, meaning) in [
+        ("7", "last=7"),
+        ("all", "all"),
+        ("weekly=4, daily=7", "daily=7,weekly=4"),
+    ] {
+        assert_eq!(text.parse::<Retention>().unwrap().to_string(), meaning);
+    }
+    for text in [
+        "",
+        "0",
+        "-1",
+        "7d",
+        "daily=0",
+        "days=7",
+        "daily=1,daily=2",
+        "7,",
+        "7,4",
+    ] {
+        assert!(text.parse::<Retention>().is_err(), "{text}");
+    }
+    let manual = Label::named(BACKUP_KEEP).unwrap().description;
+    assert!(manual.contains(&Retention::default().to_string()));
+}
+
+#[test]
+fn protected_data_is_strict_and_the_default_loss_fits_the_interval() {
+    for text in ["backup=s3", "volumes.standby=1m"] {
+        assert_eq!(ServiceOptions::of(&labelled(text)).affinity, Affinity::Strict);
+    }
+    for (interval, lease, seconds) in [("1m", "30s", 300), ("1h", "30s", 10_830), ("1s", "1h", 3603)] {
+        let text = format!("volumes.failover=auto volumes.standby={interval} node-loss.lease={lease}");
+        let options = StandbyOptions::of(&labelled(&text)).unwrap().unwrap();
+        assert_eq!(options.auto.unwrap().max_loss.as_secs(), seconds);
+    }
+}
+
+#[test]
+fn wrong_backup_and_standby_labels_are_named() {
+    for (text, expected) in [
+        ("backup=s3://id:hidden@bucket", "should name a target"),
+        ("backup.dump=hidden", "no effect without shoal.backup"),
+        ("backup=s3 backup.dump=", "a shell command"),
+        ("backup=s3 volumes.max-freeze=0", "from 1ms to 10m"),
+        ("volumes.max-freeze=1s", "no effect without"),
+        ("volumes.standby=true", "from 1s to 24h"),
+        ("volumes.failover=auto", "no effect without shoal.volumes.standby"),
+        ("volumes.standby=1m volumes.standby.rate=20", "bytes per second"),
+        ("volumes.standby=1m volumes.failover.max-loss=5m", "failover=auto"),
+        (
+            "volumes.standby=1m volumes.failover=auto volumes.failover.max-loss=90s",
+            "plus the lease (30s)",
+        ),
+    ] {
+        let labels = labelled(text);
+        let error = BackupOptions::of(&labels)
+            .and(StandbyOptions::of(&labels))
+            .unwrap_err();
+        assert!(
+            error.contains(expected) && !error.contains("hidden"),
+            "{text}: {error}"
+        );
+    }
+}

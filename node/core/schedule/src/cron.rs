@@ -5,6 +5,7 @@ use croner::Cron;
 use croner::parser::{CronParser, FixedTimeRule};
 use jiff::Timestamp;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
+use shoal_api_types::labels::{BACKUP_SCHEDULE, BACKUP_TIMEZONE};
 use shoal_api_types::swarm::ServiceSpec;
 use std::time::Duration;
 
@@ -57,10 +58,7 @@ impl<'a> Schedule<'a> {
             ));
         }
         let timezone = label(TIMEZONE).unwrap_or("UTC");
-        let zone = TimeZoneDatabase::bundled().get(timezone);
-        let schedule = Self {
-            expression,
-            timezone,
+        Ok(Some(Self {
             overlap: match label(OVERLAP) {
                 None | Some("skip") => Overlap::Skip,
                 Some("replace") => Overlap::Replace,
@@ -68,22 +66,43 @@ impl<'a> Schedule<'a> {
             },
             catch_up: duration(spec, CATCH_UP, CATCH_UP_DEFAULT)?.max(CATCH_UP_MIN),
             timeout: Some(duration(spec, TIMEOUT, Duration::ZERO)?).filter(|timeout| !timeout.is_zero()),
+            ..Self::new((LABEL, expression), (TIMEZONE, timezone))?
+        }))
+    }
+
+    /// From the values of `shoal.backup.schedule` and `shoal.backup.timezone`.
+    pub fn of_backup(expression: &'a str, timezone: &'a str) -> Result<Self, String> {
+        let schedule = Self::new((BACKUP_SCHEDULE, expression), (BACKUP_TIMEZONE, timezone))?;
+        check_day_fields(BACKUP_SCHEDULE, expression).map(|()| schedule)
+    }
+
+    /// Each value comes with its label's key, for errors.
+    fn new(
+        (key, expression): (&str, &'a str),
+        (zone_key, timezone): (&str, &'a str),
+    ) -> Result<Self, String> {
+        let schedule = Self {
+            expression,
+            timezone,
+            overlap: Overlap::Skip,
+            catch_up: CATCH_UP_DEFAULT,
+            timeout: None,
             cron: (expression != "off")
                 .then(|| parse(expression))
                 .transpose()
-                .map_err(|why| refuse(&why))?,
-            zone: zone.map_err(|_| {
+                .map_err(|why| invalid(key, expression, why))?,
+            zone: TimeZoneDatabase::bundled().get(timezone).map_err(|_| {
                 invalid(
-                    TIMEZONE,
+                    zone_key,
                     timezone,
                     "it should be a time zone such as Europe/Berlin",
                 )
             })?,
         };
         if schedule.cron.is_some() && schedule.next_after(0).is_none() {
-            return Err(refuse("no date matches it"));
+            return Err(invalid(key, expression, "no date matches it"));
         }
-        Ok(Some(schedule))
+        Ok(schedule)
     }
 
     /// The first scheduled time that is later than `time`.
@@ -139,6 +158,10 @@ pub fn check_days(spec: &ServiceSpec, stored: Option<&ServiceSpec>) -> Result<()
     let Some(expression) = spec.labels.get(LABEL).filter(is_new) else {
         return Ok(());
     };
+    check_day_fields(LABEL, expression)
+}
+
+fn check_day_fields(key: &str, expression: &str) -> Result<(), String> {
     let [.., day, _, weekday] = expression.split_whitespace().collect::<Vec<_>>()[..] else {
         return Ok(());
     };
@@ -152,7 +175,7 @@ pub fn check_days(spec: &ServiceSpec, stored: Option<&ServiceSpec>) -> Result<()
             "a crontab runs it when both the day {day} and the weekday {weekday} match, Shoal when either does. \
              Write SUN#1 for a month's first Sunday, +{weekday} if both must match, or a range instead of * if either may"
         );
-        return Err(invalid(LABEL, expression, why));
+        return Err(invalid(key, expression, why));
     }
     Ok(())
 }

@@ -10,12 +10,9 @@ pub mod rebalance;
 mod tests;
 
 use shoal_api_types::durations;
+use shoal_api_types::labels::invalid;
 use shoal_api_types::swarm::ServiceSpec;
-use std::fmt::Display;
 use std::time::Duration;
-
-/// Characters of a wrong value that an error repeats.
-const SHOWN_MAX: usize = 100;
 
 /// The labels of `spec` that this crate defines.
 pub fn labels(spec: &ServiceSpec) -> impl Iterator<Item = (&String, &String)> {
@@ -47,10 +44,6 @@ fn main_label(key: &str) -> Option<&'static str> {
             key.strip_prefix(main)
                 .is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
         })
-}
-
-fn invalid(key: &str, value: &str, why: impl Display) -> String {
-    format!("invalid label {key}={value:.SHOWN_MAX$}: {why}")
 }
 
 fn duration(spec: &ServiceSpec, key: &str, default: Duration) -> Result<Duration, String> {
