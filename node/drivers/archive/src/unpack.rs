@@ -1,9 +1,11 @@
 //! A tar stream into a directory of a view, with what `docker cp` expects of existing files.
 
 mod exact;
+mod replay;
 mod times;
 
-pub use exact::{restore, update};
+pub use exact::{advance, restore, update};
+pub use replay::{Verified, replay, verify};
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -109,6 +111,8 @@ struct Unpacker {
     buffer: Vec<u8>,
     /// The first files and directories of an exact archive, by inode, to be synced.
     written: BTreeMap<u64, OwnedFd>,
+    /// Set while a stored pass is replayed.
+    pins: Option<replay::Pins>,
 }
 
 impl Unpacker {
@@ -123,6 +127,7 @@ impl Unpacker {
             later: Later::default(),
             buffer: vec![0; COPY_BUFFER],
             written: BTreeMap::new(),
+            pins: None,
         })
     }
 

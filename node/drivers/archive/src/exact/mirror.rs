@@ -7,6 +7,10 @@
 //! unchanged and was already old when the file system was synced before the last read. The sync write-protects mapped pages,
 //! so any later write sets the ctime.
 
+mod manifest;
+
+pub use manifest::manifest;
+
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
@@ -18,7 +22,7 @@ use rustix::fs::{fstat, fstatfs, syncfs};
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::member::Member;
-use super::{Exact, Note, checksum, extents};
+use super::{Exact, Note, Versions, checksum, extents};
 use crate::error::{Error, Result};
 use crate::pack::Packer;
 use crate::write::{Type, Writer};
@@ -43,6 +47,7 @@ pub struct Mirror {
     paths: BTreeMap<Vec<u8>, Option<SentFile>>,
     block_bytes: u64,
     seed: u64,
+    version: u64,
 }
 
 /// A regular file under its first name. Everything else is sent in each pass, so no two entries share an inode in the copy.
@@ -71,7 +76,13 @@ impl Mirror {
                 .next_power_of_two()
                 .clamp(BLOCK_MIN, PATCH_BYTES as u64),
             seed: RandomState::new().hash_one(0),
+            version: 0,
         }
+    }
+
+    /// Identifies the copy's content: see [`Versions`].
+    pub fn version(&self) -> u64 {
+        self.version
     }
 
     /// Writes the changes for [`crate::update`], and returns the copy as it is once they are applied. `now` is the wall clock,
@@ -81,7 +92,9 @@ impl Mirror {
         let inodes = old
             .iter()
             .filter_map(|(path, file)| Some((file.as_ref()?.inode, path.clone())));
-        let mut exact = Exact::with_notes(BTreeMap::new());
+        let new = RandomState::new().hash_one(self.version);
+        let base = std::mem::replace(&mut self.version, new);
+        let mut exact = Exact::with_notes(Versions { base, new }.to_labels());
         exact.pass = Some(Pass {
             by_inode: inodes.collect(),
             old,
@@ -130,6 +143,10 @@ pub(super) struct Pass {
 }
 
 impl Pass {
+    pub fn has_sent(&self, name: &[u8]) -> bool {
+        self.new.paths.contains_key(name)
+    }
+
     /// Records a member that is sent whole.
     pub fn add_other(&mut self, member: &Member<'_>) -> Result<()> {
         self.take_old(member);
@@ -255,8 +272,8 @@ impl Pass {
         let blocks = file.as_ref().map_or(0, |file| size_of_val(&file.blocks[..]));
         self.memory += size_of::<(Vec<u8>, SentFile)>() + name.len() + blocks;
         match self.new.paths.insert(name.to_vec(), file) {
-            // The second member may have replaced a directory that is recorded with its contents.
-            Some(None) => Err(Error::Stream(std::io::Error::other(
+            // A directory has replaced what was sent under its name.
+            Some(_) => Err(Error::Stream(std::io::Error::other(
                 "a directory changed while it was listed",
             ))),
             _ => self.check_memory(0),

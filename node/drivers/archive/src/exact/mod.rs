@@ -9,9 +9,11 @@ pub(crate) mod checksum;
 mod extents;
 mod member;
 mod mirror;
+mod versions;
 
 pub use extents::data_bytes;
-pub use mirror::Mirror;
+pub use mirror::{Mirror, manifest};
+pub use versions::Versions;
 
 use std::collections::{BTreeMap, HashMap};
 use std::io::Write;
@@ -107,6 +109,10 @@ impl Exact {
             }
             _ => return Ok(()),
         };
+        // A directory that changes can list a name twice, and such a pass could not be replayed.
+        if member.kind != Type::Directory && self.pass.as_ref().is_some_and(|pass| pass.has_sent(name)) {
+            return Ok(());
+        }
         let failed = |errno| Error::on("read", name)(errno);
         if let Some(first) = self.first_name(&member)? {
             (member.kind, member.link, member.note) = (Type::HardLink, first, None);

@@ -13,10 +13,11 @@ use shoal_node_core_host::tarball::{Kind, Member, Tar};
 use shoal_node_os::decompress::decompress;
 use shoal_node_os::{beneath, descriptor};
 
+use super::replay::Pins;
 use super::{COPY_BUFFER, Content, Options, Unpacker, clean, quoted, read_error, unreached};
 use crate::error::{Error, Result};
 use crate::exact::attributes::{self, Scope};
-use crate::exact::{Note, checksum};
+use crate::exact::{Note, Versions, checksum};
 use crate::layer::clear;
 use crate::path::ClientPath;
 
@@ -27,7 +28,7 @@ const FSYNCS_MAX: usize = 256;
 /// once everything is durable. After an error the content is undefined.
 pub fn restore(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<BTreeMap<String, String>> {
     clear(top).map_err(Error::on("clear", b"."))?;
-    receive(top, source).map_err(|error| match error {
+    receive(top, source, None).map_err(|error| match error {
         Error::Refused(why) => Error::Refused(format!(
             "the archive is truncated, damaged or no tar archive: {why}"
         )),
@@ -37,15 +38,25 @@ pub fn restore(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<BTreeMap
 
 /// Applies a later pass of a [`crate::Mirror`], durably. The first one is restored.
 pub fn update(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<()> {
-    receive(top, source).map(drop)
+    receive(top, source, None).map(drop)
 }
 
-fn receive(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<BTreeMap<String, String>> {
+/// As [`update`], for a caller that checks the chain of passes.
+pub fn advance(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<Versions> {
+    Versions::from_labels(&receive(top, source, None)?)
+}
+
+pub(super) fn receive(
+    top: BorrowedFd<'_>,
+    source: impl Read + Send,
+    pins: Option<Pins>,
+) -> Result<BTreeMap<String, String>> {
     let options = Options {
         exact: true,
         ..Options::default()
     };
     let mut unpacker = Unpacker::new(top, &ClientPath::new("/"), options)?;
+    unpacker.pins = pins;
     let mut source = checksum::Reader::new(decompress(source).map_err(read_error)?);
     let mut tar = Tar::new(BufReader::with_capacity(COPY_BUFFER, &mut source));
     let (mut volume_labels, mut is_empty) = (None, true);
@@ -93,7 +104,10 @@ impl Unpacker {
             Some(Note::Patch { holes }) => {
                 if !member.link.is_empty() {
                     self.make_room(member, parts, parent, name)?;
-                    self.rename(&member.link, parent, name)?;
+                    match &mut self.pins {
+                        Some(pins) => pins.link_next(parent, name).map_err(&failed)?,
+                        None => rename(&self.top, &member.link, parent, name)?,
+                    }
                 }
                 self.patch(
                     tar,
@@ -121,14 +135,6 @@ impl Unpacker {
                 .or_insert(readable);
         }
         Ok(())
-    }
-
-    fn rename(&self, from: &[u8], parent: BorrowedFd<'_>, name: &[u8]) -> Result<()> {
-        let refused = || Error::Refused(format!("invalid former name {}", quoted(from)));
-        let parts = clean(from).ok_or_else(refused)?;
-        let (&file, above) = parts.split_last().ok_or_else(refused)?;
-        let directory = beneath::open(&self.top, above).map_err(|e| unreached(e, above, from))?;
-        renameat(directory, file, parent, name).map_err(Error::on("rename", from))
     }
 
     fn patch<R: BufRead>(
@@ -166,4 +172,12 @@ impl Unpacker {
         fchmod(&file, Mode::from_raw_mode(member.mode)).map_err(&failed)?;
         futimens(&file, &self.times(member)).map_err(&failed)
     }
+}
+
+pub(super) fn rename(top: impl AsFd, from: &[u8], parent: impl AsFd, name: &[u8]) -> Result<()> {
+    let refused = || Error::Refused(format!("invalid former name {}", quoted(from)));
+    let parts = clean(from).ok_or_else(refused)?;
+    let (&file, above) = parts.split_last().ok_or_else(refused)?;
+    let directory = beneath::open(top, above).map_err(|e| unreached(e, above, from))?;
+    renameat(directory, file, parent, name).map_err(Error::on("rename", from))
 }

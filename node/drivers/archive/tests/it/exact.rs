@@ -16,15 +16,15 @@ use tempfile::TempDir;
 /// `u::rw,u:7:r,g::r,m::r,o::` as the kernel stores it.
 const ACL: &[u8] = b"\x02\0\0\0\x01\0\x06\0\xff\xff\xff\xff\x02\0\x04\0\x07\0\0\0\x04\0\x04\0\xff\xff\xff\xff\x10\0\x04\0\xff\xff\xff\xff\x20\0\0\0\xff\xff\xff\xff";
 
-fn directory() -> TempDir {
+pub fn directory() -> TempDir {
     tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
-fn top(directory: &TempDir) -> File {
+pub fn top(directory: &TempDir) -> File {
     File::open(directory).unwrap()
 }
 
-fn describe(top: &Path) -> BTreeMap<PathBuf, String> {
+pub fn describe(top: &Path) -> BTreeMap<PathBuf, String> {
     let (mut all, mut todo) = (BTreeMap::new(), vec![top.to_owned()]);
     while let Some(path) = todo.pop() {
         let m = path.symlink_metadata().unwrap();
@@ -131,12 +131,12 @@ fn change(top: &Path, random: &mut StdRng) -> io::Result<()> {
 }
 
 /// Applies random changes, of which many are impossible.
-fn churn(top: &Path, random: &mut StdRng, count: usize) {
+pub fn churn(top: &Path, random: &mut StdRng, count: usize) {
     (0..count).for_each(|_| drop(change(top, random)));
 }
 
 /// Returns the size of the pass too.
-fn pass(mirror: Mirror, from: &TempDir, to: &TempDir, now: Option<SystemTime>) -> (Mirror, usize) {
+pub fn pass(mirror: Mirror, from: &TempDir, to: &TempDir, now: Option<SystemTime>) -> (Mirror, usize) {
     let mut stream = Vec::new();
     let mirror = mirror.send(top(from).as_fd(), now, &mut stream).unwrap();
     update(top(to).as_fd(), &stream[..]).unwrap();

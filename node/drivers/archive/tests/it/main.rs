@@ -6,6 +6,7 @@ mod hostile;
 mod mutated;
 mod partial;
 mod races;
+mod replay;
 mod trees;
 mod views;
 
