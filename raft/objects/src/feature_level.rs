@@ -20,8 +20,9 @@ impl FeatureLevel {
     pub const V4: FeatureLevel = FeatureLevel(4);
     pub const V5: FeatureLevel = FeatureLevel(5);
     pub const V6: FeatureLevel = FeatureLevel(6);
+    pub const V7: FeatureLevel = FeatureLevel(7);
     /// The level of this build.
-    pub const CURRENT: FeatureLevel = FeatureLevel::V6;
+    pub const CURRENT: FeatureLevel = FeatureLevel::V7;
 }
 
 /// The levels that a cluster has made use of. They only rise, and a build below them is not admitted.

@@ -129,6 +129,7 @@ ids! {
     ConfigId,
     VolumeId,
     WebhookId,
+    StandbyId,
     BackupTargetId,
     BackupSourceId,
 }

@@ -27,6 +27,8 @@ pub mod replica_move;
 pub mod secret;
 pub mod service;
 pub mod service_image;
+pub mod standby;
+mod standby_order;
 mod stop_reason;
 pub mod task;
 pub mod users;
@@ -40,7 +42,7 @@ pub use feature_level::{FeatureLevel, RequiredLevels};
 pub use health::{Absence, Condition, ConditionKind, Hold, HoldReason};
 pub use id::{
     BackupSourceId, BackupTargetId, ClusterId, ConfigId, IdSource, NetworkId, NodeId, RaftId, SecretId,
-    ServiceId, TaskId, VolumeId, WebhookId,
+    ServiceId, StandbyId, TaskId, VolumeId, WebhookId,
 };
 pub use image::{HELD_IMAGES_MAX, held_image, image_key};
 pub use meta::{Annotations, Meta, Now, Time};
@@ -57,6 +59,8 @@ pub use service::{
 };
 pub use service_image::{ImageReport, PlatformImage, ResolvedImage, ServiceImage, TagOrigin, image_of};
 pub use shoal_api_types::labels;
+pub use standby::Standby;
+pub use standby_order::{Duty, StandbyOrder, StandbyReport};
 pub use stop_reason::StopReason;
 pub use task::{AttachedContainer, Task, TaskState, TaskStatus};
 pub use users::{User, Users};

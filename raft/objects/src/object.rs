@@ -2,7 +2,9 @@
 
 use crate::meta::Meta;
 use crate::volume_record::Volume;
-use crate::{Cluster, Config, Network, Node, Secret, Service, Task, Webhook};
+use crate::{
+    BackupSource, BackupTarget, Cluster, Config, Network, Node, Secret, Service, Standby, Task, Webhook,
+};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -17,6 +19,9 @@ pub enum Kind {
     Config,
     Volume,
     Webhook,
+    Standby,
+    BackupTarget,
+    BackupSource,
 }
 
 /// Shared with the table that holds it: an event copies nothing.
@@ -31,6 +36,9 @@ pub enum Object {
     Config(Arc<Config>),
     Volume(Arc<Volume>),
     Webhook(Arc<Webhook>),
+    Standby(Arc<Standby>),
+    BackupTarget(Arc<BackupTarget>),
+    BackupSource(Arc<BackupSource>),
 }
 
 macro_rules! each {
@@ -45,6 +53,9 @@ macro_rules! each {
             Object::Config($o) => $body,
             Object::Volume($o) => $body,
             Object::Webhook($o) => $body,
+            Object::Standby($o) => $body,
+            Object::BackupTarget($o) => $body,
+            Object::BackupSource($o) => $body,
         }
     };
 }
@@ -61,6 +72,9 @@ impl Object {
             Object::Config(_) => Kind::Config,
             Object::Volume(_) => Kind::Volume,
             Object::Webhook(_) => Kind::Webhook,
+            Object::Standby(_) => Kind::Standby,
+            Object::BackupTarget(_) => Kind::BackupTarget,
+            Object::BackupSource(_) => Kind::BackupSource,
         }
     }
 
@@ -84,6 +98,9 @@ impl Object {
             Object::Config(o) => o.spec.annotations.name.clone(),
             Object::Volume(o) => o.name.clone(),
             Object::Webhook(o) => o.name.clone(),
+            Object::Standby(o) => o.name.clone(),
+            Object::BackupTarget(o) => o.name.clone(),
+            Object::BackupSource(o) => o.name.clone(),
         }
     }
 }
@@ -98,5 +115,16 @@ macro_rules! from {
     )*};
 }
 from!(
-    Cluster, Node, Service, Task, Network, Secret, Config, Volume, Webhook
+    Cluster,
+    Node,
+    Service,
+    Task,
+    Network,
+    Secret,
+    Config,
+    Volume,
+    Webhook,
+    Standby,
+    BackupTarget,
+    BackupSource
 );

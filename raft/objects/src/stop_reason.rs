@@ -19,6 +19,7 @@ pub enum StopReason {
     Moved,
     RunEnded,
     ServiceStopped,
+    Promoted,
     /// Stored by a later build.
     #[serde(other)]
     Unknown,
@@ -41,6 +42,7 @@ impl StopReason {
             Self::Moved => "a move of the replica began or ended",
             Self::RunEnded => "the job's run was ended or superseded",
             Self::ServiceStopped => "the service was stopped",
+            Self::Promoted => "its standby copy was promoted",
             Self::Unknown => "unknown to this version",
         }
     }

@@ -162,6 +162,9 @@ pub struct Task {
     /// The container runs only for this long after its node last sent a renewal that a manager granted.
     #[serde(skip_serializing_if = "is_default")]
     pub lease: Option<Duration>,
+    /// The end of the lease freezes the container instead of killing it, and the standby renews it too. Needs `FeatureLevel::V7`.
+    #[serde(skip_serializing_if = "is_default")]
+    pub lease_freezes: bool,
     /// Published ports of the service as allocated when the task was made (host mode ones bind on the node).
     #[serde(skip_serializing_if = "is_default")]
     pub ports: Vec<PortConfig>,

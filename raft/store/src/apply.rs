@@ -8,8 +8,8 @@ mod task;
 use crate::state::{Holds, State};
 use crate::table::Row;
 use shoal_raft_objects::{
-    Cluster, Config, Event, Kind, Meta, Network, Node, Object, Proposal, RaftId, Refusal, Secret, Service,
-    Task, Time, Volume, Webhook, Write,
+    BackupSource, BackupTarget, Cluster, Config, Event, Kind, Meta, Network, Node, Object, Proposal, RaftId,
+    Refusal, Secret, Service, Standby, Task, Time, Volume, Webhook, Write,
 };
 use std::sync::Arc;
 
@@ -96,6 +96,9 @@ impl State {
                 Object::Config(o) => create::<Config>(self, at, o).map(Some),
                 Object::Volume(o) => create::<Volume>(self, at, o).map(Some),
                 Object::Webhook(o) => create::<Webhook>(self, at, o).map(Some),
+                Object::Standby(o) => create::<Standby>(self, at, o).map(Some),
+                Object::BackupTarget(o) => create::<BackupTarget>(self, at, o).map(Some),
+                Object::BackupSource(o) => create::<BackupSource>(self, at, o).map(Some),
             },
             Write::Update { object, touched } => match object {
                 Object::Cluster(o) => update::<Cluster>(self, at, o, *touched, |_, _| Ok(())),
@@ -113,6 +116,9 @@ impl State {
                 Object::Config(o) => update::<Config>(self, at, o, *touched, |_, _| Ok(())),
                 Object::Volume(o) => update::<Volume>(self, at, o, *touched, |_, _| Ok(())),
                 Object::Webhook(o) => update::<Webhook>(self, at, o, *touched, |_, _| Ok(())),
+                Object::Standby(o) => update::<Standby>(self, at, o, *touched, |_, _| Ok(())),
+                Object::BackupTarget(o) => update::<BackupTarget>(self, at, o, *touched, |_, _| Ok(())),
+                Object::BackupSource(o) => update::<BackupSource>(self, at, o, *touched, |_, _| Ok(())),
             },
             Write::Spec { object, version } => match object {
                 Object::Cluster(o) => {
@@ -128,6 +134,9 @@ impl State {
                 ))),
                 Object::Volume(o) => Err(Refusal::Invalid(format!("volume record {} has no spec", o.id))),
                 Object::Webhook(o) => Err(Refusal::Invalid(format!("webhook {} has no spec", o.id))),
+                Object::Standby(_) | Object::BackupTarget(_) | Object::BackupSource(_) => Err(
+                    Refusal::Invalid(format!("{:?} {} has no spec", object.kind(), object.id())),
+                ),
                 Object::Network(o) => {
                     respec::<Network>(self, at, o, *version, |row, o| row.spec = o.spec.clone())
                 }
@@ -155,6 +164,9 @@ impl State {
                 Kind::Config => delete::<Config>(self, id, *touched),
                 Kind::Volume => delete::<Volume>(self, id, *touched),
                 Kind::Webhook => delete::<Webhook>(self, id, *touched),
+                Kind::Standby => delete::<Standby>(self, id, *touched),
+                Kind::BackupTarget => delete::<BackupTarget>(self, id, *touched),
+                Kind::BackupSource => delete::<BackupSource>(self, id, *touched),
             },
         }
     }

@@ -3,8 +3,9 @@
 use crate::state::State;
 use crate::table::Table;
 use shoal_raft_objects::{
-    Cluster, Config, ConfigId, FeatureLevel, Network, NetworkId, Node, NodeId, RaftId, Secret, SecretId,
-    Service, ServiceId, Task, TaskId, Time, Volume, VolumeId, Webhook, WebhookId,
+    BackupSource, BackupSourceId, BackupTarget, BackupTargetId, Cluster, Config, ConfigId, FeatureLevel,
+    Network, NetworkId, Node, NodeId, RaftId, Secret, SecretId, Service, ServiceId, Standby, StandbyId, Task,
+    TaskId, Time, Volume, VolumeId, Webhook, WebhookId,
 };
 use std::sync::Arc;
 
@@ -35,6 +36,9 @@ impl State {
         config, configs: Config by ConfigId;
         volume, volumes: Volume by VolumeId;
         webhook, webhooks: Webhook by WebhookId;
+        standby, standbys: Standby by StandbyId;
+        backup_target, backup_targets: BackupTarget by BackupTargetId;
+        backup_source, backup_sources: BackupSource by BackupSourceId;
     }
 
     /// Index of the last log entry that this state has seen.
@@ -66,6 +70,18 @@ impl State {
         self.services_by_network
             .get(id.clone())
             .filter_map(|id| self.services.get(id))
+    }
+
+    /// The records in which the node has any part.
+    pub fn standbys_of_node(&self, id: &NodeId) -> impl Iterator<Item = &Arc<Standby>> + use<'_> {
+        let ids = self.standbys_by_node.get(id.clone());
+        ids.filter_map(|id| self.standbys.get(id))
+    }
+
+    /// The records of which a service of this name is a member.
+    pub fn standbys_of_service(&self, name: &str) -> impl Iterator<Item = &Arc<Standby>> + use<'_> {
+        let ids = (!self.standbys.is_empty()).then(|| self.standbys_by_service.get(name.to_owned()));
+        ids.into_iter().flatten().filter_map(|id| self.standbys.get(id))
     }
 
     /// Whether the build of every member of Raft has this level.

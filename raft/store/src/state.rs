@@ -4,8 +4,8 @@ use crate::released::Release;
 use crate::table::{Index, Row, Table, TaskIndex};
 use imbl::{OrdMap, OrdSet};
 use shoal_raft_objects::{
-    Cluster, Config, Kind, Network, NetworkId, Node, NodeId, Object, RaftId, Secret, Service, ServiceId,
-    Task, TaskSpec, Time, Volume, Webhook,
+    BackupSource, BackupTarget, Cluster, Config, Kind, Network, NetworkId, Node, NodeId, Object, RaftId,
+    Secret, Service, ServiceId, Standby, StandbyId, Task, TaskSpec, Time, Volume, Webhook,
 };
 use std::sync::Arc;
 
@@ -25,8 +25,13 @@ pub struct State {
     pub(crate) configs: Table<Config>,
     pub(crate) volumes: Table<Volume>,
     pub(crate) webhooks: Table<Webhook>,
+    pub(crate) standbys: Table<Standby>,
+    pub(crate) backup_targets: Table<BackupTarget>,
+    pub(crate) backup_sources: Table<BackupSource>,
     pub(crate) task_index: TaskIndex,
     pub(crate) services_by_network: Index<NetworkId, ServiceId>,
+    pub(crate) standbys_by_node: Index<NodeId, StandbyId>,
+    pub(crate) standbys_by_service: Index<String, StandbyId>,
     pub(crate) raft_ids: OrdMap<RaftId, NodeId>,
     pub(crate) released: OrdSet<Release>,
 }
@@ -56,6 +61,7 @@ macro_rules! plain {
     )*};
 }
 plain!(Cluster in clusters, Network in networks, Secret in secrets, Config in configs, Volume in volumes, Webhook in webhooks);
+plain!(BackupTarget in backup_targets, BackupSource in backup_sources);
 
 impl Holds<Service> for State {
     fn table(&self) -> &Table<Service> {
@@ -124,7 +130,29 @@ impl Holds<Node> for State {
     }
 }
 
+impl Holds<Standby> for State {
+    fn table(&self) -> &Table<Standby> {
+        &self.standbys
+    }
+    fn put(&mut self, row: Arc<Standby>) -> Arc<Standby> {
+        let old = self.standbys.put(&row);
+        self.index_standby(&row.id, (old.as_deref(), Some(&row)));
+        row
+    }
+    fn take(&mut self, id: &StandbyId) -> Option<Arc<Standby>> {
+        let row = self.standbys.take(id)?;
+        self.index_standby(id, (Some(&row), None));
+        Some(row)
+    }
+}
+
 impl State {
+    fn index_standby(&mut self, id: &StandbyId, change: (Option<&Standby>, Option<&Standby>)) {
+        self.standbys_by_node.update(id, change, Standby::nodes);
+        self.standbys_by_service
+            .update(id, change, Standby::service_names);
+    }
+
     /// One of the service's first tasks, if it has an equal spec.
     fn task_with_spec(&self, service: &ServiceId, spec: &Arc<TaskSpec>) -> Option<&Arc<Task>> {
         self.tasks_of_service(service)
@@ -150,6 +178,9 @@ impl State {
             Object::Config(o) => self.restore_row::<Config>(o),
             Object::Volume(o) => self.restore_row::<Volume>(o),
             Object::Webhook(o) => self.restore_row::<Webhook>(o),
+            Object::Standby(o) => self.restore_row::<Standby>(o),
+            Object::BackupTarget(o) => self.restore_row::<BackupTarget>(o),
+            Object::BackupSource(o) => self.restore_row::<BackupSource>(o),
         }
     }
 
@@ -181,6 +212,9 @@ impl State {
             .chain(all(&self.configs))
             .chain(all(&self.volumes))
             .chain(all(&self.webhooks))
+            .chain(all(&self.standbys))
+            .chain(all(&self.backup_targets))
+            .chain(all(&self.backup_sources))
     }
 
     /// One object of any kind.
@@ -198,6 +232,9 @@ impl State {
             Kind::Config => one(&self.configs, id),
             Kind::Volume => one(&self.volumes, id),
             Kind::Webhook => one(&self.webhooks, id),
+            Kind::Standby => one(&self.standbys, id),
+            Kind::BackupTarget => one(&self.backup_targets, id),
+            Kind::BackupSource => one(&self.backup_sources, id),
         }
     }
 }
@@ -218,5 +255,8 @@ impl PartialEq for State {
             && same(&self.configs, &other.configs)
             && same(&self.volumes, &other.volumes)
             && same(&self.webhooks, &other.webhooks)
+            && same(&self.standbys, &other.standbys)
+            && same(&self.backup_targets, &other.backup_targets)
+            && same(&self.backup_sources, &other.backup_sources)
     }
 }

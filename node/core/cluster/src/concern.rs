@@ -109,7 +109,14 @@ pub fn of(view: &State, event: &Event) -> Concern {
             topics.push(Topic::Network(network.id.clone()));
             Subject::Anything
         }
-        (_, Object::Volume(_) | Object::Webhook(_)) => Subject::Anything,
+        (
+            _,
+            Object::Volume(_)
+            | Object::Standby(_)
+            | Object::Webhook(_)
+            | Object::BackupTarget(_)
+            | Object::BackupSource(_),
+        ) => Subject::Anything,
         _ if crate::moves::is_progress(event) => Subject::Anything,
         // No task can name it yet.
         (_, Object::Secret(_) | Object::Config(_)) if matches!(event, Event::Created(_)) => Subject::Anything,

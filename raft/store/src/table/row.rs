@@ -1,8 +1,9 @@
 //! What every kind of object has in common, as far as a table cares.
 
 use shoal_raft_objects::{
-    Cluster, ClusterId, Config, ConfigId, Kind, Meta, Network, NetworkId, Node, NodeId, Object, Secret,
-    SecretId, Service, ServiceId, Task, TaskId, Volume, VolumeId, Webhook, WebhookId,
+    BackupSource, BackupSourceId, BackupTarget, BackupTargetId, Cluster, ClusterId, Config, ConfigId, Kind,
+    Meta, Network, NetworkId, Node, NodeId, Object, Secret, SecretId, Service, ServiceId, Standby, StandbyId,
+    Task, TaskId, Volume, VolumeId, Webhook, WebhookId,
 };
 use std::sync::Arc;
 
@@ -77,5 +78,8 @@ row!(Secret, SecretId, unique: true, name: spec.annotations.name, spec: spec);
 row!(Config, ConfigId, unique: true, name: spec.annotations.name, spec: spec);
 row!(Volume, VolumeId, unique: false, name: name, spec: state);
 row!(Webhook, WebhookId, unique: true, name: name, spec: url);
+row!(Standby, StandbyId, unique: false, name: name, spec: settings);
+row!(BackupTarget, BackupTargetId, unique: true, name: name, spec: url);
+row!(BackupSource, BackupSourceId, unique: true, name: name, spec: name);
 // A task's own name is derived from its service, slot and id; the annotations are empty unless a user set them.
 row!(Task, TaskId, unique: false, name: annotations.name, spec: spec, state: status.state);
