@@ -108,6 +108,10 @@ impl EventLoop {
                 Reply::Status(Box::new(self.status()))
             }
             Request::Start => self.start(),
+            Request::StartWatchdog => match self.start_watchdog() {
+                Ok(()) => Reply::Done,
+                Err(error) => Reply::Refused(error.to_string()),
+            },
             Request::ReopenLog => match self.log.reopen() {
                 Ok(()) => Reply::Done,
                 Err(error) => Reply::Refused(error.to_string()),
@@ -197,6 +201,7 @@ impl EventLoop {
             log: self.log.state,
             log_told: self.log.told,
             lease: self.lease,
+            can_hold: true,
         }
     }
 
@@ -210,8 +215,8 @@ impl EventLoop {
         if !matches!(self.container.gate, Gate::Open)
             && let Some(reason) = self.lease_refusal()
         {
-            self.kill_leased();
-            return Reply::Refused(reason.into());
+            self.kill_watched();
+            return Reply::Refused(reason);
         }
         let started = match std::mem::replace(&mut self.container.gate, Gate::Open) {
             Gate::Open => return Reply::Refused("the container has already been started".into()),
@@ -222,7 +227,12 @@ impl EventLoop {
             },
         };
         match started {
-            Ok(()) => Reply::Done,
+            Ok(()) => {
+                if let Some(watchdog) = &self.watchdog {
+                    watchdog.set_started();
+                }
+                Reply::Done
+            }
             Err(error) => {
                 // Ours is dead and reaped; another's may still stand there.
                 if let Some(process) = self.processes.get(&CONTAINER)

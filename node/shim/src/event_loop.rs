@@ -15,11 +15,11 @@ use shoal_node_drivers_shim::{Exit, Lease, LogState, Notice, Running};
 use crate::attach::{Client, STALL_MAX};
 use crate::control::Control;
 use crate::external::External;
-use crate::lease::Watchdog;
 use crate::log::Log;
 use crate::pipe::{BLOCKED, CALL_TIMEOUT, Pipe, Pipes};
 use crate::poll::{Poll, Token};
 use crate::process::Process;
+use crate::watchdog::Watchdog;
 
 /// The key of the container's first process.
 pub const CONTAINER: u32 = 0;
@@ -133,7 +133,8 @@ impl EventLoop {
             self.poll.add(children, Token::Children, EventFlags::IN)?;
         }
         if let Some(watchdog) = &self.watchdog {
-            self.poll.add(&watchdog.reports, Token::Lease, EventFlags::IN)?;
+            self.poll
+                .add(&watchdog.reports, Token::Watchdog, EventFlags::IN)?;
         }
         loop {
             let mut limit = self.drop_stalled();
@@ -171,7 +172,7 @@ impl EventLoop {
                     Token::Input(key) => self.input_ready(key),
                     Token::Children => self.reap_orphans(),
                     Token::Unblocked => self.resume_pipes(),
-                    Token::Lease => self.kill_leased(),
+                    Token::Watchdog => self.check_watchdog(),
                 }
             }
         }

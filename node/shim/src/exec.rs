@@ -93,7 +93,16 @@ impl EventLoop {
             child.wait_exec()
         };
         if let Err(error) = run(&mut child) {
-            child.kill();
+            // On cgroup v1 a frozen process dies only when it is thawed, so the event loop must not wait for it.
+            if group.is_some_and(|group| group.is_frozen().unwrap_or(false))
+                && let Ok(process) = Process::new(Some(exec.id), &mut child, ends, input_once)
+                && process.signal(libc::SIGKILL).is_ok()
+            {
+                let (key, _) = self.keep_exec(process);
+                self.watch_process(key);
+            } else {
+                child.kill();
+            }
             return Err(not_started(error));
         }
         let process = Process::new(Some(exec.id), &mut child, ends, input_once).map_err(|e| {

@@ -46,7 +46,7 @@ impl EventLoop {
 
     pub fn container_ended(&mut self, code: i32) {
         let finished_at = SystemTime::now();
-        let error = self.end_lease(code);
+        let error = self.stop_watchdog(code);
         // Sockets keep the network namespace alive.
         self.stored_fds.clear();
         if !self.container.own_pids

@@ -5,7 +5,7 @@
 //! log, serves attach, exec, resize and signals on a unix socket, reaps, and at the end records the exit durably,
 //! removes the group and goes. It decides nothing (whether to restart, when to stop), has no async runtime, and
 //! does not notice whether the daemon lives. Its only other threads make the calls on pipes ([`pipe`]).
-//! It dies only with its container; killed, it takes it along. A container with a [`lease`] also has a watchdog.
+//! It dies only with its container; killed, it takes it along. A container with a lease or bounded freezes also has a [`watchdog`].
 //!
 //! ```text
 //! start (launch → running) ─▶ event loop { listener · control · attach · process · out-of-memory } ─▶ finish (exit)
@@ -29,13 +29,13 @@ mod finish;
 mod first_process;
 mod init;
 mod launch_lock;
-mod lease;
 mod log;
 mod pipe;
 mod poll;
 mod process;
 mod queue;
 mod start;
+mod watchdog;
 mod worker;
 
 fn main() {

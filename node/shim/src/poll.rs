@@ -27,8 +27,8 @@ pub enum Token {
     Children,
     /// A blocked call on some pipe has returned.
     Unblocked,
-    /// The lease has expired, or its watchdog has died.
-    Lease,
+    /// The watchdog kills the container, or has died.
+    Watchdog,
 }
 
 impl Token {
@@ -43,7 +43,7 @@ impl Token {
             Token::Input(key) => (6, key, 0),
             Token::Children => (7, 0, 0),
             Token::Unblocked => (8, 0, 0),
-            Token::Lease => (9, 0, 0),
+            Token::Watchdog => (9, 0, 0),
         };
         kind << 40 | u64::from(extra) << 32 | u64::from(key)
     }
@@ -59,7 +59,7 @@ impl Token {
             5 => Token::Output(key, (number >> 32) as u8),
             6 => Token::Input(key),
             7 => Token::Children,
-            9 => Token::Lease,
+            9 => Token::Watchdog,
             _ => Token::Unblocked,
         }
     }
@@ -123,7 +123,7 @@ mod tests {
             Token::Input(3),
             Token::Children,
             Token::Unblocked,
-            Token::Lease,
+            Token::Watchdog,
         ] {
             assert_eq!(Token::of(token.number()), token);
         }

@@ -179,3 +179,18 @@ impl Process {
             .or_else(|| status.terminating_signal().map(|signal| 128 + signal))
     }
 }
+
+/// After an exec, the shim's children go to the container's PID namespace. This undoes that.
+pub fn leave_pid_namespace() -> std::io::Result<()> {
+    use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
+    const OWN: &str = "/proc/self/ns/pid";
+    // In a user namespace the shim may lack the right to enter its own.
+    if std::fs::read_link("/proc/self/ns/pid_for_children").ok() == Some(std::fs::read_link(OWN)?) {
+        return Ok(());
+    }
+    let own = std::fs::File::open(OWN)?;
+    Ok(move_into_link_name_space(
+        own.as_fd(),
+        Some(LinkNameSpaceType::ProcessID),
+    )?)
+}

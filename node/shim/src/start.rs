@@ -18,10 +18,10 @@ use crate::event_loop::EventLoop;
 use crate::external::{External, orphans};
 use crate::first_process::{spawn, spawn_external};
 use crate::launch_lock::LaunchLock;
-use crate::lease::Watchdog;
+use crate::watchdog::Watchdog;
 
 /// Where the daemon puts the control connection and the network namespace.
-pub const CONTROL: i32 = 3;
+const CONTROL: i32 = 3;
 const NETNS: i32 = 4;
 
 /// The shim is the last that the kernel should choose: with it dies the container, unrecorded.
@@ -175,7 +175,7 @@ fn start(mut launch: Launch, netns: Option<OwnedFd>) -> Result<EventLoop, StartE
         .map_err(|e| because("create the cgroup")(&e))?;
     let lease = launch.lease;
     // SAFETY: the shim has one thread.
-    let watchdog = lease.map(|lease| unsafe { Watchdog::start(lease, &launch.run_dir, &group) });
+    let watchdog = lease.map(|lease| unsafe { Watchdog::start(Some(lease), &launch.run_dir, &group) });
     let (watchdog, spawned) = match (watchdog.transpose(), external) {
         (Err(error), _) => (None, Err(because("enforce the lease")(&error))),
         (Ok(watchdog), None) => (watchdog, spawn(&launch, netns, &group, seccomp)),

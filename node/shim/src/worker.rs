@@ -4,7 +4,7 @@
 //! memory while the event loop runs: [`Worker::start`] and [`Worker::stop`] wait for the parts of its life that do.
 
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::OwnedFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
@@ -44,11 +44,8 @@ struct Slot {
 impl Worker {
     /// `unblocked` is an eventfd, signalled when a job ends after its timeout.
     pub fn start(unblocked: Arc<OwnedFd>) -> io::Result<Self> {
-        // After an exec, children go to the container's PID namespace. In that state the kernel refuses new threads.
-        if let Ok(own) = std::fs::File::open("/proc/self/ns/pid") {
-            // SAFETY: takes numbers. If it fails where it was needed, so does the spawn.
-            unsafe { libc::setns(own.as_raw_fd(), libc::CLONE_NEWPID) };
-        }
+        // Otherwise the kernel refuses new threads. If this fails where it was needed, so does the spawn.
+        let _ = crate::process::leave_pid_namespace();
         // SAFETY: takes numbers. Without it, malloc maps an arena for the thread and keeps that forever.
         unsafe { libc::mallopt(libc::M_ARENA_MAX, 1) };
         let shared = Arc::new(Shared::default());

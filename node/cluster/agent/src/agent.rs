@@ -2,7 +2,7 @@
 
 use crate::attachments::Attachments;
 use crate::executor::Executor;
-use crate::leases::LeaseRenewal;
+use crate::leases::{LeaseRenewal, Leases};
 use crate::managers::{ClusterView, ManagerPeer, Managers};
 use crate::network_state::NetworkState;
 use crate::orders::Orders;
@@ -97,13 +97,14 @@ impl Agent {
             config.own_manager.clone(),
         );
         config.executor.joined(peers.clone(), attachments.clone());
+        let executor = config.executor.clone();
         let shared = Arc::new(Shared {
             executor: config.executor,
             secret_providers: SecretProviders::new(attachments),
             reporter: Reporter::default(),
             orders: Orders::default(),
             networks: NetworkState::load(&config.state_dir),
-            leases: Arc::default(),
+            leases: Arc::new(Leases::new(move |deadlines| executor.renew_leases(deadlines))),
             permits: Arc::new(Semaphore::new(PERMITS)),
             changes: TaskTracker::new(),
             changed: Notify::new(),
@@ -127,7 +128,6 @@ impl Agent {
         loops.spawn(managers.clone().keep_saving(config.on_cluster, stop.clone()));
         let leases = LeaseRenewal {
             leases: shared.leases.clone(),
-            executor: shared.executor.clone(),
             credentials: config.credentials.clone(),
             managers: managers.clone(),
             own: config.own_manager.clone(),
@@ -213,6 +213,11 @@ impl Agent {
     /// seeks no session after that; its tasks are as they were until it [leaves](Self::leave).
     pub fn removed(&self) -> watch::Receiver<Option<String>> {
         self.removed.clone()
+    }
+
+    /// The leases of this node's tasks.
+    pub fn leases(&self) -> Arc<Leases> {
+        self.shared.leases.clone()
     }
 
     /// Asks for a new certificate now.

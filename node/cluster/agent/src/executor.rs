@@ -177,7 +177,7 @@ pub trait Executor: Send + Sync + 'static {
     /// Creates the container, from the image that `fetch` returned.
     async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError>;
 
-    /// Starts it with its secrets and configs, and returns once it runs. A task with a lease is killed at `deadline`
+    /// Starts it with its secrets and configs, and returns once it runs. A task with a lease is killed or frozen at `deadline`
     /// (`CLOCK_BOOTTIME`), even if the daemon is gone by then.
     async fn start(
         &self,

@@ -1,8 +1,8 @@
-//! Renews the leases of this node's at-most-once tasks, all in one request.
+//! Renews the leases of this node's tasks with the managers, all in one request. A lease that freezes also takes
+//! grants from its standby.
 //!
 //! A lease counts from when its request was sent, so no delay can extend it. Times are on `CLOCK_BOOTTIME`.
 
-use crate::executor::Executor;
 use crate::managers::Managers;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
@@ -11,7 +11,7 @@ use rustix::time::{ClockId, clock_gettime};
 use shoal_api_wire::dispatcher::RenewLeasesRequest;
 use shoal_api_wire::dispatcher::dispatcher_client::DispatcherClient;
 use shoal_node_drivers_certs::Credentials;
-use shoal_raft_objects::TaskId;
+use shoal_raft_objects::{Task, TaskId};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,16 +28,37 @@ const INTERVAL_MAX: Duration = Duration::from_secs(5);
 const REQUESTS_MAX: usize = 128;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-fn boot_time() -> Duration {
+/// How often a lease of this length is renewed.
+pub fn renewal_interval(lease: Duration) -> Duration {
+    (lease / RENEWALS_PER_LEASE).clamp(INTERVAL_MIN, INTERVAL_MAX)
+}
+
+/// The clock of leases.
+pub fn boot_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or_default()
 }
 
+type Apply = Box<dyn Fn(&[(TaskId, Duration)]) + Send + Sync>;
+
 /// The leases to renew.
-#[derive(Default)]
-pub(crate) struct Leases {
-    /// The length and the deadline of each.
-    held: Mutex<HashMap<TaskId, (Duration, watch::Sender<Duration>)>>,
+pub struct Leases {
+    held: Mutex<HashMap<TaskId, Entry>>,
     added: Notify,
+    /// Passes new deadlines to the containers.
+    apply: Apply,
+}
+
+struct Entry {
+    task: Arc<Task>,
+    length: Duration,
+    /// By the managers' grants alone: only they confirm that a container may start.
+    deadline: watch::Sender<Duration>,
+}
+
+impl Entry {
+    fn accepts_standby(&self) -> bool {
+        self.task.lease_freezes && !self.deadline.is_closed()
+    }
 }
 
 /// A lease that is renewed until the last clone is dropped.
@@ -60,9 +81,45 @@ impl HeldLease {
 }
 
 impl Leases {
-    pub fn hold(&self, task: &TaskId, length: Duration) -> HeldLease {
+    pub(crate) fn new(apply: impl Fn(&[(TaskId, Duration)]) + Send + Sync + 'static) -> Self {
+        Self {
+            held: Mutex::default(),
+            added: Notify::new(),
+            apply: Box::new(apply),
+        }
+    }
+
+    /// Includes the tasks that a restarted daemon has saved, before it has a session.
+    pub fn renewable_by_standby(&self) -> Vec<Arc<Task>> {
+        let held = self.held.lock();
+        held.values()
+            .filter(|entry| entry.accepts_standby())
+            .map(|entry| entry.task.clone())
+            .collect()
+    }
+
+    /// Applies the standby's grant of a request that was sent at the [`boot_time`] `sent`.
+    pub fn grant_by_standby(&self, tasks: &[TaskId], sent: Duration) {
+        let extend = |task: &TaskId| {
+            let length = self
+                .held
+                .lock()
+                .get(task)
+                .filter(|entry| entry.accepts_standby())?
+                .length;
+            Some((task.clone(), sent.saturating_add(length)))
+        };
+        (self.apply)(&tasks.iter().filter_map(extend).collect::<Vec<_>>());
+    }
+
+    pub(crate) fn hold(&self, task: &Arc<Task>, length: Duration) -> HeldLease {
         let (sender, deadline) = watch::channel(Duration::ZERO);
-        self.held.lock().insert(task.clone(), (length, sender));
+        let entry = Entry {
+            task: task.clone(),
+            length,
+            deadline: sender,
+        };
+        self.held.lock().insert(task.id.clone(), entry);
         self.added.notify_one();
         HeldLease { length, deadline }
     }
@@ -70,10 +127,10 @@ impl Leases {
     /// Returns the next request and the interval after it, unless no lease is held.
     fn next_request(&self) -> Option<(RenewLeasesRequest, Duration)> {
         let mut held = self.held.lock();
-        held.retain(|_, (_, deadline)| !deadline.is_closed());
-        let shortest = held.values().map(|(length, _)| *length).min()?;
+        held.retain(|_, entry| !entry.deadline.is_closed());
+        let shortest = held.values().map(|entry| entry.length).min()?;
         let task_ids = held.keys().map(ToString::to_string).collect();
-        let interval = (shortest / RENEWALS_PER_LEASE).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        let interval = renewal_interval(shortest);
         Some((RenewLeasesRequest { task_ids }, interval))
     }
 
@@ -81,7 +138,7 @@ impl Leases {
     fn extend(&self, task_ids: Vec<String>, sent: Duration) -> Vec<(TaskId, Duration)> {
         let held = self.held.lock();
         let extend = |task: TaskId| {
-            let (length, deadline) = held.get(&task)?;
+            let Entry { length, deadline, .. } = held.get(&task)?;
             deadline.send_modify(|deadline| *deadline = sent.saturating_add(*length).max(*deadline));
             Some((task, *deadline.borrow()))
         };
@@ -95,7 +152,6 @@ impl Leases {
 
 pub(crate) struct LeaseRenewal {
     pub leases: Arc<Leases>,
-    pub executor: Arc<dyn Executor>,
     pub credentials: Credentials,
     pub managers: Arc<Managers>,
     pub own: watch::Receiver<Option<String>>,
@@ -120,7 +176,7 @@ impl LeaseRenewal {
                 Some(response) = requests.next() => {
                     match response {
                         Ok(Grant { channel, task_ids, sent }) => {
-                            self.executor.renew_leases(&self.leases.extend(task_ids, sent));
+                            (self.leases.apply)(&self.leases.extend(task_ids, sent));
                             (preferred, waiting_since, warned) = (Some(channel), None, false);
                         }
                         Err(error) if waiting_since.is_some() && !warned => {
@@ -180,7 +236,7 @@ async fn renew(channel: Channel, request: RenewLeasesRequest) -> Result<Grant, S
 fn log_failure(status: &Status) {
     tracing::warn!(
         error = status.message(),
-        "could not renew the leases of at-most-once tasks; retrying"
+        "could not renew the leases of tasks with a manager; retrying"
     );
 }
 
@@ -190,10 +246,29 @@ mod tests {
 
     const LENGTH: Duration = Duration::from_secs(10);
 
+    fn task(id: &str, lease_freezes: bool) -> Arc<Task> {
+        Arc::new(Task {
+            id: id.into(),
+            lease_freezes,
+            ..Task::default()
+        })
+    }
+
+    #[test]
+    fn a_standby_extends_only_leases_that_freeze_and_permits_no_start() {
+        let (sender, applied) = std::sync::mpsc::channel();
+        let leases = Leases::new(move |deadlines| sender.send(deadlines.to_vec()).unwrap());
+        let held = [task("a", true), task("b", false)].map(|task| leases.hold(&task, LENGTH));
+        let now = boot_time();
+        leases.grant_by_standby(&["a".into(), "b".into()], now);
+        assert_eq!(applied.recv().unwrap(), [("a".into(), now + LENGTH)]);
+        assert_eq!(held[0].fresh_deadline(), None);
+    }
+
     #[test]
     fn a_lease_counts_from_the_latest_granted_request() {
-        let leases = Leases::default();
-        let [granted, refused] = ["a", "b"].map(|task| leases.hold(&task.into(), LENGTH));
+        let leases = Leases::new(|_| ());
+        let [granted, refused] = ["a", "b"].map(|id| leases.hold(&task(id, false), LENGTH));
         let now = boot_time();
         let early = now - LENGTH * 3 / 4;
         leases.extend(vec!["a".into()], early);
@@ -206,8 +281,8 @@ mod tests {
 
     #[test]
     fn nothing_is_requested_after_the_last_lease_is_dropped() {
-        let leases = Leases::default();
-        let held = leases.hold(&"a".into(), LENGTH);
+        let leases = Leases::new(|_| ());
+        let held = leases.hold(&task("a", false), LENGTH);
         assert_eq!(leases.next_request().unwrap().0.task_ids, ["a"]);
         drop(held);
         assert!(leases.next_request().is_none());

@@ -38,6 +38,7 @@ pub use executor::{
     Executor, Exit, LogLine, LogOptions, LogStream, SecretsAndConfigs, ServiceFilter, Started, TaskError,
 };
 pub use image_source::{BlobPieces, BuildCache, ImageAccess, ImageCaller, ImageSource};
+pub use leases::{Leases, boot_time, renewal_interval};
 pub use managers::{ClusterView, ManagerPeer};
 pub use peers::Peers;
 pub use renewal::RenewError;

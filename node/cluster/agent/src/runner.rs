@@ -149,12 +149,12 @@ impl Runner {
     }
 
     /// A lease is renewed from the start until the end of a graceful stop.
-    fn hold_lease(&mut self, task: &Task) {
+    fn hold_lease(&mut self, task: &Arc<Task>) {
         let state = self.status.lock().state;
         if state.is_terminal() {
             self.lease = None;
         } else if state >= TaskState::Starting && self.lease.is_none() {
-            self.lease = task.lease.map(|length| self.shared.leases.hold(&task.id, length));
+            self.lease = task.lease.map(|length| self.shared.leases.hold(task, length));
         }
     }
 
@@ -162,7 +162,7 @@ impl Runner {
     async fn fence(&self, task: &Task) {
         let mut pause = RETRY_FIRST;
         while let Err(error) = self.shared.executor.fence(task).await {
-            tracing::warn!(task = %task.id, %error, "could not kill the processes of an at-most-once task; retrying");
+            tracing::warn!(task = %task.id, %error, "could not kill the processes of a task with a lease; retrying");
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(RETRY_MAX);
         }

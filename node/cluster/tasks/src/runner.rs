@@ -299,7 +299,15 @@ impl Executor for TaskRunner {
         // The daemon may have restarted with a shorter list since the container was created.
         run_options::admit(task, &self.allowed).map_err(fatal)?;
         let supplied = self.files.supply(&task.name(), files(task, secrets_and_configs)?);
-        let lease = deadline.map(|deadline| self.engine.supply_lease(task.id.as_str(), Lease { deadline }));
+        let lease = deadline.map(|deadline| {
+            self.engine.supply_lease(
+                task.id.as_str(),
+                Lease {
+                    deadline,
+                    freezes: task.lease_freezes,
+                },
+            )
+        });
         match self.containers.start(&task.name()).await {
             Ok(()) => {}
             Err(e) if e.class == Class::NotModified => {}
@@ -316,9 +324,7 @@ impl Executor for TaskRunner {
     }
 
     fn renew_leases(&self, deadlines: &[(TaskId, Duration)]) {
-        let leases = deadlines
-            .iter()
-            .map(|(task, at)| (task.as_str(), Lease { deadline: *at }));
+        let leases = deadlines.iter().map(|(task, at)| (task.as_str(), *at));
         self.engine.renew_leases(&leases.collect());
     }
 

@@ -134,6 +134,11 @@ impl Cgroup {
         }
     }
 
+    /// The descriptors that a forked process must keep in order to use the group.
+    pub fn descriptors(&self) -> impl Iterator<Item = BorrowedFd<'_>> {
+        self.dirs().map(Dir::fd)
+    }
+
     /// Opens the version 2 cgroup of a process that has moved to a descendant of this one.
     pub fn open_nested(&self, pid: u32) -> Result<OwnedFd> {
         let file = format!("/proc/{pid}/cgroup");
@@ -244,6 +249,14 @@ impl Cgroup {
         match &self.groups {
             Groups::V1(_) => freezer::freeze_v1(self.dir(Controller::Freezer)?),
             Groups::V2(dir) => freezer::freeze_v2(dir),
+        }
+    }
+
+    /// Begins or continues a freeze, and returns whether it is complete. It neither waits nor ever thaws.
+    pub fn try_freeze(&self) -> Result<bool> {
+        match &self.groups {
+            Groups::V1(_) => freezer::try_freeze_v1(self.dir(Controller::Freezer)?),
+            Groups::V2(dir) => freezer::try_freeze_v2(dir),
         }
     }
 

@@ -45,6 +45,16 @@ fn freeze_v1_within(dir: &Dir, limit_ms: u64) -> Result<()> {
     }
 }
 
+pub(crate) fn try_freeze_v1(dir: &Dir) -> Result<bool> {
+    dir.write("freezer.state", "FROZEN")?;
+    Ok(dir.read("freezer.state")?.trim() == "FROZEN")
+}
+
+pub(crate) fn try_freeze_v2(dir: &Dir) -> Result<bool> {
+    dir.write("cgroup.freeze", "1")?;
+    is_frozen_v2(dir)
+}
+
 /// Freezes for a moment as far as it goes, for killing without new forks.
 pub(crate) fn hold_v1(dir: &Dir) {
     let _ = freeze_v1_within(dir, 20);

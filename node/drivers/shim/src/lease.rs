@@ -17,21 +17,28 @@ pub const LEASE_SOCKET_NAME: &str = "lease.sock";
 /// The error of an exit or a start that the deadline caused. Daemons recognise it by this text, also from older shims.
 pub const LEASE_EXPIRED: &str = "the lease expired: the node could not renew it with a manager in time";
 
-/// At the deadline, every process of the container is killed.
+/// At the deadline, every process of the container is killed or frozen.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
     /// On `CLOCK_BOOTTIME`, which includes suspend. It is absolute, so a delayed message extends nothing.
     pub deadline: Duration,
+    /// The container is frozen until a later renewal, instead of killed. Only the launch decides this.
+    #[serde(default)]
+    pub freezes: bool,
+}
+
+/// The clock of all deadlines.
+pub fn boot_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap_or(Duration::MAX)
 }
 
 impl Lease {
     pub fn has_expired(&self) -> bool {
-        let now = Duration::try_from(clock_gettime(ClockId::Boottime));
-        !now.is_ok_and(|now| now < self.deadline)
+        self.deadline <= boot_time()
     }
 
     /// Sends this lease to the container in `run_dir`, without waiting. It is ignored if the container's lease is longer
-    /// or has expired.
+    /// or has killed it.
     pub fn send_renewal(&self, run_dir: &Path) -> io::Result<()> {
         // The full path may be too long for a socket address.
         let dir = std::fs::File::open(run_dir)?;

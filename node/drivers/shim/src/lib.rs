@@ -10,6 +10,7 @@
 //! engine ── posix_spawn, socketpair ──▶ shim ── clone3 ──▶ container
 //!        ── run_dir/shim.sock ───────▶   (control, attach and exec connections, any number)
 //!        ── run_dir/lease.sock ──────▶   (renewals, if the container has a lease)
+//!        ── run_dir/freezer.sock ────▶   (freezes, if the container has a watchdog)
 //!        ◀── exit_file ──────────────    (fsynced before anybody is told)
 //! ```
 
@@ -18,6 +19,7 @@ mod client;
 mod exit;
 pub mod fds;
 pub mod frame;
+mod freezer;
 mod launch;
 mod lease;
 mod message;
@@ -25,10 +27,11 @@ mod message;
 mod mutated;
 
 #[cfg(feature = "client")]
-pub use client::{Error, ExecHandle, Found, Launcher, Shim, raise_descriptors};
+pub use client::{Error, ExecHandle, Found, FreezeState, Hold, Launcher, Shim, raise_descriptors};
 pub use exit::{Exit, FALLBACK_EXIT_NAME, read_exit, write_exit};
+pub use freezer::{FREEZER_SOCKET_NAME, FreezerReply, FreezerRequest};
 pub use launch::{CgroupName, Launch, LogTarget, Netns, Rootfs, Runtime};
-pub use lease::{LEASE_EXPIRED, LEASE_SOCKET_NAME, Lease};
+pub use lease::{LEASE_EXPIRED, LEASE_SOCKET_NAME, Lease, boot_time};
 pub use message::{
     Attach, Exec, LogState, Message, Notice, Reply, Request, Running, SOCKET_NAME, STATE_NAME, StartError,
     Status, Target, start_ticks,

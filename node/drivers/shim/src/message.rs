@@ -33,6 +33,8 @@ pub enum Request {
     StoreFds { name: String },
     /// Send the descriptors with this name along with the reply `Done`.
     GetFds { name: String },
+    /// Start the watchdog unless it runs. Only for a shim with [`Status::can_hold`].
+    StartWatchdog,
 }
 
 /// Which process of the container a request means.
@@ -116,6 +118,9 @@ pub struct Status {
     /// The lease of the launch, as far as this shim understood it.
     #[serde(default)]
     pub lease: Option<Lease>,
+    /// It supports bounded freezes.
+    #[serde(default)]
+    pub can_hold: bool,
 }
 
 /// What has become of a container's output, counted since its start.

@@ -1,7 +1,7 @@
 //! Frames made wrong: whoever reads a shim's socket, on either side, answers and never panics.
 
 use crate::message::{Attach, Exec, Notice, Reply, Request, Target};
-use crate::{Launch, frame};
+use crate::{FreezerReply, FreezerRequest, Launch, frame};
 use shoal_tests_mutate::mutations;
 
 #[test]
@@ -18,7 +18,7 @@ fn frames() {
         },
         unconfined: false,
     };
-    let seeds: Vec<Vec<u8>> = [
+    let mut seeds: Vec<Vec<u8>> = [
         Request::Status,
         Request::Start,
         Request::Signal {
@@ -36,6 +36,8 @@ fn frames() {
     .iter()
     .map(|request| frame::encode(request).expect("a frame"))
     .collect();
+    let deadline = std::time::Duration::MAX;
+    seeds.push(frame::encode(&FreezerRequest::Hold { deadline }).expect("a frame"));
     mutations(&seeds, 8000, |input| {
         if let Ok(Some((_, used))) = frame::take::<Request>(input) {
             assert!(used <= input.len());
@@ -43,5 +45,7 @@ fn frames() {
         let _ = frame::take::<Reply>(input);
         let _ = frame::take::<Notice>(input);
         let _ = frame::take::<Launch>(input);
+        let _ = frame::take::<FreezerRequest>(input);
+        let _ = frame::take::<FreezerReply>(input);
     });
 }

@@ -272,6 +272,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
             preparer: Arc::new(preparer),
         },
         groups: groups.clone(),
+        volume_writes: Default::default(),
         execs: execs.clone(),
         images: images.clone(),
         logs: Maintenance::new(events.clone(), proxies, config.plugins.clone(), &config.data_root),

@@ -59,7 +59,7 @@ mod views;
 mod volumes;
 
 pub use config::{Config, Defaults, ImageGc, Live, OWN_RUNTIMES, Proxies, Runtime, SeccompDefault};
-pub use containers::{Containers, Reading, UsageCache, stop_without_daemon};
+pub use containers::{Containers, FreezeBroken, Frozen, Reading, UsageCache, stop_without_daemon};
 pub use engine::Engine;
 pub use events::Events;
 pub use execs::Execs;

@@ -18,6 +18,7 @@ fn lease(seconds: u64) -> Lease {
     let now = Duration::try_from(clock_gettime(ClockId::Boottime)).unwrap();
     Lease {
         deadline: now + Duration::from_secs(seconds),
+        freezes: false,
     }
 }
 

@@ -64,6 +64,7 @@ impl Shim {
             status.running.clone(),
             (status.log, status.log_told),
         );
+        shim.watch_lease(status.lease).await;
         let execs = status
             .execs
             .into_iter()

@@ -113,16 +113,24 @@ pub fn accept(reply: Reply) -> Result<Reply, Error> {
 
 /// Connect to the socket in `run_dir`, however long that path is.
 pub async fn connect(run_dir: &Path) -> io::Result<UnixStream> {
+    connect_to(run_dir, SOCKET_NAME).await
+}
+
+pub async fn connect_to(run_dir: &Path, name: &str) -> io::Result<UnixStream> {
     let dir = rustix::fs::open(
         run_dir,
         rustix::fs::OFlags::PATH | rustix::fs::OFlags::DIRECTORY | rustix::fs::OFlags::CLOEXEC,
         rustix::fs::Mode::empty(),
     )?;
-    UnixStream::connect(format!("/proc/self/fd/{}/{SOCKET_NAME}", dir.as_raw_fd())).await
+    UnixStream::connect(format!("/proc/self/fd/{}/{name}", dir.as_raw_fd())).await
 }
 
 /// One message from a connection on which nothing else is read.
 pub async fn read_message(stream: &mut UnixStream) -> io::Result<Message> {
+    read_frame(stream).await
+}
+
+pub async fn read_frame<T: serde::de::DeserializeOwned>(stream: &mut UnixStream) -> io::Result<T> {
     let mut head = [0; 4];
     stream.read_exact(&mut head).await?;
     let length = frame::length(head).map_err(io::Error::other)?;

@@ -116,6 +116,7 @@ impl Launcher {
                 if let Some(lease) = launch.lease {
                     self.confirm_lease(&shim, lease).await?;
                 }
+                shim.watch_lease(launch.lease).await;
                 Ok((shim, running))
             }
             Ok(Message::Reply(Reply::NotStarted(error))) => Err(Error::NotStarted(error)),
@@ -139,7 +140,7 @@ impl Launcher {
         let error = match shim.status().await {
             Ok(status) if status.lease == Some(lease) => return Ok(()),
             Ok(_) => Error::Refused(format!(
-                "{} is too old to enforce the lease of an at-most-once task: upgrade it and restart the daemon",
+                "{} is too old to enforce the lease of this task: upgrade it and restart the daemon",
                 self.path.display()
             )),
             Err(error) => shim.explain(error).await,

@@ -8,6 +8,7 @@ use tokio::net::UnixStream;
 use tokio::sync::watch;
 
 use super::connection::{self, Connection, End, accept};
+use super::freezer::Freezer;
 use super::{Error, ExecHandle};
 use crate::{Attach, Exec, Exit, LogState, Message, Reply, Request, Running, Status, Target, frame};
 
@@ -22,7 +23,8 @@ pub struct Shim {
 pub(super) struct Inner {
     pub connection: Connection,
     pub run_dir: PathBuf,
-    running: Running,
+    pub running: Running,
+    pub freezer: Freezer,
     log_told: LogState,
 }
 
@@ -41,6 +43,7 @@ impl Shim {
                 connection,
                 run_dir: run_dir.to_owned(),
                 running,
+                freezer: Freezer::default(),
                 log_told,
             }),
         }
@@ -115,6 +118,10 @@ impl Shim {
     /// A shim may be stuck: on the log's disk, or, if it is of 0.2.0 or older, on a pipe that `sendfile` has locked. If it
     /// does not respond, SIGKILL is sent directly. Other signals stay queued for the shim, so that none is delivered twice.
     pub async fn signal(&self, signal: i32) -> Result<(), Error> {
+        let kills = signal == libc::SIGKILL;
+        if kills && self.kill_by_watchdog().await {
+            return Ok(());
+        }
         let request = Request::Signal {
             target: Target::Container,
             signal,
@@ -127,7 +134,7 @@ impl Shim {
             signal,
             "timed out waiting for the shim to acknowledge a signal"
         );
-        if signal == rustix::process::Signal::KILL.as_raw() {
+        if kills {
             super::adopt::kill(&self.inner.running);
         }
         Ok(())

@@ -58,7 +58,9 @@ impl Containers {
         let record = place.record.clone();
         let (reader, feed) = pipe::reader(tar, place.ending());
         let reference = reference.to_owned();
+        let write = self.actors.volume_writes.begin("a copy into", &record);
         let work = pipe::thread(move || {
+            let _write = write;
             let path = ClientPath::new(&options.path);
             let fail = |e| error(e, &options.path, &reference);
             let resolved = driver::directory(place.root(), &path).map_err(fail)?;

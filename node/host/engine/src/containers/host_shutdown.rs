@@ -95,10 +95,10 @@ async fn stop_by_shim(dir: &Path, run_dir: &Path) -> Result<()> {
         interruption::mark(&record, dir);
         // The calls below fail if the process has just exited, which `exited` then reports.
         let cgroup = cgroup_of(running.pid, &record.id);
-        if let Some(cgroup) = &cgroup {
-            let _ = cgroup.thaw();
-        }
-        let _ = shim.signal(record.rules().signal_to_stop()).await;
+        let _ = shim
+            .set_paused(false, || drop(cgroup.as_ref().map(Cgroup::thaw)))
+            .await;
+        let _ = shim.signal_to_stop(record.rules().signal_to_stop()).await;
         if timeout(limit, shim.exited()).await.is_err() {
             let _ = shim.signal(9).await;
             // In a shared PID namespace the other processes outlive the first one.

@@ -256,7 +256,9 @@ pub fn state(view: &View) -> State {
         dead: s.phase == Phase::Dead,
         pid: i64::from(s.pid),
         exit_code: i64::from(s.exit_code),
-        error: s.error.clone(),
+        error: view
+            .refuse_lease_frozen()
+            .map_or_else(|e| e.message, |()| s.error.clone()),
         started_at: clock::timestamp(s.started_at),
         finished_at: clock::timestamp(s.finished_at),
         health,

@@ -1,4 +1,4 @@
-//! The leases of at-most-once tasks. Containers are found by their task's id, which a rename does not change.
+//! The leases of tasks. Containers are found by their task's id, which a rename does not change.
 
 use super::Containers;
 use crate::blocking::blocking;
@@ -9,21 +9,29 @@ use shoal_node_core_host::lifecycle::Then;
 use shoal_node_drivers_shim::Lease;
 use std::collections::HashMap;
 use std::io::ErrorKind;
+use std::time::Duration;
 
 impl Containers {
     pub fn supply_lease(&self, task: &str, lease: Lease) -> SuppliedLease {
         self.actors.starter.preparer.task_leases.supply(task, lease)
     }
 
-    /// Takes leases by task id. Bypasses the containers' actors, which may be waiting for the disk.
-    pub fn renew_leases(&self, leases: &HashMap<&str, Lease>) {
+    /// Takes deadlines by task id. Bypasses the containers' actors, which may be waiting for the disk.
+    pub fn renew_leases(&self, deadlines: &HashMap<&str, Duration>) {
         for handle in self.registry.all() {
             let view = handle.view();
-            let Some((task, lease)) = view.record.task_id().and_then(|task| leases.get_key_value(task))
+            let Some((task, &deadline)) = view
+                .record
+                .task_id()
+                .and_then(|task| deadlines.get_key_value(task))
             else {
                 continue;
             };
-            self.actors.starter.preparer.task_leases.renew(task, *lease);
+            let lease = Lease {
+                deadline,
+                freezes: false,
+            };
+            self.actors.starter.preparer.task_leases.renew(task, lease);
             // Nothing listens before the start and after the exit.
             if let Err(error) = lease.send_renewal(handle.run_dir())
                 && !matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused)

@@ -28,8 +28,11 @@ impl Containers {
         let handle = self.registry.get(reference)?;
         match handle.ask(Input::Unpause).await? {
             Ok(()) => Ok(()),
-            // Docker's definition has no conflict here.
-            Err(_) => Err(system(format!("Container {} is not paused", handle.id()))),
+            Err(_) => {
+                handle.view().refuse_lease_frozen()?;
+                // Docker's definition has no conflict here.
+                Err(system(format!("Container {} is not paused", handle.id())))
+            }
         }
     }
 }

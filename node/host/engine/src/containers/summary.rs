@@ -86,7 +86,8 @@ impl Describer {
 
 fn status_of(view: &View, now: Time) -> String {
     let health = view.health.as_ref().map(|h| h.health.status.as_str());
-    status::status(&view.state, health, now)
+    let frozen = view.is_lease_frozen().then_some("frozen: lease expired");
+    status::status(&view.state, frozen.or(health), now)
 }
 
 /// As Docker: an argument with a space is put in quotes.

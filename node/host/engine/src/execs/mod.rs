@@ -160,6 +160,9 @@ impl Execs {
             // As in Docker, `--privileged` adds only capabilities.
             unconfined: false,
         };
+        // An exec in a frozen cgroup blocks the shim, and an external runtime refuses it.
+        shim.holds_ended().await;
+        view.refuse_lease_frozen().map_err(|e| (126, e))?;
         shim.exec(exec).await.map_err(|e| match e {
             shim::Error::NotStarted(reason) => {
                 let message = format!(
@@ -236,7 +239,7 @@ pub(crate) fn emit(
 
 pub(crate) fn running(view: &Arc<View>, id: &str) -> Result<Arc<View>> {
     match view.phase() {
-        Phase::Running if view.shim.is_some() => Ok(view.clone()),
+        Phase::Running if view.shim.is_some() => view.refuse_lease_frozen().map(|()| view.clone()),
         Phase::Paused => Err(conflict(format!(
             "Container {id} is paused, unpause the container before exec"
         ))),

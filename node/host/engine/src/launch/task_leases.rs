@@ -37,7 +37,7 @@ impl TaskLeases {
         let lease = record.task_id().and_then(|task| self.0.lock().get(task).copied());
         if record.needs_lease && lease.is_none() {
             return Err(conflict(format!(
-                "cannot start container {}: it belongs to an at-most-once service, so only the cluster starts it",
+                "cannot start container {}: it belongs to a service with at-most-once tasks or automatic failover, so only the cluster starts it",
                 record.name
             )));
         }

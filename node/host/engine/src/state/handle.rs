@@ -3,7 +3,7 @@
 use super::input::Input;
 use super::record::{HealthRun, Record};
 use super::waiting::Waiting;
-use crate::error::{Result, system};
+use crate::error::{Result, conflict, system};
 use parking_lot::Mutex;
 use shoal_node_core_host::lifecycle::{Phase, State};
 use shoal_node_drivers_shim::Shim;
@@ -29,6 +29,23 @@ pub struct View {
 impl View {
     pub fn phase(&self) -> Phase {
         self.state.phase
+    }
+
+    /// Whether its lease has expired and keeps it frozen. This can change without a new view.
+    pub fn is_lease_frozen(&self) -> bool {
+        self.shim
+            .as_ref()
+            .is_some_and(|shim| shim.freeze_state().lease_expired)
+    }
+
+    pub(crate) fn refuse_lease_frozen(&self) -> Result<()> {
+        match self.is_lease_frozen() {
+            true => Err(conflict(format!(
+                "container {} is frozen until a manager or its standby renews its failover lease: check this node's connection to them",
+                self.record.name
+            ))),
+            false => Ok(()),
+        }
     }
 }
 

@@ -13,9 +13,12 @@ impl Actor {
         match effect {
             Effect::Launch => Some(Box::pin(self.launch()).await),
             Effect::Signal(signal) => {
-                if let Some(process) = &self.process
-                    && let Err(error) = process.shim.signal(signal).await
-                {
+                let shim = &self.process.as_ref()?.shim;
+                let sent = match self.run.state.is_stopping() {
+                    true => shim.signal_to_stop(signal).await,
+                    false => shim.signal(signal).await,
+                };
+                if let Err(error) = sent {
                     tracing::debug!(id = %self.record.id, signal, %error, "could not signal the container's process");
                 }
                 None
@@ -25,11 +28,11 @@ impl Actor {
                 None
             }
             Effect::Freeze => {
-                self.freezer(true);
+                self.set_paused(true).await;
                 None
             }
             Effect::Thaw => {
-                self.freezer(false);
+                self.set_paused(false).await;
                 None
             }
             Effect::Release => {
@@ -132,12 +135,20 @@ impl Actor {
         }
     }
 
-    fn freezer(&mut self, freeze: bool) {
-        let done = self.services.groups.of(&self.record).and_then(|cgroup| {
-            let done = if freeze { cgroup.freeze() } else { cgroup.thaw() };
-            done.map_err(internal)
-        });
-        if let Err(error) = done {
+    async fn set_paused(&mut self, freeze: bool) {
+        let Some(Process { shim, .. }) = &self.process else {
+            return;
+        };
+        let (groups, record) = (&self.services.groups, &self.record);
+        let mut written = Ok(());
+        let directly = || {
+            written = groups.of(record).and_then(|cgroup| {
+                let done = if freeze { cgroup.freeze() } else { cgroup.thaw() };
+                done.map_err(internal)
+            });
+        };
+        let requested = shim.set_paused(freeze, directly).await;
+        if let Err(error) = requested.map_err(internal).and(written) {
             tracing::warn!(id = %self.record.id, %error, freeze, "could not freeze or thaw the container's cgroup");
         }
     }

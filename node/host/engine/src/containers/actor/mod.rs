@@ -105,6 +105,8 @@ impl Actor {
     async fn step(&mut self, input: lifecycle::Input) -> Result<(), Refusal> {
         let mut todo = VecDeque::from([input]);
         let mut first = true;
+        // Kept until the view with the new process is published.
+        let mut _start = None;
         while let Some(input) = todo.pop_front() {
             let rules = self.record.rules();
             let (state, effects) = match lifecycle::step(&self.run.state, &rules, input, clock::both()) {
@@ -123,6 +125,9 @@ impl Actor {
                 if !published && effect != lifecycle::Effect::Release {
                     self.publish();
                     published = true;
+                }
+                if effect == lifecycle::Effect::Launch {
+                    _start = self.services.volume_writes.begin("a start of", &self.record);
                 }
                 todo.extend(self.perform(effect).await);
             }

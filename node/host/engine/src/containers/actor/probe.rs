@@ -94,7 +94,8 @@ pub(super) fn start(
                 .unwrap_or_default();
             tokio::time::sleep(Duration::from_millis(health.wait_ms(age_ms(), &rules))).await;
             let view = handle.view();
-            if view.phase() != Phase::Running {
+            let before = shim.freeze_state();
+            if view.phase() != Phase::Running || before.lease_expired {
                 continue;
             }
             let probed_ms = age_ms();
@@ -107,7 +108,7 @@ pub(super) fn start(
                 let paused = async {
                     let _ = watch.wait_for(|v| v.phase() == Phase::Paused).await.map(drop);
                 };
-                let probing = probe(&services, &view, &request, &rules);
+                let probing = probe(&services, &view, &shim, &request, &rules);
                 tokio::pin!(probing);
                 tokio::select! {
                     result = &mut probing => (result, false),
@@ -115,7 +116,8 @@ pub(super) fn start(
                 }
             };
             drop(view);
-            if stood_still && result.exit_code != 0 {
+            let lease_expired = shim.freeze_state().lease_expiries != before.lease_expiries;
+            if (stood_still || lease_expired) && result.exit_code != 0 {
                 // A check that was frozen with its container could not be in time.
                 continue;
             }
@@ -137,6 +139,7 @@ pub(super) fn start(
 async fn probe(
     services: &Services,
     view: &Arc<View>,
+    shim: &Shim,
     request: &Arc<ExecCreateRequest>,
     rules: &Rules,
 ) -> HealthcheckResult {
@@ -174,16 +177,20 @@ async fn probe(
         }
         exec.exited().await
     };
-    let done = tokio::time::timeout(Duration::from_millis(rules.timeout_ms), run).await;
+    let done = tokio::select! {
+        biased;
+        exit = run => Some(exit),
+        () = sleep_thawed(shim, Duration::from_millis(rules.timeout_ms)) => None,
+    };
     match done {
-        Ok(exit) => {
+        Some(exit) => {
             emit("exec_die", &[], Some(exit.code));
             end(
                 i64::from(exit.code),
                 String::from_utf8_lossy(&output).into_owned(),
             )
         }
-        Err(_) => {
+        None => {
             let _ = exec.signal(9).await;
             end_children(&services.groups, view, exec.pid).await;
             emit("exec_die", &[], Some(137));
@@ -197,6 +204,16 @@ async fn probe(
                 format!("Health check exceeded timeout ({limit}){said}"),
             )
         }
+    }
+}
+
+/// Sleeps until the container has run for `left`. The time in bounded freezes does not count.
+async fn sleep_thawed(shim: &Shim, mut left: Duration) {
+    while !left.is_zero() {
+        let before = shim.freeze_state().held_for;
+        tokio::time::sleep(left).await;
+        shim.holds_ended().await;
+        left = left.min(shim.freeze_state().held_for - before);
     }
 }
 

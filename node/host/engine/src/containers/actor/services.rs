@@ -1,6 +1,7 @@
 //! What containers' actors work with.
 
 use crate::containers::Directories;
+use crate::containers::volume_writes::VolumeWrites;
 use crate::control_groups::ControlGroups;
 use crate::events::Events;
 use crate::execs::Execs;
@@ -15,6 +16,7 @@ pub struct Services {
     pub starter: Starter,
     pub groups: ControlGroups,
     pub execs: Execs,
+    pub volume_writes: VolumeWrites,
     /// Where a container's own layer is.
     pub images: Images,
     pub logs: Maintenance,
