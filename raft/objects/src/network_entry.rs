@@ -87,6 +87,9 @@ pub struct PeerEntry {
     /// It has reported that its data path is broken.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub isolated: bool,
+    /// Frames that it sends from these addresses are dropped.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fenced: Vec<Attachment>,
 }
 
 impl NetworkEntry {

@@ -159,6 +159,9 @@ pub struct Node {
     pub certificates_expire: Time,
     /// The node's own addresses on networks: one on the ingress network, over which published ports are answered.
     pub attachments: Vec<Attachment>,
+    /// The addresses of its tasks that a promotion has replaced, until it has stopped them. Other nodes drop their frames.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub fenced: Vec<Attachment>,
 }
 
 impl Node {

@@ -85,6 +85,12 @@ pub fn of(view: &State, event: &Event) -> Concern {
             topics.push(Topic::Node(node.id.clone()));
             if !matches!(old, Some(Object::Node(old)) if same_peer(old, node)) {
                 topics.push(Topic::AnyNode);
+                let before = match old {
+                    Some(Object::Node(old)) => old.fenced.as_slice(),
+                    _ => &[],
+                };
+                let fenced = before.iter().chain(&node.fenced);
+                topics.extend(fenced.map(|on| Topic::Network(on.network.clone())));
                 topics.extend(view.tasks_of_node(&node.id).flat_map(|task| networks(task)));
             }
             Subject::Node(node.id.clone())
@@ -140,6 +146,7 @@ pub fn is_awaited(event: &Event) -> bool {
 /// Other nodes know the node as they did.
 fn same_peer(old: &Node, new: &Node) -> bool {
     old.attachments == new.attachments
+        && old.fenced == new.fenced
         && old.data_path() == new.data_path()
         && old.description.hostname == new.description.hostname
         && old.description.data_path_key == new.description.data_path_key

@@ -44,9 +44,11 @@ pub fn of_node(view: &State, visible: &Visible) -> NetworkEntries {
             visible.service(service).map(&mut add);
         }
     }
-    if visible.all_nodes {
-        peers.extend(view.nodes().iter().map(|node| &node.id));
-    }
+    let others = view
+        .nodes()
+        .iter()
+        .filter(|node| visible.all_nodes || !node.fenced.is_empty());
+    peers.extend(others.map(|node| &node.id));
     peers
         .into_iter()
         .filter_map(|id| visible.peer(view, id))
@@ -162,7 +164,8 @@ impl Visible {
         let peer = view.node(id)?;
         let attachments = on(&self.networks, &peer.attachments);
         let by_address = !attachments.is_empty() && (self.all_nodes || *id == self.node);
-        (by_address || view.tasks_of_node(id).any(|task| self.shows(task))).then(|| {
+        let fenced = on(&self.networks, &peer.fenced);
+        (by_address || !fenced.is_empty() || view.tasks_of_node(id).any(|task| self.shows(task))).then(|| {
             NetworkEntry::Peer(PeerEntry {
                 node: peer.id.clone(),
                 name: peer.description.hostname.clone(),
@@ -170,6 +173,7 @@ impl Visible {
                 port: self.port,
                 key: peer.description.data_path_key.clone(),
                 attachments,
+                fenced,
                 ..health(peer)
             })
         })

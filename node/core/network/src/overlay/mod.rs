@@ -35,7 +35,7 @@ pub use layout::{Changes, Layout, NetworkUpdate};
 pub use monitor::Monitor;
 pub use names::{Name, Names};
 pub use paths::{BeaconPlan, Evidence, HostProbe, Path, Paths, Ping};
-pub use plan::{OverlayPlan, Problem, Segment};
+pub use plan::{Fenced, OverlayPlan, Problem, Segment};
 pub use probes::{Outcome, Probe, Station};
 pub use shoal_raft_objects::network_entry::EndpointEntry;
 pub use shoal_raft_objects::{Attachment, Condition, NodeId};

@@ -73,7 +73,18 @@ pub struct OverlayPlan {
     pub ingress: Option<Arc<Ingress>>,
     /// While there is an encrypted network.
     pub tunnel: Option<Tunnel>,
+    pub fenced: Vec<Fenced>,
     pub problems: BTreeMap<String, Problem>,
+}
+
+/// A task that a promotion has replaced, and that may still run: a paused virtual machine can outsleep its lease. The same
+/// address from another node is not affected.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fenced {
+    pub node: Ipv4Addr,
+    pub port: u16,
+    pub vni: u32,
+    pub address: IpAddr,
 }
 
 impl OverlayPlan {
@@ -114,6 +125,22 @@ pub(super) fn frame(sid: &str, me: &NodeId, known: Known<'_>) -> OverlayPlan {
             Err(why) => {
                 let name = network.spec.annotations.name.clone();
                 plan.problems.insert(id, Problem { name, why });
+            }
+        }
+    }
+    for peer in known.peers().filter(|peer| peer.node != *me) {
+        for attachment in &peer.fenced {
+            if let Some(segment) = plan.segments.get(attachment.network.as_str())
+                && let Some(node) = known.addr(&peer.node)
+            {
+                let (port, vni) = (segment.port, segment.vni);
+                plan.fenced
+                    .extend(segment.addresses(attachment).map(|address| Fenced {
+                        node,
+                        port,
+                        vni,
+                        address,
+                    }));
             }
         }
     }

@@ -144,6 +144,22 @@ impl Expressions {
             })
     }
 
+    /// A VXLAN packet of this network carries a packet from this address.
+    pub fn vxlan_from(self, vni: u32, source: std::net::IpAddr) -> Self {
+        const IDENTIFIER: u32 = 8 + 4;
+        const ETHER_TYPE: u32 = 8 + 8 + 12;
+        let (ether_type, offset, length) = match source.is_ipv6() {
+            true => (0x86dd_u16, IP6_SOURCE, 16),
+            false => (0x0800, IP_SOURCE, 4),
+        };
+        self.payload(BASE_TRANSPORT, IDENTIFIER, 3, REGISTER)
+            .compare(EQUAL, &vni.to_be_bytes()[1..])
+            .payload(BASE_TRANSPORT, ETHER_TYPE, 2, REGISTER)
+            .compare(EQUAL, &ether_type.to_be_bytes())
+            .payload(BASE_TRANSPORT, ETHER_TYPE + 2 + offset, length, REGISTER)
+            .compare(EQUAL, &octets(source))
+    }
+
     pub fn protocol(self, number: u8) -> Self {
         self.meta(META_L4PROTO, REGISTER).compare(EQUAL, &[number])
     }

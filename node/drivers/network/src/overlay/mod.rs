@@ -152,7 +152,7 @@ impl Overlays {
             failed: None,
         };
         // These rules are there before what they are about, and go after it.
-        let seal = plan.tunnel.as_ref().map(ruleset::seal);
+        let seal = ruleset::seal(plan);
         if seal.is_some() && !walk.table(&self.seal, seal.as_ref(), recheck) {
             return walk.end(None);
         }

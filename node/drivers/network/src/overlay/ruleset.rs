@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use shoal_node_core_network::netplan::Protocol;
-use shoal_node_core_network::overlay::{Balance, Ingress, Tunnel, Vip};
+use shoal_node_core_network::overlay::{Balance, Fenced, Ingress, OverlayPlan, Tunnel, Vip};
 
 use super::maps::{Counts, Keys, balance_sets, idle_name, table_name};
 use crate::expression::{Direction, Expressions, Verdict};
@@ -83,6 +83,7 @@ impl Chain {
     }
 }
 
+#[derive(Default)]
 pub(super) struct Ruleset {
     pub sets: BTreeMap<String, Set>,
     pub chains: Vec<Chain>,
@@ -249,11 +250,34 @@ pub(super) fn seal_table(sid: &str) -> String {
     format!("shoal-{sid}-sealed")
 }
 
+/// The VXLAN packets to drop, if any.
+pub(super) fn seal(plan: &OverlayPlan) -> Option<Ruleset> {
+    let mut rules = plan.tunnel.as_ref().map(only_by_tunnel);
+    let drop = |task: &Fenced| {
+        Expressions::new()
+            .source_in(std::net::IpAddr::V4(task.node).into())
+            .target_port(Protocol::Udp, task.port)
+            .vxlan_from(task.vni, task.address)
+            .verdict(Verdict::Drop)
+            .finish()
+    };
+    if !plan.fenced.is_empty() {
+        let chain = Chain::new(
+            "fenced",
+            "filter",
+            (INPUT, FIRST),
+            plan.fenced.iter().map(drop).collect(),
+        );
+        rules.get_or_insert_default().chains.push(chain);
+    }
+    rules
+}
+
 /// Frames of encrypted networks come by the tunnel and leave by it, or not at all.
 ///
 /// Both chains see whole packets: what arrives in fragments was put together before the first, and what leaves is taken
 /// apart after the second.
-pub(super) fn seal(tunnel: &Tunnel) -> Ruleset {
+fn only_by_tunnel(tunnel: &Tunnel) -> Ruleset {
     const SEALED: &str = "sealed";
     let vnis = tunnel.vnis.iter().map(|vni| {
         let [_, id @ ..] = vni.to_be_bytes();
