@@ -1,12 +1,12 @@
-//! Leases. No client is connected while one runs out, as if the daemon were dead.
+//! Leases and holds. No client is connected while a lease runs out, as if the daemon were dead.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use rustix::time::{ClockId, clock_gettime};
 use shoal_node_core_host::ocispec::Ns;
 use shoal_node_drivers_cgroup::{Cgroup, Hierarchy};
-use shoal_node_drivers_shim::{LEASE_EXPIRED, Launch, Lease, read_exit};
+use shoal_node_drivers_shim::{Found, LEASE_EXPIRED, Launch, Lease, Shim, read_exit};
 
 use crate::support::*;
 
@@ -20,6 +20,10 @@ fn lease(seconds: u64) -> Lease {
         deadline: now + Duration::from_secs(seconds),
         freezes: false,
     }
+}
+
+fn after(seconds: u64) -> Instant {
+    Instant::now() + Duration::from_secs(seconds)
 }
 
 fn signal(pid: u32, signal: Signal) {
@@ -48,10 +52,14 @@ struct Leased {
 
 impl Leased {
     async fn start(world: &World, seconds: u64) -> Self {
+        Self::start_with(world, Some(lease(seconds))).await
+    }
+
+    async fn start_with(world: &World, lease: Option<Lease>) -> Self {
         let mut input = world.input(&["su", "other", "-c", "exec sleep 1000"]);
         input.namespaces.pid = Ns::Host;
         let mut launch = world.launch(&input);
-        launch.lease = Some(lease(seconds));
+        launch.lease = lease;
         let (client, first) = world.launcher.launch(&launch, None).await.unwrap();
         client.start().await.unwrap();
         let exec = client
@@ -62,6 +70,7 @@ impl Leased {
             status(first.pid, "Uid:").starts_with("1000")
         })
         .await;
+        assert!(client.prepare_holds().await.unwrap());
         let shim = status(first.pid, "PPid:");
         let watchdog = std::fs::read_dir("/proc")
             .unwrap()
@@ -74,6 +83,20 @@ impl Leased {
             shim: shim.parse().unwrap(),
             watchdog: watchdog.unwrap(),
         }
+    }
+
+    async fn adopt(&self) -> Shim {
+        match Shim::adopt(&self.launch.run_dir, &self.launch.exit_file)
+            .await
+            .unwrap()
+        {
+            Found::Running { shim, .. } => shim,
+            _ => panic!("the container has ended"),
+        }
+    }
+
+    async fn await_frozen(&self, frozen: bool) {
+        eventually("the freezer", || self.group.is_frozen().unwrap() == frozen).await;
     }
 
     async fn await_death(&self) {
@@ -146,4 +169,72 @@ async fn nothing_starts_with_an_expired_lease() {
     eventually("the kill at the gate", || !alive(first.pid)).await;
     assert_eq!(shim.start().await.unwrap_err().to_string(), LEASE_EXPIRED);
     assert_eq!(within(shim.exited()).await.code, 137);
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+async fn only_a_renewal_thaws_a_lease_that_freezes() {
+    let world = World::new();
+    let leased = Leased::start_with(
+        &world,
+        Some(Lease {
+            freezes: true,
+            ..lease(SHORT)
+        }),
+    )
+    .await;
+    leased.await_frozen(true).await;
+    let shim = leased.adopt().await;
+    assert!(shim.freeze_state().lease_expired);
+    drop(shim.hold(after(LONG)).await.unwrap());
+    lease(0).send_renewal(&leased.launch.run_dir).unwrap();
+    shim.set_paused(false, || unreachable!()).await.unwrap();
+    assert!(leased.group.is_frozen().unwrap());
+
+    lease(SHORT).send_renewal(&leased.launch.run_dir).unwrap();
+    leased.await_frozen(false).await;
+    eventually("the second expiry", || shim.freeze_state().lease_expiries == 2).await;
+    shim.signal_to_stop(libc::SIGTERM).await.unwrap();
+    let exit = within(shim.exited()).await;
+    assert_eq!((exit.code, exit.error), (137, None));
+    leased.await_death().await;
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+async fn a_hold_ends_at_its_bound_with_a_stuck_shim() {
+    let world = World::new();
+    let leased = Leased::start_with(&world, None).await;
+    let shim = leased.adopt().await;
+    signal(leased.shim, Signal::STOP);
+    let deadline = after(SHORT);
+    let hold = shim.hold(deadline).await.unwrap();
+    drop(shim.hold(after(LONG)).await.unwrap());
+    leased.await_frozen(false).await;
+    assert!(Instant::now() >= deadline && !hold.is_intact());
+
+    let hold = shim.hold(after(LONG)).await.unwrap();
+    assert!(hold.is_intact());
+    signal(leased.shim, Signal::KILL);
+    leased.await_death().await;
+    leased.group.delete().unwrap();
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+async fn a_dead_watchdog_ends_a_hold_but_not_a_pause() {
+    let world = World::new();
+    for paused in [false, true] {
+        let leased = Leased::start_with(&world, None).await;
+        let shim = leased.adopt().await;
+        let hold = shim.hold(after(LONG)).await.unwrap();
+        shim.set_paused(paused, || unreachable!()).await.unwrap();
+        signal(leased.watchdog, Signal::KILL);
+        eventually("the watchdog's end", || !alive(leased.watchdog)).await;
+        assert!(!hold.is_intact());
+        assert!(shim.prepare_holds().await.unwrap());
+        assert_eq!(leased.group.is_frozen().unwrap(), paused);
+        shim.signal(libc::SIGKILL).await.unwrap();
+        assert_eq!(within(shim.exited()).await.error, None);
+    }
 }

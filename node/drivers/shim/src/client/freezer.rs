@@ -25,12 +25,24 @@ pub(super) struct Freezer {
 /// What this daemon knows of a container's freezes, apart from pauses.
 #[derive(Clone, Debug, Default)]
 pub struct FreezeState {
-    /// The total length of the holds that have ended.
-    pub held_for: Duration,
+    /// The total length of the holds that were dropped.
+    ended_holds: Duration,
     pub lease_expired: bool,
     pub lease_expiries: u64,
     lease_freezes: bool,
-    hold_deadlines: Vec<Instant>,
+    /// The start and deadline of the others.
+    holds: Vec<(Instant, Instant)>,
+}
+
+impl FreezeState {
+    /// The total length of all holds so far.
+    pub fn held_for(&self) -> Duration {
+        let lengths = self
+            .holds
+            .iter()
+            .map(|(since, deadline)| Instant::now().min(*deadline) - *since);
+        self.ended_holds + lengths.sum::<Duration>()
+    }
 }
 
 /// Keeps a container frozen until it is dropped, its deadline passes or this process ends.
@@ -52,9 +64,13 @@ impl Hold {
 impl Drop for Hold {
     fn drop(&mut self) {
         self.state.send_modify(|state| {
-            state.held_for += Instant::now().min(self.deadline) - self.since;
-            if let Some(index) = state.hold_deadlines.iter().position(|at| *at == self.deadline) {
-                state.hold_deadlines.swap_remove(index);
+            state.ended_holds += Instant::now().min(self.deadline) - self.since;
+            if let Some(index) = state
+                .holds
+                .iter()
+                .position(|at| *at == (self.since, self.deadline))
+            {
+                state.holds.swap_remove(index);
             }
         });
     }
@@ -88,7 +104,7 @@ impl Shim {
         };
         let stream = self.connect_watchdog().await?.ok_or(Error::Gone)?;
         let state = self.inner.freezer.state.clone();
-        state.send_modify(|state| state.hold_deadlines.push(deadline));
+        state.send_modify(|state| state.holds.push((since, deadline)));
         let mut hold = Hold {
             stream,
             state,
@@ -133,13 +149,9 @@ impl Shim {
     /// Waits for the end of the current holds.
     pub async fn holds_ended(&self) {
         let mut state = self.inner.freezer.state.subscribe();
-        let last = state.borrow().hold_deadlines.iter().max().copied();
+        let last = state.borrow().holds.iter().map(|(_, deadline)| *deadline).max();
         if let Some(last) = last {
-            let _ = timeout_at(
-                last.into(),
-                state.wait_for(|state| state.hold_deadlines.is_empty()),
-            )
-            .await;
+            let _ = timeout_at(last.into(), state.wait_for(|state| state.holds.is_empty())).await;
         }
     }
 

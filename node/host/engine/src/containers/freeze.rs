@@ -2,7 +2,7 @@
 //! no state that a user sees.
 
 use super::Containers;
-use super::volume_writes::{Observer, writes_any};
+use super::volume_writes::{Observer, Scope};
 use crate::error::{Error, Result, conflict, failed, not_implemented};
 use futures_util::future::try_join_all;
 use shoal_node_drivers_shim::{self as shim, Hold, Shim};
@@ -34,11 +34,6 @@ impl Frozen {
         self.deadline
     }
 
-    /// Whether no container is frozen. The deadline does not apply then.
-    pub fn is_empty(&self) -> bool {
-        self.holds.is_empty()
-    }
-
     /// Returns the length of the freeze, if nothing can have written to the volumes during it.
     pub fn thaw(self) -> Result<Duration, FreezeBroken> {
         match self.holds.iter().find(|(_, hold)| !hold.is_intact()) {
@@ -48,6 +43,7 @@ impl Frozen {
             ))),
             None => match self.observer.disturbance() {
                 Some(write) => Err(FreezeBroken::Disturbed(format!("{write} began"))),
+                None if self.holds.is_empty() => Ok(Duration::ZERO),
                 None => Ok(self.since.elapsed()),
             },
         }
@@ -57,14 +53,18 @@ impl Frozen {
 impl Containers {
     /// Fails if a writer of these volumes cannot be frozen.
     pub async fn check_freeze(&self, volumes: &[String]) -> Result<()> {
-        self.prepare_writers(volumes).await.map(drop)
+        self.prepare_writers(&Scope::new(self.actors.volumes(), volumes))
+            .await
+            .map(drop)
     }
 
-    /// Freezes every container that can write to one of these volumes, for at most `bound`.
+    /// Freezes every container that can write to one of these volumes, for at most `bound`. An absolute path
+    /// stands for a host directory.
     pub async fn freeze(&self, volumes: &[String], bound: Duration) -> Result<Frozen> {
+        let scope = Scope::new(self.actors.volumes(), volumes);
         // First, so that a container that starts is either listed or observed.
-        let observer = self.actors.volume_writes.observe(volumes).await?;
-        let writers = self.prepare_writers(volumes).await?;
+        let observer = self.actors.volume_writes.observe(&scope).await?;
+        let writers = self.prepare_writers(&scope).await?;
         let since = Instant::now();
         let deadline = since + bound.min(BOUND_MAX);
         let holds = writers.into_iter().map(|(name, shim)| async move {
@@ -80,11 +80,11 @@ impl Containers {
         })
     }
 
-    async fn prepare_writers(&self, volumes: &[String]) -> Result<Vec<(String, Shim)>> {
+    async fn prepare_writers(&self, scope: &Scope) -> Result<Vec<(String, Shim)>> {
         let mut writers = Vec::new();
         for handle in self.registry.all() {
             let view = handle.view();
-            if view.gone || !view.phase().is_live() || !writes_any(&view.record, volumes) {
+            if view.gone || !view.phase().is_live() || !scope.is_writable_by(&view.record) {
                 continue;
             }
             let name = view.record.name.clone();

@@ -3,8 +3,11 @@
 
 use crate::error::{Result, conflict};
 use crate::state::Record;
+use crate::volumes::VolumeTable;
 use parking_lot::Mutex;
-use shoal_api_types::mount::MountType;
+use shoal_api_types::mount::{MountPoint, MountType};
+use shoal_node_core_host::docker_paths;
+use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -26,10 +29,17 @@ pub struct Write {
     record: Arc<Record>,
 }
 
+/// The volumes and host directories of a freeze.
+#[derive(Clone)]
+pub struct Scope {
+    table: VolumeTable,
+    volumes: Vec<String>,
+}
+
 pub struct Observer(Arc<Observation>);
 
 struct Observation {
-    volumes: Vec<String>,
+    scope: Scope,
     first_write: OnceLock<String>,
 }
 
@@ -43,7 +53,7 @@ impl VolumeWrites {
         });
         let mut tables = self.0.lock();
         for observer in tables.observers.iter().filter_map(Weak::upgrade) {
-            if writes_any(record, &observer.volumes) {
+            if observer.scope.is_writable_by(record) {
                 observer.first_write.get_or_init(|| write.describe());
             }
         }
@@ -52,27 +62,27 @@ impl VolumeWrites {
     }
 
     /// Waits until no write to these volumes is in progress.
-    pub async fn observe(&self, volumes: &[String]) -> Result<Observer> {
+    pub async fn observe(&self, scope: &Scope) -> Result<Observer> {
         let began = Instant::now();
         loop {
-            match self.try_observe(volumes) {
+            match self.try_observe(scope) {
                 Err(_) if began.elapsed() < WAIT_MAX => tokio::time::sleep(WAIT_STEP).await,
                 result => return result,
             }
         }
     }
 
-    fn try_observe(&self, volumes: &[String]) -> Result<Observer> {
+    fn try_observe(&self, scope: &Scope) -> Result<Observer> {
         let mut tables = self.0.lock();
         let mut writes = tables.writes.iter().filter_map(Weak::upgrade);
-        if let Some(write) = writes.find(|write| writes_any(&write.record, volumes)) {
+        if let Some(write) = writes.find(|write| scope.is_writable_by(&write.record)) {
             let write = write.describe();
             return Err(conflict(format!(
                 "cannot freeze the volumes while {write} is in progress"
             )));
         }
         let observation = Arc::new(Observation {
-            volumes: volumes.to_vec(),
+            scope: scope.clone(),
             first_write: OnceLock::new(),
         });
         insert(&mut tables.observers, &observation);
@@ -92,15 +102,48 @@ impl Observer {
     }
 }
 
-pub fn writes_any(record: &Record, volumes: &[String]) -> bool {
-    writable(record).any(|name| volumes.contains(name))
+impl Scope {
+    pub fn new(table: &VolumeTable, volumes: &[String]) -> Self {
+        Self {
+            table: table.clone(),
+            volumes: volumes.to_vec(),
+        }
+    }
+
+    pub fn is_writable_by(&self, record: &Record) -> bool {
+        writable(record).any(|point| match point.kind {
+            MountType::Volume if self.volumes.contains(&point.name) => true,
+            MountType::Volume => {
+                let device = self.table.driver().bound_path(&point.name);
+                device.is_some_and(|device| self.is_reached_by(device.as_ref()))
+            }
+            MountType::Bind => self.is_reached_by(point.source.as_ref()),
+            _ => false,
+        })
+    }
+
+    /// A bind of all volumes or of the host's root, as agents have, does not count.
+    fn is_reached_by(&self, source: &Path) -> bool {
+        self.volumes.iter().any(|name| {
+            if name.starts_with('/') {
+                return source.starts_with(name)
+                    || source.parent().is_some() && Path::new(name).starts_with(source);
+            }
+            self.table
+                .path(name)
+                .parent()
+                .is_some_and(|own| source.starts_with(own))
+                || source.starts_with(Path::new(docker_paths::ROOT).join("volumes").join(name))
+        })
+    }
 }
 
-fn writable(record: &Record) -> impl Iterator<Item = &String> {
-    let points = record.mounts.iter().map(|mount| &mount.point);
-    points
-        .filter(|point| point.rw && point.kind == MountType::Volume)
-        .map(|point| &point.name)
+fn writable(record: &Record) -> impl Iterator<Item = &MountPoint> {
+    record
+        .mounts
+        .iter()
+        .map(|mount| &mount.point)
+        .filter(|point| point.rw)
 }
 
 fn insert<T>(list: &mut Vec<Weak<T>>, item: &Arc<T>) {

@@ -2,6 +2,7 @@
 //! carries a name of its own, and nothing is left behind.
 
 mod clients;
+mod freeze;
 mod images;
 mod inside;
 mod life;

@@ -210,10 +210,10 @@ async fn probe(
 /// Sleeps until the container has run for `left`. The time in bounded freezes does not count.
 async fn sleep_thawed(shim: &Shim, mut left: Duration) {
     while !left.is_zero() {
-        let before = shim.freeze_state().held_for;
+        let before = shim.freeze_state().held_for();
         tokio::time::sleep(left).await;
         shim.holds_ended().await;
-        left = left.min(shim.freeze_state().held_for - before);
+        left = left.min(shim.freeze_state().held_for().saturating_sub(before));
     }
 }
 
