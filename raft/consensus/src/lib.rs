@@ -38,7 +38,7 @@ pub use publish::{Change, Watcher};
 pub use reverts::LogRepair;
 pub use shoal_raft_log::key::{DataKey, Error as KeyError};
 pub use shoal_raft_log::rocks::Failure;
-pub use shoal_raft_store::{Outcome, State};
+pub use shoal_raft_store::{Outcome, Row, State, Table};
 
 /// The Raft id of the manager that starts a cluster. Later ones get the log index of the write that admitted them,
 /// and no such write can have this index: the first two entries are the membership and the first election.

@@ -41,6 +41,7 @@ mod start;
 mod volumes;
 
 pub use control::Control;
+pub use control::stored::{Stored, difference};
 pub use engines::{DIAL_TIMEOUT, DOWN, known_nodes};
 pub use events::watch_events;
 pub use hints::Hints;

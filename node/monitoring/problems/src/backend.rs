@@ -32,7 +32,13 @@ impl Problems for ProblemService {
     }
 
     async fn webhooks(&self) -> Result<Vec<WebhookSummary>> {
-        let mut all: Vec<_> = self.swarm.webhooks().await?.iter().map(summary).collect();
+        let mut all: Vec<_> = self
+            .swarm
+            .stored::<Webhook>()
+            .await?
+            .iter()
+            .map(summary)
+            .collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(all)
     }
@@ -62,12 +68,12 @@ impl Problems for ProblemService {
             all.push(webhook.clone());
             Ok(())
         };
-        self.swarm.change_webhooks(&add).await?;
+        self.swarm.change(&add).await?;
         Ok(summary(&webhook))
     }
 
     async fn test_webhook(&self, name: &str) -> Result<()> {
-        let all = self.swarm.webhooks().await?;
+        let all = self.swarm.stored::<Webhook>().await?;
         let webhook = &all[position(&all, name)?];
         let posted = self.post(webhook, &Changes::default()).await;
         posted.map_err(|failure| {
@@ -81,7 +87,7 @@ impl Problems for ProblemService {
 
     async fn remove_webhook(&self, name: &str) -> Result<()> {
         let remove = |all: &mut Vec<Webhook>| position(all, name).map(|index| drop(all.remove(index)));
-        self.swarm.change_webhooks(&remove).await
+        self.swarm.change(&remove).await
     }
 }
 

@@ -115,7 +115,7 @@ impl ProblemService {
             },
             has_leader,
             nodes: &nodes,
-            webhooks: &self.swarm.known_webhooks().unwrap_or_default(),
+            webhooks: &self.swarm.known().unwrap_or_default(),
             now: replica
                 .as_ref()
                 .map_or_else(|| wall_time().into(), |replica| replica.now),

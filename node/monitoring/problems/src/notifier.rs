@@ -5,6 +5,7 @@
 use crate::ProblemService;
 use crate::sender::{self, Round};
 use shoal_api_backend::Engines;
+use shoal_raft_objects::Webhook;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +25,10 @@ pub async fn notify(service: Arc<ProblemService>) {
     loop {
         let began = Instant::now();
         // A manager whose disk is full has no replica while it restarts.
-        webhooks = swarm.known_webhooks().unwrap_or(webhooks);
+        webhooks = swarm.known::<Webhook>().unwrap_or(webhooks);
         senders.retain(|id, _| webhooks.iter().any(|webhook| webhook.id == *id));
         if webhooks.is_empty() {
-            swarm.await_webhooks(INTERVAL).await;
+            swarm.await_any::<Webhook>(INTERVAL).await;
             last_led = Instant::now();
             continue;
         }

@@ -37,7 +37,7 @@ pub(crate) async fn run(service: Arc<ProblemService>, mut rounds: watch::Receive
             // The round's copy may be older than this sender's last write.
             let known = service
                 .swarm
-                .known_webhooks()
+                .known::<Webhook>()
                 .unwrap_or_else(|| vec![round.webhook]);
             let Some(webhook) = known.iter().find(|webhook| webhook.id == id) else {
                 continue;
@@ -88,7 +88,7 @@ impl ProblemService {
             }
             Ok(())
         };
-        self.swarm.change_webhooks(&apply).await
+        self.swarm.change(&apply).await
     }
 }
 

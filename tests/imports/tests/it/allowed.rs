@@ -124,6 +124,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-membership",
         &[
+            "node-core-backup",
             "node-os",
             "api-types",
             "api-backend",
@@ -141,6 +142,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-manager",
         &[
+            "node-core-backup",
             "node-core-session",
             "api-types",
             "api-backend",
@@ -329,6 +331,10 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-core-build",
         &["node-core-host", "node-core-image", "api-types"],
+    ),
+    (
+        "node-core-backup",
+        &["api-types", "raft-objects", "node-core-schedule"],
     ),
     ("node-core-schedule", &["api-types"]),
     ("node-core-plugin", &["api-types", "node-core-host"]),

@@ -2,6 +2,7 @@
 //! before it is answered; every read contains whatever was acknowledged before it.
 
 mod attachments;
+mod backups;
 mod cluster;
 mod examine;
 mod labels;
@@ -13,11 +14,11 @@ mod project_files;
 mod secrets_and_configs;
 mod service;
 mod service_actions;
+pub(crate) mod stored;
 mod task;
 mod users;
 mod volume_options;
 mod volume_records;
-mod webhooks;
 
 use crate::manager::Manager;
 use shoal_api_backend::{ControlPlane, Error, Result};

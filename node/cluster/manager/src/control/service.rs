@@ -104,6 +104,7 @@ impl Services for Control {
         let (service, now) = (find_service(&state, id)?, self.manager.ledger.now());
         Ok(api::ServiceExplanation {
             moves: self.manager.moves.statuses(&state, Some(&service.id), now.clock),
+            backups: super::backups::of_service(&state, &service.spec.name, now.wall),
             ..explain(&state, &service)
         })
     }

@@ -117,6 +117,10 @@ impl Control {
 
     async fn change_records(&self, name: &str, change: impl Fn(&State) -> Result<Vec<Write>>) -> Result<()> {
         self.look_for(name).await?;
+        self.write_records(change).await
+    }
+
+    pub(super) async fn write_records(&self, change: impl Fn(&State) -> Result<Vec<Write>>) -> Result<()> {
         let ledger = &self.manager.ledger;
         loop {
             let writes = change(&ledger.current().await?)?;

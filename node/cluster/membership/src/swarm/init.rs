@@ -77,7 +77,7 @@ impl Swarm {
         match self.create(new, node_spec, saved, listener, backup).await {
             Ok(membership) => {
                 self.inner.users.enter(&cluster);
-                self.inner.webhooks.clear();
+                self.inner.files.clear();
                 *self.inner.membership.write() = Some(membership);
                 Ok(node.to_string())
             }
@@ -153,7 +153,7 @@ impl Swarm {
             ..Default::default()
         };
         new.certificate.record(&mut node);
-        let webhooks = parts.webhooks.copy_into(&mut new.cluster, &consensus.state());
+        let stored = parts.files.copy_into(&mut new.cluster, &consensus.state());
         let mut proposal = Proposal {
             at: now(),
             writes: vec![Write::Create(new.cluster.into()), Write::Create(node.into())],
@@ -166,7 +166,7 @@ impl Swarm {
                 Err(error) => tracing::warn!(%error, "could not create the ingress network"),
             }
         }
-        proposal.writes.extend(webhooks);
+        proposal.writes.extend(stored);
         consensus
             .propose(&proposal)
             .await

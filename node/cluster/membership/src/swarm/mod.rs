@@ -4,6 +4,7 @@ mod backup;
 mod discovery;
 mod engines;
 mod follow;
+mod host_files;
 mod host_shutdown;
 mod info;
 mod init;
@@ -16,12 +17,12 @@ mod raft;
 mod recover;
 mod removal;
 mod retry;
+mod stored;
 mod unlock;
 mod users;
-mod webhooks;
 
+pub use stored::new_webhook_id;
 pub use users::ActiveUsers;
-pub use webhooks::new_webhook_id;
 
 pub use monitoring::{MemberStatus, NodeAddress, Replica};
 
@@ -55,7 +56,7 @@ const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
 pub struct Config {
     /// The cluster's directory, `DATA_ROOT/swarm`. Made when this node joins a cluster.
     pub dir: PathBuf,
-    /// The users of this host while it is in no cluster. Its webhooks are in the same directory.
+    /// The users of this host while it is in no cluster. Its other files are in the same directory.
     pub users_file: PathBuf,
     pub executor: Arc<dyn Executor>,
     pub events: Arc<dyn Events>,
@@ -71,7 +72,7 @@ pub struct Config {
 pub(crate) struct Inner {
     home: Home,
     users: UserSource,
-    webhooks: webhooks::HostWebhooks,
+    files: host_files::HostFiles,
     executor: Arc<dyn Executor>,
     events: Arc<dyn Events>,
     images: Arc<dyn ImageSource>,
@@ -107,7 +108,7 @@ impl Swarm {
     /// daemon from starting.
     pub async fn open(config: Config) -> Self {
         let inner = Arc::new(Inner {
-            webhooks: webhooks::HostWebhooks::open(config.users_file.with_file_name("webhooks.json")),
+            files: host_files::HostFiles::open(&config.users_file),
             users: UserSource::open(config.users_file, crate::is_member(&config.dir)),
             home: Home::new(config.dir),
             executor: config.executor,

@@ -13,6 +13,7 @@ mod names;
 mod placement;
 mod plan;
 pub mod records;
+pub mod restore;
 pub mod survey;
 #[cfg(test)]
 mod tests;

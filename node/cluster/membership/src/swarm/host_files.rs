@@ -1,0 +1,172 @@
+//! The files in which a single host keeps what a swarm keeps in Raft.
+//!
+//! `swarm init` moves their contents into the new swarm. After `swarm join` they are unused until the node leaves.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::backup::PauseReason;
+use shoal_node_manager::{Stored, difference};
+use shoal_node_os::file;
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{BackupSource, BackupTarget, Cluster, Webhook, Write};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::sync::watch;
+
+const FILE_BYTES_MAX: u64 = 64 << 20;
+
+pub trait HostStored: Stored + Serialize + DeserializeOwned {
+    fn file(files: &HostFiles) -> &HostFile<Self>;
+    /// The object as a swarm that is restored from a backup gets it.
+    fn restored(self) -> Self {
+        self
+    }
+}
+
+impl HostStored for Webhook {
+    fn file(files: &HostFiles) -> &HostFile<Self> {
+        &files.webhooks
+    }
+}
+
+impl HostStored for BackupTarget {
+    fn file(files: &HostFiles) -> &HostFile<Self> {
+        &files.backup_targets
+    }
+
+    /// The original swarm may still be writing to it.
+    fn restored(self) -> Self {
+        Self {
+            paused: Some(PauseReason::Restored),
+            ..self
+        }
+    }
+}
+
+impl HostStored for BackupSource {
+    fn file(files: &HostFiles) -> &HostFile<Self> {
+        &files.backup_sources
+    }
+
+    fn restored(self) -> Self {
+        Self {
+            source: shoal_node_core_backup::records::recovered(self.source),
+            ..self
+        }
+    }
+}
+
+pub struct HostFiles {
+    webhooks: HostFile<Webhook>,
+    backup_targets: HostFile<BackupTarget>,
+    backup_sources: HostFile<BackupSource>,
+}
+
+impl HostFiles {
+    /// They are in the same directory as `sibling`.
+    pub(super) fn open(sibling: &Path) -> Self {
+        Self {
+            webhooks: HostFile::open(sibling.with_file_name("webhooks.json")),
+            backup_targets: HostFile::open(sibling.with_file_name("backup-targets.json")),
+            backup_sources: HostFile::open(sibling.with_file_name("backup-sources.json")),
+        }
+    }
+
+    /// The writes that add their contents to a new cluster. A restored object of the same name wins.
+    pub(super) fn copy_into(&self, cluster: &mut Cluster, restored: &State) -> Vec<Write> {
+        let mut writes = self.webhooks.copy_into(cluster, restored);
+        writes.extend(self.backup_targets.copy_into(cluster, restored));
+        writes.extend(self.backup_sources.copy_into(cluster, restored));
+        writes
+    }
+
+    /// Call it once the new cluster has their contents.
+    pub(super) fn clear(&self) {
+        self.webhooks.clear();
+        self.backup_targets.clear();
+        self.backup_sources.clear();
+    }
+
+    pub(super) fn warn_if_unused(&self) {
+        if !self.webhooks.cached.borrow().is_empty() {
+            tracing::warn!(
+                "this host's webhooks are not used in a swarm; add them again with \"shoal notify add\""
+            );
+        }
+        if !self.backup_targets.cached.borrow().is_empty() {
+            tracing::warn!(
+                "this host's backup targets are not used in a swarm; add them again with \"shoal backup target add\""
+            );
+        }
+    }
+}
+
+#[derive(Clone)]
+pub struct HostFile<T> {
+    path: PathBuf,
+    /// The file's contents.
+    pub(super) cached: watch::Sender<Vec<Arc<T>>>,
+}
+
+impl<T: HostStored> HostFile<T> {
+    fn open(path: PathBuf) -> Self {
+        let host = Self {
+            path,
+            cached: watch::Sender::default(),
+        };
+        match host.load() {
+            Ok(all) => host.cache(all),
+            Err(error) => tracing::error!(%error, "ignoring a file of webhooks or backups"),
+        }
+        host
+    }
+
+    fn copy_into(&self, cluster: &mut Cluster, restored: &State) -> Vec<Write> {
+        let (cached, table) = (self.cached.borrow(), T::table(restored));
+        if !cached.is_empty() {
+            cluster.required_levels.managers = cluster.required_levels.managers.max(T::FEATURE.0);
+        }
+        let new = cached
+            .iter()
+            .filter(|own| table.named(own.name()).next().is_none());
+        let old = table.iter().map(|old| T::clone(old).restored());
+        difference(restored, old.chain(new.map(|own| T::clone(own))).collect())
+    }
+
+    fn clear(&self) {
+        if !self.cached.send_replace(Vec::new()).is_empty()
+            && let Err(error) = file::remove(&self.path)
+        {
+            tracing::error!(%error, path = %self.path.display(), "could not remove a file that the swarm has taken over");
+        }
+    }
+
+    fn cache(&self, all: Vec<T>) {
+        self.cached.send_replace(all.into_iter().map(Arc::new).collect());
+    }
+
+    pub(super) fn load(&self) -> Result<Vec<T>> {
+        let read = || match file::read(&self.path, FILE_BYTES_MAX)? {
+            // The parser's message may quote a URL or a key.
+            Some(bytes) => {
+                serde_json::from_slice(&bytes).map_err(|_| io::Error::other("it is damaged; remove it"))
+            }
+            None => Ok(Vec::new()),
+        };
+        read().map_err(|e| Error::internal(e).context(format!("could not read {}", self.path.display())))
+    }
+
+    pub(super) fn save(&self, all: Vec<T>) -> Result<()> {
+        let written = file::replace(
+            &self.path,
+            &serde_json::to_vec(&all).map_err(Error::internal)?,
+            0o600,
+        );
+        written
+            .map_err(|e| Error::internal(e).context(format!("could not write {}", self.path.display())))?;
+        self.cache(all);
+        Ok(())
+    }
+}

@@ -1,0 +1,15 @@
+//! The rules of scheduled backups: what is backed up, where and when, and which snapshots are kept.
+//!
+//! Labels become [`wanted`] backups, which [`records`] matches with the stored sources. [`timing`] says when one is due, and
+//! [`retention`] what to delete after it. The time is always an argument. `node/backups/scheduler` does the I/O.
+
+pub mod containers;
+pub mod records;
+pub mod retention;
+pub mod target;
+#[cfg(test)]
+mod tests;
+pub mod timing;
+pub mod wanted;
+
+pub use timing::{status, statuses};

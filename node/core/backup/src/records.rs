@@ -1,0 +1,166 @@
+//! Changes of the stored sources, and their selection by name.
+
+use crate::timing::request_refresh;
+use crate::wanted::Wanted;
+use shoal_api_types::Timestamp;
+use shoal_api_types::backup::{Failure, GoodBackup, JobError, Source, SourceKind};
+use shoal_raft_objects::BackupSource;
+use std::collections::{BTreeMap, BTreeSet};
+
+const MESSAGE_CHARS_MAX: usize = 2_000;
+
+/// Brings the records in line with the labels. The containers of `silent` nodes are unknown, so their records stay as they are.
+pub fn reconcile(all: &mut Vec<BackupSource>, wanted: &[Wanted], silent: &BTreeSet<String>, now: Timestamp) {
+    let is_gone = |source: &Source| {
+        let is_unknown =
+            source.subject.kind == SourceKind::Container && silent.contains(&source.subject.node_id);
+        !is_unknown && !wanted.iter().any(|wanted| wanted.is(source))
+    };
+    for wanted in wanted {
+        let exact = all.iter().position(|record| wanted.is(&record.source));
+        // A container that has moved, or whose host has a new id, keeps its backups.
+        let moved = || {
+            let sources = all.iter().map(|record| &record.source).enumerate();
+            let left = sources.filter(|(_, source)| wanted.is_namesake(source) && is_gone(source));
+            left.min_by_key(|(_, source)| source.subject.node != wanted.subject.node)
+                .map(|(index, _)| index)
+        };
+        let index = exact.or_else(moved).unwrap_or(all.len());
+        if index == all.len() {
+            let source = Source {
+                name: free_name(all, wanted),
+                target: wanted.target.clone(),
+                repository: wanted.repository.clone(),
+                ..Source::default()
+            };
+            all.push(source.into());
+        }
+        update(&mut all[index].source, wanted, now);
+    }
+    all.retain_mut(|BackupSource { source, .. }| {
+        source.active &= !is_gone(source);
+        source.active || source.last.is_some() || source.awaits_restore
+    });
+}
+
+fn free_name(all: &[BackupSource], wanted: &Wanted) -> String {
+    let (base, node) = (
+        &wanted.name,
+        wanted
+            .subject
+            .node
+            .replace(|c: char| !c.is_ascii_alphanumeric(), "-"),
+    );
+    let is_free = |name: &String| {
+        all.iter()
+            .all(|other| other.source.target != wanted.target || other.source.name != *name)
+    };
+    let numbered = (2..=all.len() + 2).map(|number| format!("{base}@{node}-{number}"));
+    let mut names = [base.clone(), format!("{base}@{node}")]
+        .into_iter()
+        .chain(numbered);
+    names.find(is_free).unwrap_or_default()
+}
+
+fn update(source: &mut Source, wanted: &Wanted, now: Timestamp) {
+    let old = std::mem::replace(&mut source.subject, wanted.subject.clone());
+    let has_first_data = source.last.is_none() && old.node_id != wanted.subject.node_id;
+    if !source.active || has_first_data || old.schedule != wanted.subject.schedule {
+        source.since = now;
+    }
+    if wanted.lacks_data && source.last.is_some() {
+        // A restore prefers the place where the data was.
+        (source.subject.node_id, source.subject.node) = (old.node_id, old.node);
+    }
+    if old.kind == SourceKind::Cluster {
+        // Its last backup has reported them.
+        source.subject.skipped = old.skipped;
+    }
+    source.active = true;
+}
+
+/// The source as a recovered cluster or another host takes it over.
+pub fn recovered(source: Source) -> Source {
+    Source {
+        awaits_restore: source.subject.kind != SourceKind::Cluster
+            && (source.active || source.awaits_restore),
+        failure: None,
+        retention_failure: None,
+        ..source
+    }
+}
+
+pub fn is_same(a: &Source, b: &Source) -> bool {
+    a.target == b.target && a.name == b.name
+}
+
+pub fn share_repository(a: &Source, b: &Source) -> bool {
+    a.target == b.target && a.repository == b.repository
+}
+
+/// Records a good backup of `of`, even if its owner was removed meanwhile.
+pub fn succeeded(
+    all: &mut Vec<BackupSource>,
+    of: &Source,
+    backup: &GoodBackup,
+    identities: &BTreeMap<String, String>,
+    now: Timestamp,
+) {
+    if !all.iter().any(|record| is_same(&record.source, of)) {
+        all.push(of.clone().into());
+    }
+    for BackupSource { source, .. } in all {
+        if is_same(source, of) {
+            source.last = Some(backup.clone());
+            source.identities.clone_from(identities);
+            source.failure = None;
+            source.awaits_restore = false;
+            // A new repository needs no maintenance.
+            source.pruned_at.get_or_insert(now);
+            source.checked_at.get_or_insert(now);
+        } else if source.target == of.target && source.subject.kind == SourceKind::Cluster {
+            request_refresh(source, of.last.is_none() || of.identities != *identities, now);
+        }
+    }
+}
+
+/// Updates `failure` with the outcome of another attempt.
+pub fn attempted(failure: &mut Option<Failure>, error: Option<&JobError>, now: Timestamp) {
+    let (since, count) = failure.as_ref().map_or((now, 0), |last| (last.since, last.count));
+    *failure = error.map(|error| Failure {
+        kind: error.kind,
+        message: error.message.chars().take(MESSAGE_CHARS_MAX).collect(),
+        since,
+        time: now,
+        count: count.saturating_add(1),
+    });
+}
+
+/// The sources that a user means by `[TARGET/]NAME`. The most specific meaning that matches wins.
+pub fn select<'a>(all: &'a [Source], text: &str) -> Vec<&'a Source> {
+    let (target, name) = text
+        .split_once('/')
+        .map_or((None, text), |(target, name)| (Some(target), name));
+    let is_member = |source: &Source| {
+        let mut members = source.subject.members.iter();
+        members.any(|member| member == name || format!("{member}.{}", source.subject.slot) == name)
+    };
+    let meanings: [&dyn Fn(&Source) -> bool; 5] = [
+        &|source| source.name == name,
+        &|source| source.subject.owner == name,
+        &is_member,
+        &|source| source.subject.stack == name,
+        // A Compose service.
+        &|source| source.repository.rsplit('/').next() == Some(name),
+    ];
+    let candidates = all
+        .iter()
+        .filter(|source| !name.is_empty() && target.is_none_or(|target| target == source.target));
+    let mut matches = meanings.iter().map(|means| {
+        candidates
+            .clone()
+            .filter(|source| means(source))
+            .collect::<Vec<_>>()
+    });
+    matches.find(|found| !found.is_empty()).unwrap_or_default()
+}

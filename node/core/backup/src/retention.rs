@@ -1,0 +1,106 @@
+//! Chooses snapshots: those to delete, and the one to restore.
+//!
+//! The rules count periods that have a snapshot and never look at an age, so neither a long outage nor a wrong clock expires
+//! all backups.
+
+use jiff::civil::DateTime;
+use jiff::tz::{TimeZone, TimeZoneDatabase};
+use shoal_api_types::backup::{Source, StoredSnapshot};
+use shoal_api_types::labels::Retention;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// The ids to forget, of all snapshots in the source's repository. Empty unless its last good backup is among them.
+pub fn expired(source: &Source, keep: Retention, all: &[StoredSnapshot]) -> Vec<String> {
+    let Some(last) = last_good(source, all).filter(|_| !keep.keeps_all()) else {
+        return Vec::new();
+    };
+    // A later snapshot means that one of the two clocks was wrong. It is kept, and does not count.
+    let mut own: Vec<_> = all
+        .iter()
+        .filter(|snapshot| snapshot.host == source.name && snapshot.time <= last.time)
+        .collect();
+    own.sort_by_key(|snapshot| Reverse((snapshot.time, snapshot.id == last.id)));
+    let good = || own.iter().filter(|snapshot| snapshot.complete);
+    let zone = TimeZoneDatabase::bundled()
+        .get(&source.subject.timezone)
+        .unwrap_or(TimeZone::UTC);
+
+    let mut kept = BTreeSet::from([&last.id]);
+    for (rule, count) in keep.rules() {
+        let mut periods = BTreeSet::new();
+        let newest = good().filter(|snapshot| {
+            let time = jiff::Timestamp::from_second(snapshot.time.seconds).unwrap_or_default();
+            period(rule, zone.to_datetime(time)).is_none_or(|period| periods.insert(period))
+        });
+        kept.extend(newest.take(count as usize).map(|snapshot| &snapshot.id));
+    }
+    // A volume that has left the source keeps its last backup, and so does a dump.
+    let mut contents = BTreeSet::new();
+    for snapshot in good() {
+        let known = contents.len();
+        contents.extend(
+            snapshot
+                .volumes
+                .iter()
+                .map(Some)
+                .chain(snapshot.dump.then_some(None)),
+        );
+        kept.extend((contents.len() > known).then_some(&snapshot.id));
+    }
+    own.iter()
+        .map(|snapshot| &snapshot.id)
+        .filter(|id| !kept.contains(id))
+        .cloned()
+        .collect()
+}
+
+/// `None` for the rule that counts every snapshot.
+fn period(rule: &str, time: DateTime) -> Option<(i16, i16, i8)> {
+    let week = time.date().iso_week_date();
+    Some(match rule {
+        "hourly" => (time.year(), time.day_of_year(), time.hour()),
+        "daily" => (time.year(), time.day_of_year(), 0),
+        "weekly" => (week.year(), 0, week.week()),
+        "monthly" => (time.year(), 0, time.month()),
+        "yearly" => (time.year(), 0, 0),
+        _ => return None,
+    })
+}
+
+/// The snapshots that count as the source's backups.
+pub fn good<'a>(source: &Source, all: &'a [StoredSnapshot]) -> impl Iterator<Item = &'a StoredSnapshot> {
+    all.iter()
+        .filter(|snapshot| snapshot.complete && snapshot.host == source.name)
+}
+
+fn last_good<'a>(source: &Source, all: &'a [StoredSnapshot]) -> Option<&'a StoredSnapshot> {
+    let last = source.last.as_ref()?;
+    good(source, all).find(|snapshot| snapshot.id == last.snapshot)
+}
+
+/// The snapshot whose id begins with `id`, or else the latest. `is_current` says that no other cluster has written since the
+/// source's last backup, which is then the latest whatever the clocks said.
+pub fn choose<'a>(
+    source: &Source,
+    all: &'a [StoredSnapshot],
+    id: &str,
+    is_current: bool,
+) -> Result<&'a StoredSnapshot, String> {
+    let name = &source.name;
+    if matches!(id, "" | "latest") {
+        let newest = good(source, all).max_by_key(|snapshot| snapshot.time);
+        let recorded = last_good(source, all).filter(|_| is_current);
+        return recorded.or(newest).ok_or_else(|| format!("{name} has no backup"));
+    }
+    let mut found = good(source, all).filter(|snapshot| snapshot.id.starts_with(id));
+    match (found.next(), found.next()) {
+        (Some(snapshot), None) => Ok(snapshot),
+        (None, _) => Err(format!(
+            "{name} has no snapshot {id:.64}: see `shoal backup ls {name}`"
+        )),
+        _ => Err(format!(
+            "several snapshots of {name} begin with {id}: give more of the id"
+        )),
+    }
+}

@@ -1,0 +1,215 @@
+//! Where a replica's backup is restored, and the records that make the restored copies its data.
+
+use super::placement::is_ruled_out;
+use super::records::{self, changed};
+use super::{Replica, prototypes};
+use crate::task::{is_lost, is_on_lost_node, occupies};
+use shoal_api_types::backup::Subject;
+use shoal_raft_objects::{CopyState, Node, NodeId, Task, Volume, VolumeUser, Write};
+use shoal_raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// The subject's services and its node may be gone.
+pub struct Restore<'a> {
+    state: &'a State,
+    subject: &'a Subject,
+    /// As the snapshot names them.
+    volumes: &'a [String],
+    /// A task for each member that still exists.
+    members: Vec<Task>,
+}
+
+impl<'a> Restore<'a> {
+    pub fn new(state: &'a State, subject: &'a Subject, volumes: &'a [String]) -> Self {
+        let task = |name: &String| {
+            let mut task = prototypes(state, &state.service_named(name)?.spec)
+                .into_iter()
+                .next()?;
+            if *name == subject.owner {
+                task.slot = subject.slot;
+            }
+            Some(task)
+        };
+        Self {
+            state,
+            subject,
+            volumes,
+            members: subject.members.iter().filter_map(task).collect(),
+        }
+    }
+
+    /// The nodes that can take the volumes, best first. If the replica's own node can, it is the only one.
+    pub fn nodes(&self, requested: Option<&NodeId>) -> Result<Vec<&'a Arc<Node>>, String> {
+        self.check_idle(None)?;
+        let (mut nodes, mut refusals) = (Vec::new(), Vec::new());
+        for node in self
+            .state
+            .nodes()
+            .iter()
+            .filter(|node| requested.is_none_or(|id| *id == node.id))
+        {
+            match self.refusal(node) {
+                None if node.id.as_str() == self.subject.node_id => return Ok(vec![node]),
+                None => nodes.push(node),
+                Some(why) => refusals.push(format!("{} {why}", node.display_name())),
+            }
+        }
+        nodes.sort_by_cached_key(|node| {
+            let held = self.state.volumes().iter().filter(|copy| copy.node == node.id);
+            (
+                !node.is_schedulable(),
+                node.display_name() != self.subject.node,
+                held.count(),
+            )
+        });
+        refusals.truncate(5);
+        match nodes.is_empty() {
+            true => Err(format!("no suitable node: {}", refusals.join("; "))),
+            false => Ok(nodes),
+        }
+    }
+
+    /// From each name in the snapshot to the name on `node`. They differ if a template names the node.
+    pub fn names(&self, node: &Node) -> BTreeMap<String, String> {
+        let mut former = Node {
+            id: self.subject.node_id.as_str().into(),
+            ..Node::default()
+        };
+        former.description.hostname.clone_from(&self.subject.node);
+        let mounted: Vec<_> = self
+            .members
+            .iter()
+            .flat_map(|task| super::names(self.state, task))
+            .collect();
+        let renamed = |old: &String| {
+            let name = mounted.iter().find(|name| name.on(&former) == **old);
+            (
+                old.clone(),
+                name.map_or_else(|| old.clone(), |name| name.on(node).into_owned()),
+            )
+        };
+        self.volumes.iter().map(renamed).collect()
+    }
+
+    /// Makes the copies on `node` current, and the replica's other copies outdated. Other replicas keep theirs.
+    pub fn writes(&self, node: &NodeId) -> Result<Vec<Write>, String> {
+        let state = self.state;
+        // A task on that node has started after the volumes were replaced.
+        self.check_idle(Some(node))?;
+        let others = self.own_copies().filter(|copy| copy.node != *node);
+        let mut all: Vec<_> = others
+            .map(|copy| match copy.state {
+                CopyState::Current => changed(state, &copy.name, &copy.node, CopyState::Outdated),
+                _ => changed(state, &copy.name, &copy.node, CopyState::Released),
+            })
+            .collect();
+        for name in self
+            .names(state.node(node).ok_or("the node was removed")?)
+            .values()
+        {
+            let mut record = changed(state, name, node, CopyState::Current);
+            let former = self
+                .own_copies()
+                .filter(|copy| copy.name == *name)
+                .find_map(|copy| copy.last_user.clone());
+            let user = former.unwrap_or_else(|| VolumeUser {
+                service: self.subject.owner.clone(),
+                slot: self.subject.slot,
+                stack: self.subject.stack.clone(),
+                strict: true,
+                ..VolumeUser::default()
+            });
+            record.last_user = Some(VolumeUser {
+                index: state.applied(),
+                ..user
+            });
+            record.empty = false;
+            all.push(record);
+        }
+        Ok(all
+            .into_iter()
+            .filter_map(|record| records::store(state, record))
+            .collect())
+    }
+
+    fn refusal(&self, node: &Node) -> Option<String> {
+        if is_lost(Some(node)) {
+            return Some("is down".into());
+        }
+        if let Some(task) = self.members.iter().find(|task| is_ruled_out(node, task)) {
+            return Some(format!(
+                "is drained, or does not meet the constraints of {}",
+                task.service.name
+            ));
+        }
+        self.names(node).values().find_map(|name| {
+            let copy = records::get(self.state, name, &node.id)
+                .filter(|copy| is_live(copy) && !self.is_own(copy))?;
+            let user = copy.last_user.as_ref()?;
+            Some(format!("has the volume {name} of {}.{}", user.service, user.slot))
+        })
+    }
+
+    fn check_idle(&self, except: Option<&NodeId>) -> Result<(), String> {
+        let state = self.state;
+        if let Some(name) = self.volumes.iter().find(|name| records::is_moving(state, name)) {
+            return Err(format!(
+                "volume {name} is being moved: wait for that, or cancel the move"
+            ));
+        }
+        let own = self
+            .members
+            .iter()
+            .flat_map(|task| state.tasks_of_service(&task.service_id));
+        let running: BTreeSet<_> = own
+            .filter(|task| self.includes(&task.service.name, task.slot))
+            .chain(self.own_copies().flat_map(|copy| records::users(state, copy)))
+            .filter(|task| occupies(task) && !is_on_lost_node(state, task) && except != Some(&task.node_id))
+            .map(|task| format!(" {}=0", task.service.name))
+            .collect();
+        match running.is_empty() {
+            true => Ok(()),
+            false => Err(format!(
+                "it is running: stop it first with `shoal service scale{}`",
+                String::from_iter(running)
+            )),
+        }
+    }
+
+    fn own_copies(&self) -> impl Iterator<Item = &'a Arc<Volume>> {
+        let all = self
+            .volumes
+            .iter()
+            .flat_map(|name| records::named(self.state, name));
+        all.filter(|copy| is_live(copy) && self.is_own(copy))
+    }
+
+    fn is_own(&self, copy: &Volume) -> bool {
+        copy.node.as_str() == self.subject.node_id
+            || copy
+                .last_user
+                .as_ref()
+                .is_none_or(|user| self.includes(&user.service, user.slot))
+    }
+
+    fn includes(&self, service: &str, slot: u64) -> bool {
+        let is_group = |task| Replica::of(self.state, task).options.group.is_some();
+        self.subject.members.iter().any(|member| member == service)
+            && (slot == self.subject.slot || self.members.iter().any(is_group))
+    }
+}
+
+fn is_live(copy: &Volume) -> bool {
+    matches!(copy.state, CopyState::Current | CopyState::Reserved)
+}
+
+/// The data of existing services that was on a removed node, each with its last user.
+pub fn lost(state: &State) -> impl Iterator<Item = (&str, &VolumeUser)> {
+    let gone = state
+        .volumes()
+        .iter()
+        .filter(|copy| copy.state == CopyState::Current && state.node(&copy.node).is_none());
+    gone.filter_map(|copy| Some((copy.name.as_str(), copy.last_user.as_ref()?)))
+        .filter(|(_, user)| state.service_named(&user.service).is_some())
+}
