@@ -1,5 +1,6 @@
 //! The volumes of one data root.
 
+mod outside;
 mod renaming;
 mod staging;
 
@@ -44,6 +45,10 @@ pub struct Volume {
     pub mark: Option<Mark>,
     /// Empty unless it was renamed.
     pub former_name: String,
+    /// Empty until [`Volumes::identify`] assigns it.
+    pub id: String,
+    /// It got its name with its data, or as the target of a move.
+    pub filled: bool,
 }
 
 /// The maps that the client sent when it created the volume. Docker shows such a map as `{}` if it is empty, others as `null`.
@@ -68,6 +73,10 @@ struct Record {
     mark: Option<Mark>,
     #[serde(skip_serializing_if = "String::is_empty")]
     former_name: String,
+    #[serde(skip_serializing_if = "String::is_empty")]
+    id: String,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    filled: bool,
 }
 
 impl From<Volume> for Record {
@@ -81,6 +90,8 @@ impl From<Volume> for Record {
             sent: volume.sent,
             mark: volume.mark,
             former_name: volume.former_name,
+            id: volume.id,
+            filled: volume.filled,
         }
     }
 }
@@ -98,8 +109,14 @@ impl Record {
             options,
             checks_options: true,
             sent,
-            mark: None,
-            former_name: String::new(),
+            ..Record::default()
+        }
+    }
+
+    fn filled(labels: BTreeMap<String, String>, options: BTreeMap<String, String>) -> Self {
+        Record {
+            filled: true,
+            ..Record::new(labels, options, Sent::default())
         }
     }
 }
@@ -138,6 +155,7 @@ impl Volumes {
             copying: Arc::default(),
             quota: None,
         };
+        volumes.finish_publishing()?;
         let failed = |e| Error::storage("list", &volumes.root, e);
         for entry in fs::read_dir(&*volumes.root).map_err(failed)? {
             let name = entry.map_err(failed)?.file_name().to_string_lossy().into_owned();
@@ -208,6 +226,11 @@ impl Volumes {
     /// Removes a volume, durably; its files are deleted in the background. Whether it is in use is for the
     /// caller to know.
     pub fn remove(&self, name: &str) -> Result<()> {
+        self.unlist(name).map(delete_later)
+    }
+
+    /// Takes its name from a volume, and returns its directory.
+    fn unlist(&self, name: &str) -> Result<PathBuf> {
         let mut known = self.known.lock();
         if !known.contains_key(name) {
             return Err(Error::NotFound(name.to_owned()));
@@ -229,8 +252,7 @@ impl Volumes {
         }
         drop(known);
         removed.map_err(|e| Error::storage("remove volume", &path, e))?;
-        delete_later(trash);
-        Ok(())
+        Ok(trash)
     }
 
     /// Whether this volume is a file system that is mounted while it is used.
@@ -340,6 +362,8 @@ impl Volumes {
             sent: record.sent,
             mark: record.mark,
             former_name: record.former_name,
+            id: record.id,
+            filled: record.filled,
             mountpoint: self.root.join(name).join("_data"),
         }
     }

@@ -32,6 +32,10 @@ impl Volumes {
         }
     }
 
+    pub fn table(&self) -> &VolumeTable {
+        &self.table
+    }
+
     /// The volumes that are neither anonymous nor locked by a move, as far as they are known without asking a plugin.
     pub fn named(&self) -> Vec<Volume> {
         let all = self.table.list();
@@ -61,6 +65,7 @@ impl Volumes {
             options: dict(&volume.options, volume.sent.options),
             status: match self.table.mark(&volume.name) {
                 Some(Mark::Incoming(_)) => locked("incoming"),
+                Some(mark) if mark.is_retired() => locked("retired"),
                 Some(Mark::Outgoing(_)) => locked("outgoing"),
                 _ => Dict::nil(),
             },
@@ -218,6 +223,11 @@ impl api::Volumes for Volumes {
 
     async fn remove(&self, name: &str, force: bool) -> Result<()> {
         if self.table.is_locked(name) {
+            if !force && self.table.is_retired(name) {
+                return Err(Error::conflict(format!(
+                    "remove {name}: volume may hold writes that the promoted standby copy lacks; `shoal volume backup` saves it, and --force removes it"
+                )));
+            }
             if !force || self.table.sessions.is_active(name) {
                 return Err(Error::conflict(format!(
                     "remove {name}: volume is locked by a move; --force removes it from a minute after the move's last step"

@@ -8,11 +8,10 @@ use crate::pipe::{self, produce};
 use async_trait::async_trait;
 use shoal_api_backend::{BoxStream, Bytes, Class, VolumeData};
 use shoal_api_types::files::Directory;
-use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport};
+use shoal_api_types::transfer::{Pass, Transfer, TransferAction, TransferReport, VolumeIdentity};
 use shoal_node_core_host::lifecycle::Phase;
-use shoal_node_core_host::project_files::TOP;
 use shoal_node_drivers_archive as archive;
-use shoal_node_drivers_volumes::{Mark, Staged};
+use shoal_node_drivers_volumes::Mark;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write;
@@ -48,21 +47,14 @@ impl VolumeData for VolumeTable {
 
     async fn restore(&self, name: &str, replace: bool, tar: Tar) -> Result<()> {
         let restored = async {
-            let options = self
-                .replaceable(name, replace)?
-                .map(|old| old.options)
-                .unwrap_or_default();
+            self.replaceable(name, replace)?;
             let (table, name) = (self.clone(), name.to_owned());
             let (reader, feed) = pipe::reader(tar, CancellationToken::new());
             let work = pipe::thread(move || {
-                let staged = table.driver().stage(&name, options).map_err(error)?;
+                let staged = table.stage(&name, BTreeMap::new(), replace)?;
                 let labels =
                     archive::restore(open(&staged.path())?.as_fd(), reader).map_err(archive_error)?;
-                let _turn = table.changing.blocking_lock();
-                *table.locks.replacing.lock() = Some(name.clone());
-                let published = table.publish_restored(&name, replace, staged, labels);
-                *table.locks.replacing.lock() = None;
-                published
+                table.publish_synced(vec![(staged, labels)], replace)
             })?;
             tokio::join!(work, feed).0
         };
@@ -86,15 +78,31 @@ impl VolumeData for VolumeTable {
     }
 
     async fn send(&self, transfer: Transfer, pass: Pass) -> Result<Tar> {
-        self.send_pass(transfer, pass).await
+        match pass.base == Pass::MANIFEST {
+            true => self.send_manifest(transfer, pass).await,
+            false => self.send_pass(transfer, pass).await,
+        }
     }
 
     async fn receive(&self, transfer: Transfer, pass: Pass, tar: Tar) -> Result<()> {
-        self.receive_pass(transfer, pass, tar).await
+        match pass.base == Pass::MANIFEST {
+            true => self.receive_manifest(transfer, pass, tar).await,
+            false => self.receive_pass(transfer, pass, tar).await,
+        }
     }
 }
 
 impl VolumeTable {
+    /// Blocks.
+    pub fn identity(&self, name: &str) -> Result<VolumeIdentity> {
+        self.stored(name)?;
+        let volume = self.driver().identify(name, crate::new_id()).map_err(error)?;
+        Ok(VolumeIdentity {
+            id: volume.id,
+            filled: volume.filled,
+        })
+    }
+
     /// Returns a volume whose data is in the data root.
     pub(super) fn stored(&self, name: &str) -> Result<Volume> {
         let volume = self.get(name)?;
@@ -111,7 +119,7 @@ impl VolumeTable {
         Ok(entries.map_err(io("list volume", name))?.next().is_some())
     }
 
-    fn check_complete(&self, name: &str) -> Result<()> {
+    pub(super) fn check_complete(&self, name: &str) -> Result<()> {
         match self.mark(name) {
             Some(Mark::Incoming(_)) => Err(Error::conflict(format!(
                 "volume {name} is being copied from another node"
@@ -134,52 +142,6 @@ impl VolumeTable {
             ))),
             None => Ok(writers.iter().map(|user| user.state.starts).sum()),
         }
-    }
-
-    /// Returns the volume that a restore would replace, or refuses.
-    fn replaceable(&self, name: &str, with_files: bool) -> Result<Option<Volume>> {
-        let volume = match self.stored(name) {
-            Err(error) if error.class == Class::NotFound => return Ok(None),
-            found => found?,
-        };
-        self.check_complete(name)?;
-        self.check_idle(name)?;
-        match !with_files && self.has_files(name)? {
-            true => Err(Error::conflict(
-                "it is not empty: use --force to replace its contents",
-            )),
-            false => Ok(Some(volume)),
-        }
-    }
-
-    fn publish_restored(
-        &self,
-        name: &str,
-        replace: bool,
-        staged: Staged,
-        labels: BTreeMap<String, String>,
-    ) -> Result<()> {
-        let old_labels = self.replaceable(name, replace)?.map(|old| old.labels);
-        self.check_not_pending(name)?;
-        if old_labels
-            .as_ref()
-            .is_some_and(|labels| labels.contains_key(shoal_api_types::labels::PROJECT_FILES))
-            && staged.path().join(TOP).symlink_metadata().is_err()
-        {
-            return Err(Error::invalid(format!(
-                "it holds a project's folder as {TOP:?}, which the archive lacks: pack the folder with \
-                 `tar -C FOLDER --transform 's,^\\.,{TOP},S' -cf FILE .`"
-            )));
-        }
-        let is_new = old_labels.is_none();
-        self.driver()
-            .publish(staged, old_labels.unwrap_or(labels), None)
-            .map_err(error)?;
-        if is_new {
-            self.emit("create", name, LOCAL);
-        }
-        self.locks.changed.send_replace(());
-        Ok(())
     }
 
     pub(super) fn check_not_pending(&self, name: &str) -> Result<()> {

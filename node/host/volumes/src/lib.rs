@@ -19,6 +19,9 @@ mod naming;
 pub mod pipe;
 mod plugin;
 mod prune;
+mod restore;
+mod space;
+mod standby;
 mod survey;
 mod table;
 mod task_options;
@@ -32,6 +35,9 @@ pub use locks::Hold;
 pub use mounted::Lease;
 pub use plugin::Foreign;
 pub use prune::ServiceVolumes;
+pub use shoal_node_drivers_volumes::Staged;
+pub use space::is_full;
+pub use standby::{CopySpec, Round, StandbyPoint, Standbys};
 pub use table::{ANONYMOUS, LOCAL, VolumeRequest, VolumeTable};
 
 /// 64 hex digits: the name of an anonymous volume, or of a user that is no container.

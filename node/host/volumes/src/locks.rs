@@ -22,8 +22,8 @@ const SIGNAL_DELAY: Duration = Duration::from_secs(1);
 pub(super) struct Locks {
     /// Containers from the beginning of their start until their process has ended.
     pub launched: Mutex<BTreeSet<String>>,
-    /// The volume that a restore is replacing.
-    pub replacing: Mutex<Option<String>>,
+    /// The volumes that a restore is replacing.
+    pub replacing: Mutex<Vec<String>>,
     /// A volume has arrived on this node, or has left it.
     pub changed: watch::Sender<()>,
     /// A delayed signal of `changed` is under way.
@@ -73,8 +73,11 @@ impl VolumeTable {
         for name in mounts.volumes() {
             let why = match self.mark(&name) {
                 Some(Mark::Incoming(_)) => "it is being copied from another node",
+                Some(mark) if mark.is_retired() => {
+                    "a promoted standby copy has replaced it; `shoal volume backup` can read it"
+                }
                 Some(Mark::Outgoing(_)) => "its data has moved to another node, or is moving",
-                _ if self.locks.replacing.lock().as_ref() == Some(&name) => "it is being restored",
+                _ if self.locks.replacing.lock().contains(&name) => "it is being restored",
                 _ => continue,
             };
             return Err(Error::conflict(format!("volume {name} is locked: {why}")));

@@ -55,7 +55,7 @@ impl VolumeTable {
         is_older && !self.is_locked(name) && !self.sessions.is_active(name) && self.check_idle(name).is_ok()
     }
 
-    fn rename(&self, old: &str, new: &str, labels: BTreeMap<String, String>) -> Result<()> {
+    pub(super) fn rename(&self, old: &str, new: &str, labels: BTreeMap<String, String>) -> Result<()> {
         self.driver().rename(old, new, labels).map_err(error)?;
         self.emit("destroy", old, LOCAL);
         self.emit("create", new, LOCAL);

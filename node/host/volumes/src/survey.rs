@@ -128,7 +128,8 @@ impl Volumes {
 }
 
 impl VolumeTable {
-    /// With the host path that the volume binds. `None` for the incomplete copy of a move, and if its directory was deleted.
+    /// With the host path that the volume binds. `None` for the incomplete copy of a move, for a retired volume,
+    /// and if its directory was deleted.
     fn describe(&self, volume: Volume) -> Option<(FoundVolume, Option<String>)> {
         let (mark, bound) = (self.mark(&volume.name), self.driver().bound_path(&volume.name));
         let is_stored = self.stored(&volume.name).is_ok();
@@ -140,7 +141,8 @@ impl VolumeTable {
             name: volume.name,
             ..FoundVolume::default()
         };
-        (!is_deleted && !matches!(mark, Some(Mark::Incoming(_)))).then_some((found, bound))
+        let is_hidden = matches!(mark, Some(Mark::Incoming(_))) || self.is_retired(&found.name);
+        (!is_deleted && !is_hidden).then_some((found, bound))
     }
 
     /// A container that binds a directory above a path is not counted: monitors and backup tools bind `/`.

@@ -30,6 +30,7 @@ pub struct VolumeTable {
     pub(super) changing: Arc<Mutex<()>>,
     pub(super) locks: Arc<Locks>,
     pub(super) sessions: Arc<Sessions>,
+    pub(super) standby_turns: Arc<crate::standby::Turns>,
 }
 
 /// The driver of volumes that are directories of ours.
@@ -102,6 +103,7 @@ impl VolumeTable {
             changing: Arc::default(),
             locks: Arc::default(),
             sessions: Arc::default(),
+            standby_turns: Arc::default(),
         }
     }
 

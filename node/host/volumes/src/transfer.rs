@@ -3,6 +3,8 @@
 //!
 //! The move of a container uses the same passes without marks: it writes only to the volume of a copy that has never started.
 
+mod manifest;
+
 use super::data::{Tar, archive_error, open};
 use super::table::{ANONYMOUS, LOCAL, VolumeTable, error};
 use crate::containers::Container;
@@ -128,6 +130,16 @@ impl VolumeTable {
         let own = |mark: fn(String) -> Mark| Some(mark(transfer.move_id.clone()));
         match action {
             TransferAction::Inspect => return self.survey(transfer),
+            TransferAction::SeedStandby(set) => {
+                // The seed only saves traffic, so the move ends without it.
+                if let Err(error) = self.seed_standby(&set, name, own(Mark::Outgoing)) {
+                    if error.class == Class::Unavailable {
+                        return Err(error);
+                    }
+                    tracing::warn!(volume = name, %error, "could not turn a moved volume into its standby copy");
+                }
+                return self.perform(transfer, TransferAction::Delete, session);
+            }
             TransferAction::Release | TransferAction::Delete | TransferAction::Attach(_) => {
                 *session = Session::default()
             }
@@ -162,6 +174,10 @@ impl VolumeTable {
         }
         Ok(TransferReport {
             pass: session.pass.clone(),
+            reads_manifests: true,
+            has_standby: mark == own(Mark::Incoming)
+                && session.pass.is_empty()
+                && self.standby_data(name).is_some(),
             ..TransferReport::default()
         })
     }
@@ -213,12 +229,7 @@ impl VolumeTable {
                 true => archive::restore(top.as_fd(), reader).map(drop),
                 false => archive::update(top.as_fd(), reader),
             };
-            let classify = |error| match error {
-                // The stream ended early.
-                archive::Error::Refused(why) => Error::unavailable(why),
-                error => archive_error(error),
-            };
-            session.end(pass, received.map_err(classify))
+            session.end(pass, received.map_err(interrupted))
         })?;
         tokio::join!(work, feed).0
     }
@@ -341,13 +352,13 @@ impl VolumeTable {
             )));
         }
         self.driver()
-            .publish(staged, original.labels, mark)
+            .publish(vec![(staged, original.labels)], mark)
             .map_err(error)?;
         self.emit("create", name, LOCAL);
         Ok(())
     }
 
-    fn set_mark(&self, name: &str, mark: Option<Mark>) -> Result<()> {
+    pub(super) fn set_mark(&self, name: &str, mark: Option<Mark>) -> Result<()> {
         self.driver().set_mark(name, mark).map_err(error)?;
         self.locks.changed.send_replace(());
         Ok(())
@@ -361,6 +372,14 @@ impl VolumeTable {
         self.driver().remove(name).map_err(error)?;
         self.emit("destroy", name, LOCAL);
         Ok(())
+    }
+}
+
+fn interrupted(error: archive::Error) -> Error {
+    match error {
+        // The stream ended early.
+        archive::Error::Refused(why) => Error::unavailable(why),
+        error => archive_error(error),
     }
 }
 

@@ -157,6 +157,10 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "a volume's files, which are synced together at the end of the archive",
             ),
             (
+                "node/drivers/archive/src/unpack/replay.rs",
+                "a volume's renamed files, which are reached by descriptor",
+            ),
+            (
                 "node/drivers/volumes/src/volumes/staging.rs",
                 "two directories are exchanged",
             ),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use shoal_node_os::file;
 
 use super::staging::save;
-use super::{Record, Volumes};
+use super::{Mark, Record, Volumes};
 use crate::error::{Error, Result};
 use crate::name;
 
@@ -20,9 +20,11 @@ impl Volumes {
             )));
         }
         let volume = known.get(old).ok_or_else(|| Error::NotFound(old.to_owned()))?;
+        // Containers must not follow a retired volume.
+        let is_retired = volume.mark.as_ref().is_some_and(Mark::is_retired);
         let record = Record {
             labels,
-            former_name: old.to_owned(),
+            former_name: if is_retired { String::new() } else { old.to_owned() },
             ..Record::from(volume.clone())
         };
         let (from, to) = (self.root.join(old), self.root.join(new));
