@@ -25,7 +25,7 @@ mod write;
 
 pub use changes::{Change, Kind, changes};
 pub use error::{Error, Result};
-pub use exact::{Mirror, Versions, backup, data_bytes, manifest};
+pub use exact::{Clones, Mirror, Versions, backup, data_bytes, manifest, tracks_mapped_writes};
 pub use layer::{Whole, exact_layer, layer};
 pub use lower::lower;
 pub use make_directory::make_directory;
@@ -33,5 +33,7 @@ pub use pack::{export, pack, pack_for, volume};
 pub use path::{ClientPath, within};
 pub use shift::Shift;
 pub use stat::{Stat, stat};
-pub use unpack::{Content, Options, Verified, advance, directory, replay, restore, unpack, update, verify};
+pub use unpack::{
+    Content, Options, Verified, advance, directory, replay, restore, unpack, update, update_unsynced, verify,
+};
 pub use view::{Base, Mounted, Tree, View, mounted};

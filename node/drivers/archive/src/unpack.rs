@@ -4,7 +4,7 @@ mod exact;
 mod replay;
 mod times;
 
-pub use exact::{advance, restore, update};
+pub use exact::{advance, restore, update, update_unsynced};
 pub use replay::{Verified, replay, verify};
 
 use std::collections::BTreeMap;

@@ -149,10 +149,6 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
                 "a test write, whose duration shows whether the disk hangs",
             ),
             (
-                "node/drivers/archive/src/exact/mirror.rs",
-                "a sync that write-protects mapped pages",
-            ),
-            (
                 "node/drivers/archive/src/unpack/exact.rs",
                 "a volume's files, which are synced together at the end of the archive",
             ),

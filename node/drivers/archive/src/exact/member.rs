@@ -56,6 +56,10 @@ impl<'a> Member<'a> {
         .map(|(seconds, nanos)| i128::from(seconds) * NANOS as i128 + i128::from(nanos))
     }
 
+    pub fn ctime(&self) -> i128 {
+        self.times()[2]
+    }
+
     /// Writes the header, and the `data` of `extents`.
     pub fn write<W: Write>(
         &self,

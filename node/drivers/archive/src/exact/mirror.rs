@@ -2,47 +2,47 @@
 //!
 //! The sender remembers a hash of each block as it was sent, so it knows the copy's content even of files that changed while
 //! they were read. A pass over a volume that nothing writes to therefore makes the copy equal.
-//!
-//! Timestamps alone miss writes through `mmap` and writes within one clock tick. A file is skipped unread only if its ctime is
-//! unchanged and was already old when the file system was synced before the last read. The sync write-protects mapped pages,
-//! so any later write sets the ctime.
 
+mod clones;
 mod manifest;
+mod quiet;
+mod scan;
+mod walk;
 
+pub use clones::Clones;
 pub use manifest::manifest;
+pub use quiet::tracks_mapped_writes;
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::File;
 use std::hash::{BuildHasher, RandomState};
 use std::io::Write;
 use std::os::fd::BorrowedFd;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::SystemTime;
 
-use rustix::fs::{fstat, fstatfs, syncfs};
+use rustix::fs::{FileType, Stat, fstat};
+use shoal_node_os::descriptor;
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
 use super::member::Member;
-use super::{Exact, Note, Versions, checksum, extents};
+use super::{Exact, Note, Versions, checksum, extents, open_file};
 use crate::error::{Error, Result};
-use crate::pack::Packer;
 use crate::write::{Type, Writer};
+use scan::{Block, Scan};
+use walk::{Visitor, walk};
 
 /// A database's page. Blocks are larger in a volume that would have more than `BLOCKS` of them.
 const BLOCK_MIN: u64 = 8 << 10;
 const BLOCKS: u64 = 4 << 20;
-/// Read at a time, so that it is still in the CPU's cache when it is hashed.
-const READ_BYTES: u64 = 256 << 10;
 /// A file's changes are sent in members with about so much data, and at most so many extents and holes.
 const PATCH_BYTES: usize = 4 << 20;
 const PATCH_RANGES: usize = 4096;
 /// For the list of what was sent.
 const MEMORY_MAX: usize = 1 << 30;
-/// Covers the timestamps' granularity, and writes that had set the ctime and were still in progress.
-const QUIET: Duration = Duration::from_secs(30);
-/// ext4, XFS and Btrfs, which set the ctime at the first write to a clean mapped page.
-const TRACK_MAPPED_WRITES: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
-/// What the copy contains.
+/// What the copy contains. Clones share their lists of blocks.
+#[derive(Clone)]
 pub struct Mirror {
     paths: BTreeMap<Vec<u8>, Option<SentFile>>,
     block_bytes: u64,
@@ -51,20 +51,15 @@ pub struct Mirror {
 }
 
 /// A regular file under its first name. Everything else is sent in each pass, so no two entries share an inode in the copy.
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct SentFile {
     inode: (u64, u64),
     /// The ctime, if any later write changes it.
     quiet_ctime: Option<i128>,
+    /// The only attribute that changes without the ctime.
+    atime: i128,
     attributes: u128,
-    blocks: Vec<Block>,
-}
-
-#[derive(PartialEq, Eq)]
-struct Block {
-    offset: u64,
-    end: u64,
-    hash: u128,
+    blocks: Arc<[Block]>,
 }
 
 impl Mirror {
@@ -86,83 +81,120 @@ impl Mirror {
     }
 
     /// Writes the changes for [`crate::update`], and returns the copy as it is once they are applied. `now` is the wall clock,
-    /// or None if no further pass follows.
-    pub fn send(mut self, top: BorrowedFd<'_>, now: Option<SystemTime>, out: impl Write) -> Result<Self> {
-        let old = std::mem::take(&mut self.paths);
-        let inodes = old
+    /// or None if the pass must not wait for writes to the disk: it then finds no further file to be quiet.
+    pub fn send(self, top: BorrowedFd<'_>, now: Option<SystemTime>, out: impl Write) -> Result<Self> {
+        let stat = fstat(top).map_err(Error::on("lstat", b"."))?;
+        self.pass(stat, now, out, |pass| walk(top, pass))
+    }
+
+    /// `list` adds every path of the volume. `stat` fills the headers of removals.
+    fn pass<W: Write>(
+        self,
+        stat: Stat,
+        now: Option<SystemTime>,
+        out: W,
+        list: impl FnOnce(&mut Pass<W>) -> Result<()>,
+    ) -> Result<Self> {
+        let inodes = self
+            .paths
             .iter()
             .filter_map(|(path, file)| Some((file.as_ref()?.inode, path.clone())));
-        let new = RandomState::new().hash_one(self.version);
-        let base = std::mem::replace(&mut self.version, new);
-        let mut exact = Exact::with_notes(Versions { base, new }.to_labels());
-        exact.pass = Some(Pass {
+        let (base, new) = (self.version, RandomState::new().hash_one(self.version));
+        let mut pass = Pass {
+            out: Writer::new(checksum::Writer::new(out)),
+            exact: Exact::with_notes(Versions { base, new }.to_labels()),
             by_inode: inodes.collect(),
-            old,
-            quiet_before: now
-                .and_then(|now| Some(now.duration_since(UNIX_EPOCH + QUIET).ok()?.as_nanos() as i128)),
-            is_protected: None,
-            buffer: vec![0; self.block_bytes.max(READ_BYTES) as usize],
-            memory: 0,
             new: Mirror {
                 paths: BTreeMap::new(),
+                version: new,
                 ..self
             },
-        });
-        let mut packer = Packer::exact(checksum::Writer::new(out), exact);
-        packer.volume(top)?;
-        if let Some(pass) = packer.exact.take().and_then(|exact| exact.pass) {
-            let stat = fstat(top).map_err(Error::on("lstat", b"."))?;
-            for path in pass.old.keys().rev() {
-                let mut gone = Member::new(path, stat);
-                gone.note = Some(Note::Remove);
-                gone.write(&mut packer.out, &[], &[][..])?;
-            }
-            self = pass.new;
+            old: self,
+            now,
+            memory: 0,
+        };
+        list(&mut pass)?;
+        for path in pass.old.paths.keys().rev() {
+            let mut gone = Member::new(path, stat);
+            gone.note = Some(Note::Remove);
+            gone.write(&mut pass.out, &[], &[][..])?;
         }
-        packer.finish()?.finish().map_err(Error::Stream)?;
-        Ok(self)
+        pass.out
+            .finish()
+            .and_then(checksum::Writer::finish)
+            .map_err(Error::Stream)?;
+        Ok(pass.new)
+    }
+
+    fn has_unchanged(&self, file: &Member<'_>) -> bool {
+        let [atime, _, ctime] = file.times();
+        let sent = self.paths.get(file.name).and_then(Option::as_ref);
+        sent.is_some_and(|sent| {
+            (sent.inode, sent.quiet_ctime, sent.atime) == (file.inode(), Some(ctime), atime)
+        })
     }
 }
 
-/// Makes the next write through any mapping of the file system set a ctime. Returns whether that is possible.
-fn protect_mappings(file: &File) -> bool {
-    fstatfs(file).is_ok_and(|found| TRACK_MAPPED_WRITES.contains(&(found.f_type as u32)))
-        && syncfs(file).is_ok()
-}
-
-pub(super) struct Pass {
+struct Pass<W: Write> {
+    out: Writer<checksum::Writer<W>>,
+    exact: Exact,
     /// The paths of the copy that this pass has not changed or confirmed yet.
-    old: BTreeMap<Vec<u8>, Option<SentFile>>,
+    old: Mirror,
     by_inode: HashMap<(u64, u64), Vec<u8>>,
     new: Mirror,
-    quiet_before: Option<i128>,
-    /// None until a file needs it, since the sync waits for the writes of all containers.
-    is_protected: Option<bool>,
-    buffer: Vec<u8>,
+    now: Option<SystemTime>,
     memory: usize,
 }
 
-impl Pass {
-    pub fn has_sent(&self, name: &[u8]) -> bool {
-        self.new.paths.contains_key(name)
+impl<W: Write> Visitor for Pass<W> {
+    fn add_known(&mut self, file: Member<'_>) -> Result<bool> {
+        match self.old.has_unchanged(&file) {
+            true => self.keep(file.name).map(|()| true),
+            false => Ok(false),
+        }
     }
 
-    /// Records a member that is sent whole.
-    pub fn add_other(&mut self, member: &Member<'_>) -> Result<()> {
+    fn add(&mut self, fd: BorrowedFd<'_>, stat: Stat, name: &[u8]) -> Result<()> {
+        // A directory that changes can list a name twice, and such a pass could not be replayed.
+        if descriptor::kind(&stat) != FileType::Directory && self.new.paths.contains_key(name) {
+            return Ok(());
+        }
+        match self.exact.describe(fd, stat, name)? {
+            Some(member) if member.kind == Type::File => {
+                let file = open_file(fd, name)?;
+                let is_old = self.now.is_some_and(|now| quiet::is_old(member.ctime(), now));
+                self.add_file(member, &file, || is_old && quiet::write_back(&file))
+            }
+            Some(member) => self.add_other(&member),
+            None => Ok(()),
+        }
+    }
+}
+
+impl<W: Write> Pass<W> {
+    /// Confirms a file that the copy has.
+    fn keep(&mut self, name: &[u8]) -> Result<()> {
+        let file = self.old.paths.remove(name).ok_or_else(listing_changed)?;
+        self.record(name, file)
+    }
+
+    /// Sends a member that has no data.
+    fn add_other(&mut self, member: &Member<'_>) -> Result<()> {
         self.take_old(member);
-        self.record(member.name, None)
+        self.record(member.name, None)?;
+        member.write(&mut self.out, &[], &[][..])
     }
 
-    pub fn add_file<W: Write>(
+    fn add_file(
         &mut self,
-        out: &mut Writer<W>,
         mut member: Member<'_>,
         file: &File,
+        is_quiet: impl FnOnce() -> bool,
     ) -> Result<()> {
         let mut old = self.take_old(&member);
         // PostgreSQL renames up to gigabytes of WAL segments when it stops.
         if let Some(path) = self.by_inode.remove(&member.inode())
-            && let Some(renamed) = self.old.remove(&path)
+            && let Some(renamed) = self.old.paths.remove(&path)
         {
             (old, member.link) = (renamed, path);
         }
@@ -179,8 +211,9 @@ impl Pass {
         let mut new = SentFile {
             inode: member.inode(),
             quiet_ctime: None,
+            atime,
             attributes: xxh3_128_with_seed(format!("{attributes:?}").as_bytes(), self.new.seed),
-            blocks: Vec::new(),
+            blocks: Arc::default(),
         };
         let mut patch = Patch {
             exists: old.is_some(),
@@ -193,76 +226,63 @@ impl Pass {
         };
         let old = old.unwrap_or_default();
         let is_unchanged = old.inode == new.inode && old.quiet_ctime == Some(ctime);
-        let is_old = self.quiet_before.is_some_and(|before| ctime < before);
-        if is_unchanged || (is_old && *self.is_protected.get_or_insert_with(|| protect_mappings(file))) {
-            new.quiet_ctime = Some(ctime);
-        }
+        new.quiet_ctime = (is_unchanged || is_quiet()).then_some(ctime);
         new.blocks = match is_unchanged {
             true => old.blocks,
-            false => self.compare(out, file, &old.blocks, &mut patch)?,
+            false => self.compare(file, &old.blocks, &mut patch)?.into(),
         };
-        patch.flush(out)?;
+        patch.flush(&mut self.out)?;
         self.record(patch.member.name, Some(new))
     }
 
     /// Reads the file, adds its differences from `old` to the patch, and returns its blocks.
-    fn compare<W: Write>(
-        &mut self,
-        out: &mut Writer<W>,
-        file: &File,
-        old: &[Block],
-        patch: &mut Patch<'_>,
-    ) -> Result<Vec<Block>> {
-        let (size, step) = (patch.member.size(), self.new.block_bytes);
-        let old_after = |offset| old.get(old.partition_point(|block| block.end <= offset));
-        let (mut blocks, mut at) = (Vec::new(), 0);
+    fn compare(&mut self, file: &File, old: &[Block], patch: &mut Patch<'_>) -> Result<Vec<Block>> {
+        let scan = Scan {
+            file,
+            old,
+            block_bytes: self.new.block_bytes,
+            seed: self.new.seed,
+        };
+        let (size, mut blocks, mut at) = (patch.member.size(), Vec::with_capacity(old.len()), 0);
         while at < size {
             let extent = extents::next(file, at, size).map_err(|e| patch.member.unreadable(e.into()))?;
             let (start, length) = extent.unwrap_or((size, 0));
-            if at < start && old_after(at).is_some_and(|block| block.offset < start) {
+            if at < start
+                && scan
+                    .old_after(at)
+                    .first()
+                    .is_some_and(|block| block.offset < start)
+            {
                 patch.add_hole(at, start - at);
             }
-            at = start;
-            while at < start + length {
-                let (from, until) = (
-                    at,
-                    (at - at % step + self.buffer.len() as u64).min(start + length),
-                );
-                let buffer = &mut self.buffer[..(until - from) as usize];
-                extents::read_at(file, buffer, from).map_err(|e| patch.member.unreadable(e))?;
-                while at < until {
-                    let end = (at - at % step + step).min(until);
-                    let data = &buffer[(at - from) as usize..(end - from) as usize];
-                    let block = Block {
-                        offset: at,
-                        end,
-                        hash: xxh3_128_with_seed(data, self.new.seed),
-                    };
-                    if old_after(at) != Some(&block) {
-                        patch.add_data(at, data);
-                    }
-                    blocks.push(block);
-                    at = end;
-                }
-                self.check_memory(size_of_val(&blocks[..]))?;
+            at = start + length;
+            scan.run(start..at, |piece| {
+                let piece = piece.map_err(|e| patch.member.unreadable(e))?;
+                patch.add_data(&piece.changed, &piece.data);
+                blocks.extend(piece.blocks);
                 if patch.is_full() {
-                    patch.flush(out)?;
+                    patch.flush(&mut self.out)?;
                 }
-            }
+                check_memory(self.memory + size_of_val(&blocks[..]))
+            })?;
         }
-        blocks.shrink_to_fit();
         Ok(blocks)
     }
 
     /// Takes the path out of `old`. Anything but a directory also replaces what was below it.
     fn take_old(&mut self, member: &Member<'_>) -> Option<SentFile> {
-        let old = self.old.remove(member.name)?;
+        let old = self.old.paths.remove(member.name)?;
         if old.is_none() && member.kind != Type::Directory {
             // `0` is the byte after `/`.
             let below = [member.name, b"/"].concat()..[member.name, b"0"].concat();
-            let paths: Vec<_> = self.old.range(below).map(|(path, _)| path.clone()).collect();
+            let paths: Vec<_> = self
+                .old
+                .paths
+                .range(below)
+                .map(|(path, _)| path.clone())
+                .collect();
             for path in paths {
-                self.old.remove(&path);
+                self.old.paths.remove(&path);
             }
         }
         old
@@ -273,20 +293,22 @@ impl Pass {
         self.memory += size_of::<(Vec<u8>, SentFile)>() + name.len() + blocks;
         match self.new.paths.insert(name.to_vec(), file) {
             // A directory has replaced what was sent under its name.
-            Some(_) => Err(Error::Stream(std::io::Error::other(
-                "a directory changed while it was listed",
-            ))),
-            _ => self.check_memory(0),
+            Some(_) => Err(listing_changed()),
+            None => check_memory(self.memory),
         }
     }
+}
 
-    fn check_memory(&self, more: usize) -> Result<()> {
-        match self.memory + more > MEMORY_MAX {
-            true => Err(Error::Refused(
-                "the list of the volume's files and blocks would exceed 1 GiB".into(),
-            )),
-            false => Ok(()),
-        }
+fn listing_changed() -> Error {
+    Error::Stream(std::io::Error::other("a directory changed while it was listed"))
+}
+
+fn check_memory(bytes: usize) -> Result<()> {
+    match bytes > MEMORY_MAX {
+        true => Err(Error::Refused(
+            "the list of the volume's files and blocks would exceed 1 GiB".into(),
+        )),
+        false => Ok(()),
     }
 }
 
@@ -302,13 +324,15 @@ struct Patch<'a> {
 }
 
 impl Patch<'_> {
-    fn add_data(&mut self, offset: u64, data: &[u8]) {
-        match self.extents.last_mut() {
-            Some((start, length)) if *start + *length == offset => *length += data.len() as u64,
-            _ => self.extents.push((offset, data.len() as u64)),
+    fn add_data(&mut self, blocks: &[(u64, u64)], data: &[u8]) {
+        for &(offset, bytes) in blocks {
+            match self.extents.last_mut() {
+                Some((start, length)) if *start + *length == offset => *length += bytes,
+                _ => self.extents.push((offset, bytes)),
+            }
+            self.is_due = true;
         }
         self.data.extend_from_slice(data);
-        self.is_due = true;
     }
 
     fn add_hole(&mut self, offset: u64, length: u64) {

@@ -12,10 +12,11 @@ mod mirror;
 mod versions;
 
 pub use extents::data_bytes;
-pub use mirror::{Mirror, manifest};
+pub use mirror::{Clones, Mirror, manifest, tracks_mapped_writes};
 pub use versions::Versions;
 
 use std::collections::{BTreeMap, HashMap};
+use std::fs::File;
 use std::io::Write;
 use std::os::fd::BorrowedFd;
 
@@ -67,7 +68,6 @@ pub(crate) struct Exact {
     /// The first names of files that have several, by device and inode.
     links: HashMap<(u64, u64), Vec<u8>>,
     link_bytes: usize,
-    pass: Option<mirror::Pass>,
 }
 
 impl Exact {
@@ -94,6 +94,20 @@ impl Exact {
         stat: Stat,
         name: &[u8],
     ) -> Result<()> {
+        match self.describe(fd, stat, name)? {
+            Some(member) if member.kind == Type::File => {
+                let file = open_file(fd, name)?;
+                let extents =
+                    extents::bounded(&file, member.size()).map_err(|e| member.unreadable(e.into()))?;
+                member.write(out, &extents, extents::Reader::new(&file, &extents))
+            }
+            Some(member) => member.write(out, &[], &[][..]),
+            None => Ok(()),
+        }
+    }
+
+    /// None for a file that the archive cannot hold.
+    fn describe<'a>(&mut self, fd: BorrowedFd<'_>, stat: Stat, name: &'a [u8]) -> Result<Option<Member<'a>>> {
         let mut member = Member::new(name, stat);
         member.note = self.first_note.take();
         member.kind = match descriptor::kind(&stat) {
@@ -107,12 +121,8 @@ impl Exact {
                 member.note = Some(Note::Socket);
                 Type::Fifo
             }
-            _ => return Ok(()),
+            _ => return Ok(None),
         };
-        // A directory that changes can list a name twice, and such a pass could not be replayed.
-        if member.kind != Type::Directory && self.pass.as_ref().is_some_and(|pass| pass.has_sent(name)) {
-            return Ok(());
-        }
         let failed = |errno| Error::on("read", name)(errno);
         if let Some(first) = self.first_name(&member)? {
             (member.kind, member.link, member.note) = (Type::HardLink, first, None);
@@ -122,21 +132,7 @@ impl Exact {
         if member.kind == Type::Symlink {
             member.link = descriptor::link_target(fd).map_err(failed)?;
         }
-        if member.kind != Type::File {
-            if let Some(pass) = &mut self.pass {
-                pass.add_other(&member)?;
-            }
-            return member.write(out, &[], &[][..]);
-        }
-        let file = descriptor::regular_file(fd).map_err(failed)?;
-        keep_atime(&file);
-        match &mut self.pass {
-            Some(pass) => pass.add_file(out, member, &file),
-            None => {
-                let extents = extents::bounded(&file, member.size()).map_err(failed)?;
-                member.write(out, &extents, extents::Reader::new(&file, &extents))
-            }
-        }
+        Ok(Some(member))
     }
 
     /// The name under which the same inode is in the archive already.
@@ -154,6 +150,11 @@ impl Exact {
         self.links.insert(member.inode(), member.name.to_vec());
         Ok(None)
     }
+}
+
+fn open_file(fd: BorrowedFd<'_>, name: &[u8]) -> Result<File> {
+    let file = descriptor::regular_file(fd).inspect(|file| keep_atime(file));
+    file.map_err(|errno| Error::on("read", name)(errno))
 }
 
 /// Keeps reads through this descriptor from changing the access time, where that is permitted.

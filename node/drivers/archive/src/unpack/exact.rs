@@ -41,6 +41,11 @@ pub fn update(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<()> {
     receive(top, source, None).map(drop)
 }
 
+/// As [`update`], for a copy that need not outlast a crash.
+pub fn update_unsynced(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<()> {
+    extract_all(top, source, None).map(drop)
+}
+
 /// As [`update`], for a caller that checks the chain of passes.
 pub fn advance(top: BorrowedFd<'_>, source: impl Read + Send) -> Result<Versions> {
     Versions::from_labels(&receive(top, source, None)?)
@@ -51,6 +56,22 @@ pub(super) fn receive(
     source: impl Read + Send,
     pins: Option<Pins>,
 ) -> Result<BTreeMap<String, String>> {
+    let (unpacker, volume_labels) = extract_all(top, source, pins)?;
+    // Our archives name every directory.
+    let synced = match volume_labels.is_none() || unpacker.written.len() > FSYNCS_MAX {
+        true => syncfs(&unpacker.top),
+        false => unpacker.written.values().try_for_each(fsync),
+    };
+    synced.map_err(Error::on("sync", b"."))?;
+    Ok(volume_labels.unwrap_or_default())
+}
+
+/// The archive of another program has no labels.
+fn extract_all(
+    top: BorrowedFd<'_>,
+    source: impl Read + Send,
+    pins: Option<Pins>,
+) -> Result<(Unpacker, Option<BTreeMap<String, String>>)> {
     let options = Options {
         exact: true,
         ..Options::default()
@@ -75,13 +96,7 @@ pub(super) fn receive(
         ));
     }
     unpacker.set_directory_times();
-    // Our archives name every directory.
-    let synced = match is_foreign || unpacker.written.len() > FSYNCS_MAX {
-        true => syncfs(&unpacker.top),
-        false => unpacker.written.values().try_for_each(fsync),
-    };
-    synced.map_err(Error::on("sync", b"."))?;
-    Ok(volume_labels.unwrap_or_default())
+    Ok((unpacker, volume_labels))
 }
 
 impl Unpacker {

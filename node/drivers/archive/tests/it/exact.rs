@@ -3,7 +3,7 @@
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rustix::fs::{CWD, FallocateFlags, FileType, Mode, SeekFrom, fallocate, mknodat, seek};
-use shoal_node_drivers_archive::{Mirror, backup, restore, update};
+use shoal_node_drivers_archive::{Clones, Mirror, backup, restore, update};
 use std::collections::BTreeMap;
 use std::fs::{self, File, FileTimes};
 use std::io::{self, Read};
@@ -17,7 +17,8 @@ use tempfile::TempDir;
 const ACL: &[u8] = b"\x02\0\0\0\x01\0\x06\0\xff\xff\xff\xff\x02\0\x04\0\x07\0\0\0\x04\0\x04\0\xff\xff\xff\xff\x10\0\x04\0\xff\xff\xff\xff\x20\0\0\0\xff\xff\xff\xff";
 
 pub fn directory() -> TempDir {
-    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+    let parent = std::env::var("SHOAL_TEST_REFLINK_DIR");
+    tempfile::tempdir_in(parent.as_deref().unwrap_or(env!("CARGO_TARGET_TMPDIR"))).unwrap()
 }
 
 pub fn top(directory: &TempDir) -> File {
@@ -265,4 +266,74 @@ fn a_mutated_pass_is_refused_without_a_panic() {
         let is_intact = bytes == stream || bytes.ends_with(&[0; 512]);
         assert!(update(top(&to).as_fd(), &bytes[..]).is_err() || is_intact);
     });
+}
+
+/// A clock by which every file is quiet. It first waits for the next tick, so that a later write has another ctime.
+fn much_later() -> SystemTime {
+    std::thread::sleep(Duration::from_millis(20));
+    SystemTime::now() + Duration::from_secs(3600)
+}
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_mirror_notices_every_change_of_a_quiet_file() {
+    let (from, to) = (directory(), directory());
+    let (mut mirror, mut random) = (Mirror::new(0), StdRng::seed_from_u64(0));
+    // Several threads read it, and it begins and ends within a block.
+    let large = File::create(from.path().join("large")).unwrap();
+    large.write_all_at(&vec![1; 5 << 20], 5000).unwrap();
+    for round in 0..40 {
+        churn(from.path(), &mut random, 8);
+        large
+            .write_all_at(&vec![round; 300_000], random.random_range(5000..5 << 20))
+            .unwrap();
+        mirror = pass(mirror, &from, &to, Some(much_later())).0;
+        assert_eq!(describe(to.path()), describe(from.path()), "round {round}");
+    }
+}
+
+#[test]
+#[ignore = "needs SHOAL_TEST_REFLINK_DIR on XFS or Btrfs"]
+fn clones_keep_the_instant_of_their_capture() {
+    let (from, to) = (directory(), directory());
+    let (mut mirror, mut random) = (Mirror::new(0), StdRng::seed_from_u64(0));
+    let segment = |round: u8| from.path().join(format!("segment-{round}"));
+    fs::write(segment(0), vec![1; 1 << 20]).unwrap();
+    let file = File::options().read(true).write(true).open(segment(0)).unwrap();
+    // SAFETY: nothing else changes or truncates the file.
+    let mut mapped = unsafe { memmap2::MmapMut::map_mut(&file) }.unwrap();
+    for round in 0..200 {
+        let (scratch, source) = (directory(), top(&from));
+        let mut both = [("changes", Some(&mirror)), ("tree", None)]
+            .map(|(name, known)| (Clones::new(top(&scratch).as_fd(), name.into()).unwrap(), known));
+        fs::rename(segment(round), segment(round + 1)).unwrap();
+        mapped[0] = round;
+        let now = much_later();
+        for (clones, known) in &mut both {
+            clones.prepare(source.as_fd(), *known, now).unwrap();
+        }
+        mapped[1] = round;
+        churn(from.path(), &mut random, 4);
+        for (clones, known) in &mut both {
+            clones.capture(source.as_fd(), *known).unwrap();
+        }
+        let expected = describe(from.path());
+        mapped[2] = round;
+        churn(from.path(), &mut random, 4);
+
+        let ([(changes, _), (tree, _)], mut stream) = (both, Vec::new());
+        mirror = changes.send(mirror, &mut stream).unwrap();
+        assert!(
+            round == 0 || stream.len() < 1 << 19,
+            "the renamed file was sent again"
+        );
+        update(top(&to).as_fd(), &stream[..]).unwrap();
+        assert_eq!(describe(to.path()), expected, "round {round}");
+        tree.arrange("volume", tempfile::tempfile().unwrap()).unwrap();
+        assert_eq!(
+            describe(&scratch.path().join("volume")),
+            expected,
+            "round {round}"
+        );
+    }
 }
