@@ -210,6 +210,17 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-drivers-volumes",
         ],
     ),
+    (
+        "node-points",
+        &[
+            "api-types",
+            "api-backend",
+            "node-drivers-archive",
+            "node-drivers-volumes",
+            "node-engine",
+            "node-volumes",
+        ],
+    ),
     ("node-seeding", &["node-os", "node-core-host"]),
     (
         "node-networks",

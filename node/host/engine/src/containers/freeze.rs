@@ -51,11 +51,11 @@ impl Frozen {
 }
 
 impl Containers {
-    /// Fails if a writer of these volumes cannot be frozen.
-    pub async fn check_freeze(&self, volumes: &[String]) -> Result<()> {
+    /// Counts the writers of these volumes, and fails if one cannot be frozen.
+    pub async fn check_freeze(&self, volumes: &[String]) -> Result<usize> {
         self.prepare_writers(&Scope::new(self.actors.volumes(), volumes))
             .await
-            .map(drop)
+            .map(|writers| writers.len())
     }
 
     /// Freezes every container that can write to one of these volumes, for at most `bound`. An absolute path

@@ -1,0 +1,174 @@
+//! The steps of a point up to the thaw. Everything blocks.
+
+use crate::error::{Error, Result};
+use crate::outbox::Outbox;
+use crate::pacing::{Key, Overruns, rehearses_again};
+use crate::point::{Method, Point, Request};
+use crate::scratch::Scratch;
+use crate::source::Source;
+use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
+use shoal_api_backend::Class;
+use shoal_node_engine::{Containers, FreezeBroken};
+use shoal_node_volumes::VolumeTable;
+use std::sync::Arc;
+use std::time::{Duration, Instant, SystemTime};
+use tokio::runtime::Handle;
+
+/// After a writer has started or ended during the freeze.
+const RETRIES: usize = 3;
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+pub struct Host {
+    pub containers: Containers,
+    pub table: VolumeTable,
+    pub overruns: Mutex<Overruns>,
+}
+
+impl Host {
+    fn has_writers(&self, volumes: &[String]) -> Result<bool> {
+        match Handle::current().block_on(self.containers.check_freeze(volumes)) {
+            Err(error) if is_transient(error.class) => Ok(true),
+            writers => Ok(writers? > 0),
+        }
+    }
+}
+
+/// A writer is starting or stopping.
+fn is_transient(class: Class) -> bool {
+    matches!(class, Class::Unavailable | Class::Conflict)
+}
+
+pub struct Capture {
+    pub sources: Vec<Source>,
+    pub scratch: Arc<Scratch>,
+    host: Arc<Host>,
+    key: Key,
+}
+
+impl Capture {
+    /// Makes the checks that need no data.
+    pub fn open(host: Arc<Host>, mut request: Request) -> Result<Self> {
+        request.volumes.sort();
+        request.volumes.dedup();
+        let scratch = Arc::new(Scratch::new(&host.table)?);
+        let mut sources = Vec::new();
+        for name in &request.volumes {
+            let mut source = Source::open(&host.table, name)?;
+            if let (Some(identity), Some(previous)) = (&source.identity, request.previous.get(name))
+                && !identity.continues(previous)
+            {
+                return Err(Error::Recreated(name.clone()));
+            }
+            source.choose_method(&scratch, sources.len())?;
+            sources.push(source);
+        }
+        host.has_writers(&request.volumes)?;
+        Ok(Self {
+            sources,
+            scratch,
+            host,
+            key: (request.volumes, request.max_freeze),
+        })
+    }
+
+    pub fn run(&mut self, outbox: &mut Outbox) -> Result<Point> {
+        let mut retries = 0..RETRIES;
+        loop {
+            let result = self
+                .rehearse(outbox)
+                .and_then(|rehearsal| self.freeze(outbox, rehearsal));
+            for source in &self.sources {
+                source.check_not_replaced(&self.host.table)?;
+            }
+            match result {
+                Err(Error::Disturbed(_)) if retries.next().is_some() => std::thread::sleep(RETRY_DELAY),
+                result => return result,
+            }
+        }
+    }
+
+    /// Returns the duration of the last rehearsal.
+    fn rehearse(&mut self, outbox: &mut Outbox) -> Result<Duration> {
+        let mut times = Vec::new();
+        while rehearses_again(&times, self.key.1) {
+            let start = Instant::now();
+            for source in &mut self.sources {
+                source.rehearse(outbox)?;
+                outbox.check_wanted()?;
+            }
+            times.push(start.elapsed());
+        }
+        Ok(times.pop().unwrap_or_default())
+    }
+
+    fn freeze(&mut self, outbox: &mut Outbox, rehearsal: Duration) -> Result<Point> {
+        let ((volumes, bound), start) = (&self.key, Instant::now());
+        let expected = self.host.overruns.lock().expected(&self.key, rehearsal, start);
+        if let Some(needed) = expected
+            && self.host.has_writers(volumes)?
+        {
+            return Err(self.too_slow(needed));
+        }
+        let (at, boot_time) = (SystemTime::now(), clock_gettime(ClockId::Boottime));
+        let frozen = Handle::current().block_on(self.host.containers.freeze(volumes, *bound));
+        // Not `start`: the engine first waits for containers that are starting.
+        let since = frozen
+            .as_ref()
+            .ok()
+            .and_then(|frozen| frozen.deadline().checked_sub(*bound))
+            .unwrap_or(start);
+        let thawed = match frozen {
+            // The shims thaw at the bound. The capture continues then, to measure the time that it needs.
+            Ok(frozen) => {
+                self.sources
+                    .iter_mut()
+                    .try_for_each(|source| source.capture(outbox))?;
+                frozen.thaw()
+            }
+            Err(error) if !is_transient(error.class) => return Err(error.into()),
+            Err(error) => Err(FreezeBroken::Disturbed(error.message)),
+        };
+        let frozen = thawed.map_err(|broken| match broken {
+            FreezeBroken::Disturbed(why) => Error::Disturbed(why),
+            FreezeBroken::Expired => {
+                let needed = since.elapsed();
+                self.host
+                    .overruns
+                    .lock()
+                    .record(self.key.clone(), rehearsal, needed, Instant::now());
+                self.too_slow(needed)
+            }
+        })?;
+        self.host.overruns.lock().forget(&self.key);
+        let method = self.method();
+        tracing::debug!(?volumes, %method, frozen_ms = frozen.as_millis(), ?rehearsal, "captured a point");
+        let identities = self
+            .sources
+            .iter()
+            .filter_map(|source| Some((source.name.clone(), source.identity.clone()?)));
+        Ok(Point {
+            at,
+            boot_time: Duration::try_from(boot_time).unwrap_or_default(),
+            frozen,
+            method,
+            identities: identities.collect(),
+        })
+    }
+
+    fn method(&self) -> Method {
+        match self.sources.iter().all(|source| source.clones.is_some()) {
+            true => Method::Reflink,
+            false => Method::Compare,
+        }
+    }
+
+    fn too_slow(&self, needed: Duration) -> Error {
+        Error::TooSlow {
+            volumes: self.key.0.join(", "),
+            needed,
+            bound: self.key.1,
+            method: self.method(),
+        }
+    }
+}

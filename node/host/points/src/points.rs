@@ -1,0 +1,173 @@
+//! The two forms of a point: changes to a copy, and a directory tree.
+
+use crate::capture::{Capture, Host};
+use crate::error::{Error, Result};
+use crate::outbox::{Outbox, Pass};
+use crate::point::{Point, Request, directory_name};
+use crate::scratch::Scratch;
+use futures_util::StreamExt;
+use shoal_node_drivers_archive::{self as archive, Mirror};
+use shoal_node_engine::Engine;
+use shoal_node_volumes::pipe;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::fd::AsFd;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio_util::sync::CancellationToken;
+
+/// In the scratch directory.
+const TREE: &str = "tree";
+
+/// A cheap handle. Dropping one of its futures cancels the point.
+#[derive(Clone)]
+pub struct Points(Arc<Host>);
+
+/// A point as files, which are deleted when it is dropped.
+pub struct Tree {
+    pub point: Point,
+    path: PathBuf,
+    scratch: Arc<Scratch>,
+}
+
+impl Tree {
+    /// Contains each volume under its [`directory_name`].
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Resolves when the tree must be dropped, because running containers need its space.
+    pub async fn disk_full(&self) -> Error {
+        self.scratch.disk_full().await
+    }
+}
+
+impl Points {
+    pub fn new(engine: &Engine) -> Self {
+        Self(Arc::new(Host {
+            containers: engine.containers.clone(),
+            table: engine.volumes.table().clone(),
+            overruns: Default::default(),
+        }))
+    }
+
+    /// Sends the passes that bring the copies described by `mirrors` to a new point, and returns their mirrors. A volume
+    /// without a mirror has an empty copy. The copies are consistent only after all passes, and only if this succeeds.
+    pub async fn changes(
+        &self,
+        request: Request,
+        mirrors: &BTreeMap<String, Mirror>,
+        out: Sender<Pass>,
+    ) -> Result<(Point, BTreeMap<String, Mirror>)> {
+        let mut capture = self.open(request).await?;
+        for source in &mut capture.sources {
+            source.mirror = mirrors.get(&source.name).cloned();
+        }
+        supervise(capture, out, |mut capture, outbox| {
+            let point = capture.run(outbox)?;
+            let mirrors = capture.sources.into_iter().map(|source| source.finish(outbox));
+            Ok((point, mirrors.collect::<Result<_>>()?))
+        })
+        .await
+    }
+
+    /// Without reflinks, this needs space for a copy of the volumes.
+    pub async fn tree(&self, request: Request) -> Result<Tree> {
+        let capture = self.open(request).await?;
+        let (scratch, (out, passes)) = (capture.scratch.clone(), channel(1));
+        let captured = supervise(capture, out, |mut capture, outbox| {
+            let copied = capture.sources.iter().filter(|source| source.clones.is_none());
+            capture
+                .scratch
+                .check_space(copied.map(|source| source.bytes()).sum())?;
+            capture.scratch.create_directory(TREE)?;
+            for source in &capture.sources {
+                capture.scratch.create_directory(&place(&source.name))?;
+            }
+            let point = capture.run(outbox)?;
+            for source in capture.sources {
+                if let Some(clones) = source.clones {
+                    let arranged = clones.arrange(&place(&source.name), capture.scratch.file()?);
+                    arranged.map_err(|e| Error::archive(&source.name, e))?;
+                }
+            }
+            Ok(point)
+        });
+        // If either fails, so does the other. Only a failure of the copy itself is reported by `apply`.
+        let (point, applied) = tokio::join!(captured, apply(&scratch, passes));
+        let is_complete = applied?;
+        let point = point?;
+        if !is_complete {
+            return Err(Error::Disturbed("its local copy is incomplete".into()));
+        }
+        Ok(Tree {
+            point,
+            path: scratch.path().join(TREE),
+            scratch,
+        })
+    }
+
+    async fn open(&self, request: Request) -> Result<Capture> {
+        let host = self.0.clone();
+        thread(move || Capture::open(host, request)).await
+    }
+}
+
+fn place(volume: &str) -> String {
+    format!("{TREE}/{}", directory_name(volume))
+}
+
+/// Runs `work` and sends its passes, unless the disk fills up or the future is dropped.
+async fn supervise<T: Send + 'static>(
+    capture: Capture,
+    out: Sender<Pass>,
+    work: impl FnOnce(Capture, &mut Outbox) -> Result<T> + Send + 'static,
+) -> Result<T> {
+    let (scratch, cancel) = (capture.scratch.clone(), CancellationToken::new());
+    let mut outbox = Outbox::new(scratch.clone(), out, cancel.clone());
+    let _cancel = cancel.drop_guard();
+    let done = thread(move || {
+        let value = work(capture, &mut outbox)?;
+        outbox.finish().map(|()| value)
+    });
+    tokio::select! {
+        result = done => result,
+        error = scratch.disk_full() => Err(error),
+    }
+}
+
+/// Applies passes to the local copies. Returns false if one was cut off.
+async fn apply(scratch: &Arc<Scratch>, mut passes: Receiver<Pass>) -> Result<bool> {
+    while let Some(Pass { volume, tar }) = passes.recv().await {
+        let disk = scratch.clone();
+        let tar = tar.map(move |chunk| disk.check_space(0).map_err(Into::into).and(chunk));
+        let (reader, feed) = pipe::reader(Box::pin(tar), CancellationToken::new());
+        let scratch = scratch.clone();
+        let applied = thread(move || {
+            let copy = File::open(scratch.path().join(place(&volume)));
+            let copy = copy.map_err(|e| Error::io(format!("could not open the copy of {volume}"), e))?;
+            match archive::update_unsynced(copy.as_fd(), reader) {
+                Ok(()) => Ok(true),
+                Err(archive::Error::Stream(_) | archive::Error::Refused(_)) => {
+                    scratch.check_space(0).map(|()| false)
+                }
+                Err(error) => Err(Error::archive(&volume, error)),
+            }
+        });
+        if !tokio::join!(applied, feed).0? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
+
+async fn thread<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {
+    let runtime = Handle::current();
+    pipe::thread(move || {
+        let _runtime = runtime.enter();
+        Ok(work())
+    })?
+    .await?
+}

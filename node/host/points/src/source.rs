@@ -1,0 +1,130 @@
+//! One volume or host directory of a point.
+
+use crate::error::{Error, Result};
+use crate::outbox::{Outbox, Spooling};
+use crate::scratch::Scratch;
+use rustix::fs::{Mode, OFlags, fstat};
+use shoal_api_backend::{self as backend, Class};
+use shoal_api_types::transfer::VolumeIdentity;
+use shoal_node_drivers_archive::{Clones, Mirror, data_bytes};
+use shoal_node_volumes::VolumeTable;
+use std::fs::File;
+use std::os::fd::AsFd;
+use std::path::Path;
+use std::time::SystemTime;
+
+pub struct Source {
+    pub name: String,
+    /// None for a host directory.
+    pub identity: Option<VolumeIdentity>,
+    /// The receiver's copy after the passes so far. None if it is empty.
+    pub mirror: Option<Mirror>,
+    /// None without reflinks.
+    pub clones: Option<Clones>,
+    top: File,
+}
+
+impl Source {
+    pub fn open(table: &VolumeTable, name: &str) -> Result<Self> {
+        let (path, identity) = match name.starts_with('/') {
+            true => (name.into(), None),
+            false => (table.path(name), Some(identity(table, name)?)),
+        };
+        let top = rustix::fs::open(&path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
+        let top = top.map_err(|e| Error::io(format!("could not open directory {}", path.display()), e))?;
+        Ok(Self {
+            name: name.to_owned(),
+            identity,
+            mirror: None,
+            clones: None,
+            top: top.into(),
+        })
+    }
+
+    /// A host directory is never cloned, because other file systems may be mounted in it.
+    pub fn choose_method(&mut self, scratch: &Scratch, number: usize) -> Result<()> {
+        if self.identity.is_none() {
+            let real = |path: &Path| {
+                path.canonicalize()
+                    .map_err(|e| Error::io(format!("could not resolve {}", path.display()), e))
+            };
+            if real(&scratch.path())?.starts_with(real(self.name.as_ref())?) {
+                let why = format!("cannot capture {}: it contains the data root", self.name);
+                return Err(backend::Error::invalid(why).into());
+            }
+        } else if scratch.can_clone_from(&self.top)? {
+            let clones = Clones::new(scratch.top.as_fd(), format!("clones-{number}"));
+            self.clones = Some(clones.map_err(|e| Error::archive(&self.name, e))?);
+        }
+        Ok(())
+    }
+
+    pub fn bytes(&self) -> u64 {
+        data_bytes(self.top.as_fd())
+    }
+
+    /// Does in advance what it can of `capture`.
+    pub fn rehearse(&mut self, outbox: &mut Outbox) -> Result<()> {
+        let now = SystemTime::now();
+        match (&mut self.clones, &self.mirror) {
+            (Some(clones), mirror) => clones
+                .prepare(self.top.as_fd(), mirror.as_ref(), now)
+                .map_err(|e| Error::archive(&self.name, e)),
+            (None, Some(_)) => self.pass(outbox, Spooling::WhileSpaceLasts, Some(now)),
+            (None, None) => self.pass(outbox, Spooling::Never, Some(now)),
+        }
+    }
+
+    /// Runs during the freeze.
+    pub fn capture(&mut self, outbox: &mut Outbox) -> Result<()> {
+        match &mut self.clones {
+            Some(clones) => clones
+                .capture(self.top.as_fd(), self.mirror.as_ref())
+                .map_err(|e| Error::archive(&self.name, e)),
+            None => self.pass(outbox, Spooling::Always, None),
+        }
+    }
+
+    /// Fails if the volume was removed or restored since it was opened, which looks like deleted files.
+    pub fn check_not_replaced(&self, table: &VolumeTable) -> Result<()> {
+        let now = Self::open(table, &self.name)?;
+        let inode = |file| fstat(file).map(|stat| (stat.st_dev, stat.st_ino));
+        match now.identity == self.identity && inode(&now.top) == inode(&self.top) {
+            true => Ok(()),
+            false => Err(Error::Disturbed(format!("{} was replaced meanwhile", self.name))),
+        }
+    }
+
+    /// Adds the pass over the clones, if there are any.
+    pub fn finish(mut self, outbox: &mut Outbox) -> Result<(String, Mirror)> {
+        let mut mirror = self.take_mirror();
+        if let Some(clones) = self.clones {
+            mirror = outbox.add(&self.name, Spooling::Never, |out| clones.send(mirror, out))?;
+        }
+        Ok((self.name, mirror))
+    }
+
+    fn pass(&mut self, outbox: &mut Outbox, spooling: Spooling, now: Option<SystemTime>) -> Result<()> {
+        let mirror = self.take_mirror();
+        self.mirror = Some(outbox.add(&self.name, spooling, |out| {
+            mirror.send(self.top.as_fd(), now, out)
+        })?);
+        Ok(())
+    }
+
+    fn take_mirror(&mut self) -> Mirror {
+        self.mirror.take().unwrap_or_else(|| Mirror::new(self.bytes()))
+    }
+}
+
+fn identity(table: &VolumeTable, name: &str) -> Result<VolumeIdentity> {
+    if table.is_locked(name) {
+        return Err(Error::Disturbed(format!(
+            "volume {name} is locked, because its data is moving or has moved"
+        )));
+    }
+    table.identity(name).map_err(|error| match error.class {
+        Class::NotFound => Error::Missing(name.to_owned()),
+        _ => error.into(),
+    })
+}
