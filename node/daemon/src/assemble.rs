@@ -106,6 +106,7 @@ async fn serve_with(
 ) -> Result<()> {
     let config = &loaded.config;
     attachments.serve(&engine);
+    let points = shoal_node_points::Points::new(&engine);
     let audit = audit_log(config)?;
     let oldest = config.min_api_version().map_err(anyhow::Error::msg)?;
     engine.system.serve_from(&format!("1.{oldest}"));
