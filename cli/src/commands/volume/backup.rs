@@ -26,7 +26,8 @@ Examples:
 const RESTORE_HELP: &str = "\
 Reads a backup or any other tar archive, plain or compressed with gzip, zstd, bzip2 or xz. The volume is created
 or replaced only once the whole archive is on disk, so a damaged archive or an interruption changes nothing.
-The restored copy becomes the one that services use.
+The restored copy becomes the one that services use, unless a task is running with another copy. That is a warning,
+or with --use an error.
 
 Examples:
   shoal volume restore -i data.tar data
@@ -66,6 +67,10 @@ pub fn restore() -> Leaf {
             name(c, "[NODE/]VOLUME")
                 .arg(one("input", "string", "Archive file (default: standard input)").short('i'))
                 .arg(switch("force", "Replace the contents of a volume that is not empty").short('f'))
+                .arg(switch(
+                    "use",
+                    "Fail if services keep using another copy of the volume",
+                ))
                 .after_help(RESTORE_HELP)
         },
         run: |s, m| Box::pin(run_restore(s, m)),
@@ -84,15 +89,13 @@ async fn run_backup(s: &Session, m: &ArgMatches) -> Result<u8> {
     );
     // The archive holds files that only their owners may read.
     rustix::process::umask(rustix::fs::Mode::from_raw_mode(0o077));
-    let backup = async {
-        match download(s, &path, text(m, "output")).await {
-            Err(error) => Err(explained(s, &path, volume, error).await),
-            done => done,
-        }
+    let backup = async || match download(s, &path, text(m, "output")).await {
+        Err(error) => Err(explained(s, &path, volume, error).await),
+        done => done,
     };
     match on(m, "stop") {
         true => writers::stopped(s, &node, volume, backup).await,
-        false => backup.await,
+        false => backup().await,
     }
 }
 
@@ -124,6 +127,9 @@ async fn run_restore(s: &Session, m: &ArgMatches) -> Result<u8> {
     let name = required(m, "name")?;
     let (node, volume) = split(name)?;
     let copies = Copies::of(s, volume).await?;
+    if on(m, "use") && !copies.are_known {
+        bail!("nothing was restored: --use needs the cluster's records of volume {volume}");
+    }
     if node.is_empty() {
         copies.check_local_restore()?;
     }
@@ -133,8 +139,13 @@ async fn run_restore(s: &Session, m: &ArgMatches) -> Result<u8> {
         &[("node", node), ("force", flag(m, "force"))],
     );
     s.client.plain(Method::POST, &path, archive).await?;
-    copies.adopt_restored(s, node).await;
+    let adopted = copies.adopt_restored(s, node).await;
     println!("{name}");
+    match adopted {
+        Err(error) if on(m, "use") => return Err(error),
+        Err(error) => eprintln!("warning: {error}"),
+        Ok(()) => {}
+    }
     Ok(0)
 }
 

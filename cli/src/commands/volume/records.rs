@@ -4,7 +4,7 @@ use crate::format::{Column, Listing, ago};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use clap::{Arg, ArgMatches};
 use serde_json::{Value as Json, json};
 use shoal_api_client::{Error, query};
@@ -137,6 +137,8 @@ pub struct Copies<'a> {
     name: &'a str,
     connected: String,
     records: Vec<VolumeRecord>,
+    /// False if the cluster could not be asked.
+    pub are_known: bool,
 }
 
 impl<'a> Copies<'a> {
@@ -147,6 +149,7 @@ impl<'a> Copies<'a> {
         } else {
             list(s, name).await
         };
+        let are_known = listed.is_ok();
         let records = listed.unwrap_or_else(|error| {
             // A cluster without a leader must not prevent a backup or a restore.
             if !matches!(error.status(), Some(403 | 404 | 501)) {
@@ -158,6 +161,7 @@ impl<'a> Copies<'a> {
             name,
             connected,
             records,
+            are_known,
         })
     }
 
@@ -224,24 +228,19 @@ impl<'a> Copies<'a> {
     }
 
     /// Makes the copy on `node` the current one. Replicas that have a copy each keep theirs.
-    pub async fn adopt_restored(&self, s: &Session, node: &str) {
+    pub async fn adopt_restored(&self, s: &Session, node: &str) -> Result<()> {
         let (name, node) = (self.name, if node.is_empty() { &self.connected } else { node });
         let is_target = |record: &&VolumeRecord| record.node == node || record.node_id.starts_with(node);
         let before = self.records.iter().find(is_target);
         if self.records.is_empty() || before.is_some_and(|record| record.state == CopyState::Current) {
-            return;
+            return Ok(());
         }
         let path = query(&format!("{RECORDS}/use"), &[("name", name), ("node", node)]);
-        let used = s
-            .client
-            .post(&path)
-            .await
-            .context("the volume is restored, but services keep using another copy");
-        if let Err(error) = used {
-            eprintln!(
-                "warning: {}; to change that, run `shoal volume use {node}/{name}` afterwards",
-                crate::exit::error_message(&error)
-            );
-        }
+        s.client.post(&path).await.map_err(|error| {
+            anyhow::anyhow!(
+                "the restored data is NOT in use: services keep using another copy of volume {name}: {error}\n\
+                 To switch to it, run `shoal service stop` for these services, `shoal volume use {node}/{name}`, and `shoal service start`"
+            )
+        })
     }
 }

@@ -20,7 +20,7 @@ pub async fn stopped(
     s: &Session,
     node: &str,
     volume: &str,
-    work: impl Future<Output = Result<u8>>,
+    work: impl AsyncFn() -> Result<u8>,
 ) -> Result<u8> {
     let writers = writers(s, node, volume).await?;
     let mut begun = 0;
@@ -38,7 +38,21 @@ pub async fn stopped(
         for (service, _) in &writers {
             await_stopped(s, service).await?;
         }
-        work.await
+        // The managers may drop a task before its node has stopped the container.
+        let since = Instant::now();
+        loop {
+            let result = work().await;
+            let is_stopping = |(service, _): &(Service, u64)| {
+                since.elapsed() < stop_timeout(service)
+                    && result
+                        .as_ref()
+                        .is_err_and(|error| is_refused_for(error, volume, service))
+            };
+            if !writers.iter().any(is_stopping) {
+                return result;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     };
     let mut result = tokio::select! {
         biased;
@@ -151,12 +165,26 @@ async fn scale(s: &Session, id: &str, from: u64, to: u64) -> Result<()> {
     .await
 }
 
-async fn await_stopped(s: &Session, service: &Service) -> Result<()> {
+/// Whether a task of the service kept the backup from starting. One that broke off has written output, and cannot be repeated.
+fn is_refused_for(error: &anyhow::Error, volume: &str, service: &Service) -> bool {
+    let refusal = format!(
+        "volume {volume} is in use by the running container {}.",
+        service.spec.name
+    );
+    let message = error.to_string();
+    message.contains(&refusal) && !message.contains(" is incomplete: ")
+}
+
+fn stop_timeout(service: &Service) -> Duration {
     let container = service.spec.task_template.container_spec.as_ref();
     let grace = container
         .and_then(|container| container.stop_grace_period)
         .unwrap_or(0);
-    let deadline = Instant::now() + STOP_TIMEOUT + Duration::from_nanos(grace.unsigned_abs());
+    STOP_TIMEOUT + Duration::from_nanos(grace.unsigned_abs())
+}
+
+async fn await_stopped(s: &Session, service: &Service) -> Result<()> {
+    let deadline = Instant::now() + stop_timeout(service);
     let is_live = |task: &Task| {
         matches!(
             task.status.state.as_str(),

@@ -85,6 +85,11 @@ fn the_copy_last_used_is_found(c: &Cluster) {
         0,
         &["services keep using another copy"],
     );
+    p.shoal(
+        "volume restore --use --force -i d.tar host2/shop_data",
+        1,
+        &["NOT in use", "shoal volume use host2/shop_data"],
+    );
 
     p.expect("rm shop", 0, &[]);
     let elsewhere = ["services.db.volumes", "is on host3", "nothing was changed"];
@@ -102,7 +107,7 @@ fn the_copy_last_used_is_found(c: &Cluster) {
         1,
         &["host3/shop_data"],
     );
-    p.shoal("volume restore --force -i d.tar host2/shop_data", 0, &[]);
+    p.shoal("volume restore --use --force -i d.tar host2/shop_data", 0, &[]);
     let copies = ["host2=current", "host3=outdated"];
     p.shoal("volume where --format {{.Node}}={{.State}} shop_data", 0, &copies);
     p.expect(DEPLOY, 0, &["volume shop_data: on host2"]);
