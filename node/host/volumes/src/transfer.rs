@@ -175,9 +175,7 @@ impl VolumeTable {
         Ok(TransferReport {
             pass: session.pass.clone(),
             reads_manifests: true,
-            has_standby: mark == own(Mark::Incoming)
-                && session.pass.is_empty()
-                && self.standby_data(name).is_some(),
+            has_standby: mark == own(Mark::Incoming) && self.standby_data(name).is_some(),
             ..TransferReport::default()
         })
     }

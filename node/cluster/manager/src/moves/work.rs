@@ -144,6 +144,7 @@ impl Work<'_> {
     async fn copy(&self) -> Result<()> {
         let _turn = self.turns.acquire().await;
         self.figures.lock().copied_bytes = 0;
+        self.start_from_standbys().await?;
         let mut passes = LivePasses::default();
         while passes.repeats_after(self.pass(false).await?) {}
         Ok(())
@@ -163,19 +164,43 @@ impl Work<'_> {
                 // Everything must be copied again, and the replica should run meanwhile.
                 return Err(Error::unavailable("the copy was interrupted"));
             }
-            let figures = self.figures.clone();
-            figures.lock().error.clear();
-            let tar = source.send(&pass).await?;
-            let tar = tar.inspect_ok(move |piece| figures.lock().copied_bytes += piece.len() as u64);
-            if let Err(error) = target.receive(&pass, Box::pin(tar)).await {
-                // A disk error that broke the stream is the better reason.
-                let cause = common_pass(source, target).await.err();
-                return Err(cause
-                    .filter(|_| error.class == Class::Unavailable)
-                    .unwrap_or(error));
-            }
+            self.relay(source, target, &pass).await?;
         }
         Ok(self.figures.lock().copied_bytes - before)
+    }
+
+    async fn relay(&self, from: NodeVolume<'_>, to: NodeVolume<'_>, pass: &Pass) -> Result<()> {
+        let figures = self.figures.clone();
+        figures.lock().error.clear();
+        let tar = from.send(pass).await?;
+        let tar = tar.inspect_ok(move |piece| figures.lock().copied_bytes += piece.len() as u64);
+        if let Err(error) = to.receive(pass, Box::pin(tar)).await {
+            // A disk error that broke the stream is the better reason.
+            let cause = common_pass(from, to).await.err();
+            return Err(cause
+                .filter(|_| error.class == Class::Unavailable)
+                .unwrap_or(error));
+        }
+        Ok(())
+    }
+
+    /// Tells the source what the target has in standby copies, so that the first pass sends only the difference.
+    async fn start_from_standbys(&self) -> Result<()> {
+        for volume in &self.moving.volumes {
+            let (source, target) = (self.source(&volume.source), self.target(&volume.target));
+            if target.step(Action::Status).await?.has_standby
+                && source.step(Action::Status).await?.reads_manifests
+                && common_pass(source, target).await?.is_empty()
+            {
+                let manifest = Pass {
+                    id: Ids.next_id(),
+                    base: Pass::MANIFEST.into(),
+                    last: false,
+                };
+                self.relay(target, source, &manifest).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn on_source(&self, action: Action) -> Result<()> {

@@ -2,6 +2,8 @@
 
 mod cleanup;
 mod naming;
+mod restore;
+mod standby;
 mod survey;
 
 use parking_lot::Mutex;
@@ -86,6 +88,28 @@ impl Node {
             running,
             table,
         }
+    }
+
+    fn restarted(self) -> Node {
+        Node::open(self.dir)
+    }
+
+    fn read(&self, volume: &str) -> String {
+        std::fs::read_to_string(self.table.path(volume).join("file")).unwrap()
+    }
+
+    /// Creates or replaces the volumes together, each with one file. Blocks.
+    fn restore(&self, names: &[&str], text: &str) {
+        let stage = |name: &&str| (self.stage(name, text), BTreeMap::new());
+        self.table
+            .publish_all(names.iter().map(stage).collect(), true)
+            .unwrap();
+    }
+
+    fn stage(&self, name: &str, text: &str) -> shoal_node_volumes::Staged {
+        let staged = self.table.stage(name, BTreeMap::new(), true).unwrap();
+        std::fs::write(staged.path().join("file"), text).unwrap();
+        staged
     }
 
     async fn create(&self, name: &str, labels: &[(&str, &str)], options: &[(&str, &str)]) {
