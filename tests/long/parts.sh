@@ -38,6 +38,12 @@ part_failures() {
   SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failures::
 }
 
+# Kills and partitions the owner, the standby and the leader of a service with automatic failover (SHOAL_ROUNDS=50, SHOAL_SEED).
+part_failover() {
+  use_fresh_seed
+  SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failover::
+}
+
 # Breaks a node's network, and cuts the node off for a minute.
 part_networks() { SHOAL_PARTITION=60 cargo_test tests/cluster faults_of; }
 

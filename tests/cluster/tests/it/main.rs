@@ -16,6 +16,7 @@ mod daily_tasks;
 mod doctor;
 mod encrypted;
 mod failed_join;
+mod failover;
 mod failures;
 mod faults;
 mod foreground;

@@ -76,7 +76,7 @@ fn execs_and_health_checks_outlast_a_freeze() {
     let lab = Lab::new();
     let mut config = sh(WRITER);
     config.healthcheck = Some(HealthConfig {
-        test: list(&["CMD", "sleep", "0.5"]),
+        test: list(&["CMD", "sleep", "0.5"]).into(),
         interval: 1_000_000,
         timeout: 4_000_000_000,
         ..HealthConfig::default()
