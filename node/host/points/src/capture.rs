@@ -126,19 +126,19 @@ impl Capture {
                     .try_for_each(|source| source.capture(outbox))?;
                 frozen.thaw()
             }
-            Err(error) if !is_transient(error.class) => return Err(error.into()),
-            Err(error) => Err(FreezeBroken::Disturbed(error.message)),
+            Err(error) if is_transient(error.class) => return Err(Error::Disturbed(error.message)),
+            // A process in uninterruptible I/O cannot be frozen, and the others were frozen meanwhile.
+            Err(error) if start.elapsed() >= *bound => {
+                self.record_overrun(rehearsal, start);
+                let attempt =
+                    format!("the freeze took too long, the limit is {bound:?} (shoal.volumes.max-freeze)");
+                return Err(error.context(attempt).into());
+            }
+            Err(error) => return Err(error.into()),
         };
         let frozen = thawed.map_err(|broken| match broken {
             FreezeBroken::Disturbed(why) => Error::Disturbed(why),
-            FreezeBroken::Expired => {
-                let needed = since.elapsed();
-                self.host
-                    .overruns
-                    .lock()
-                    .record(self.key.clone(), rehearsal, needed, Instant::now());
-                self.too_slow(needed)
-            }
+            FreezeBroken::Expired => self.too_slow(self.record_overrun(rehearsal, since)),
         })?;
         self.host.overruns.lock().forget(&self.key);
         let method = self.method();
@@ -154,6 +154,13 @@ impl Capture {
             method,
             identities: identities.collect(),
         })
+    }
+
+    /// Returns the time that was needed.
+    fn record_overrun(&self, rehearsal: Duration, since: Instant) -> Duration {
+        let (mut overruns, now) = (self.host.overruns.lock(), Instant::now());
+        overruns.record(self.key.clone(), rehearsal, now - since, now);
+        now - since
     }
 
     fn method(&self) -> Method {
