@@ -78,6 +78,24 @@ part_postgres() {
   cargo_test tests/cluster --ignored replica_move::postgres
 }
 
+# Recovers PostgreSQL, MariaDB and SQLite from points taken under writes (SHOAL_ROUNDS=20), on ext4 and on XFS. Checks clones of
+# random trees on XFS and Btrfs.
+part_points() {
+  packages xfsprogs btrfs-progs
+  SHOAL_TEST_DATABASES=$(postgres_image databases)
+  export SHOAL_TEST_DATABASES
+  cargo_test node/drivers/archive --ignored clones_keep
+  cargo_test tests/cluster --ignored --test-threads=1 points::databases
+}
+
+# Measures the freezes of a standby's points on ext4 and XFS, with busy files (SHOAL_BUSY_MB=1024,10240) and with small ones
+# (SHOAL_SMALL_FILES=100000). Needs twice the largest size on disk.
+part_freezes() {
+  packages xfsprogs
+  use_release_build
+  cargo_test tests/cluster --ignored points::times
+}
+
 # Injects random faults into a busy cluster (SHOAL_CHAOS=60).
 part_chaos() { SHOAL_CHAOS=${SHOAL_CHAOS:-60} cargo_test tests/cluster random_faults; }
 

@@ -48,6 +48,7 @@ mod networks;
 mod orchestration;
 mod own_tasks;
 mod plugins;
+mod points;
 mod port_options;
 mod problems;
 mod recovery;

@@ -17,8 +17,7 @@ use tempfile::TempDir;
 const ACL: &[u8] = b"\x02\0\0\0\x01\0\x06\0\xff\xff\xff\xff\x02\0\x04\0\x07\0\0\0\x04\0\x04\0\xff\xff\xff\xff\x10\0\x04\0\xff\xff\xff\xff\x20\0\0\0\xff\xff\xff\xff";
 
 pub fn directory() -> TempDir {
-    let parent = std::env::var("SHOAL_TEST_REFLINK_DIR");
-    tempfile::tempdir_in(parent.as_deref().unwrap_or(env!("CARGO_TARGET_TMPDIR"))).unwrap()
+    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
 }
 
 pub fn top(directory: &TempDir) -> File {
@@ -293,11 +292,35 @@ fn a_mirror_notices_every_change_of_a_quiet_file() {
 }
 
 #[test]
-#[ignore = "needs SHOAL_TEST_REFLINK_DIR on XFS or Btrfs"]
+#[ignore = "needs XFS and Btrfs: tests/run long points"]
 fn clones_keep_the_instant_of_their_capture() {
+    for file_system in ["xfs", "btrfs"] {
+        let disk = directory();
+        // The mount ends with the thread's namespace.
+        let run = || {
+            nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNS).unwrap();
+            let script = "mount --make-rprivate / && truncate -s 512M image && mkfs.$0 -q image && mount -o loop image .";
+            let mut mount = std::process::Command::new("sh");
+            assert!(
+                mount
+                    .args(["-c", script, file_system])
+                    .current_dir(&disk)
+                    .status()
+                    .unwrap()
+                    .success()
+            );
+            check_clones(|| tempfile::tempdir_in(&disk).unwrap());
+        };
+        std::thread::scope(|scope| scope.spawn(run).join()).unwrap();
+    }
+}
+
+fn check_clones(directory: impl Fn() -> TempDir) {
     let (from, to) = (directory(), directory());
     let (mut mirror, mut random) = (Mirror::new(0), StdRng::seed_from_u64(0));
     let segment = |round: u8| from.path().join(format!("segment-{round}"));
+    // Only Btrfs has this flag.
+    let _ = rustix::fs::ioctl_setflags(File::create(segment(0)).unwrap(), rustix::fs::IFlags::NOCOW);
     fs::write(segment(0), vec![1; 1 << 20]).unwrap();
     let file = File::options().read(true).write(true).open(segment(0)).unwrap();
     // SAFETY: nothing else changes or truncates the file.
