@@ -21,7 +21,7 @@ const TOPICS: [(&str, &str); 6] = [
         "Images",
         "image push tag rmi history save load import search login logout trust",
     ),
-    ("Networks and storage", "network ports volume plugin"),
+    ("Networks and storage", "network ports volume backup plugin"),
     (
         "System",
         "system info version doctor events audit inspect completion help",

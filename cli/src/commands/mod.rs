@@ -1,10 +1,12 @@
 //! Every command, as one table. A command is one file; its noun is its folder.
 
+mod backup;
 mod build;
 mod cluster_list;
 mod container;
 mod doctor;
 mod image;
+mod key_file;
 mod kubernetes;
 mod login;
 mod network;
@@ -40,6 +42,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(login::leaves());
         all.extend(network::leaves());
         all.extend(volume::leaves());
+        all.extend(backup::leaves());
         all.extend(plugin::leaves());
         all.extend(system::leaves());
         all.push(doctor::leaf());
@@ -66,6 +69,8 @@ pub fn noun(name: &str) -> &'static str {
         "image" => "Manage images",
         "network" => "Manage networks",
         "volume" => "Manage volumes",
+        "backup" => "Back up volumes and the cluster on a schedule, and restore them",
+        "target" => "Manage the buckets and directories that hold backups",
         "plugin" => "Manage plugins",
         "kubernetes" => "Run a local Kubernetes cluster",
         "checkpoint" => "Manage checkpoints",

@@ -1,6 +1,6 @@
 //! Options that several commands have.
 
-use crate::parse::{many, one};
+use crate::parse::{many, one, switch};
 use clap::Arg;
 
 pub fn availability() -> Arg {
@@ -40,4 +40,8 @@ pub fn checkpoint_dir() -> Arg {
         "string",
         "Directory on the daemon's host that holds the checkpoints",
     )
+}
+
+pub fn yes() -> Arg {
+    switch("yes", "Do not ask for confirmation").short('y')
 }

@@ -1,5 +1,7 @@
 //! `shoal status`.
 
+use crate::commands::backup;
+use crate::commands::service::standby;
 use crate::format::{Listing, ago, align_to, render};
 use crate::leaf::{Leaf, Session};
 use crate::parse::{filtered, one, text};
@@ -8,7 +10,12 @@ use anyhow::{Result, bail};
 use clap::ArgMatches;
 use serde_json::{Value as Json, json};
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemList, Severity};
+use shoal_api_types::swarm::StandbyStatus;
 use shoal_node_core_compose::STACK_LABEL;
+use std::time::Duration;
+
+/// The ages are an addition to the problems, and must not delay them for long.
+const AGES_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub fn leaf() -> Leaf {
     Leaf {
@@ -43,7 +50,8 @@ async fn status(s: &Session, m: &ArgMatches) -> Result<u8> {
             bail!("could not check stack {stack}: it has no service or container");
         }
     }
-    match text(m, "format").filter(|format| *format != "table") {
+    let template = text(m, "format").filter(|format| *format != "table");
+    match template {
         Some(template) => {
             for problem in &problems {
                 let mut fields = json!(problem);
@@ -59,12 +67,40 @@ async fn status(s: &Session, m: &ArgMatches) -> Result<u8> {
         None if unchecked.is_empty() => println!("{}", paint(Colour::Green, "No problems.")),
         None => println!("No problems in what could be checked."),
     }
+    let lacks_leader = unchecked.iter().any(|gap| gap.source == CLUSTER_SOURCE);
+    if template.is_none() && !lacks_leader {
+        let _ = tokio::time::timeout(AGES_TIMEOUT, print_ages(s, text(m, "stack"))).await;
+    }
     for gap in &unchecked {
         eprintln!("WARNING: {}", gap.reason);
     }
-    Ok(u8::from(
-        !problems.is_empty() || unchecked.iter().any(|gap| gap.source == CLUSTER_SOURCE),
-    ))
+    Ok(u8::from(!problems.is_empty() || lacks_leader))
+}
+
+/// Errors are ignored: a single host has no standby copies, and an older daemon has neither list.
+async fn print_ages(s: &Session, stack: Option<&str>) {
+    let (backups, standbys) = tokio::join!(
+        backup::api::sources(s),
+        s.client.get::<Vec<StandbyStatus>>(standby::STANDBYS)
+    );
+    let is_shown = |own: &str| stack.is_none_or(|stack| stack == own);
+    let mut rows = Vec::new();
+    for status in backups.iter().flatten() {
+        let source = &status.source;
+        if source.active && is_shown(&source.subject.stack) {
+            let (last, state) = (backup::ls::last_good(status), backup::ls::state(status));
+            rows.push([&source.name, "backup", &source.target, &last, state].join("\t"));
+        }
+    }
+    for status in standbys.iter().flatten().filter(|status| is_shown(&status.stack)) {
+        let (last, state) = (standby::last_good(status), standby::state(status));
+        rows.push([&status.replica, "standby", &status.standby, &last, &state].join("\t"));
+    }
+    if !rows.is_empty() {
+        rows.sort();
+        rows.insert(0, "DATA\tCOPY\tWHERE\tLAST GOOD\tSTATE".into());
+        print!("\n{}", align_to(0, &rows));
+    }
 }
 
 async fn exists(s: &Session, stack: &str) -> Result<bool> {

@@ -1,10 +1,11 @@
 //! `plugin install` and `plugin upgrade`.
 
-use super::privileges::{confirm, granted_privileges};
+use super::privileges::granted_privileges;
 use crate::commands::image::args::auth;
 use crate::commands::progress;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
+use crate::terminal::confirm;
 use anyhow::{Result, bail};
 use clap::{Arg, ArgMatches, Command};
 use http::Method;

@@ -3,13 +3,13 @@
 use crate::commands::image::args::auth;
 use crate::leaf::Session;
 use crate::parse::*;
+use crate::terminal::confirm;
 use anyhow::{Result, bail};
 use clap::ArgMatches;
 use http::Method;
 use shoal_api_client::{Body, query};
 use shoal_api_types::Slice;
 use shoal_api_types::plugin::PluginPrivilege;
-use std::io::Write;
 
 /// Fetches the privileges that a plugin needs, and has the user confirm them unless `--grant-all-permissions` is set.
 pub async fn granted_privileges(s: &Session, m: &ArgMatches, remote: &str) -> Result<Vec<PluginPrivilege>> {
@@ -33,12 +33,4 @@ pub fn grant(m: &ArgMatches, remote: &str, required: &[PluginPrivilege]) -> Resu
         }
     }
     Ok(())
-}
-
-pub fn confirm(question: &str) -> Result<bool> {
-    print!("{question} [y/N] ");
-    std::io::stdout().flush()?;
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    Ok(answer.trim().eq_ignore_ascii_case("y"))
 }

@@ -1,5 +1,7 @@
 //! `service explain`: what a service's replicas wait for, and which nodes could take one.
 
+use super::standby;
+use crate::commands::backup::ls as backup;
 use crate::format::{ago, align_to, binary_size, created_at, render, unix_now};
 use crate::leaf::{Leaf, Session};
 use crate::parse::{name, required, switch};
@@ -21,7 +23,7 @@ const HELP: &str = "\
 One table lists the replicas that are not running, and what each is waiting for.
 Another shows whether one more task would fit on each node and, if not, why.
 FREE means not reserved by any task (--reserve-cpu, --reserve-memory); it does not mean idle.
-The service's dependencies, next scheduled run and rebalance status are also shown, if any.
+The service's dependencies, next scheduled run, rebalance status, last backup and standby copy are also shown, if any.
 
 Examples:
   shoal service explain web
@@ -114,6 +116,7 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
             super::moving::describe(status)
         );
     }
+    out += &copy_lines(found);
     out.extend(found.schedule.as_ref().map(schedule_lines));
     if let Some(run) = found.runs.last().filter(|_| found.held.is_empty()) {
         out += &format!(
@@ -159,6 +162,39 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
         if more > 0 {
             out += &format!("and {more} more (--no-trunc shows all)\n");
         }
+    }
+    out
+}
+
+/// The backups and standby copies.
+fn copy_lines(found: &ServiceExplanation) -> String {
+    let mut out = String::new();
+    for status in &found.backups {
+        let (name, target) = (&status.source.name, &status.source.target);
+        let (state, last, next) = (
+            backup::state(status),
+            backup::last_good(status),
+            backup::next(status),
+        );
+        out += &format!("backup of {name} to {target}: {state}, last good: {last}, next: {next}\n");
+        out.extend(backup::notes(status).iter().map(|note| format!("  {note}\n")));
+    }
+    for status in &found.standbys {
+        let node = if status.standby.is_empty() {
+            "no node"
+        } else {
+            &status.standby
+        };
+        let (state, last, failover) = (
+            standby::state(status),
+            standby::last_good(status),
+            standby::failover(status),
+        );
+        out += &format!(
+            "standby of {} on {node}: {state}, last good: {last}, failover: {failover}\n",
+            status.replica
+        );
+        out.extend(standby::notes(status).iter().map(|note| format!("  {note}\n")));
     }
     out
 }

@@ -9,10 +9,12 @@ mod logs;
 pub mod ls;
 pub mod moving;
 mod options;
+mod promote;
 mod rebalance;
 mod references;
 mod run_options;
 mod runs;
+pub mod standby;
 pub mod stopping;
 mod summary;
 pub mod tasks;
@@ -33,6 +35,8 @@ pub fn leaves() -> Vec<Leaf> {
     all.extend([
         rebalance::leaf(),
         moving::leaf(),
+        promote::leaf(),
+        standby::leaf(),
         ls::leaf(),
         explain::leaf(),
         Leaf {

@@ -3,23 +3,18 @@
 use super::address::{addresses, advise};
 use super::{join_token, lock};
 use crate::commands::image::archive::{file_or_stdout, source};
-use crate::commands::shared_args;
+use crate::commands::{key_file, shared_args};
 use crate::json::JsonExt;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
 use anyhow::{Context, Result, anyhow, bail};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use clap::ArgMatches;
 use http::{HeaderMap, HeaderValue, Method};
-use rustix::rand::{GetRandomFlags, getrandom};
 use serde_json::Value as Json;
 use shoal_api_client::{Body, query};
 use shoal_node_os::file;
 use std::io::IsTerminal;
 use std::path::Path;
-
-const KEY_FILE_BYTES_MAX: u64 = 1024;
 
 pub fn backup() -> Leaf {
     Leaf {
@@ -76,7 +71,7 @@ async fn save(s: &Session, m: &ArgMatches) -> Result<u8> {
     }
     let new_key = match Path::new(key_file).try_exists()? {
         true => None,
-        false => Some(generate_key().context("could not generate a key")?),
+        false => Some(key_file::generate()?),
     };
     let header = match &new_key {
         Some(key) => header_of(key.as_bytes())?,
@@ -86,8 +81,7 @@ async fn save(s: &Session, m: &ArgMatches) -> Result<u8> {
     let (_, bytes) = s.client.stream(Method::POST, &path, Body::Empty, header).await?;
     // The key is written once the daemon has agreed, and before the backup that needs it.
     if let Some(key) = &new_key {
-        let created = file::create(&std::path::absolute(key_file)?, key.as_bytes(), 0o600);
-        created.with_context(|| format!("could not create {key_file}"))?;
+        key_file::create(key_file, key)?;
     }
     let resolved = |name| std::fs::canonicalize(name).ok();
     let saved = match output.and_then(resolved) {
@@ -119,7 +113,15 @@ async fn load(s: &Session, m: &ArgMatches) -> Result<u8> {
         .json_with(Method::POST, &path, body, key)
         .await
         .map_err(advise)?;
-    let id = restored["NodeID"].text();
+    print_restored(s, restored["NodeID"].text()).await?;
+    for warning in restored["Warnings"].items() {
+        eprintln!("WARNING: {}", warning.text());
+    }
+    Ok(0)
+}
+
+/// Says how to join and unlock the restored swarm, whose first manager is `id`.
+pub async fn print_restored(s: &Session, id: &str) -> Result<()> {
     println!("Swarm restored: current node ({id}) is now a manager.\n");
     let swarm: Json = s.client.get("/swarm").await?;
     for role in ["worker", "manager"] {
@@ -128,29 +130,17 @@ async fn load(s: &Session, m: &ArgMatches) -> Result<u8> {
     if swarm["Spec"]["EncryptionConfig"]["AutoLockManagers"] == true {
         lock::how_to_unlock(s).await?;
     }
-    for warning in restored["Warnings"].items() {
-        eprintln!("WARNING: {}", warning.text());
-    }
-    Ok(0)
-}
-
-fn generate_key() -> std::io::Result<String> {
-    let mut key = [0; 32];
-    // The kernel fills up to 256 bytes in one call.
-    getrandom(&mut key, GetRandomFlags::empty())?;
-    Ok(STANDARD.encode(key) + "\n")
+    Ok(())
 }
 
 /// A header, because URLs end up in logs.
 fn key_header(name: &str) -> Result<HeaderMap> {
-    let key = file::read(Path::new(name), KEY_FILE_BYTES_MAX)
-        .with_context(|| format!("could not read the key {name}"))?;
-    let key = key.with_context(|| format!("could not read the key {name}: no such file"))?;
-    header_of(&key).with_context(|| format!("{name} does not contain a backup key"))
+    header_of(key_file::read("key", name)?.as_bytes())
+        .with_context(|| format!("{name} does not contain a backup key"))
 }
 
 fn header_of(key: &[u8]) -> Result<HeaderMap> {
-    let key = HeaderValue::from_bytes(key.trim_ascii())?;
+    let key = HeaderValue::from_bytes(key)?;
     let mut headers = HeaderMap::new();
     headers.insert("x-shoal-backup-key", key);
     Ok(headers)

@@ -1,7 +1,7 @@
 //! `shoal swarm …`.
 
-mod address;
-mod backup;
+pub mod address;
+pub mod backup;
 mod ca;
 mod join_token;
 mod lock;

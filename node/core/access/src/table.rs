@@ -192,7 +192,7 @@ pub static RULES: &[Rule] = &[
         .doc("", "[moves a replica with its volumes](../deploy/moving-data.md). Takes `Slot`, `Node` and `Force`; `explain` reports it under `Moves`"),
     delete("/shoal/services/{id}/move", "service", "cancel-move", Admin).served(Leader)
         .doc("slot", "cancels a replica's move"),
-    get("/shoal/standbys", "service", "list-standbys", Viewer).reply(List).served(Leader).shows(&shapes::STANDBY)
+    get("/shoal/standbys", "standby", "list", Viewer).reply(List).served(Leader).shows(&shapes::STANDBY)
         .doc("", "lists the standby copies; `explain` has a service's under `Standbys`"),
     post("/shoal/services/{id}/promote", "service", "promote", Admin).served(Leader)
         .doc("", "switches a replica to its standby copy. Takes `Slot` and `DryRun`, and the `Epoch` and `Lossless` of a preview"),
@@ -304,7 +304,7 @@ pub static RULES: &[Rule] = &[
         .doc("", "sends a test message"),
     delete("/shoal/webhooks/{name}", "webhook", "remove", Admin).served(LeaderOrHost)
         .doc("", "removes a webhook"),
-    get("/shoal/backups", "backup", "list", Admin).served(LeaderOrHost)
+    get("/shoal/backups", "backup", "list", Viewer).reply(List).served(LeaderOrHost).shows(&shapes::BACKUP)
         .doc("", "lists what is backed up, with the last good backup and any failure"),
     get("/shoal/backups/targets", "backup-target", "list", Admin).served(LeaderOrHost)
         .doc("", "lists the backup targets, without their keys and credentials"),

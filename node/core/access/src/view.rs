@@ -97,7 +97,11 @@ impl View<'_> {
             Some(subject) => subject.passes(Check::Visible, self.0, item),
             // Every user sees the nodes, and so their problems and a lost quorum.
             None if matches!(item["Kind"].as_str(), Some("cluster" | "node")) => true,
-            None => covers(self.0, item["Stack"].as_str().filter(|stack| !stack.is_empty())),
+            None => {
+                // A backup's status names the stack in its subject.
+                let owner = item.pointer("/Source/Subject").unwrap_or(item);
+                covers(self.0, owner["Stack"].as_str().filter(|stack| !stack.is_empty()))
+            }
         }
     }
 

@@ -5,6 +5,7 @@ use crate::task::{by_age, is_desired, is_over, occupies};
 use crate::validate::{Invalid, invalid};
 use crate::volumes::is_ruled_out;
 use shoal_api_types::durations;
+use shoal_api_types::labels::{self, FAILOVER, LEASE_DEFAULT};
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::{
     Availability, HoldReason, NodeId, NodeState, ServiceSpec, StopReason, Task, TaskState,
@@ -15,10 +16,6 @@ use std::time::Duration;
 
 pub const LABEL: &str = shoal_api_types::labels::NODE_LOSS;
 const LEASE_LABEL: &str = shoal_api_types::labels::NODE_LOSS_LEASE;
-const LEASE_DEFAULT: Duration = Duration::from_secs(30);
-/// A shorter lease would expire in an ordinary election.
-const LEASE_MIN: Duration = Duration::from_secs(5);
-const LEASE_MAX: Duration = Duration::from_secs(60 * 60);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Policy {
@@ -55,15 +52,7 @@ impl Policy {
 }
 
 fn parse_lease(spec: &ServiceSpec) -> Result<Duration, Invalid> {
-    let Some(value) = spec.labels.get(LEASE_LABEL) else {
-        return Ok(LEASE_DEFAULT);
-    };
-    match durations::parse(value) {
-        Some(lease) if (LEASE_MIN..=LEASE_MAX).contains(&lease) => Ok(lease),
-        _ => invalid(format!(
-            "invalid label {LEASE_LABEL}={value}: it should be a duration from 5s to 1h"
-        )),
-    }
+    labels::lease(&spec.labels).map_err(Invalid)
 }
 
 /// Refuses settings that contradict the policy.
@@ -71,8 +60,9 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
     parse_lease(spec)?;
     let mut configs = [&spec.update_config, &spec.rollback_config].into_iter().flatten();
     match Policy::of(spec).lease() {
+        None if spec.labels.get(FAILOVER).is_some_and(|mode| mode == "auto") => Ok(()),
         None if spec.labels.contains_key(LEASE_LABEL) => invalid(format!(
-            "label {LEASE_LABEL} has no effect without {LABEL}=at-most-once: add that label, or remove this one"
+            "label {LEASE_LABEL} has no effect without {LABEL}=at-most-once or {FAILOVER}=auto: add such a label, or remove this one"
         )),
         Some(_) if configs.any(|config| config.order == "start-first") => invalid(format!(
             "label {LABEL}=at-most-once conflicts with start-first, which runs two tasks of a replica: set the update and rollback order to stop-first"

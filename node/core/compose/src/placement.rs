@@ -6,12 +6,13 @@ use crate::cluster::scheduler_node;
 use crate::groups::{self, Data, is_global, network_owner, replicas};
 use crate::{Cluster, Finding, Findings, Stack, jobs, loopback, names};
 use shoal_api_types::labels::{
-    Affinity, COMPOSE, STACK_DATA_NODE, ServiceOptions, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP,
-    VOLUME_SHARED,
+    Affinity, COMPOSE, FAILOVER, FAILOVER_MAX_LOSS, MAX_FREEZE, NODE_LOSS_LEASE, STACK_DATA_NODE, STANDBY,
+    STANDBY_RATE, ServiceOptions, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED,
 };
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ServiceSpec, Task};
 use shoal_node_core_cluster::constraint;
+use shoal_node_core_cluster::validate;
 use std::collections::BTreeSet;
 
 const OLDER: &str = "a manager or the connected node runs a release without volume records";
@@ -57,6 +58,7 @@ pub(crate) fn apply(stack: &Stack, cluster: &Cluster, tasks: &[Task], specs: &mu
     constrain_owners(specs);
     for members in &components {
         scene.label_group(members, specs);
+        scene.share_failover(members, specs);
     }
     for (index, spec) in specs.iter_mut().enumerate() {
         keep_earlier_tie(cluster, spec);
@@ -250,6 +252,42 @@ impl<'a> Scene<'a> {
                 let key = "deploy.placement.max_replicas_per_node";
                 self.findings.refusals.insert(self.finding(index, key, message));
             }
+        }
+    }
+
+    /// A group fails over by itself only if all its writers have a lease, and a task's lease follows from its own service.
+    fn share_failover(&mut self, members: &[usize], specs: &mut [ServiceSpec]) {
+        let is_automatic = |spec: &ServiceSpec| spec.labels.get(FAILOVER).is_some_and(|mode| mode == "auto");
+        let Some(&first) = members.iter().find(|index| is_automatic(&specs[**index])) else {
+            return;
+        };
+        let labels = specs[first].labels.clone();
+        for &index in members {
+            let spec = &mut specs[index];
+            if is_automatic(spec) || ServiceOptions::of(&spec.labels).affinity == Affinity::None {
+                continue;
+            }
+            for key in [
+                STANDBY,
+                STANDBY_RATE,
+                MAX_FREEZE,
+                FAILOVER,
+                FAILOVER_MAX_LOSS,
+                NODE_LOSS_LEASE,
+            ] {
+                if let Some(value) = labels.get(key) {
+                    set(spec, key, value);
+                }
+            }
+            let why = match validate::protection(spec, None) {
+                _ if !is_automatic(spec) => format!("it has {FAILOVER}=manual: remove that label"),
+                Err(why) => why.0,
+                Ok(()) => continue,
+            };
+            let message = format!("fails over together with {}, but {why}", self.keys(&[first]));
+            self.findings
+                .refusals
+                .insert(self.finding(index, "volumes", message));
         }
     }
 

@@ -4,8 +4,8 @@ use crate::placement::{constraints_mut, earlier_tie, is_compose, needs_tie, shar
 use crate::stack::dependencies;
 use crate::{Finding, Findings, groups, names, revision};
 use shoal_api_types::labels::{
-    COMPOSE, SHARED_PATHS, STACK_DATA_NODE, ServiceOptions, Shared, VOLUME_AFFINITY, VOLUME_FOLLOW,
-    VOLUME_GROUP, VOLUME_SHARED,
+    BACKUP, COMPOSE, SHARED_PATHS, STACK_DATA_NODE, STANDBY, ServiceOptions, Shared, VOLUME_AFFINITY,
+    VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED,
 };
 use shoal_api_types::swarm::{Service, ServiceSpec};
 use shoal_node_core_schedule::cron;
@@ -52,6 +52,12 @@ pub fn plan<'a>(services: &[&'a Service]) -> (Vec<Undo<'a>>, Findings) {
             let message = "stays, because the deploy only changed the labels that protect its data";
             findings.notes.insert(Finding::new(name, message));
             return false;
+        }
+        for (key, what) in [(BACKUP, "backups"), (STANDBY, "standby copies")] {
+            if undo.service.spec.labels.contains_key(key) && !undo.spec.labels.contains_key(key) {
+                let message = format!("gets no more {what}, because its previous version lacks the label {key}");
+                findings.notes.insert(Finding::new(name, message));
+            }
         }
         let mut needed = dependencies(&undo.spec);
         needed.extend(groups::network_owner(&undo.spec).map(str::to_owned));

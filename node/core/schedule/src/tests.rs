@@ -107,3 +107,30 @@ fn days_that_a_crontab_reads_differently_are_refused_unless_stored() {
         assert_eq!(next / 86_400 + 1, first, "{days}");
     }
 }
+
+#[test]
+fn damaged_backup_and_standby_labels_are_refused_or_valid() {
+    use shoal_api_types::labels::{BackupOptions, StandbyOptions};
+    let seeds = [
+        "backup=s3;backup.keep=3,daily=7;backup.schedule=0 3 * * *;volumes.max-freeze=5s",
+        "volumes.standby=1m;volumes.standby.rate=1MB/s;volumes.failover=auto;node-loss.lease=9s",
+    ];
+    shoal_tests_mutate::mutations(&seeds, 1000, |bytes| {
+        let text = String::from_utf8_lossy(bytes);
+        let pairs = text.split(';').filter_map(|pair| pair.split_once('='));
+        let labels = pairs
+            .map(|(key, value)| (format!("shoal.{key}"), value.into()))
+            .collect();
+        if let Ok(Some(backup)) = BackupOptions::of(&labels) {
+            assert_eq!(backup.keep.to_string().parse(), Ok(backup.keep));
+            let _ = crate::cron::Schedule::of_backup(backup.schedule, backup.timezone);
+        }
+        if let Ok(Some(standby)) = StandbyOptions::of(&labels) {
+            assert!(
+                standby
+                    .auto
+                    .is_none_or(|auto| auto.max_loss > standby.interval + auto.lease)
+            );
+        }
+    });
+}

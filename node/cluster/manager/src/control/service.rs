@@ -284,6 +284,7 @@ async fn check(ledger: &Ledger, state: &State, spec: &ServiceSpec, old: Option<&
     validate::service(&new_labels).map_err(|e| invalid_argument(&e.to_string()))?;
     require_ingress(state, spec, old)?;
     service_actions::check_labels(state, spec, old)?;
+    validate::protection(spec, old).map_err(|e| invalid_argument(&e.to_string()))?;
     node_loss::check(spec).map_err(|e| invalid_argument(&e.to_string()))?;
     labels::require_levels(ledger, spec, old).await?;
     crate::images::project_files::check(ledger, spec).await?;

@@ -2,7 +2,7 @@
 
 use super::engine::NUMBERS;
 use super::swarm::RESOLVED_IMAGE;
-use crate::redact::Shape::{self, Fields, Message, Text};
+use crate::redact::Shape::{self, Fields, Map, Message, Text};
 
 pub(crate) static EXPLANATION: Shape = Fields(&[
     ("Name Image Notes", &Text),
@@ -42,6 +42,7 @@ pub(crate) static EXPLANATION: Shape = Fields(&[
         ]),
     ),
     ("Standbys", &STANDBY),
+    ("Backups", &BACKUP),
     ("Nodes", &Fields(&[("ID Name Reasons", &Text)])),
 ]);
 
@@ -55,6 +56,26 @@ pub(crate) static STANDBY: Shape = Fields(&[
     ("Problem", &Fields(&[("Kind", &Text), ("Message", &Message)])),
     ("LastPromotion", &Fields(&[("At From PointAt", &Text)])),
     ("Kept", &Fields(&[("Node Name", &Text)])),
+]);
+
+pub(crate) static BACKUP: Shape = Fields(&[("Paused Next", &Text), ("Source", &BACKUP_SOURCE)]);
+
+/// Without a failure's `Message`, which may quote a dump command's output or the target's address.
+static BACKUP_SOURCE: Shape = Fields(&[
+    ("Name Target Repository Since PrunedAt CheckedAt", &Text),
+    (
+        "Subject",
+        &Fields(&[(
+            "Kind Owner Members Stack NodeID Node Volumes Skipped Schedule Timezone Keep",
+            &Text,
+        )]),
+    ),
+    ("Last", &Fields(&[("Snapshot Time", &Text)])),
+    ("Identities", &Map(&Text)),
+    (
+        "Failure RetentionFailure CheckFailure",
+        &Fields(&[("Kind Since Time", &Text)]),
+    ),
 ]);
 
 pub(crate) static VOLUME_RECORD: Shape =

@@ -5,6 +5,7 @@ mod container;
 mod limits;
 mod names;
 mod network;
+mod protection;
 mod references;
 mod service;
 
@@ -12,6 +13,7 @@ pub use choices::choices;
 pub use limits::service_limits;
 pub use names::{object_name, service_name};
 pub use network::network;
+pub use protection::protection;
 pub use references::{ingress, references};
 pub use service::{Fixed, change, service, task};
 

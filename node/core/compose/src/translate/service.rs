@@ -229,6 +229,7 @@ fn validate_spec(spec: &ServiceSpec) -> Result<(), Box<dyn std::error::Error>> {
     validate::choices(spec)?;
     labels::check_service(spec, None)?;
     validate::service(spec)?;
+    validate::protection(spec, None)?;
     shoal_node_core_schedule::check(spec)?;
     validate::task(&spec.task_template)?;
     Ok(task::check(spec)?)

@@ -12,6 +12,9 @@ const OWN_VALUES: &[(&str, &str)] = &[
     (labels::NODE_LOSS, "policy"),
     (labels::REBALANCE, "mode"),
     (labels::DEPENDS_ON, "services"),
+    (labels::BACKUP, "target"),
+    (labels::STANDBY, "interval"),
+    (labels::FAILOVER, "mode"),
 ];
 
 /// Returns the document with each setting added to `deploy.labels` or `labels` of its service.
@@ -24,11 +27,27 @@ pub(super) fn expand(root: &Entry<'_>) -> Json {
                 .get(KEY)
                 .refuse("belongs to the service: move it out of deploy");
         }
+        move_to_service(&service, &mut expanded["services"][name]);
         if service.value.get(KEY).is_some() {
             add_mapping(&service.get(KEY), "shoal", &mut expanded["services"][name]);
         }
     }
     expanded
+}
+
+/// Compose needs the backup labels on the container, and a stack on the service. Moving them lets one file serve both.
+fn move_to_service(entry: &Entry<'_>, service: &mut Json) {
+    for label in labels::ALL
+        .iter()
+        .filter(|label| label.places == [Place::Service, Place::Container])
+    {
+        let given = service.get_mut("labels").and_then(Json::as_object_mut);
+        if given.and_then(|given| given.shift_remove(label.key)).is_some() {
+            let entry = entry.get("labels").get(label.key);
+            add_label(&entry, label.key, Place::Service, label.values, service)
+                .unwrap_or_else(|why| entry.refuse(why));
+        }
+    }
 }
 
 fn add_mapping(mapping: &Entry<'_>, prefix: &str, service: &mut Json) {

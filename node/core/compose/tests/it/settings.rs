@@ -58,3 +58,48 @@ fn wrong_settings_are_refused_by_their_path() {
         );
     }
 }
+
+#[test]
+fn backup_labels_reach_the_service_from_every_place() {
+    let labels = "{shoal.backup: s3, shoal.backup.keep: 7}";
+    let specs = [
+        format!("labels: {labels}, x-shoal: {{volumes: {{standby: 1m, failover: auto}}}}"),
+        format!("deploy: {{labels: {labels}}}, x-shoal: {{backup: s3, volumes: {{standby: 1m, failover: auto}}}}"),
+        "x-shoal: {backup: {target: s3, keep: 7}, volumes: {standby: {interval: 1m}, failover: {mode: auto}}}".into(),
+    ]
+    .map(|keys| stack(&format!("a: {{image: i, {keys}}}")).services.remove(0).spec);
+    assert_eq!(specs[0].labels["shoal.backup.keep"], "7");
+    assert_eq!([&specs[1], &specs[2]], [&specs[0]; 2]);
+}
+
+#[test]
+fn protection_that_could_not_work_is_refused() {
+    for (keys, expected) in [
+        (
+            "labels: {shoal.backup: a}, x-shoal: {backup: b}",
+            "contradicts the label",
+        ),
+        ("labels: {shoal.volumes.standby: 1m}", "it is a service label"),
+        ("x-shoal: {backup: {keep: 7}}", "no effect without shoal.backup"),
+        (
+            "x-shoal: {backup: {target: a, schedule: nightly}}",
+            "shoal.backup.schedule=nightly",
+        ),
+        ("x-shoal: {backup: a}, deploy: {mode: global}", "a global service"),
+        (
+            "x-shoal: {backup: a, volumes: {affinity: none}}",
+            "without its data",
+        ),
+        (
+            "x-shoal: {volumes: {standby: 1m, affinity: sticky}}",
+            "without its data",
+        ),
+        (
+            "x-shoal: {node-loss: wait, volumes: {standby: 1m, failover: auto}}",
+            "conflicts with shoal.node-loss",
+        ),
+    ] {
+        let refusals = text(&translated(&format!("a: {{image: i, {keys}}}")).1.refusals);
+        assert!(refusals.contains(expected), "{keys}: {refusals}");
+    }
+}

@@ -5,7 +5,7 @@
 mod tests;
 
 use shoal_api_types::container::{Config, HostConfig};
-use shoal_api_types::labels::{ALL, Label, Level, Values};
+use shoal_api_types::labels::{ALL, BackupOptions, Label, Level, Values};
 use shoal_api_types::mount::Mount;
 use shoal_api_types::swarm::run_options::{self, RunOption};
 use shoal_raft_objects::ServiceSpec;
@@ -82,7 +82,15 @@ pub fn service_warnings(spec: &ServiceSpec) -> Vec<String> {
 
 pub fn container_warnings(config: &Config, host: &HostConfig) -> Vec<String> {
     let own = at(Place::Container, config.labels.iter()).chain(at(Place::Container, host.annotations.iter()));
-    warnings(own.chain(of_mounts(&host.mounts)))
+    let mut found = warnings(own.chain(of_mounts(&host.mounts)));
+    found.extend(
+        config
+            .labels
+            .0
+            .as_ref()
+            .and_then(|labels| BackupOptions::of(labels).err()),
+    );
+    found
 }
 
 /// `labels` are the daemon's, as `key=value`.
