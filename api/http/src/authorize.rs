@@ -30,8 +30,7 @@ pub(crate) async fn request(
         node: origin.peer.as_ref().map(|peer| peer.node_id.clone()),
     };
     let path = without_version(request.uri().path());
-    let shown =
-        !path.ends_with("/auth") && (is_json(request.headers()) || !is_upload(request.method(), path));
+    let shown = !has_keys(path) && (is_json(request.headers()) || !is_upload(request.method(), path));
     if shown {
         let body = std::mem::take(request.body_mut());
         let whole = read_body(body, "request", REQUEST_BYTES_MAX).await?;
@@ -84,6 +83,16 @@ fn without_version(path: &str) -> &str {
         }
         _ => path,
     }
+}
+
+/// Whether the body holds credentials, which no plugin receives.
+fn has_keys(path: &str) -> bool {
+    let backups = [
+        "/shoal/backups/targets",
+        "/shoal/backups/recover",
+        "/shoal/backup-jobs",
+    ];
+    path.ends_with("/auth") || backups.iter().any(|route| path.starts_with(route))
 }
 
 /// Whether the body is a byte stream rather than JSON.

@@ -162,6 +162,14 @@ async fn serve_with(
     backends.dashboard = Some(Arc::new(web.clone()));
     backends.monitor = Some(Arc::new(monitor.clone()));
     let proxies = proxies(config);
+    let backup_jobs = shoal_node_backups_jobs::Jobs::new(
+        &engine,
+        points.clone(),
+        swarm.clone(),
+        &config.data_root,
+        [&proxies.http, &proxies.https, &proxies.no].map(String::clone),
+    );
+    backends.backup_jobs = Some(Arc::new(backup_jobs.clone()));
     let problems = Arc::new(ProblemService {
         swarm: swarm.clone(),
         containers: engine.containers.clone(),

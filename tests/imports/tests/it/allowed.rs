@@ -34,6 +34,26 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node-backups-jobs",
+        &[
+            "api-backend",
+            "api-http",
+            "api-types",
+            "node-core-backup",
+            "node-core-cluster",
+            "node-core-host",
+            "node-drivers-images",
+            "node-drivers-restic",
+            "node-engine",
+            "node-membership",
+            "node-os",
+            "node-points",
+            "node-volumes",
+            "raft-objects",
+            "raft-store",
+        ],
+    ),
+    (
         "node-cri",
         &[
             "api-backend",
@@ -308,6 +328,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("node-drivers-signatures", &["node-core-image"]),
     ("node-drivers-cni", &[]),
+    ("node-drivers-restic", &["api-types"]),
     (
         "node-drivers-store",
         &["node-os", "node-core-host", "node-core-image"],

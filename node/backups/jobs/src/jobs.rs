@@ -1,0 +1,89 @@
+//! Runs a job on this node.
+
+use crate::error::Result;
+use shoal_api_types::backup::{FailureKind, Job, JobError, JobReport, Operation, Repository, StoredSnapshot};
+use shoal_node_drivers_restic::{Restic, Session};
+use shoal_node_engine::Engine;
+use shoal_node_membership::Swarm;
+use shoal_node_points::Points;
+use std::path::Path;
+use std::sync::Arc;
+
+#[derive(Clone)]
+pub struct Jobs {
+    pub(crate) engine: Arc<Engine>,
+    pub(crate) points: Points,
+    pub(crate) swarm: Swarm,
+    pub(crate) restic: Restic,
+}
+
+impl Jobs {
+    /// `proxies` are the daemon's for HTTP and HTTPS, and their exceptions.
+    pub fn new(
+        engine: &Engine,
+        points: Points,
+        swarm: Swarm,
+        data_root: &Path,
+        proxies: [String; 3],
+    ) -> Self {
+        Self {
+            engine: Arc::new(engine.clone()),
+            points,
+            swarm,
+            restic: Restic::new(data_root.join("tmp"), proxies),
+        }
+    }
+
+    /// Of this node's restic. Fails if that is missing or too old.
+    pub async fn version(&self) -> Result<String> {
+        self.restic.version().await
+    }
+
+    pub(crate) async fn run(&self, job: Job) -> Result<JobReport> {
+        let mut report = JobReport::default();
+        let session = self.session(&job.repository);
+        match job.operation {
+            Operation::Version => report.restic_version = self.version().await?,
+            Operation::Backup(backup) => {
+                let session = session.await?;
+                // No service is frozen or dumped for a target that is down.
+                session.prepare().await?;
+                report = match &backup.dump {
+                    Some(dump) => self.back_up_dump(&session, &backup, dump).await?,
+                    None => self.back_up_volumes(&session, backup).await?,
+                };
+            }
+            Operation::Snapshots => report.snapshots = session.await?.snapshots().await?,
+            Operation::Forget { ids, prune } => session.await?.forget(&ids, prune).await?,
+            Operation::Check { subset } => session.await?.check(&subset).await?,
+            Operation::Restore {
+                snapshot,
+                force,
+                volumes,
+            } => {
+                let session = session.await?;
+                let snapshot = find(session.snapshots().await?, &snapshot)?;
+                report = self.restore_volumes(&session, snapshot, volumes, force).await?;
+            }
+            Operation::ReadDump { .. } => {
+                return Err(JobError::new(FailureKind::Other, "a dump is read as a stream"));
+            }
+        }
+        Ok(report)
+    }
+
+    pub(crate) async fn session(&self, repository: &Repository) -> Result<Session> {
+        Session::new(&self.restic, repository).await
+    }
+}
+
+/// The complete snapshot whose id begins with `id`, or the newest if that is empty.
+pub(crate) fn find(mut all: Vec<StoredSnapshot>, id: &str) -> Result<StoredSnapshot> {
+    all.retain(|snapshot| snapshot.complete && snapshot.id.starts_with(id));
+    let message = match all.pop() {
+        Some(snapshot) if id.is_empty() || all.is_empty() => return Ok(snapshot),
+        Some(_) => format!("several snapshots begin with {id}: give more of the id"),
+        None => format!("the repository has no complete snapshot {id:.64}"),
+    };
+    Err(JobError::new(FailureKind::Config, message.trim_end()))
+}

@@ -1,0 +1,178 @@
+//! restic's error output and exit code to a named failure. restic retries most errors for 15 minutes, so some lines end a run.
+
+use shoal_api_types::backup::{FailureKind, JobError};
+use std::collections::{HashMap, VecDeque};
+
+pub(crate) const INCOMPLETE: i32 = 3;
+pub(crate) const NO_REPOSITORY: i32 = 10;
+pub(crate) const LOCKED: i32 = 11;
+const WRONG_PASSWORD: i32 = 12;
+
+const LINES_MAX: usize = 4;
+const LINE_CHARS_MAX: usize = 400;
+const REQUESTS_MAX: usize = 256;
+/// Failures of one request that end a run. restic's pauses between them add up to about a minute.
+const FAILURES_MAX: u32 = 6;
+/// The same for the first request, when no work can be lost yet.
+const OPEN_FAILURES_MAX: u32 = 2;
+
+const DOWN: &str = "the target is unreachable or failing; check its address and the server";
+/// The first row with a matching phrase applies.
+#[rustfmt::skip]
+const CAUSES: &[(FailureKind, &str, &[&str])] = &[
+    (FailureKind::Credentials, "the target denies access; check the credentials and their permissions",
+        &["access denied", "access key", "signature we calculated", "token has expired", "provided token", "403 forbidden", "permission denied"]),
+    (FailureKind::TargetFull, "the target or this node's disk is full; free some space",
+        &["no space left", "quota exceeded", "cap exceeded", "minimum free d", "insufficient storage"]),
+    (FailureKind::Target, "the target's certificate is not trusted; give the target its CA certificate", &["x509:"]),
+    (FailureKind::Target, "the target is read-only", &["read-only file system"]),
+    (FailureKind::Target, DOWN, &["dial tcp", "connection reset", "i/o timeout"]),
+    (FailureKind::Damaged, "the repository is damaged; `restic check` names the repair",
+        &["contains errors", "is damaged", "ciphertext verification", "invalid data returned", "not found in", "is too short", "load(<", "readfull(<", "streampack"]),
+];
+
+#[derive(Default)]
+pub(crate) struct Diagnosis {
+    lines: VecDeque<String>,
+    /// The best row of `CAUSES` so far, and its first line.
+    cause: Option<(usize, String)>,
+    failures: HashMap<String, u32>,
+    /// The server has responded that the bucket does not exist, which restic retries instead of exiting with 10.
+    pub lacks_bucket: bool,
+}
+
+impl Diagnosis {
+    /// Returns an error if the run should end now.
+    pub fn read(&mut self, line: &[u8]) -> Option<JobError> {
+        let line = text(line);
+        let lower = line.to_lowercase();
+        let row = CAUSES
+            .iter()
+            .position(|(_, _, phrases)| phrases.iter().any(|phrase| lower.contains(phrase)));
+        self.lacks_bucket |= lower.contains("specified bucket does not exist");
+        if let Some((request, rest)) = line.split_once(" returned error, retrying after ") {
+            if self.failures.len() == REQUESTS_MAX {
+                self.failures.clear();
+            }
+            let count = self.failures.entry(request.to_owned()).or_default();
+            *count += 1;
+            let max = if request.contains("<config") {
+                OPEN_FAILURES_MAX
+            } else {
+                FAILURES_MAX
+            };
+            let cause = row
+                .map(|row| CAUSES[row])
+                .filter(|cause| cause.0 != FailureKind::Damaged);
+            let (kind, advice, _) = cause.unwrap_or((FailureKind::Target, DOWN, &[]));
+            let why = rest.split_once(": ").map_or(rest, |(_, why)| why);
+            let is_final = advice != DOWN || *count >= max || self.lacks_bucket;
+            return is_final.then(|| quoting(kind, advice, why));
+        }
+        if line.is_empty() || line.contains("operation successful after") {
+            return None;
+        }
+        if let Some(row) = row.filter(|row| self.cause.as_ref().is_none_or(|(best, _)| row < best)) {
+            self.cause = Some((row, line.clone()));
+        }
+        if self.lines.len() == LINES_MAX {
+            self.lines.pop_front();
+        }
+        self.lines.push_back(line);
+        None
+    }
+
+    /// `code` is None after a signal.
+    pub fn failure(self, code: Option<i32>) -> JobError {
+        let last = Vec::from(self.lines).join("; ");
+        let (kind, advice) = match (code, self.cause) {
+            (Some(WRONG_PASSWORD), _) => (
+                FailureKind::Credentials,
+                "wrong recovery key; use the key file that the target was created with",
+            ),
+            (Some(LOCKED), _) => (
+                FailureKind::Locked,
+                "the repository is locked; a lock from another host expires 30 minutes after its process has died",
+            ),
+            (Some(INCOMPLETE), _) => (FailureKind::Other, "some files could not be read"),
+            (None, _) => {
+                return JobError::new(
+                    FailureKind::Other,
+                    "restic was killed, possibly for lack of memory",
+                );
+            }
+            (_, Some((row, line))) => return quoting(CAUSES[row].0, CAUSES[row].1, &line),
+            _ => (FailureKind::Other, "restic failed"),
+        };
+        quoting(kind, advice, &last)
+    }
+}
+
+fn quoting(kind: FailureKind, advice: &str, output: &str) -> JobError {
+    JobError::new(kind, format!("{advice} (restic: {output})"))
+}
+
+/// Which messages are JSON depends on restic's version.
+fn text(line: &[u8]) -> String {
+    let json: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
+    let raw = String::from_utf8_lossy(line);
+    let text = json["message"]
+        .as_str()
+        .or(json["error"]["message"].as_str())
+        .unwrap_or(&raw);
+    let text = text.split("Is there a repository").next().unwrap_or_default();
+    let chars = text.trim().chars().take(LINE_CHARS_MAX);
+    chars.map(|c| if c.is_control() { ' ' } else { c }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retries_end_according_to_their_cause() {
+        for (request, why, kind, count) in [
+            (
+                "Stat(<config/>)",
+                "Stat: Access Denied.",
+                FailureKind::Credentials,
+                1,
+            ),
+            (
+                "Save(<data/1>)",
+                "write: no space left on device",
+                FailureKind::TargetFull,
+                1,
+            ),
+            (
+                "Stat(<config/>)",
+                "dial tcp: connection refused",
+                FailureKind::Target,
+                OPEN_FAILURES_MAX,
+            ),
+            (
+                "Load(<data/1>, 0, 0)",
+                "503 Service Unavailable",
+                FailureKind::Target,
+                FAILURES_MAX,
+            ),
+        ] {
+            let line = format!("{request} returned error, retrying after 1s: {why}");
+            let mut diagnosis = Diagnosis::default();
+            let ended = (1..20).find_map(|n| Some((diagnosis.read(line.as_bytes())?.kind, n)));
+            assert_eq!(ended, Some((kind, count)), "{line}");
+        }
+    }
+
+    #[test]
+    fn mutated_output_gives_a_bounded_line() {
+        let seeds = [
+            r#"{"error":{"message":"is damaged\n"}}"#,
+            "Load(<a>) returned error, retrying after 1s: x509: a",
+        ];
+        let mut diagnosis = Diagnosis::default();
+        shoal_tests_mutate::mutations(&seeds, 2000, |input| drop(diagnosis.read(input)));
+        let message = diagnosis.failure(Some(LOCKED)).message;
+        assert!(message.chars().count() < 2000 && !message.contains('\n'));
+    }
+}

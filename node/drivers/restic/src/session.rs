@@ -1,0 +1,212 @@
+//! The commands of one job on one repository. They share a cache, which is deleted afterwards.
+
+use crate::diagnosis::{LOCKED, NO_REPOSITORY};
+use crate::process::{Exit, Process, local};
+use crate::{Restic, Result, snapshot};
+use bytes::Bytes;
+use futures_util::stream::{self, BoxStream};
+use shoal_api_types::backup::{CLUSTER_REPOSITORY, FailureKind, JobError, Repository, StoredSnapshot};
+use std::path::Path;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use tempfile::TempDir;
+
+const CA_FILE: &str = "ca.pem";
+/// Keeps a command line within the kernel's limit.
+const IDS_MAX: usize = 1000;
+
+pub struct Session {
+    restic: Restic,
+    repository: Repository,
+    scratch: Arc<TempDir>,
+}
+
+impl Session {
+    /// Does not contact the target yet.
+    pub async fn new(restic: &Restic, repository: &Repository) -> Result<Self> {
+        let credentials = &repository.credentials;
+        let has_keys = !credentials.access_key_id.0.is_empty() && !credentials.secret_access_key.0.is_empty();
+        // Other backends run programs, and without keys restic would query the cloud's metadata service.
+        if !(repository.location.starts_with('/') || (repository.location.starts_with("s3:") && has_keys)) {
+            let message =
+                "a target must be a directory, or S3 with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
+            return Err(JobError::new(FailureKind::Config, message));
+        }
+        restic.version().await?;
+        let scratch = restic.scratch()?;
+        let written = tokio::fs::write(scratch.path().join(CA_FILE), &credentials.ca_certificate).await;
+        written.map_err(local("write the CA certificate"))?;
+        Ok(Self {
+            restic: restic.clone(),
+            repository: repository.clone(),
+            scratch,
+        })
+    }
+
+    /// Verifies that a backup can begin, and creates the repository if that is allowed.
+    pub async fn prepare(&self) -> Result<()> {
+        let unlock = self.writing(&["unlock"])?;
+        let exit = self.run(self.reading(&["list", "locks"])).await?;
+        // A stream cannot be repeated after a stale lock has refused it.
+        if !self.init_if_missing(&exit).await? && !self.output(exit).await?.is_empty() {
+            // If this fails and the lock matters, the backup reports it.
+            self.run(unlock).await?;
+        }
+        Ok(())
+    }
+
+    /// Oldest first. Creates the repository if that is allowed.
+    pub async fn snapshots(&self) -> Result<Vec<StoredSnapshot>> {
+        let exit = self.run(self.reading(&["snapshots", "--json"])).await?;
+        match self.init_if_missing(&exit).await? {
+            true => Ok(Vec::new()),
+            false => snapshot::parse_list(&self.output(exit).await?),
+        }
+    }
+
+    pub async fn forget(&self, ids: &[String], prune: bool) -> Result<()> {
+        for ids in ids.chunks(IDS_MAX) {
+            let args: Vec<&str> = ["forget", "--"]
+                .into_iter()
+                .chain(ids.iter().map(String::as_str))
+                .collect();
+            self.run_exclusive(&args).await?;
+        }
+        if !prune {
+            return Ok(());
+        }
+        match self.run_exclusive(&["prune"]).await {
+            // Deleting whole files needs no space.
+            Err(error) if error.kind == FailureKind::TargetFull => {
+                self.run_exclusive(&["prune", "--max-repack-size=0"]).await
+            }
+            done => done,
+        }
+    }
+
+    /// `subset` is the part of the data to read; empty for none.
+    pub async fn check(&self, subset: &str) -> Result<()> {
+        let command = self.reading(&["check", &format!("--read-data-subset={subset}")]);
+        self.output(self.run(command).await?).await.map(drop)
+    }
+
+    /// Restores the contents of a snapshot's directory, but not its own owner and mode.
+    pub async fn restore(&self, snapshot: &str, directory: &str, target: &Path) -> Result<()> {
+        let mut command = self.reading(&["restore", "--sparse", "--target"]);
+        command
+            .arg(target)
+            .arg("--")
+            .arg(format!("{snapshot}:/{directory}"));
+        self.output(self.run(command).await?).await.map(drop)
+    }
+
+    /// A small file of a snapshot.
+    pub async fn read(&self, snapshot: &str, file: &str) -> Result<Vec<u8>> {
+        let command = self.reading(&["dump", "--", snapshot, &format!("/{file}")]);
+        self.output(self.run(command).await?).await
+    }
+
+    /// A file of a snapshot. The stream ends with an error unless it was complete.
+    pub async fn stream(&self, snapshot: &str, file: &str) -> Result<BoxStream<'static, Result<Bytes>>> {
+        let process = self
+            .start(self.reading(&["dump", "--", snapshot, &format!("/{file}")]))
+            .await?;
+        Ok(Box::pin(stream::try_unfold(process, |mut process| async move {
+            process.waits_for_us.store(false, Ordering::Relaxed);
+            let next = process.next().await?;
+            process.waits_for_us.store(true, Ordering::Relaxed);
+            match next {
+                Ok(piece) => Ok(Some((piece, process))),
+                Err(exit) => exit.result.map(|()| None),
+            }
+        })))
+    }
+
+    /// `unlock` removes only locks that restic can prove to be stale.
+    async fn run_exclusive(&self, args: &[&str]) -> Result<()> {
+        let mut exit = self.run(self.writing(args)?).await?;
+        if exit.code == Some(LOCKED) {
+            self.run(self.writing(&["unlock"])?).await?.result?;
+            exit = self.run(self.writing(args)?).await?;
+        }
+        self.output(exit).await.map(drop)
+    }
+
+    async fn init_if_missing(&self, exit: &Exit) -> Result<bool> {
+        if exit.code != Some(NO_REPOSITORY) || !self.repository.may_init || self.repository.read_only {
+            return Ok(false);
+        }
+        if self.repository.name != CLUSTER_REPOSITORY {
+            self.check_mounted().await?;
+        }
+        self.run(self.writing(&["init"])?).await?.result.map(|()| true)
+    }
+
+    async fn check_mounted(&self) -> Result<()> {
+        let location = &self.repository.location;
+        let config = format!("{location}/{CLUSTER_REPOSITORY}/config");
+        if !location.starts_with('/') || tokio::fs::metadata(&config).await.is_ok() {
+            return Ok(());
+        }
+        let message =
+            format!("{config} does not exist: mount the target's directory, at the same path on every node");
+        Err(JobError::new(FailureKind::Target, message))
+    }
+
+    pub(crate) async fn output(&self, exit: Exit) -> Result<Vec<u8>> {
+        if exit.code == Some(NO_REPOSITORY) {
+            self.check_mounted().await?;
+            let message = format!(
+                "there is no repository at {}: the address is wrong, or it was deleted",
+                self.url()
+            );
+            return Err(JobError::new(FailureKind::Damaged, message));
+        }
+        exit.result.map(|()| exit.output)
+    }
+
+    pub(crate) async fn start(&self, command: Command) -> Result<Process> {
+        Process::start(command, Some(self.scratch.clone()), self.restic.stall_timeout).await
+    }
+
+    pub(crate) async fn run(&self, command: Command) -> Result<Exit> {
+        self.start(command).await?.finish().await
+    }
+
+    fn reading(&self, args: &[&str]) -> Command {
+        self.command(&[&["--no-lock"], args].concat())
+    }
+
+    pub(crate) fn writing(&self, args: &[&str]) -> Result<Command> {
+        match self.repository.read_only {
+            true => Err(JobError::new(
+                FailureKind::Config,
+                "the target is paused: run `shoal backup resume`",
+            )),
+            false => Ok(self.command(args)),
+        }
+    }
+
+    fn command(&self, args: &[&str]) -> Command {
+        let (credentials, scratch) = (&self.repository.credentials, self.scratch.path());
+        let mut command = self.restic.command();
+        command.arg("--quiet").args(args).envs([
+            ("RESTIC_REPOSITORY", &self.url()),
+            ("RESTIC_PASSWORD", &self.repository.password.0),
+            ("AWS_ACCESS_KEY_ID", &credentials.access_key_id.0),
+            ("AWS_SECRET_ACCESS_KEY", &credentials.secret_access_key.0),
+            ("AWS_SESSION_TOKEN", &credentials.session_token.0),
+            ("AWS_DEFAULT_REGION", &credentials.region),
+        ]);
+        command.envs(["HOME", "TMPDIR", "RESTIC_CACHE_DIR"].map(|name| (name, scratch)));
+        if !credentials.ca_certificate.is_empty() {
+            command.env("RESTIC_CACERT", scratch.join(CA_FILE));
+        }
+        command
+    }
+
+    fn url(&self) -> String {
+        format!("{}/{}", self.repository.location, self.repository.name)
+    }
+}
