@@ -68,6 +68,12 @@ part_moves() {
   SHOAL_ROUNDS=${SHOAL_MOVES:-50} cargo_test tests/cluster replica_move::faults
 }
 
+# Interrupts a standby's passes at every block (SHOAL_SEEDS=200), and cuts its power during rounds and promotions (SHOAL_CUTS=300).
+part_copies() {
+  SHOAL_SEEDS=${SHOAL_SEEDS:-200} cargo_test node/drivers/archive replay::
+  SHOAL_CUTS=${SHOAL_CUTS:-300} cargo_test node/host/volumes --ignored a_power_cut
+}
+
 # Simulates sequences of deploys, moves, drains and faults on a stack with data (SHOAL_SEEDS=1000, SHOAL_FIRST_SEED).
 part_operators() { SHOAL_SEEDS=${SHOAL_SEEDS:-1000} profile=simulation cargo_test tests/sim plane::operators; }
 

@@ -4,6 +4,7 @@ mod cleanup;
 mod naming;
 mod restore;
 mod standby;
+mod standby_disks;
 mod survey;
 
 use parking_lot::Mutex;

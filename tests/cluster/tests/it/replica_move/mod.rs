@@ -2,6 +2,7 @@
 
 mod faults;
 mod postgres;
+mod standby;
 
 use crate::across_nodes::{LIMIT, has, name, ok, sh, words};
 use shoal_tests_cluster::{Cluster, IMAGE};
