@@ -325,7 +325,7 @@ impl Unpacker {
         let whole = [(0, member.size)];
         let pieces = match &member.sparse {
             Some(pieces) => {
-                file.set_len(member.size).map_err(written)?;
+                resize(file, member.size).map_err(|e| written(e.into()))?;
                 &pieces[..]
             }
             None => &whole,
@@ -347,6 +347,14 @@ impl Unpacker {
             }
         }
         Ok(())
+    }
+}
+
+/// Even a truncation to the same size makes XFS copy the last block of a clone.
+fn resize(file: &File, size: u64) -> Result<(), Errno> {
+    match u64::try_from(fstat(file)?.st_size) == Ok(size) {
+        true => Ok(()),
+        false => rustix::fs::ftruncate(file, size),
     }
 }
 

@@ -6,15 +6,15 @@ use std::io::{BufRead, BufReader, Read};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use rustix::fs::{
-    FallocateFlags, FileType, Gid, Mode, OFlags, Uid, fallocate, fchmod, fchown, fstat, fsync, ftruncate,
-    futimens, renameat, syncfs,
+    FallocateFlags, FileType, Gid, Mode, OFlags, Uid, fallocate, fchmod, fchown, fstat, fsync, futimens,
+    renameat, syncfs,
 };
 use shoal_node_core_host::tarball::{Kind, Member, Tar};
 use shoal_node_os::decompress::decompress;
 use shoal_node_os::{beneath, descriptor};
 
 use super::replay::Pins;
-use super::{COPY_BUFFER, Content, Options, Unpacker, clean, quoted, read_error, unreached};
+use super::{COPY_BUFFER, Content, Options, Unpacker, clean, quoted, read_error, resize, unreached};
 use crate::error::{Error, Result};
 use crate::exact::attributes::{self, Scope};
 use crate::exact::{Note, Versions, checksum};
@@ -167,7 +167,7 @@ impl Unpacker {
             )));
         }
         let file = File::from(descriptor::reopen(fd, OFlags::WRONLY).map_err(&failed)?);
-        ftruncate(&file, member.size).map_err(&failed)?;
+        resize(&file, member.size).map_err(&failed)?;
         for &(offset, length) in holes {
             fallocate(
                 &file,

@@ -316,6 +316,14 @@ fn clones_keep_the_instant_of_their_capture() {
 }
 
 fn check_clones(directory: impl Fn() -> TempDir) {
+    // Without the list of holes: XFS reports those near a copied block as data.
+    let describe = |top: &Path| {
+        let mut all = describe(top);
+        for text in all.values_mut().filter(|text| text.ends_with("])")) {
+            text.truncate(text.rfind('[').unwrap());
+        }
+        all
+    };
     let (from, to) = (directory(), directory());
     let (mut mirror, mut random) = (Mirror::new(0), StdRng::seed_from_u64(0));
     let segment = |round: u8| from.path().join(format!("segment-{round}"));
