@@ -8,7 +8,7 @@ use std::path::Path;
 use shoal_node_os::file;
 
 use super::staging::save;
-use super::{Record, Volumes, delete_later};
+use super::{Mark, Record, Volumes, delete_later};
 use crate::error::{Error, Result};
 use crate::name;
 
@@ -34,6 +34,7 @@ impl Volumes {
         name: &str,
         labels: BTreeMap<String, String>,
         options: BTreeMap<String, String>,
+        mark: Option<Mark>,
         data: &Path,
         draft: &Path,
     ) -> Result<()> {
@@ -45,7 +46,10 @@ impl Volumes {
             .mode(0o701)
             .create(draft)
             .map_err(failed)?;
-        let record = Record::filled(labels, options);
+        let record = Record {
+            mark,
+            ..Record::filled(labels, options)
+        };
         save(draft, &record)?;
         if !draft.join("_data").try_exists().map_err(failed)? {
             file::rename(data, &draft.join("_data")).map_err(failed)?;

@@ -18,7 +18,7 @@ pub use round::Round;
 pub(crate) use set::Turns;
 
 use crate::error::{Result, io};
-use crate::table::{VolumeTable, error};
+use crate::table::VolumeTable;
 use set::{PREFIX, Set, State, Turn};
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -93,14 +93,6 @@ impl Standbys {
 
     /// Deletes a set's copies, even damaged ones. Volumes that were activated stay.
     pub fn discard(&self, set: &str) -> Result<()> {
-        let directory = set::directory(&self.0, set)?;
-        let mut turn = Turn::take(&self.0, set)?;
-        if State::read(&directory).is_ok_and(|state| state.is_activated()) {
-            let set = Set::recovered(turn)?;
-            set.finish_activation()?;
-            turn = set.turn;
-        }
-        turn.partial.clear();
-        self.0.driver().remove_outside(&directory).map_err(error)
+        Turn::take(&self.0, set)?.delete_set()
     }
 }

@@ -12,23 +12,31 @@ const UNTIL: &str = ".until";
 const STEM_CHARS_MAX: usize = 220;
 
 impl Standbys {
-    /// Publishes the copies as volumes, and retires volumes that have their names. Returns all retired volumes of these names.
-    /// It may be repeated until the set is discarded or copied to again.
-    pub fn activate(&self, set: &str) -> Result<Vec<String>> {
+    /// Publishes the copies of `names` as volumes. Volumes in their way and the set's other copies are retired, and returned with
+    /// earlier ones of their names. It may be repeated until the set is discarded or copied to again.
+    pub fn activate(&self, set: &str, names: &[String]) -> Result<Vec<String>> {
         let mut set = Set::open(&self.0, set)?;
-        let point = set.state.point.clone();
-        let mut point = point.ok_or_else(|| Error::conflict("this node has no complete standby copy"))?;
-        let names = Vec::from_iter(point.volumes.keys().cloned());
-        if !point.is_activated {
-            for name in names.iter().filter(|name| self.0.get(name).is_ok()) {
+        for name in names {
+            if !set.state.has_whole(name) {
+                return Err(Error::conflict(format!(
+                    "this node has no complete standby copy of volume {name}"
+                )));
+            }
+            if !set.state.is_activated() && self.0.get(name).is_ok() {
                 self.0.stored(name)?;
                 self.0.check_idle(name)?;
             }
-            point.is_activated = true;
-            set.save(set.state.round, Some(point))?;
         }
-        set.finish_activation()?;
-        Ok(names.iter().flat_map(|name| self.0.retired_as(name)).collect())
+        set.publish(names)
+    }
+
+    /// Discards a set, but keeps its whole copies as retired volumes, since they may be the only ones.
+    pub fn set_aside(&self, set: &str) -> Result<Vec<String>> {
+        let mut opened = Set::open(&self.0, set)?;
+        let was_activated = opened.state.is_activated();
+        let kept = opened.publish(&[])?;
+        opened.turn.delete_set()?;
+        Ok(if was_activated { Vec::new() } else { kept })
     }
 
     /// Locks the volumes, and renames them to `NAME.untilSECONDS` unless a container runs with one. Skips those that are missing
@@ -41,13 +49,17 @@ impl Standbys {
 }
 
 impl Set {
-    pub(super) fn finish_activation(&self) -> Result<()> {
-        let Some(point) = self.state.point.as_ref().filter(|point| point.is_activated) else {
-            return Ok(());
+    /// Turns the remaining whole copies into volumes: those in `live` under their names, and the others retired.
+    pub(super) fn publish(&mut self, live: &[String]) -> Result<Vec<String>> {
+        let Some(mut point) = self.state.point.clone() else {
+            return Ok(Vec::new());
         };
+        if !std::mem::replace(&mut point.is_activated, true) {
+            self.save(self.state.round, Some(point.clone()))?;
+        }
         let table = self.table();
         let _turn = table.changing.blocking_lock();
-        for (name, copy) in point.volumes.clone() {
+        for (mut name, copy) in point.volumes.clone() {
             let (data, draft) = (
                 self.directory.join(&name),
                 self.directory.join(".activating").join(&name),
@@ -55,20 +67,27 @@ impl Set {
             if !set::exists(&data)? && !set::exists(&draft)? {
                 continue;
             }
+            let mark = (!live.contains(&name)).then(Mark::retired);
             match table.mark(&name) {
+                _ if mark.is_some() => name = table.retirement_name(&name),
                 // The owner was lost during a move to this node.
                 Some(Mark::Incoming(_)) => table.remove_locked(&name)?,
                 _ => table.retire(std::slice::from_ref(&name))?,
             }
             table
                 .driver()
-                .adopt(&name, copy.labels, copy.options, &data, &draft)
+                .adopt(&name, copy.labels, copy.options, mark, &data, &draft)
                 .map_err(error)?;
             table.emit("create", &name, LOCAL);
             table.locks.changed.send_replace(());
         }
         // A daemon may have been killed between the last rename and its sync.
-        set::sync(table.driver().root())
+        set::sync(table.driver().root())?;
+        Ok(point
+            .volumes
+            .keys()
+            .flat_map(|name| table.retired_as(name))
+            .collect())
     }
 }
 
@@ -90,6 +109,20 @@ impl VolumeTable {
         retired
     }
 
+    fn retirement_name(&self, name: &str) -> String {
+        let mut seconds = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default()
+            .as_secs();
+        loop {
+            let kept = format!("{}{seconds}", stem(name));
+            match self.get(&kept) {
+                Ok(_) => seconds += 1,
+                Err(_) => return kept,
+            }
+        }
+    }
+
     /// Needs the lock `changing`.
     fn retire(&self, names: &[String]) -> Result<()> {
         let is_present =
@@ -99,18 +132,8 @@ impl VolumeTable {
             self.set_mark(name, Some(Mark::retired()))?;
         }
         names.iter().try_for_each(|name| self.check_idle(name))?;
-        let mut seconds = SystemTime::now()
-            .duration_since(UNIX_EPOCH)
-            .unwrap_or_default()
-            .as_secs();
         for name in names {
-            let kept = loop {
-                let kept = format!("{}{seconds}", stem(name));
-                match self.get(&kept) {
-                    Ok(_) => seconds += 1,
-                    Err(_) => break kept,
-                }
-            };
+            let kept = self.retirement_name(name);
             self.rename(name, &kept, self.get(name)?.labels)?;
             tracing::warn!(
                 volume = name,

@@ -57,11 +57,7 @@ impl VolumeTable {
         }
         let mut set = Set::open_for_copying(self, id)?;
         let path = set.directory.join(name);
-        let is_whole = set
-            .state
-            .point
-            .as_ref()
-            .is_some_and(|point| point.volumes.contains_key(name));
+        let is_whole = set.state.has_whole(name);
         let _turn = self.changing.blocking_lock();
         if self.mark(name) != mark || is_whole || !set::names_in(&path).is_ok_and(|names| names.is_empty()) {
             return Ok(());

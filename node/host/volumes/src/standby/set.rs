@@ -68,6 +68,12 @@ impl State {
         Ok(state)
     }
 
+    pub fn has_whole(&self, name: &str) -> bool {
+        self.point
+            .as_ref()
+            .is_some_and(|point| point.volumes.contains_key(name))
+    }
+
     pub fn is_activated(&self) -> bool {
         self.point.as_ref().is_some_and(|point| point.is_activated)
     }
@@ -105,6 +111,12 @@ impl Turn {
                 partial: partial.flatten().unwrap_or_default(),
             }),
         }
+    }
+
+    pub fn delete_set(mut self) -> Result<()> {
+        self.partial.clear();
+        let directory = directory(&self.table, &self.id)?;
+        self.table.driver().remove_outside(&directory).map_err(error)
     }
 }
 
@@ -154,7 +166,10 @@ impl Set {
     /// Creates the set if it is missing. One that was activated begins anew.
     pub fn open_for_copying(table: &VolumeTable, id: &str) -> Result<Set> {
         let mut set = Set::open(table, id)?;
-        set.finish_activation()?;
+        if set.state.is_activated() {
+            // An activation that was given up must not replace volumes later.
+            set.publish(&[])?;
+        }
         // A stored point that lacks a copy must not become valid again when that copy is created.
         if set.state.point.is_none() || set.state.is_activated() {
             create(&set.directory)?;

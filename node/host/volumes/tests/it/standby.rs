@@ -50,8 +50,12 @@ impl Node {
         self.round(names, text).commit(text.into()).unwrap();
     }
 
+    pub fn activate(&self) -> shoal_api_backend::Result<Vec<String>> {
+        self.table.standbys().activate(SET, &BOTH.map(String::from))
+    }
+
     pub fn promoted(&self) -> [String; 2] {
-        self.table.standbys().activate(SET).unwrap();
+        self.activate().unwrap();
         BOTH.map(|name| self.read(name))
     }
 }
@@ -76,7 +80,7 @@ fn only_a_commit_changes_the_point() {
     let node = Node::new();
     std::mem::forget(node.round(&BOTH, "partial"));
     let node = node.restarted();
-    assert!(node.point().is_none() && node.table.standbys().activate(SET).is_err());
+    assert!(node.point().is_none() && node.activate().is_err());
     node.copy(&BOTH, "one");
     node.copy(&BOTH, "two");
     let node = node.restarted();
@@ -139,7 +143,7 @@ fn a_damaged_copy_is_not_promoted_until_a_round_repairs_it() {
         node.copy(&BOTH, "two");
         damage(&node).unwrap();
         drop(node.begin(&BOTH));
-        assert!(node.point().is_none() && node.table.standbys().activate(SET).is_err());
+        assert!(node.point().is_none() && node.activate().is_err());
         node.copy(&BOTH, "three");
         assert_eq!(node.promoted(), ["three", "three"]);
     }
@@ -152,7 +156,7 @@ fn an_activation_resumes_and_keeps_what_was_in_its_way() {
     node.restore(&["data"], "other");
     let obstacle = node.table.driver().root().join("wal");
     fs::write(&obstacle, "").unwrap();
-    assert!(node.table.standbys().activate(SET).is_err());
+    assert!(node.activate().is_err());
     fs::remove_file(obstacle).unwrap();
     let node = node.restarted();
     assert_eq!(node.promoted(), ["copy", "copy"]);
@@ -162,6 +166,20 @@ fn an_activation_resumes_and_keeps_what_was_in_its_way() {
         Vec::from_iter(node.table.retired().iter().map(|name| node.read(name))),
         ["other"]
     );
+}
+
+#[test]
+fn a_copy_that_nobody_wants_is_kept_beside_the_live_volume() {
+    let node = Node::new();
+    let store = node.table.standbys();
+    node.restore(&["data"], "live");
+    drop(node.round(&BOTH, "partial"));
+    assert!(store.set_aside(SET).unwrap().is_empty());
+    node.copy(&["data"], "copy");
+    assert!(node.activate().is_err());
+    let kept = store.set_aside(SET).unwrap();
+    assert!(store.list().unwrap().is_empty() && node.table.is_locked(&kept[0]));
+    assert_eq!([node.read("data"), node.read(&kept[0])], ["live", "copy"]);
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn work(
         round.commit(number.to_string())?;
         *acknowledged = number;
     }
-    store.activate(SET).map(drop)
+    node.activate().map(drop)
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_power_cut_leaves_the_last_committed_point() {
             "seed {seed}: {number} of {acknowledged} rounds"
         );
         if number > 0 {
-            assert_eq!(node.table.standbys().activate(SET), Ok(Vec::new()), "seed {seed}");
+            assert_eq!(node.activate(), Ok(Vec::new()), "seed {seed}");
             assert!(
                 BOTH.map(|name| files(&node.table.path(name))) == points[number - 1],
                 "seed {seed}"
