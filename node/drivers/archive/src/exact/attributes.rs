@@ -27,6 +27,8 @@ impl Scope {
         match self {
             // Each host assigns its own.
             _ if name == b"security.selinux" || name == b"security.evm" => false,
+            // XFS lists each ACL a second time, in its own format.
+            _ if has(b"trusted.SGI_ACL_") => false,
             Scope::Volume => has(ACL) || has(b"user.") || has(b"trusted.") || has(b"security."),
             Scope::Layer => {
                 has(ACL) || name == b"security.capability" || (has(b"user.") && !xattrs::is_overlay(name))
