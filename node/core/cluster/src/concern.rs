@@ -29,6 +29,8 @@ pub enum Subject {
     Task(TaskId),
     Service(ServiceId),
     Node(NodeId),
+    /// Nothing but standby orders, which are compared after every change.
+    Orders,
     Anything,
 }
 
@@ -57,6 +59,7 @@ impl Touched {
                 Subject::Task(id) => drop(self.tasks.insert(id.clone())),
                 Subject::Service(id) => drop(self.services.insert(id.clone())),
                 Subject::Node(id) => drop(self.nodes.insert(id.clone())),
+                Subject::Orders => {}
                 Subject::Anything => self.whole = true,
             },
         }
@@ -78,7 +81,8 @@ impl Concern {
 
 /// `view` contains the event, and may be later.
 pub fn of(view: &State, event: &Event) -> Concern {
-    let mut topics = Vec::new();
+    let with_orders = crate::standby::concerned_nodes(view, event);
+    let mut topics: Vec<_> = with_orders.into_iter().map(Topic::Node).collect();
     let subject = match (event.old(), event.object()) {
         (Some(Object::Node(old)), Object::Node(new)) if old.manager != new.manager => return Concern::All,
         (old, Object::Node(node)) => {
@@ -122,8 +126,8 @@ pub fn of(view: &State, event: &Event) -> Concern {
             | Object::Webhook(_)
             | Object::BackupTarget(_)
             | Object::BackupSource(_),
-        ) => Subject::Anything,
-        _ if crate::moves::is_progress(event) => Subject::Anything,
+        ) => Subject::Orders,
+        _ if crate::moves::is_progress(event) => Subject::Orders,
         // No task can name it yet.
         (_, Object::Secret(_) | Object::Config(_)) if matches!(event, Event::Created(_)) => Subject::Anything,
         (_, Object::Cluster(_) | Object::Secret(_) | Object::Config(_)) => return Concern::All,

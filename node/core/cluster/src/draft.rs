@@ -7,8 +7,8 @@
 use crate::decision::Packer;
 use crate::task::spec_bytes;
 use shoal_raft_objects::{
-    Kind, NetworkId, Node, NodeId, Now, Object, Proposal, Refusal, Service, ServiceId, StopReason, Task,
-    TaskId, TaskState, Time, Volume, Write,
+    Kind, NetworkId, Node, NodeId, Now, Object, Proposal, Refusal, Service, ServiceId, Standby, StandbyId,
+    StopReason, Task, TaskId, TaskState, Time, Volume, Write,
 };
 use shoal_raft_store::{Outcome, State};
 use std::cell::OnceCell;
@@ -21,11 +21,12 @@ const BATCH_MIN: usize = 4;
 const BATCH_BYTES_MAX: u64 = 4 << 20;
 
 /// Writes of one key go into one proposal: a slot's old and new task change together or not at all. The order is that
-/// of the proposals: nodes, volume records, then each service with its slots, then networks.
+/// of the proposals: nodes, volume and standby records, then each service with its slots, then networks.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Group {
     Node(NodeId),
     Volume(String),
+    Standby(StandbyId),
     Slot(ServiceId, u64, NodeId),
     Network(NetworkId),
 }
@@ -204,6 +205,24 @@ impl<'a> Draft<'a> {
         if let Some(write) = crate::volumes::records::store(&self.state, record) {
             self.write(key, write);
         }
+    }
+
+    /// Creates or replaces a standby record.
+    pub fn put_standby(&mut self, record: Standby) {
+        let key = (
+            Group::Standby(record.id.clone()),
+            Kind::Standby,
+            record.id.to_string(),
+        );
+        let write = match self.state.standby(&record.id) {
+            None => Write::Create(record.into()),
+            Some(old) if **old == record => return,
+            Some(old) => Write::Update {
+                touched: old.meta.touched,
+                object: record.into(),
+            },
+        };
+        self.write(key, write);
     }
 
     /// Rises with every write.

@@ -21,7 +21,9 @@ pub(crate) fn must_leave(state: &State, service: &Service, task: &Task) -> Optio
         .filter(|_| is_desired(task) && !is_over(task))?;
     let is_unstarted =
         occupies(task) && task.status.state < TaskState::Running && task.status.container.is_none();
-    if node.spec.availability == Availability::Drain {
+    if crate::standby::tasks::evicts(state, task) {
+        Some(StopReason::Promoted)
+    } else if node.spec.availability == Availability::Drain {
         Some(StopReason::NodeDrained)
     } else if !constraint::satisfies(node, &service.spec.task_template) {
         Some(StopReason::Constraints)
@@ -95,7 +97,11 @@ pub(crate) fn abandon(
         if lease.is_some() {
             task.status.state = TaskState::Failed;
             task.status.node_fault = true;
-            task.stop_reason.get_or_insert(StopReason::LeaseExpired);
+            let reason = match crate::standby::tasks::is_superseded(draft.state(), &task) {
+                true => StopReason::Promoted,
+                false => StopReason::LeaseExpired,
+            };
+            task.stop_reason.get_or_insert(reason);
         } else {
             task.status.state = TaskState::Orphaned;
             task.status.message = "node is gone".into();

@@ -3,9 +3,12 @@
 //! A shim kills a leased task unless its node renews the lease. A manager grants a renewal from a linearizable read, and never
 //! to a node that is down. So every granted renewal was sent before the leader saw the node down in the committed state, and
 //! one lease after that moment the task is dead. A new leader counts from zero.
+//!
+//! A standby renews leases too, so [`standby`] decides when those have ended.
 
 use crate::draft::Draft;
 use crate::node_loss::relatives;
+use crate::standby;
 use crate::task::{is_on_lost_node, occupies};
 use shoal_raft_objects::{NodeId, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
@@ -20,9 +23,27 @@ const DRIFT: u32 = 50;
 
 /// Whether `node` may keep running `task`. `state` must come from a linearizable read that began after the request arrived.
 pub fn may_renew(state: &State, node: &NodeId, task: &TaskId) -> bool {
-    state
-        .task(task)
-        .is_some_and(|task| task.node_id == *node && occupies(task) && !is_on_lost_node(state, task))
+    state.task(task).is_some_and(|task| {
+        task.node_id == *node
+            && occupies(task)
+            && !is_on_lost_node(state, task)
+            && !standby::tasks::is_fenced(state, task)
+    })
+}
+
+/// The longest that `time` on one clock can be on another.
+pub(crate) fn with_drift(time: Duration) -> Duration {
+    time.saturating_add(time / DRIFT)
+}
+
+/// The shortest that `time` on one clock can be on another.
+pub(crate) fn without_drift(time: Duration) -> Duration {
+    time - time / DRIFT
+}
+
+/// The time after its last renewal by which a task has certainly stopped.
+pub(crate) fn with_margin(lease: Duration) -> Duration {
+    with_drift(lease) + KILL_MARGIN
 }
 
 /// Since when this leader knows that a node's renewals are refused.
@@ -42,9 +63,14 @@ impl Refusals {
 
     /// The time at which the task is certainly dead; `None` while its node can renew.
     pub fn expiry(&mut self, draft: &Draft<'_>, task: &Task, lease: Duration) -> Option<Time> {
+        if standby::tasks::is_superseded(draft.committed(), task) {
+            return Some(draft.now);
+        } else if standby::tasks::is_guarded(draft.committed(), task) {
+            return None;
+        }
         (is_on_lost_node(draft.committed(), task) && is_on_lost_node(draft.state(), task)).then(|| {
             let since = self.0.entry(task.node_id.clone()).or_insert(draft.now);
-            since.after(lease + lease / DRIFT + KILL_MARGIN)
+            since.after(with_margin(lease))
         })
     }
 }
@@ -56,5 +82,6 @@ pub(crate) fn rival<'a>(state: &'a State, task: &'a Task) -> Option<&'a Arc<Task
             && (task.lease.is_some() || other.lease.is_some())
             && other.desired > TaskState::Ready
             && occupies(other)
+            && !standby::tasks::is_superseded(state, other)
     })
 }

@@ -40,6 +40,7 @@ pub mod scheduler;
 pub mod secret_versions;
 pub mod server_names;
 pub mod stack_locks;
+pub mod standby;
 mod step;
 mod task;
 pub mod validate;

@@ -6,7 +6,7 @@ use crate::allocator::{Acknowledgements, Quarantine, is_draining};
 use crate::orchestrator::{depends, rebalance};
 use crate::scheduler::{Failures, Fleet};
 use crate::task::{is_assigned, is_over};
-use crate::{lease, liveness, secret_versions};
+use crate::{lease, liveness, secret_versions, standby};
 use shoal_raft_objects::{CopyState, Event, NodeId, Object, ServiceId, Task, TaskId, TaskState, Time};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,6 +53,7 @@ pub struct Memory {
     pub(crate) acknowledgements: Acknowledgements,
     pub(crate) depends: depends::Memory,
     pub(crate) balanced: rebalance::Memory,
+    pub(crate) standby: standby::Memory,
     writes_max: usize,
 }
 
@@ -83,6 +84,7 @@ impl Memory {
             acknowledgements: Acknowledgements::default(),
             depends: depends::Memory::default(),
             balanced: rebalance::Memory::new(),
+            standby: standby::Memory::default(),
             writes_max: crate::PROPOSAL_WRITES_MAX,
         }
     }
@@ -91,6 +93,7 @@ impl Memory {
     /// missed, [`Memory::rescan`].
     pub fn observe(&mut self, event: &Event, now: Time) {
         self.depends.wake(event, &mut self.services);
+        self.standby.observe(event, &mut self.nodes);
         match event.object() {
             Object::Task(task) => self.observe_task(task, event, now),
             Object::Service(service) => {
@@ -139,6 +142,7 @@ impl Memory {
     /// One of the proposals was refused: the view was stale. Smaller proposals lose less when that happens again.
     pub fn refused(&mut self) {
         self.writes_max = (self.writes_max / 4).max(1);
+        self.standby.refused();
         self.services.append(&mut self.last_step.0);
         self.nodes.append(&mut self.last_step.1);
         self.room_changed = true;
@@ -163,6 +167,7 @@ impl Memory {
         self.timers.clear();
         self.refusals.forget_unused(view);
         self.depends.scan(view);
+        self.standby.scan(view);
         self.balanced.retain(|id, _| view.service(id).is_some());
         self.services.extend(view.services().iter().map(|s| s.id.clone()));
         self.services.extend(view.services_with_tasks().cloned());

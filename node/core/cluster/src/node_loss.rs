@@ -5,7 +5,7 @@ use crate::task::{by_age, is_desired, is_over, occupies};
 use crate::validate::{Invalid, invalid};
 use crate::volumes::is_ruled_out;
 use shoal_api_types::durations;
-use shoal_api_types::labels::{self, FAILOVER, LEASE_DEFAULT};
+use shoal_api_types::labels::{self, FAILOVER, LEASE_DEFAULT, StandbyOptions};
 use shoal_node_core_schedule::cron;
 use shoal_raft_objects::{
     Availability, HoldReason, NodeId, NodeState, ServiceSpec, StopReason, Task, TaskState,
@@ -25,14 +25,21 @@ pub enum Policy {
     Wait,
     /// Start a replacement once the original's lease of this length has expired.
     AtMostOnce(Duration),
+    /// Like `AtMostOnce`, but the lease only freezes the original, and the replacement needs a promoted standby copy.
+    Failover(Duration),
 }
 
 impl Policy {
     /// A value that an earlier build stored unchecked counts as the default.
     pub fn of(spec: &ServiceSpec) -> Self {
-        match spec.labels.get(LABEL).map(String::as_str) {
-            Some("wait") => Self::Wait,
-            Some("at-most-once") => Self::AtMostOnce(parse_lease(spec).unwrap_or(LEASE_DEFAULT)),
+        let options = StandbyOptions::of(&spec.labels).ok().flatten();
+        match (
+            spec.labels.get(LABEL).map(String::as_str),
+            options.and_then(|options| options.auto),
+        ) {
+            (Some("wait"), _) => Self::Wait,
+            (_, Some(auto)) => Self::Failover(auto.lease),
+            (Some("at-most-once"), _) => Self::AtMostOnce(parse_lease(spec).unwrap_or(LEASE_DEFAULT)),
             _ => Self::Replace,
         }
     }
@@ -43,9 +50,13 @@ impl Policy {
         service.map_or(Self::Replace, |service| Self::of(&service.spec))
     }
 
+    pub(crate) fn freezes(self) -> bool {
+        matches!(self, Self::Failover(_))
+    }
+
     pub fn lease(self) -> Option<Duration> {
         match self {
-            Self::AtMostOnce(lease) => Some(lease),
+            Self::AtMostOnce(lease) | Self::Failover(lease) => Some(lease),
             Self::Replace | Self::Wait => None,
         }
     }
@@ -60,6 +71,8 @@ pub fn check(spec: &ServiceSpec) -> Result<(), Invalid> {
     parse_lease(spec)?;
     let mut configs = [&spec.update_config, &spec.rollback_config].into_iter().flatten();
     match Policy::of(spec).lease() {
+        // `validate::protection` has the conflicts of automatic failover.
+        _ if Policy::of(spec).freezes() => Ok(()),
         None if spec.labels.get(FAILOVER).is_some_and(|mode| mode == "auto") => Ok(()),
         None if spec.labels.contains_key(LEASE_LABEL) => invalid(format!(
             "label {LEASE_LABEL} has no effect without {LABEL}=at-most-once or {FAILOVER}=auto: add such a label, or remove this one"
@@ -120,6 +133,7 @@ pub(crate) fn delay(state: &State, task: &Task) -> Option<Delay> {
         || node.spec.availability == Availability::Drain
         || task.status.state < TaskState::Assigned
         || task.stranded
+        || crate::standby::tasks::is_superseded(state, task)
     {
         return None;
     }
@@ -154,6 +168,7 @@ pub fn note(state: &State, task: &Task) -> Option<String> {
     let node =
         node.filter(|node| node.status.state == NodeState::Down && is_desired(task) && !is_over(task))?;
     let why = match delay(state, task) {
+        Some(_) if crate::standby::tasks::is_guarded(state, task) => crate::standby::advice(state, task)?,
         None if task.stranded => "the task is kept if the node returns before a replacement runs".into(),
         None => return None,
         Some(Delay::Lease(lease)) => {

@@ -48,8 +48,8 @@ pub fn without_credentials(mut state: State) -> Option<State> {
     matches!(state.apply(state.applied(), &proposal), Outcome::Applied(_)).then_some(state)
 }
 
-/// Deletes what a restore leaves behind: the cluster object, the nodes and their tasks. An empty slot gets a new task whatever
-/// its restart policy says. A slot whose tasks have all ended keeps them, so that a finished job does not run again.
+/// Deletes what a restore leaves behind: the cluster object, the nodes, their tasks and standby copies. An empty slot gets a new
+/// task whatever its restart policy says. A slot whose tasks have all ended keeps them, so that a finished job does not run again.
 pub fn left_behind(state: &State) -> Vec<Write> {
     let delete = |kind, id: &str| Write::Delete {
         kind,
@@ -65,6 +65,12 @@ pub fn left_behind(state: &State) -> Vec<Write> {
     let tasks = state.tasks().iter().filter(|task| !has_ended(task));
     tasks
         .map(|task| delete(Kind::Task, task.id.as_str()))
+        .chain(
+            state
+                .standbys()
+                .iter()
+                .map(|record| delete(Kind::Standby, record.id.as_str())),
+        )
         .chain(
             state
                 .nodes()

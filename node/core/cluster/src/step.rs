@@ -4,7 +4,7 @@ use crate::decision::Decision;
 use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::task::is_lost;
-use crate::{allocator, liveness, moves, orchestrator, scheduler, secret_versions, volumes};
+use crate::{allocator, liveness, moves, orchestrator, scheduler, secret_versions, standby, volumes};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{IdSource, NodeId, NodeState, Now, Task, Time};
 use shoal_raft_store::State;
@@ -22,7 +22,8 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
         memory.scan(view);
     }
     let mut nodes = std::mem::take(&mut memory.nodes);
-    let mut wake_at = liveness::judge(&mut draft, &mut memory.liveness, &nodes);
+    let mut wake_at = standby::advance(&mut draft, &mut memory.standby, ids);
+    wake_at = earliest(wake_at, liveness::judge(&mut draft, &mut memory.liveness, &nodes));
     nodes.extend(draft.changed_nodes());
     note_nodes(view, draft.state(), memory, &nodes);
 
@@ -94,6 +95,7 @@ fn note_nodes(view: &State, draft: &State, memory: &mut Memory, nodes: &BTreeSet
             .any(|state| !is_lost(state.node(id).map(|node| &**node)))
         {
             memory.refusals.end(id);
+            memory.standby.node_returns(id);
         }
         memory.unattached.insert(id.clone());
         memory.fleet.forget(id);

@@ -97,6 +97,7 @@ pub(crate) fn with_spec(
         service.spec.mode.kind(),
         ModeKind::ReplicatedJob { .. } | ModeKind::GlobalJob
     );
+    let policy = Policy::of(&service.spec);
     let mut task = Task {
         id: TaskId::draw(ids),
         service_id: service.id.clone(),
@@ -115,7 +116,8 @@ pub(crate) fn with_spec(
             TaskState::Running
         },
         ports: allocator::ports_of(service),
-        lease: Policy::of(&service.spec).lease(),
+        lease: policy.lease(),
+        lease_freezes: policy.freezes(),
         job_iteration: job.then_some(service.job_iteration),
         ..Default::default()
     };

@@ -19,12 +19,18 @@ pub fn needed_by_services(state: &State, images: &[String]) -> Vec<String> {
     needed.among(images)
 }
 
-/// Those of `images` that a task on `node` is to run.
+/// Those of `images` that a task on `node` is to run, now or after a promotion.
 pub fn needed_by_node(state: &State, node: &NodeId, images: &[String]) -> Vec<String> {
     let mut needed = Needed::default();
     for task in state
         .tasks_of_node(node)
         .filter(|task| is_desired(task) && !is_over(task))
+    {
+        needed.add(&task.spec, task.image.as_deref());
+    }
+    for task in state
+        .standbys_of_node(node)
+        .flat_map(|record| crate::standby::templates(state, record, node))
     {
         needed.add(&task.spec, task.image.as_deref());
     }

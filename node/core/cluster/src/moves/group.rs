@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A replica or a job, as seen from one node.
-pub(super) struct Member {
+pub(crate) struct Member {
     pub service: Arc<Service>,
     /// The task that it would get next. Its slot is the member's.
     pub next: Task,
@@ -25,10 +25,7 @@ pub(super) struct Member {
 
 impl Member {
     pub fn of(state: &State, service: &Arc<Service>, slot: u64, node: &Node) -> Self {
-        let mut next = prototype(state, service);
-        (next.slot, next.image) = (slot, service.image.clone());
-        next.service.name.clone_from(&service.spec.name);
-        next.service.labels.clone_from(&service.spec.labels);
+        let next = next_task(state, service, slot);
         let wanted = wanted_task(state, &service.id, slot).cloned();
         let placed = wanted.as_deref().and_then(|task| {
             pinned_node(state, task).or(Some(&task.node_id).filter(|node| !node.is_empty()))
@@ -124,6 +121,15 @@ impl Member {
     }
 }
 
+/// The task that a replica would get next, without an id.
+pub(crate) fn next_task(state: &State, service: &Service, slot: u64) -> Task {
+    let mut next = prototype(state, service);
+    (next.slot, next.image) = (slot, service.image.clone());
+    next.service.name.clone_from(&service.spec.name);
+    next.service.labels.clone_from(&service.spec.labels);
+    next
+}
+
 /// The newest wanted task of a replica, other than the standby of a move. For a job, only one that has not ended.
 pub(super) fn wanted_task<'a>(state: &'a State, service: &ServiceId, slot: u64) -> Option<&'a Arc<Task>> {
     let reserved = Reserved::of(state, service);
@@ -142,6 +148,10 @@ pub(super) struct Site {
 
 impl Site {
     pub fn of(state: &State, node: &Node) -> Self {
+        Self::among(state, node, state.services().iter())
+    }
+
+    pub fn among<'a>(state: &State, node: &Node, services: impl Iterator<Item = &'a Arc<Service>>) -> Self {
         // A replica that was scaled away is known by the records of its volumes.
         let mut former: BTreeMap<&str, BTreeSet<u64>> = BTreeMap::new();
         let records = state.volumes().iter().filter(|record| record.node == node.id);
@@ -149,7 +159,7 @@ impl Site {
             former.entry(&user.service).or_default().insert(user.slot);
         }
         let mut members = Vec::new();
-        for service in state.services().iter() {
+        for service in services {
             if matches!(service.spec.mode.kind(), ModeKind::Global | ModeKind::GlobalJob) {
                 continue;
             }

@@ -20,6 +20,7 @@
 //! If no member can have a standby, none leads, and the phases only pass the volumes on.
 
 mod companions;
+mod data_sets;
 mod drain;
 mod drain_plan;
 mod group;
@@ -31,11 +32,15 @@ mod status;
 mod target;
 
 pub(crate) use companions::{evicts, hold};
+pub use data_sets::{DataSet, data_sets};
+pub(crate) use data_sets::{has_data, joins_others, node_or_removed, uncovered};
 pub use drain::{bound_replicas, containers_with_volumes, evacuate};
 pub use drain_plan::plan_drain;
+pub(crate) use group::{Member, next_task};
 pub(crate) use machine::advance;
 pub use plan::{cancel, cancel_volume, request, request_volume, source_of, survey_query};
 pub use status::{status, statuses};
+pub(crate) use target::{check_external, check_fit};
 
 use crate::task::is_wanted;
 use shoal_raft_objects::{
@@ -112,6 +117,12 @@ pub fn source_containers(state: &State, moving: &ReplicaMove) -> Vec<String> {
         tasks.filter(|task| is_wanted(task) && task.job_iteration.is_none() && task.node_id == moving.source);
     let containers = tasks.filter_map(|task| task.status.container.as_ref());
     containers.map(|status| status.container_id.clone()).collect()
+}
+
+/// The id of the standby record whose new copy the move's original can seed.
+pub fn seeded_standby(state: &State, moving: &ReplicaMove) -> Option<String> {
+    let record = crate::standby::of_volume(state, &moving.volumes.first()?.target, &moving.target)?;
+    (record.copy.as_ref()?.node == moving.source).then(|| record.id.to_string())
 }
 
 /// Whether the replica leads the move or accompanies it.

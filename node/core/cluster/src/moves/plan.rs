@@ -234,6 +234,9 @@ fn check_member(
     {
         return Err(IS_MOVING.into());
     }
+    if let Some(why) = crate::standby::tasks::hold(state, &member.next, &source.id) {
+        return Err(why);
+    }
     // An update cannot end while its task waits for a drained node.
     if update::is_under_way(&member.service) && member.wanted.as_deref().is_some_and(is_assigned) {
         return Err("the service is being updated".into());

@@ -40,7 +40,14 @@ pub(super) fn choose<'a>(
         let lacking = members
             .iter()
             .filter(|member| !crate::images::is_held(&member.next, node));
-        let rank = (same, load.total(), lacking.count());
+        // A standby's node needs only the last changes.
+        let is_standby = copied(node).iter().any(|volume| {
+            let record = crate::standby::of_volume(state, &volume.source, &source.id);
+            record
+                .and_then(|record| record.copy.as_ref())
+                .is_some_and(|copy| copy.node == node.id)
+        });
+        let rank = (!is_standby, same, load.total(), lacking.count());
         check_fit(members, node, load)?;
         check_external(state, members, source, node)?;
         for volume in copied(node) {
@@ -66,7 +73,7 @@ pub(super) fn choose<'a>(
 }
 
 /// The members that have a task must fit into the node together, beside `load`. Each of the others must be able to run there.
-pub(super) fn check_fit(members: &[&Member], node: &Node, mut load: Load) -> Result<(), String> {
+pub(crate) fn check_fit(members: &[&Member], node: &Node, mut load: Load) -> Result<(), String> {
     if members.is_empty() && !node.is_schedulable() {
         return Err("the node takes no tasks".into());
     }
@@ -90,7 +97,12 @@ pub(super) fn check_fit(members: &[&Member], node: &Node, mut load: Load) -> Res
     Ok(())
 }
 
-fn check_external(state: &State, members: &[&Member], source: &Node, node: &Node) -> Result<(), String> {
+pub(crate) fn check_external(
+    state: &State,
+    members: &[&Member],
+    source: &Node,
+    node: &Node,
+) -> Result<(), String> {
     let mut names = members
         .iter()
         .flat_map(|member| VolumeName::all(&member.next, &member.next.spec));

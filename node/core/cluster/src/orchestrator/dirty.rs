@@ -9,7 +9,8 @@ use shoal_raft_objects::{Node, Service, Task, TaskSpec, TaskState};
 /// it was pulled.
 pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     // A container cannot be put under a lease, or freed of it, while it runs.
-    if task.lease != Policy::of(&service.spec).lease() {
+    let policy = Policy::of(&service.spec);
+    if (task.lease, task.lease_freezes) != (policy.lease(), policy.freezes()) {
         return true;
     }
     if task.spec_version == service.spec_version {

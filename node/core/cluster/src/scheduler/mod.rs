@@ -21,9 +21,9 @@ pub(crate) use fleet::{load_of, load_without};
 use crate::draft::Draft;
 use crate::memory::Memory;
 use crate::orchestrator::succession;
-use crate::task::{PENDING, is_wanted};
+use crate::task::{PENDING, is_lost, is_wanted};
 use crate::volumes;
-use crate::{moves, node_loss};
+use crate::{moves, node_loss, standby};
 use filter::Pipeline;
 use retry::Retry;
 use shoal_raft_objects::{ConditionKind, Node, NodeId, ServiceId, Task, TaskId, TaskState};
@@ -171,8 +171,13 @@ fn place_alone(draft: &mut Draft<'_>, memory: &mut Memory, task: &Arc<Task>) {
 }
 
 fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, binding: &volumes::Binding) {
+    let is_data_lost = binding.is_for_data() && binding.nodes.iter().all(|node| is_lost(Some(node)));
+    let advice = is_data_lost
+        .then(|| standby::advice(draft.state(), task))
+        .flatten();
+    let advice = advice.map(|advice| format!("; {advice}")).unwrap_or_default();
     if binding.nodes.is_empty() {
-        return refuse(draft, task, &Reasons::new(&binding.to_string(), ""));
+        return refuse(draft, task, &Reasons::new(&format!("{binding}{advice}"), ""));
     }
     let mut pipeline = Pipeline::new(task);
     let admitted = binding
@@ -186,7 +191,7 @@ fn place_with_volume(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, bi
     refuse(
         draft,
         task,
-        &Reasons::new(&format!("{binding}; {reason}"), &reason),
+        &Reasons::new(&format!("{binding}; {reason}{advice}"), &reason),
     );
 }
 
@@ -280,7 +285,7 @@ fn candidate(
 }
 
 /// Whether the node gets only the tasks that fit nowhere else.
-fn is_impaired(node: &Node) -> bool {
+pub(crate) fn is_impaired(node: &Node) -> bool {
     node.has_condition(ConditionKind::MemoryPressure) || node.has_condition(ConditionKind::DataPathBroken)
 }
 
@@ -288,6 +293,7 @@ fn assign(draft: &mut Draft<'_>, memory: &mut Memory, task: &Task, node: &Node) 
     let state = draft.state();
     let obstacle = succession::obstacle(state, task, node)
         .or_else(|| moves::hold(state, task))
+        .or_else(|| standby::tasks::hold(state, task, &node.id))
         .or_else(|| volumes::obstacle(state, task, &node.id));
     if let Some(reason) = obstacle {
         return refuse(draft, task, &Reasons::new(&reason, &reason));

@@ -34,7 +34,7 @@ pub fn named<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Ar
 }
 
 /// The tasks that have the copy mounted, or had.
-pub(super) fn users<'a>(state: &'a State, copy: &'a Volume) -> impl Iterator<Item = &'a Arc<Task>> {
+pub(crate) fn users<'a>(state: &'a State, copy: &'a Volume) -> impl Iterator<Item = &'a Arc<Task>> {
     let tasks = state.tasks_of_node(&copy.node);
     tasks
         .filter(|task| is_assigned(task) && may_have_data(task))

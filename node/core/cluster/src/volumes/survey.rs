@@ -140,12 +140,9 @@ pub fn apply(state: &State, query: &VolumeQuery, reports: &Reports) -> Vec<Write
             .keys()
             .copied()
             .filter(|name| is_generated(name) && !known.contains(name));
-        for name in known
-            .iter()
-            .copied()
-            .chain(new)
-            .filter(|name| !records::is_moving(state, name))
-        {
+        for name in known.iter().copied().chain(new).filter(|name| {
+            !records::is_moving(state, name) && !crate::standby::is_activating(state, name, node)
+        }) {
             match found.get(name) {
                 Some(found) => match before_rejoining(state, node, found) {
                     Some(old) => {

@@ -1,0 +1,143 @@
+//! Standby copies of replicas' volumes, and their promotion. `docs/internals/failover.md` explains why it is safe.
+//!
+//! ```text
+//! Copying ──▶ Fencing ──▶ Activating ──▶ Copying, with a new owner and epoch
+//!  │  ▲──────────┴────────────┘ refused, or the owner has returned
+//!  └▶ Removing
+//! ```
+//!
+//! The leader's step derives the records from labels, chooses the standbys and promotes them. Any manager derives a node's
+//! [`orders()`] and stores its [`report()`]. Nodes follow the [`rules`], also while they reach no manager.
+
+mod choice;
+mod labels;
+mod leader;
+mod orders;
+mod promotion;
+mod refusal;
+mod report;
+mod requests;
+pub mod rules;
+mod status;
+pub(crate) mod tasks;
+
+pub(crate) use leader::{Memory, advance};
+pub use orders::orders;
+pub(crate) use orders::{concerned_nodes, templates};
+pub use report::report;
+pub use requests::{Promotion, promote, reset};
+pub(crate) use status::advice;
+pub use status::statuses;
+
+use crate::moves::{self, Member, has_data};
+use shoal_api_types::swarm::StandbyProblemKind::{SourceMissing, SourceRecreated};
+use shoal_raft_objects::standby::{Phase, StandbyCopy};
+use shoal_raft_objects::{NodeId, ReplicaMove, Standby, Write};
+use shoal_raft_store::State;
+use std::sync::Arc;
+
+/// The records whose volumes are on `node`.
+pub(crate) fn owned_by<'a>(state: &'a State, node: &'a NodeId) -> impl Iterator<Item = &'a Arc<Standby>> {
+    let all = state.standbys_of_node(node);
+    all.filter(move |record| record.owner == *node && record.phase != Phase::Removing)
+}
+
+/// The record of this copy of a volume.
+pub(crate) fn of_volume<'a>(state: &'a State, name: &str, node: &'a NodeId) -> Option<&'a Arc<Standby>> {
+    owned_by(state, node).find(|record| record.volumes.iter().any(|own| own == name))
+}
+
+/// Whether a promotion has recorded the volume on `node`, which may not have published it yet.
+pub(crate) fn is_activating(state: &State, name: &str, node: &NodeId) -> bool {
+    of_volume(state, name, node).is_some_and(|record| matches!(record.phase, Phase::Activating { .. }))
+}
+
+/// The members whose services exist.
+fn members(state: &State, record: &Standby) -> Vec<Member> {
+    let owner = moves::node_or_removed(state, &record.owner);
+    let all = record.members.iter();
+    all.filter_map(|(name, slot)| Some(Member::of(state, state.service_named(name)?, *slot, &owner)))
+        .collect()
+}
+
+/// Whether the move is in progress, and takes one of the record's volumes from or to its owner.
+fn is_moved_by(record: &Standby, moving: &ReplicaMove) -> bool {
+    !moving.phase.is_over()
+        && (moving.source == record.owner || moving.target == record.owner)
+        && moving
+            .volumes
+            .iter()
+            .any(|volume| record.volumes.contains(&volume.source))
+}
+
+fn moves_of<'a>(state: &'a State, record: &'a Standby) -> impl Iterator<Item = &'a ReplicaMove> {
+    moves::all(state)
+        .iter()
+        .filter(|moving| is_moved_by(record, moving))
+}
+
+/// False once a move, a restore or a user has replaced or given up all volumes of the owner.
+fn owner_has_data(state: &State, record: &Standby) -> bool {
+    record
+        .volumes
+        .iter()
+        .any(|name| has_data(state, name, &record.owner))
+}
+
+/// Whether a volume is missing or was recreated, so that only the copy may have its data.
+fn is_source_broken(state: &State, record: &Standby) -> bool {
+    let kind = record.owner_problem.as_ref().map(|problem| problem.kind);
+    matches!(kind, Some(SourceMissing | SourceRecreated))
+        || !record
+            .volumes
+            .iter()
+            .all(|name| has_data(state, name, &record.owner))
+}
+
+/// The copy that has a point. At most one does.
+fn whole_copy(record: &Standby) -> Option<&StandbyCopy> {
+    record
+        .copy
+        .iter()
+        .chain(&record.former)
+        .find(|copy| copy.point.is_some())
+}
+
+fn discard(record: &mut Standby, copy: Option<StandbyCopy>) {
+    record
+        .discarded
+        .extend(copy.map(|copy| (copy.node, copy.generation)));
+}
+
+/// Orders the deletion of all copies.
+fn remove(record: &mut Standby) {
+    record.phase = Phase::Removing;
+    for copy in [record.copy.take(), record.former.take()] {
+        discard(record, copy);
+    }
+}
+
+/// Begins an epoch, which voids the orders and the points of the last one.
+fn set_owner(record: &mut Standby, node: NodeId) {
+    (record.owner, record.phase, record.owner_problem) = (node, Phase::Copying, None);
+    record.plain_writers.clear();
+    record.epoch += 1;
+}
+
+/// It is refused if the record has changed since it was read.
+fn update(record: Standby) -> Write {
+    Write::Update {
+        touched: record.meta.touched,
+        object: record.into(),
+    }
+}
+
+fn is_lost(state: &State, node: &NodeId) -> bool {
+    crate::task::is_lost(state.node(node).map(|node| &**node))
+}
+
+fn node_name<'a>(state: &'a State, node: &NodeId) -> &'a str {
+    state
+        .node(node)
+        .map_or("a removed node", |node| node.display_name())
+}

@@ -1,0 +1,278 @@
+//! The records as users see them.
+
+use super::promotion::timestamp;
+use super::{choice, is_lost, labels, members, node_name, refusal, tasks, whole_copy};
+use crate::moves::{self, DataSet};
+use shoal_api_types::durations;
+use shoal_api_types::event::STACK;
+use shoal_api_types::labels::BACKUP;
+use shoal_api_types::swarm::StandbyProblemKind::{self, *};
+use shoal_api_types::swarm::{StandbyPoint, StandbyProblem, StandbyState, StandbyStatus};
+use shoal_raft_objects::standby::{Fence, Phase, Settings};
+use shoal_raft_objects::{Now, Service, ServiceId, Standby, Task, TaskState};
+use shoal_raft_store::State;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// Of all services, or of one. A labelled replica without a record is listed with the reason.
+pub fn statuses(state: &State, service: Option<&ServiceId>, now: Now) -> Vec<StandbyStatus> {
+    let (services, mut records): (Vec<_>, Vec<_>) = match service.map(|id| state.service(id)) {
+        Some(None) => return Vec::new(),
+        Some(Some(service)) => (
+            vec![service],
+            state.standbys_of_service(&service.spec.name).collect(),
+        ),
+        None => (
+            state.services().iter().collect(),
+            state.standbys().iter().collect(),
+        ),
+    };
+    records.retain(|record| record.phase != Phase::Removing);
+    let mut listed: BTreeSet<_> = records.iter().flat_map(|record| record.members.clone()).collect();
+    let mut all: Vec<_> = records.iter().map(|record| of(state, record, now)).collect();
+    for (service, settings) in services
+        .iter()
+        .filter_map(|service| Some((service, labels::settings(service)?)))
+    {
+        for set in moves::data_sets(state, service) {
+            if !listed.contains(&(service.spec.name.clone(), set.slot)) {
+                listed.extend(set.members.iter().cloned());
+                all.push(without_record(state, service, settings, set));
+            }
+        }
+    }
+    all.sort_by(|a, b| (&a.service, a.slot).cmp(&(&b.service, b.slot)));
+    all
+}
+
+fn outline(state: &State, (service, slot): (String, u64), settings: Settings) -> StandbyStatus {
+    StandbyStatus {
+        service_id: state
+            .service_named(&service)
+            .map(|own| own.id.to_string())
+            .unwrap_or_default(),
+        replica: format!("{service}.{slot}"),
+        service,
+        slot,
+        interval: nanos(settings.interval),
+        automatic: settings.max_loss.is_some(),
+        max_loss: settings.max_loss.map_or(0, nanos),
+        ..StandbyStatus::default()
+    }
+}
+
+fn without_record(state: &State, service: &Service, settings: Settings, set: DataSet) -> StandbyStatus {
+    let runs = state.tasks_of_slot(&service.id, set.slot).any(|task| {
+        task.status.state == TaskState::Running
+            && crate::volumes::names(state, task)
+                .iter()
+                .all(|name| name.is_path() || crate::volumes::is_external(state, name, &task.node_id))
+    });
+    let other = set
+        .volumes
+        .iter()
+        .find_map(|name| super::of_volume(state, name, set.node.as_ref()?));
+    let problem = match other {
+        Some(other) => problem(
+            Failed,
+            format!(
+                "it shares a volume with {}, which has its own standby copy: give both services the same {}",
+                other.name,
+                shoal_api_types::labels::VOLUME_GROUP
+            ),
+        ),
+        None if runs && set.volumes.is_empty() => problem(
+            NoVolumes,
+            "it has no named local volume to copy: mount one for its data".into(),
+        ),
+        None => None,
+    };
+    StandbyStatus {
+        stack: service.spec.labels.get(STACK).cloned().unwrap_or_default(),
+        owner: set
+            .node
+            .as_ref()
+            .map_or("", |node| node_name(state, node))
+            .to_owned(),
+        message: if problem.is_none() {
+            "waiting for a task to use its volumes"
+        } else {
+            ""
+        }
+        .into(),
+        problem,
+        volumes: set.volumes,
+        uncovered: set.uncovered,
+        ..outline(state, (service.spec.name.clone(), set.slot), settings)
+    }
+}
+
+pub(super) fn of(state: &State, record: &Standby, now: Now) -> StandbyStatus {
+    // A former copy counts only if it is the one that would be promoted.
+    let is_needed = is_lost(state, &record.owner) || super::is_source_broken(state, record);
+    let copy = whole_copy(record).filter(|_| is_needed).or(record.copy.as_ref());
+    let point = copy.and_then(|copy| {
+        let point = copy.point.as_ref()?;
+        Some(StandbyPoint {
+            taken_at: timestamp(point.taken_at),
+            age: nanos(
+                copy.taken
+                    .map_or(now.wall.since(point.taken_at), |taken| now.clock.since(taken)),
+            ),
+            sent_bytes: point.sent_bytes,
+            total_bytes: point.total_bytes,
+            freeze_time: nanos(point.freeze_time),
+        })
+    });
+    let members = members(state, record);
+    let uncovered = members
+        .iter()
+        .flat_map(|member| moves::uncovered(state, member, &record.owner));
+    let unused = || {
+        format!(
+            "the service was removed: `shoal service standby --reset {}` deletes the copy",
+            record.name
+        )
+    };
+    StandbyStatus {
+        id: record.id.to_string(),
+        stack: record.stack.clone(),
+        companions: record
+            .members
+            .iter()
+            .skip(1)
+            .map(|(name, slot)| format!("{name}.{slot}"))
+            .collect(),
+        volumes: record.volumes.clone(),
+        uncovered: uncovered.collect::<BTreeSet<_>>().into_iter().collect(),
+        owner: node_name(state, &record.owner).to_owned(),
+        standby: copy.map_or("", |copy| node_name(state, &copy.node)).to_owned(),
+        epoch: record.epoch,
+        state: match record.phase {
+            Phase::Fencing(_) => StandbyState::Fencing,
+            Phase::Activating { .. } => StandbyState::Activating,
+            _ if point.is_some() => StandbyState::Ready,
+            _ if copy.is_some() => StandbyState::Copying,
+            _ => StandbyState::Pending,
+        },
+        message: members
+            .is_empty()
+            .then(unused)
+            .or_else(|| progress(state, record))
+            .unwrap_or_default(),
+        point,
+        problem: current_problem(state, record, &members),
+        last_promotion: record.last_promotion.clone(),
+        kept: record.kept.clone(),
+        ..outline(
+            state,
+            record.members.first().cloned().unwrap_or_default(),
+            record.settings,
+        )
+    }
+}
+
+/// What a promotion waits for, or why there is none although the owner is lost.
+fn progress(state: &State, record: &Standby) -> Option<String> {
+    let (owner, is_lost) = (node_name(state, &record.owner), is_lost(state, &record.owner));
+    let standby = whole_copy(record).map_or("", |copy| node_name(state, &copy.node));
+    Some(match record.phase {
+        Phase::Fencing(Fence { quiet: None, .. }) => {
+            format!("the promotion waits for {standby} to confirm its copy")
+        }
+        Phase::Fencing(_) => match tasks::longest_lease(state, record).filter(|_| is_lost) {
+            Some(lease) => format!(
+                "the copy on {standby} is promoted once the lease of {} has expired",
+                durations::short(lease)
+            ),
+            None => format!("the promotion waits for the tasks on {owner} to stop"),
+        },
+        Phase::Activating { .. } if is_lost => {
+            format!("{owner} went down while it activated the copy: bring it or the previous owner back")
+        }
+        Phase::Activating { .. } => format!("{owner} is activating the copy"),
+        Phase::Copying if is_lost => {
+            let command = format!(
+                "`shoal service promote {}` switches to the standby copy on {standby}",
+                record.name
+            );
+            match (
+                refusal::check(state, record),
+                refusal::check_automatic(state, record),
+            ) {
+                (Err(why), _) => format!("no promotion is possible: {why}"),
+                _ if record.settings.max_loss.is_none() => command,
+                (_, Err(why)) => format!("automatic failover is refused: {why}; {command}"),
+                _ => format!(
+                    "automatic failover waits because {}; {command}",
+                    refusal::delay(state, record)?
+                ),
+            }
+        }
+        Phase::Copying | Phase::Removing => return None,
+    })
+}
+
+fn current_problem(state: &State, record: &Standby, members: &[moves::Member]) -> Option<StandbyProblem> {
+    let of_copy = record.copy.as_ref().and_then(|copy| copy.problem.clone());
+    if is_lost(state, &record.owner) && !matches!(record.phase, Phase::Fencing(_)) {
+        return problem(PromotionRefused, progress(state, record)?);
+    } else if record.phase != Phase::Copying {
+        return of_copy;
+    } else if super::is_source_broken(state, record) {
+        return record.owner_problem.clone();
+    }
+    let Some(node) = record.copy.as_ref().and_then(|copy| state.node(&copy.node)) else {
+        let why = choice::choose(state, record, members, &choice::Refusals::new()).err()?;
+        return problem(NoNode, format!("no node can hold the standby copy: {why}"));
+    };
+    if is_lost(state, &node.id) {
+        return problem(
+            Unreachable,
+            format!("the standby's node {} is down", node.display_name()),
+        );
+    }
+    // Obstacles to a promotion are shown while there is still time to remove them.
+    record.owner_problem.clone().or(of_copy).or_else(|| {
+        let fit = choice::check_names(state, record, &node.id)
+            .and_then(|()| choice::check_room(state, record, members, node));
+        match (fit, record.settings.max_loss) {
+            (Err(why), _) => problem(
+                NoNode,
+                format!("the standby {} could not take over: {why}", node.display_name()),
+            ),
+            (_, Some(_)) => problem(
+                RestartNeeded,
+                format!(
+                    "automatic failover is off: {}",
+                    refusal::check_writers(state, record).err()?
+                ),
+            ),
+            _ => None,
+        }
+    })
+}
+
+/// The ways to continue for a task whose data is on a lost node.
+pub(crate) fn advice(state: &State, task: &Task) -> Option<String> {
+    let name = &task.service.name;
+    let own = state
+        .standbys_of_service(name)
+        .filter(|record| tasks::is_member(record, task));
+    let mut ways: Vec<String> = own.filter_map(|record| progress(state, record)).take(1).collect();
+    if state
+        .service(&task.service_id)
+        .is_some_and(|service| service.spec.labels.contains_key(BACKUP))
+    {
+        ways.push(format!("`shoal backup restore {name}` restores the last backup"));
+    }
+    (!ways.is_empty()).then(|| ways.join("; "))
+}
+
+fn problem(kind: StandbyProblemKind, message: String) -> Option<StandbyProblem> {
+    Some(StandbyProblem { kind, message })
+}
+
+fn nanos(duration: Duration) -> i64 {
+    i64::try_from(duration.as_nanos()).unwrap_or(i64::MAX)
+}

@@ -1,0 +1,86 @@
+//! The effects of the records on tasks: their leases, their end after a promotion, and the start of their successors.
+
+use super::{is_lost, owned_by, owner_has_data};
+use crate::task::occupies;
+use crate::volumes;
+use shoal_raft_objects::standby::{FenceCause, Phase};
+use shoal_raft_objects::{NodeId, Standby, Task};
+use shoal_raft_store::State;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A job takes part with all its slots.
+pub(super) fn is_member(record: &Standby, task: &Task) -> bool {
+    let mut members = record.members.iter();
+    members.any(|(name, slot)| {
+        *name == task.service.name && (*slot == task.slot || task.job_iteration.is_some())
+    })
+}
+
+/// The record's volumes that the task mounts, each as whether it can write to it.
+pub(super) fn mounts(state: &State, record: &Standby, task: &Task) -> Vec<bool> {
+    let names = volumes::names(state, task).into_iter();
+    let own = names.filter(|name| name.mounted && record.volumes.contains(&name.at(state, &record.owner)));
+    own.map(|name| name.writes).collect()
+}
+
+/// A task of a removed or renamed service is no member, but may still write.
+fn involves(state: &State, record: &Standby, task: &Task) -> bool {
+    is_member(record, task) || (volumes::may_have_data(task) && !mounts(state, record, task).is_empty())
+}
+
+/// The tasks that may be running with the owner's data.
+pub(super) fn on_owner<'a>(state: &'a State, record: &'a Standby) -> impl Iterator<Item = &'a Arc<Task>> {
+    let tasks = state.tasks_of_node(&record.owner);
+    tasks.filter(|task| occupies(task) && involves(state, record, task))
+}
+
+pub(super) fn longest_lease(state: &State, record: &Standby) -> Option<Duration> {
+    on_owner(state, record).filter_map(|task| task.lease).max()
+}
+
+/// Whether a standby may renew the task's lease, so that only a promotion can establish its end.
+pub(crate) fn is_guarded(state: &State, task: &Task) -> bool {
+    task.lease_freezes
+        && owned_by(state, &task.node_id)
+            .any(|record| involves(state, record, task) && owner_has_data(state, record))
+}
+
+/// Whether a promotion has taken the task's data to another node. Its lease, if it had one, has expired.
+pub(crate) fn is_superseded(state: &State, task: &Task) -> bool {
+    let mut retired = state
+        .standbys_of_node(&task.node_id)
+        .flat_map(|record| &record.retired);
+    retired.any(|retired| retired.tasks.contains(&task.id))
+}
+
+/// Whether managers must refuse to renew the task's lease.
+pub(crate) fn is_fenced(state: &State, task: &Task) -> bool {
+    fence_cause(state, task).is_some() || is_superseded(state, task)
+}
+
+pub(crate) fn evicts(state: &State, task: &Task) -> bool {
+    is_superseded(state, task)
+        || (occupies(task)
+            && fence_cause(state, task) == Some(FenceCause::DataLost)
+            && !is_lost(state, &task.node_id))
+}
+
+fn fence_cause(state: &State, task: &Task) -> Option<FenceCause> {
+    owned_by(state, &task.node_id).find_map(|record| match record.phase {
+        Phase::Fencing(fence) if involves(state, record, task) => Some(fence.cause),
+        _ => None,
+    })
+}
+
+/// The reason why the task must not be assigned to `node` yet.
+pub(crate) fn hold(state: &State, task: &Task, node: &NodeId) -> Option<String> {
+    let own = state
+        .standbys_of_service(&task.service.name)
+        .filter(|record| is_member(record, task));
+    let mut all = own.chain(owned_by(state, node));
+    let record = all.find(|record| {
+        matches!(record.phase, Phase::Fencing(_) | Phase::Activating { .. }) && involves(state, record, task)
+    })?;
+    Some(format!("the standby copy of {} is being promoted", record.name))
+}
