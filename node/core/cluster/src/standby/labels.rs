@@ -176,7 +176,7 @@ pub(super) fn review(state: &State, record: &mut Standby) {
             user.is_some_and(|user| record.members.contains(&(user.service.clone(), user.slot)))
                 && super::of_volume(state, &copy.name, &copy.node).is_none()
         });
-        let found = own.find(|copy| {
+        let found = own.filter(|copy| {
             record
                 .volumes
                 .iter()
