@@ -178,7 +178,10 @@ pub fn note(state: &State, task: &Task) -> Option<String> {
             )
         }
         Some(Delay::Policy) => {
-            format!("the label {LABEL} keeps the task until the node is drained or removed")
+            let advice = crate::standby::advice(state, task)
+                .map(|advice| format!("; {advice}"))
+                .unwrap_or_default();
+            format!("the label {LABEL} keeps the task until the node is drained or removed{advice}")
         }
         Some(Delay::UnknownOutcome) => {
             "the job may still be running; drain the node to count it as failed".into()

@@ -6,7 +6,7 @@
 //! three seconds to stop.
 
 use crate::plane::dice::Dice;
-use crate::plane::disk::Disk;
+use crate::plane::disk::{Disk, mounts};
 use shoal_node_core_cluster::assignments::Change;
 use shoal_node_core_cluster::lease;
 use shoal_raft_objects::task::ContainerStatus;
@@ -21,6 +21,8 @@ pub struct Agent {
     pub id: NodeId,
     /// Without one, volumes are not modelled.
     pub disk: Option<Disk>,
+    /// The speed of its boot clock.
+    pub clock_rate: f64,
     held: BTreeMap<TaskId, Held>,
     /// Reports that no manager has taken yet: the newest of each task.
     unsent: BTreeMap<TaskId, TaskStatus>,
@@ -43,6 +45,7 @@ struct Held {
     /// When its lease ends.
     expiry: Option<Time>,
     is_expired: bool,
+    is_frozen: bool,
 }
 
 impl Held {
@@ -63,6 +66,7 @@ impl Agent {
         Self {
             id,
             disk: None,
+            clock_rate: 1.0,
             held: BTreeMap::new(),
             unsent: BTreeMap::new(),
         }
@@ -91,6 +95,7 @@ impl Agent {
                         lacks_volume: false,
                         expiry: None,
                         is_expired: false,
+                        is_frozen: false,
                     };
                     let held = self.held.entry(task.id.clone()).or_insert(fresh);
                     held.listed = true;
@@ -117,7 +122,30 @@ impl Agent {
     pub fn renew_leases(&mut self, state: &State, now: Time) {
         for (id, held) in &mut self.held {
             if let Some(length) = held.task.lease.filter(|_| lease::may_renew(state, &self.id, id)) {
-                held.expiry = Some(now.after(length));
+                held.expiry = held.expiry.max(Some(now.after(length.div_f64(self.clock_rate))));
+            }
+        }
+    }
+
+    /// A standby has granted the renewal that was sent at `sent`.
+    pub fn extend_lease(&mut self, task: &TaskId, sent: Time) {
+        if let Some(held) = self.held.get_mut(task) {
+            let end = held
+                .task
+                .lease
+                .map(|length| sent.after(length.div_f64(self.clock_rate)));
+            held.expiry = held.expiry.max(end);
+        }
+    }
+
+    pub fn is_frozen(&self, task: &TaskId) -> bool {
+        self.held.get(task).is_some_and(|held| held.is_frozen)
+    }
+
+    pub fn kill_users(&mut self, volume: &str, now: Time) {
+        for held in self.held.values_mut().filter(|held| has_container(held.state)) {
+            if mounts(&held.task).iter().any(|(name, _)| name == volume) {
+                (held.lost, held.next_at) = (true, now);
             }
         }
     }
@@ -125,10 +153,9 @@ impl Agent {
     /// Takes every task that is due one step further.
     pub fn step(&mut self, now: Time, dice: &mut Dice) {
         for (id, held) in &mut self.held {
-            if held.task.lease.is_some()
-                && has_container(held.state)
-                && held.expiry.is_none_or(|at| at <= now)
-            {
+            let has_ended = held.task.lease.is_some() && held.expiry.is_none_or(|at| at <= now);
+            held.is_frozen = has_ended && held.task.lease_freezes;
+            if has_ended && !held.is_frozen && has_container(held.state) {
                 (held.is_expired, held.lost, held.next_at) = (true, true, now);
             }
             while held.next_at <= now {
@@ -167,7 +194,8 @@ impl Agent {
             .flat_map(|held| {
                 [
                     Some(held.next_at),
-                    held.expiry.filter(|_| has_container(held.state)),
+                    held.expiry
+                        .filter(|_| has_container(held.state) && !held.is_frozen),
                 ]
             })
             .flatten()

@@ -13,6 +13,9 @@ pub struct Disk(pub BTreeMap<String, Volume>);
 pub struct Volume {
     pub records: Vec<u64>,
     pub mark: Option<Mark>,
+    /// Set when a standby copy first needs it.
+    pub identity: Option<u64>,
+    pub is_filled: bool,
 }
 
 /// With the id of the move that has set it.
@@ -24,6 +27,15 @@ pub enum Mark {
 }
 
 impl Volume {
+    /// The result of a restore, a move or a promotion.
+    pub fn filled(records: Vec<u64>) -> Self {
+        Self {
+            records,
+            is_filled: true,
+            ..Self::default()
+        }
+    }
+
     pub fn is_locked(&self) -> bool {
         matches!(self.mark, Some(Mark::Incoming(_) | Mark::Outgoing(_)))
     }

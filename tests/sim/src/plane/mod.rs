@@ -8,6 +8,7 @@ pub mod agents;
 pub mod dice;
 pub mod disk;
 pub mod invariants;
+pub mod standby;
 pub mod story;
 mod trace;
 pub mod world;

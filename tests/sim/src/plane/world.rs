@@ -12,7 +12,7 @@ use crate::plane::dice::Dice;
 use crate::plane::{invariants, trace};
 use shoal_node_core_cluster::concern::{self, Touched};
 use shoal_node_core_cluster::reports::Batch;
-use shoal_node_core_cluster::{Memory, assignments, step};
+use shoal_node_core_cluster::{Memory, assignments, standby, step};
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::{
     Attachment, Cluster, Event, NetworkEntry, NodeId, Now, Object, Proposal, ServiceId, Time, Write,
@@ -355,6 +355,11 @@ impl World {
                         .as_ref()
                         .map(assignments::Set::topics)
                         .unwrap_or_default();
+                    if host.sent.is_some() && !concerns.iter().any(|concern| concern.is_of(&topics)) {
+                        let [old, new] =
+                            [&before, &self.state].map(|state| standby::orders(state, &host.agent.id));
+                        assert_eq!(old, new, "nothing wakes the session for its new orders");
+                    }
                     let of_host = concerns.iter().filter(|concern| concern.is_of(&topics));
                     of_host.for_each(|concern| host.touched.add(concern));
                 }

@@ -56,7 +56,9 @@ pub(crate) fn is_superseded(state: &State, task: &Task) -> bool {
 
 /// Whether managers must refuse to renew the task's lease.
 pub(crate) fn is_fenced(state: &State, task: &Task) -> bool {
-    fence_cause(state, task).is_some() || is_superseded(state, task)
+    fence_cause(state, task).is_some()
+        || is_superseded(state, task)
+        || (task.lease_freezes && volumes::is_misplaced(state, task))
 }
 
 pub(crate) fn evicts(state: &State, task: &Task) -> bool {

@@ -20,6 +20,9 @@ pub fn check(before: &State, after: &State) -> Verdict {
             .is_some_and(|(lease, node)| {
                 node.status.state == NodeState::Down && after.clock().since(node.status.since) > lease
             });
+        let mut retired = before.standbys().iter().flat_map(|record| &record.retired);
+        let expired =
+            expired || (old.lease.is_some() && retired.any(|retired| retired.tasks.contains(&old.id)));
         if assigned && member && !expired && !old.status.state.is_terminal() {
             return Err(format!(
                 "{} was forgotten while it was {}",

@@ -9,8 +9,8 @@ use shoal_raft_objects::network::OVERLAY;
 use shoal_raft_objects::node::Role;
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
-    FeatureLevel, Kind, NetworkSpec, Node, NodeState, Object, Service, ServiceId, ServiceSpec, UpdateStatus,
-    Write,
+    Cluster, FeatureLevel, Kind, NetworkSpec, Node, NodeId, NodeState, Object, Service, ServiceId,
+    ServiceSpec, UpdateStatus, Write,
 };
 
 impl World {
@@ -28,6 +28,24 @@ impl World {
         self.must(vec![Write::Update {
             object: cluster.into(),
             touched,
+        }]);
+    }
+
+    /// From now on volumes are modelled, recorded, and can have standby copies.
+    pub fn add_disks(&mut self) {
+        self.hosts
+            .values_mut()
+            .for_each(|host| host.agent.disk = Some(Default::default()));
+        for id in self.hosts.keys().cloned().collect::<Vec<_>>() {
+            self.redescribe(id.as_str(), |node| {
+                node.description.images_addr = format!("{id}:2377")
+            });
+        }
+        let mut cluster = Cluster::clone(self.state.cluster().expect("a cluster"));
+        cluster.required_levels.nodes = FeatureLevel::CURRENT;
+        self.must(vec![Write::Update {
+            touched: cluster.meta.touched,
+            object: cluster.into(),
         }]);
     }
 
@@ -165,6 +183,12 @@ impl World {
 
     pub fn remove_node(&mut self, name: &str) {
         self.hosts.remove(&name.into());
+        self.expel(name);
+    }
+
+    /// `node rm --force`, while the host keeps running.
+    pub fn expel(&mut self, name: &str) {
+        self.disconnect(name);
         self.must(vec![Write::Delete {
             kind: Kind::Node,
             id: name.to_owned(),
@@ -180,6 +204,27 @@ impl World {
             host.sent = None;
             host.agent.lose_everything();
         }
+    }
+
+    /// The host announces its shutdown, if it can.
+    pub fn shut_down(&mut self, name: &str) {
+        if self
+            .hosts
+            .get(&name.into())
+            .is_some_and(|host| host.alive && host.connected)
+        {
+            self.memory.liveness.left(&name.into());
+        }
+        self.kill(name);
+    }
+
+    /// Nothing is decided until the next leader. Returns the nodes that have lost their sessions.
+    pub fn lose_quorum(&mut self) -> Vec<NodeId> {
+        let connected = self.hosts.values().filter(|host| host.connected);
+        let connected: Vec<_> = connected.map(|host| host.agent.id.clone()).collect();
+        connected.iter().for_each(|id| self.disconnect(id.as_str()));
+        (self.reports, self.leader_wakes) = Default::default();
+        connected
     }
 
     /// A killed host comes back, empty.

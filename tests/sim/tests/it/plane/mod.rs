@@ -1,5 +1,6 @@
 mod clocks;
 mod drain_plan;
+mod failover;
 mod huge;
 mod moves;
 mod node_loss;

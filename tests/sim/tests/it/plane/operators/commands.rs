@@ -215,7 +215,7 @@ impl Model {
         if self.holder(name).as_ref() == Some(at) {
             self.acknowledged.insert(name.into(), records.clone());
         }
-        self.disk(at).insert(name.into(), Volume { records, mark: None });
+        self.disk(at).insert(name.into(), Volume::filled(records));
         self.use_copy(name, at)?;
         self.seen.insert("restored");
         Ok(())

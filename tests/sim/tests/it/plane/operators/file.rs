@@ -1,7 +1,9 @@
 //! A Compose file, and the specs that different tools make of it.
 
 use serde_json::{Value, json};
-use shoal_api_types::labels::{COMPOSE, NETWORK_OF, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP};
+use shoal_api_types::labels::{
+    COMPOSE, FAILOVER, NETWORK_OF, NODE_LOSS_LEASE, STANDBY, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP,
+};
 use shoal_raft_objects::ServiceSpec;
 
 /// Every service has this label, with its key in the original file. A rename keeps it.
@@ -27,6 +29,8 @@ pub struct File {
     pub has_vpn: bool,
     /// `worker` also writes to a host path.
     pub has_path: bool,
+    /// `manual` gives `db` a standby copy, and `auto` all services.
+    pub failover: Option<&'static str>,
 }
 
 struct Service {
@@ -111,6 +115,13 @@ impl File {
                 spec["Labels"]["shoal.cron"] = "* * * * *".into();
             }
             _ => {}
+        }
+        if self.failover == Some("auto") {
+            spec["Labels"][STANDBY] = "2s".into();
+            spec["Labels"][FAILOVER] = "auto".into();
+            spec["Labels"][NODE_LOSS_LEASE] = "5s".into();
+        } else if self.failover.is_some() && service.role == "db" {
+            spec["Labels"][STANDBY] = "2s".into();
         }
         if tool == Tool::Shoal {
             let side = |service: &Service| self.reads_data || matches!(service.role, "db" | "vpn");

@@ -302,13 +302,9 @@ fn a_constraint_of_an_earlier_release_ends_with_one_deploy() {
 fn a_leftover_copy_is_named_and_never_just_removed() {
     let mut model = deployed(File::default());
     model.disk(&node(2)).insert("app_data".into(), Volume::default());
-    model.disk(&node(3)).insert(
-        "app_data".into(),
-        Volume {
-            records: vec![0],
-            mark: None,
-        },
-    );
+    model
+        .disk(&node(3))
+        .insert("app_data".into(), Volume::filled(vec![0]));
     let empty = model.move_replica("app_db", &node(2)).unwrap_err();
     assert!(empty.contains("is empty; the current copy is on n1"), "{empty}");
     let other = model.move_replica("app_db", &node(3)).unwrap_err();

@@ -7,6 +7,7 @@ mod commands;
 mod file;
 mod groups;
 mod model;
+mod protection;
 
 use commands::Outcome;
 use file::{File, Tool};
@@ -18,6 +19,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 const STEPS: usize = 20;
+const FAILOVERS: [Option<&str>; 4] = [None, None, Some("manual"), Some("auto")];
 const ALL: usize = usize::MAX;
 
 /// Numbers other than counts are those of nodes.
@@ -48,6 +50,13 @@ enum Step {
     Cut(usize),
     Heal,
     NewLeader,
+    Label(Option<&'static str>),
+    Promote(&'static str),
+    /// Kills the host of `db`, and promotes its copy.
+    FailOver,
+    ResetStandby,
+    RunBackup,
+    RestoreBackup(usize),
 }
 
 /// A step, and the milliseconds until the next one.
@@ -58,13 +67,14 @@ fn generate(dice: &mut Dice) -> (File, Sequence) {
         reads_data: dice.chance(30),
         has_vpn: dice.chance(30),
         has_path: dice.chance(15),
+        failover: FAILOVERS[dice.below(4)],
         ..File::default()
     };
     let steps = (0..STEPS).map(|at| {
         let node = 1 + dice.below(3);
         let role = ["db", "db", "web", "worker"][dice.below(4)];
         let volume = ["app_data", "app_files"][dice.below(2)];
-        let step = match dice.below(if at == 0 { 6 } else { 36 }) {
+        let step = match dice.below(if at == 0 { 6 } else { 46 }) {
             0..=2 => Step::Deploy(Tool::Shoal),
             3 => Step::Deploy([Tool::Docker, Tool::Tied(node)][dice.below(2)]),
             4 => Step::InterruptedDeploy(dice.below(4)),
@@ -89,6 +99,12 @@ fn generate(dice: &mut Dice) -> (File, Sequence) {
             29 => Step::Kill(node),
             30 => Step::Cut(node),
             31 => Step::NewLeader,
+            32 => Step::Label(FAILOVERS[1 + dice.below(3)]),
+            33 | 34 => Step::Promote(role),
+            35 => Step::FailOver,
+            36 => Step::ResetStandby,
+            37 | 38 => Step::RunBackup,
+            39 | 40 => Step::RestoreBackup(node),
             _ => Step::Heal,
         };
         let longest = [0, 100, 1_000, 5_000, 5_000, 30_000][dice.below(6)];
@@ -152,6 +168,19 @@ impl Model {
             Step::Prune(at) => return self.prune(&node(at)),
             Step::Kill(at) => self.lose(&node(at), true),
             Step::Cut(at) => self.lose(&node(at), false),
+            Step::Label(failover) => {
+                self.file.failover = failover;
+                return self.deploy(Tool::Shoal, false, ALL);
+            }
+            Step::Promote(role) => return self.promote(&self.name_of(role)),
+            Step::FailOver => {
+                self.lose(&self.holder("app_data").ok_or("no data")?, true);
+                self.run(Duration::from_secs(6));
+                return self.promote(self.file.db());
+            }
+            Step::ResetStandby => return self.reset_standby(self.file.db()),
+            Step::RunBackup => return self.run_backup(),
+            Step::RestoreBackup(at) => return self.restore_backup(&node(at)),
             Step::Heal => self.heal(),
             Step::NewLeader => self.world.change_leader(),
         }
@@ -204,7 +233,8 @@ impl Model {
                 m.replica, m.companions, m.volumes, m.message, m.error
             )
         });
-        records.chain(tasks).chain(moves).collect()
+        let standbys = state.standbys().iter().map(|record| format!("  {record:?}\n"));
+        records.chain(tasks).chain(moves).chain(standbys).collect()
     }
 }
 
@@ -268,7 +298,7 @@ fn no_sequence_loses_a_record_or_adds_a_writer() {
     }
     assert!(failed.is_empty(), "seeds {failed:?} failed:\n{stories}");
     assert!(
-        count < 30 || seen.len() == 7,
+        count < 30 || seen.len() == 9,
         "the sequences did little: {seen:?}"
     );
 }

@@ -5,10 +5,11 @@ use shoal_node_core_cluster::volumes::survey::{self, Reports};
 use shoal_node_core_cluster::{explain, moves};
 use shoal_raft_objects::service::ModeKind;
 use shoal_raft_objects::{
-    Cluster, FeatureLevel, MoveOutcome, MovePhase, MovedVolume, NodeId, ReplicaMove, Task, TaskId, Time,
-    VolumeQuery, VolumeStorage, Write, held_volume,
+    MoveOutcome, MovePhase, MovedVolume, NodeId, ReplicaMove, Task, TaskId, Time, VolumeQuery, VolumeStorage,
+    Write, held_volume,
 };
-use shoal_tests_sim::plane::disk::{Disk, Mark, Volume, mounts};
+use shoal_tests_sim::plane::disk::{Mark, Volume, mounts};
+use shoal_tests_sim::plane::standby::{Standbys, TICK};
 use shoal_tests_sim::plane::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -30,6 +31,10 @@ pub struct Model {
     pub compose: Option<NodeId>,
     /// What has happened, so that a test can tell that it did.
     pub seen: BTreeSet<&'static str>,
+    pub standbys: Standbys,
+    /// The last backup of `db`, by volume.
+    pub backup: BTreeMap<String, Vec<u64>>,
+    next_tick: Time,
     written: u64,
     surveys: u64,
     next_survey: Time,
@@ -56,17 +61,7 @@ fn has_work(world: &World) -> bool {
 impl Model {
     pub fn new(seed: u64, file: File) -> Self {
         let mut world = World::new(seed, 3);
-        world
-            .hosts
-            .values_mut()
-            .for_each(|host| host.agent.disk = Some(Disk::default()));
-        let mut cluster = Cluster::clone(world.state.cluster().unwrap());
-        cluster.required_levels.managers = FeatureLevel::V5;
-        let touched = cluster.meta.touched;
-        world.must(vec![Write::Update {
-            object: cluster.into(),
-            touched,
-        }]);
+        world.add_disks();
         world.audit_every = 64;
         Self {
             next_survey: world.now,
@@ -76,6 +71,9 @@ impl Model {
             abandoned: BTreeSet::new(),
             compose: None,
             seen: BTreeSet::new(),
+            standbys: Standbys::default(),
+            backup: BTreeMap::new(),
+            next_tick: Time::ZERO,
             written: 0,
             surveys: 0,
         }
@@ -175,7 +173,17 @@ impl Model {
             }
             let had_work = has_work(&self.world);
             work_at = had_work.then(|| work_at.unwrap_or(self.world.now.after(WORK)));
-            let until = end.min(self.next_survey).min(work_at.unwrap_or(end));
+            let has_standbys = !self.world.state.standbys().is_empty();
+            if has_standbys && self.next_tick <= self.world.now {
+                self.next_tick = self.world.now.after(TICK);
+                self.tick_standbys();
+            }
+            let until = if has_standbys {
+                end.min(self.next_tick)
+            } else {
+                end
+            };
+            let until = until.min(self.next_survey).min(work_at.unwrap_or(end));
             let before = (ids(&self.world), moves::all(&self.world.state).to_vec());
             let is_changed = |world: &World| ids(world) != before.0 || moves::all(&world.state) != before.1;
             if self
@@ -215,7 +223,9 @@ impl Model {
 
     /// Every container reads its volumes, and appends a record to those that it writes.
     pub fn append(&mut self) {
-        let tasks = containers(&self.world).filter(|task| !self.abandoned.contains(&task.id));
+        let tasks = containers(&self.world).filter(|task| {
+            !self.abandoned.contains(&task.id) && !self.world.hosts[&task.node_id].agent.is_frozen(&task.id)
+        });
         let mut uses = Vec::new();
         for task in tasks {
             let role = task
@@ -268,15 +278,7 @@ impl Model {
     pub fn check(&mut self) {
         self.world.settle();
         self.append();
-        for (name, records) in &self.acknowledged {
-            let mut disks = self
-                .world
-                .hosts
-                .values()
-                .filter_map(|host| host.agent.disk.as_ref());
-            let is_kept = disks.any(|disk| disk.0.get(name).is_some_and(|volume| volume.records == *records));
-            assert!(is_kept, "no node has all records of {name}");
-        }
+        self.check_kept();
         for service in self.world.state.services().iter() {
             if service.spec.mode.kind() == (ModeKind::Replicated { replicas: 1 }) {
                 let found = explain(&self.world.state, service);
@@ -295,6 +297,22 @@ impl Model {
                         .then_some("waits for data"),
                 );
             }
+        }
+    }
+
+    pub fn check_kept(&self) {
+        for (name, records) in &self.acknowledged {
+            let mut disks = self
+                .world
+                .hosts
+                .values()
+                .filter_map(|host| host.agent.disk.as_ref());
+            let is_kept = disks.any(|disk| disk.0.get(name).is_some_and(|volume| volume.records == *records));
+            let mut aside = self.standbys.nodes.values().flat_map(|node| &node.kept);
+            assert!(
+                is_kept || aside.any(|(_, own)| own == records),
+                "no node has all records of {name}"
+            );
         }
     }
 
@@ -387,8 +405,8 @@ impl Model {
                 self.disk(target).insert(
                     name.clone(),
                     Volume {
-                        records,
                         mark: incoming,
+                        ..Volume::filled(records)
                     },
                 );
             }
