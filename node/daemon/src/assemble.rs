@@ -170,6 +170,8 @@ async fn serve_with(
         [&proxies.http, &proxies.https, &proxies.no].map(String::clone),
     );
     backends.backup_jobs = Some(Arc::new(backup_jobs.clone()));
+    let backups = shoal_node_backups_scheduler::Scheduler::new(swarm.clone(), backup_jobs.clone());
+    backends.backups = Some(Arc::new(backups.clone()));
     let problems = Arc::new(ProblemService {
         swarm: swarm.clone(),
         containers: engine.containers.clone(),
@@ -208,6 +210,11 @@ async fn serve_with(
     tokio::spawn(swarm.clone().keep_resuming());
     let notifier = shoal_node_problems::notify(problems);
     tokio::spawn(shutdown.clone().run_until_cancelled_owned(notifier));
+    tokio::spawn(
+        shutdown
+            .clone()
+            .run_until_cancelled_owned(backups.keep_scheduling()),
+    );
     systemd_notify::notify(systemd_notify::READY);
     let (signals, host_stops) = handle_signals(signals, loaded, &engine, &authorization, cri).await;
     systemd_notify::notify(systemd_notify::STOPPING);

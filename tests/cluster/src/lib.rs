@@ -82,6 +82,15 @@ impl Cluster {
         Cluster::join(turn, world, hosts, builds.len(), |_| Vec::new())
     }
 
+    /// Every daemon has `tool` in its PATH.
+    pub fn form_with_tool(managers: usize, workers: usize, tool: shoal_tests_harness::Tool) -> Cluster {
+        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut world = World::new();
+        let mut hosts: Vec<Host> = (0..managers + workers).map(|_| world.host()).collect();
+        hosts.iter_mut().for_each(|host| host.install(tool));
+        Cluster::join(turn, world, hosts, managers, |_| Vec::new())
+    }
+
     fn join(
         turn: MutexGuard<'static, ()>,
         world: World,

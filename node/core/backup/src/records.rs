@@ -3,8 +3,11 @@
 use crate::timing::request_refresh;
 use crate::wanted::Wanted;
 use shoal_api_types::Timestamp;
-use shoal_api_types::backup::{Failure, GoodBackup, JobError, Source, SourceKind};
+use shoal_api_types::backup::{
+    Failure, FailureKind, GoodBackup, JobError, JobReport, Source, SourceKind, StoredSnapshot,
+};
 use shoal_raft_objects::BackupSource;
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MESSAGE_CHARS_MAX: usize = 2_000;
@@ -29,9 +32,7 @@ pub fn reconcile(all: &mut Vec<BackupSource>, wanted: &[Wanted], silent: &BTreeS
         if index == all.len() {
             let source = Source {
                 name: free_name(all, wanted),
-                target: wanted.target.clone(),
-                repository: wanted.repository.clone(),
-                ..Source::default()
+                ..wanted.source()
             };
             all.push(source.into());
         }
@@ -69,8 +70,9 @@ fn update(source: &mut Source, wanted: &Wanted, now: Timestamp) {
         source.since = now;
     }
     if wanted.lacks_data && source.last.is_some() {
-        // A restore prefers the place where the data was.
+        // A restore needs the former place and group.
         (source.subject.node_id, source.subject.node) = (old.node_id, old.node);
+        source.subject.members = old.members;
     }
     if old.kind == SourceKind::Cluster {
         // Its last backup has reported them.
@@ -98,6 +100,74 @@ pub fn share_repository(a: &Source, b: &Source) -> bool {
     a.target == b.target && a.repository == b.repository
 }
 
+/// Whether both back up the same data: to two targets, or by the labels of two members of a group.
+pub fn share_data(a: &Source, b: &Source) -> bool {
+    let (x, y) = (&a.subject, &b.subject);
+    (a.name == b.name && a.repository == b.repository)
+        || (x.kind == y.kind
+            && x.node_id == y.node_id
+            && x.slot == y.slot
+            && x.members.contains(&y.owner)
+            && y.members.contains(&x.owner))
+}
+
+/// Of the sources that share their data, keeps the one with the newest backup of volumes.
+pub fn one_for_each_data_set(mut all: Vec<Source>) -> Vec<Source> {
+    // A former target's volumes must not win over a newer dump.
+    all.sort_by_key(|source| {
+        let is_live = source.active || source.awaits_restore;
+        Reverse(
+            source
+                .last
+                .as_ref()
+                .map(|last| (is_live, !source.subject.dump, last.time)),
+        )
+    });
+    let mut kept: Vec<Source> = Vec::new();
+    for source in all {
+        if !kept
+            .iter()
+            .any(|other| share_data(other, &source) && (!other.subject.dump || other.name == source.name))
+        {
+            kept.push(source);
+        }
+    }
+    kept.sort_by(|a, b| a.name.cmp(&b.name));
+    kept
+}
+
+pub fn backup_of(snapshot: &StoredSnapshot) -> GoodBackup {
+    GoodBackup {
+        snapshot: snapshot.id.clone(),
+        time: snapshot.time,
+        bytes: snapshot.bytes,
+        added_bytes: snapshot.added_bytes,
+        ..GoodBackup::default()
+    }
+}
+
+pub fn identities(report: &JobReport) -> BTreeMap<String, String> {
+    report
+        .identities
+        .iter()
+        .map(|(name, identity)| (name.clone(), identity.id.clone()))
+        .collect()
+}
+
+/// Records a restore. `latest` is the source's last snapshot, which a catalog may not have known.
+pub fn restored(source: &mut Source, report: &JobReport, latest: Option<&StoredSnapshot>) {
+    source.awaits_restore = false;
+    source.identities.extend(identities(report));
+    source
+        .failure
+        .take_if(|failure| matches!(failure.kind, FailureKind::Discontinued | FailureKind::Node));
+    if let Some(latest) =
+        latest.filter(|latest| source.last.as_ref().is_none_or(|last| last.snapshot != latest.id))
+    {
+        source.last = Some(backup_of(latest));
+    }
+}
+
 /// Records a good backup of `of`, even if its owner was removed meanwhile.
 pub fn succeeded(
     all: &mut Vec<BackupSource>,
@@ -112,14 +182,24 @@ pub fn succeeded(
     for BackupSource { source, .. } in all {
         if is_same(source, of) {
             source.last = Some(backup.clone());
-            source.identities.clone_from(identities);
+            // A volume that leaves the source may come back empty, so its identity is kept.
+            source.identities = of
+                .identities
+                .clone()
+                .into_iter()
+                .chain(identities.clone())
+                .collect();
+            source.subject.skipped.clone_from(&of.subject.skipped);
             source.failure = None;
             source.awaits_restore = false;
             // A new repository needs no maintenance.
             source.pruned_at.get_or_insert(now);
             source.checked_at.get_or_insert(now);
         } else if source.target == of.target && source.subject.kind == SourceKind::Cluster {
-            request_refresh(source, of.last.is_none() || of.identities != *identities, now);
+            let has_new = identities
+                .iter()
+                .any(|(name, id)| of.identities.get(name) != Some(id));
+            request_refresh(source, of.last.is_none() || has_new, now);
         }
     }
 }

@@ -5,8 +5,9 @@
 
 use jiff::civil::DateTime;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
-use shoal_api_types::backup::{Source, StoredSnapshot};
+use shoal_api_types::backup::{PauseReason, Source, StoredSnapshot};
 use shoal_api_types::labels::Retention;
+use shoal_raft_objects::BackupTarget;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
@@ -79,17 +80,18 @@ fn last_good<'a>(source: &Source, all: &'a [StoredSnapshot]) -> Option<&'a Store
     good(source, all).find(|snapshot| snapshot.id == last.snapshot)
 }
 
-/// The snapshot whose id begins with `id`, or else the latest. `is_current` says that no other cluster has written since the
-/// source's last backup, which is then the latest whatever the clocks said.
+/// The snapshot whose id begins with `id`, or else the latest.
 pub fn choose<'a>(
     source: &Source,
+    target: &BackupTarget,
     all: &'a [StoredSnapshot],
     id: &str,
-    is_current: bool,
 ) -> Result<&'a StoredSnapshot, String> {
     let name = &source.name;
     if matches!(id, "" | "latest") {
         let newest = good(source, all).max_by_key(|snapshot| snapshot.time);
+        // Unless another cluster may have written since, the recorded one is the latest, whatever the clocks said.
+        let is_current = !source.awaits_restore && matches!(target.paused, None | Some(PauseReason::User));
         let recorded = last_good(source, all).filter(|_| is_current);
         return recorded.or(newest).ok_or_else(|| format!("{name} has no backup"));
     }

@@ -1,1 +1,277 @@
-//! Tests of the rules.
+use crate::wanted::{Wanted, merge};
+use crate::{containers, records, retention, status, target, timing};
+use shoal_api_types::Timestamp;
+use shoal_api_types::backup::*;
+use shoal_api_types::container::ContainerSummary;
+use shoal_api_types::mount::{MountPoint, MountType};
+use shoal_raft_objects::{BackupSource, BackupTarget};
+use shoal_tests_mutate::{Dice, mutations};
+
+const HOUR: i64 = 3600;
+const DAY: i64 = 24 * HOUR;
+/// Monday, 1 January 2024.
+const START: i64 = 1_704_067_200;
+
+fn at(seconds: i64) -> Timestamp {
+    Timestamp::from_unix(START + seconds, 0)
+}
+
+/// `NAME`, then `KEY=VALUE` for labels and other words for mounts. `c.` abbreviates Compose's prefix.
+fn container(line: &str) -> ContainerSummary {
+    let (name, rest) = line.split_once(' ').unwrap();
+    let mut container = ContainerSummary {
+        id: name.into(),
+        names: vec![format!("/{name}")],
+        ..Default::default()
+    };
+    for word in rest.split(' ') {
+        match word.split_once('=') {
+            Some((key, value)) => container
+                .labels
+                .extend([(key.replace("c.", "com.docker.compose."), value.into())]),
+            None => container.mounts.push(MountPoint {
+                kind: if word.starts_with('/') {
+                    MountType::Bind
+                } else {
+                    MountType::Volume
+                },
+                name: word.into(),
+                source: word.into(),
+                destination: word.into(),
+                rw: true,
+                ..Default::default()
+            }),
+        }
+    }
+    container
+}
+
+fn wanted(node: &str, lines: &[&str]) -> Vec<Wanted> {
+    let host = containers::Host {
+        node_id: node,
+        node,
+        containers: &lines.iter().map(|line| container(line)).collect::<Vec<_>>(),
+        local_volumes: &["a", "b", "x"].map(String::from).into(),
+        is_system_path: |path| path == "/dev",
+    };
+    merge(host.wanted())
+}
+
+fn snapshot(seconds: i64) -> StoredSnapshot {
+    StoredSnapshot {
+        id: seconds.to_string(),
+        time: at(seconds),
+        host: "db".into(),
+        complete: true,
+        volumes: vec!["a".into()],
+        ..Default::default()
+    }
+}
+
+/// Scheduled for 03:00 each day.
+fn source(last: Option<i64>) -> Source {
+    Source {
+        active: true,
+        since: at(0),
+        last: last.map(|last| records::backup_of(&snapshot(last))),
+        ..wanted("n", &["db shoal.backup=t a"])[0].source()
+    }
+}
+
+fn kept(last: i64, keep: &str, all: &[StoredSnapshot]) -> Vec<i64> {
+    let expired = retention::expired(&source(Some(last)), keep.parse().unwrap(), all);
+    all.iter()
+        .filter(|snapshot| !expired.contains(&snapshot.id))
+        .map(|snapshot| snapshot.time.seconds - START)
+        .collect()
+}
+
+#[test]
+fn addresses_are_normalized_or_refused() {
+    let good = [
+        ("s3://bucket/a/", "s3:https://s3.amazonaws.com/bucket/a"),
+        (
+            "s3:http://Store.test:9000/bucket",
+            "s3:http://store.test:9000/bucket",
+        ),
+        ("//mnt/my disk/", "/mnt/my disk"),
+    ];
+    for (text, url) in good {
+        assert_eq!(target::parse_url(text).unwrap(), url);
+    }
+    for text in [
+        "",
+        "/",
+        "dir",
+        "/a/../b",
+        "/a\n",
+        "s3://",
+        "s3://h:1/b",
+        "s3://b/a?x",
+        "sftp://h/a",
+        "s3:https://h",
+        "s3:https://u:hunter2@h/b",
+    ] {
+        assert!(!target::parse_url(text).unwrap_err().contains("hunter2"));
+    }
+    mutations(&good.map(|(text, _)| text), 5_000, |bytes| {
+        if let Ok(url) = target::parse_url(&String::from_utf8_lossy(bytes)) {
+            assert_eq!(target::parse_url(&url), Ok(url));
+        }
+    });
+    assert!(target::overlaps("/a", "/a/b") && !target::overlaps("/a", "/ab"));
+    assert!(target::credentials(good[0].1, None).is_err());
+}
+
+#[test]
+fn a_password_is_what_sha256sum_prints() {
+    assert_eq!(
+        target::password("services/db", &Secret("key".into())).0,
+        "f17d2692c74e07f6f242fbba878d488445e24ac2cbce8b695e34ba47432b5862"
+    );
+}
+
+#[test]
+fn backups_are_due_soon_then_on_schedule_and_after_failures() {
+    let next = |source: &Source, now| timing::next(source, at(now)).map(|next| next.seconds - START);
+    assert_eq!(next(&source(None), 0), Some(30));
+    assert_eq!(next(&source(Some(30)), 9 * DAY), Some(3 * HOUR), "a missed run");
+    assert_eq!(next(&source(Some(9 * DAY)), 9 * DAY), Some(9 * DAY + 3 * HOUR));
+    assert_eq!(
+        next(&source(Some(900 * DAY)), 5),
+        Some(5),
+        "a clock that was wrong"
+    );
+
+    let mut failing = source(None);
+    for delay in [30, 60, 120, 240, 480, 960, 1920].into_iter().chain([HOUR; 80]) {
+        records::attempted(
+            &mut failing.failure,
+            Some(&JobError::new(FailureKind::Target, "")),
+            at(0),
+        );
+        assert_eq!(next(&failing, 0), Some(delay));
+    }
+    let mut target = BackupTarget::default();
+    assert_eq!(
+        [4, 6].map(|hours| status(&source(Some(30)), &target, at(hours * HOUR)).overdue),
+        [false, true]
+    );
+    target.paused = Some(PauseReason::User);
+    assert_eq!(status(&failing, &target, at(0)).next, None);
+    failing.subject.schedule = "off".into();
+    assert_eq!(next(&failing, 0), None);
+    assert!(!status(&failing, &target, at(9 * DAY)).overdue);
+}
+
+#[test]
+fn the_state_follows_a_first_backup_at_once_and_others_later() {
+    for (last, due) in [(None, 61), (Some(5), 611)] {
+        let state = Source {
+            active: true,
+            last: source(Some(10)).last,
+            ..Wanted::cluster("t").source()
+        };
+        let mut all = vec![state.into()];
+        records::succeeded(
+            &mut all,
+            &source(last),
+            &GoodBackup::default(),
+            &Default::default(),
+            at(60),
+        );
+        assert_eq!(timing::next(&all[0].source, at(60)), Some(at(due)));
+    }
+}
+
+#[test]
+fn retention_counts_only_the_replicas_good_snapshots() {
+    let mut all: Vec<_> = (0..10).map(|day| snapshot(day * DAY)).collect();
+    assert_eq!(
+        kept(9 * DAY, "daily=2,weekly=2", &all),
+        [6, 8, 9].map(|day| day * DAY)
+    );
+    assert_eq!(kept(9 * DAY, "all", &all).len(), 10);
+    assert_eq!(
+        kept(10 * DAY, "1", &all).len(),
+        10,
+        "the last backup is not listed"
+    );
+    all[8].complete = false;
+    all[7].host = "other".into();
+    all[2].volumes.push("b".into());
+    assert_eq!(kept(9 * DAY, "2", &all), [2, 6, 7, 9].map(|day| day * DAY));
+}
+
+#[test]
+fn no_clock_makes_retention_drop_the_last_backup() {
+    let mut dice = Dice::new(1);
+    for _ in 0..200 {
+        let times: Vec<i64> = (0..20)
+            .map(|index| (dice.below(20_000) as i64 - 10_000) * DAY + index)
+            .collect();
+        let all: Vec<_> = times.iter().copied().map(snapshot).collect();
+        let kept = kept(times[19], "3", &all);
+        assert!(kept.contains(&times[19]) && kept.len() >= 3);
+        assert_eq!(
+            retention::choose(&source(Some(times[19])), &BackupTarget::default(), &all, ""),
+            Ok(&all[19])
+        );
+    }
+}
+
+#[test]
+fn a_label_covers_the_containers_that_share_volumes() {
+    let all = wanted(
+        "n",
+        &[
+            "12ab_p-db-1 shoal.backup=t c.project=p c.service=db c.container-number=1 a /dev /srv",
+            "web shoal.backup=t c.project=p c.service=web c.container-number=1 b",
+            "bridge c.project=p a b anonymous",
+            "visitor a x",
+            "run shoal.backup=t c.project=p c.oneoff=True a x",
+        ],
+    );
+    let [only] = &all[..] else { panic!("{all:?}") };
+    assert_eq!([&only.name, &only.repository], ["p-db-1", "compose/p/db"]);
+    assert_eq!(only.subject.volumes, ["a", "b"]);
+    assert_eq!(only.subject.skipped.len(), 2);
+    for name in ["p-db-1", "t/p-db-1", "bridge", "p", "db"] {
+        assert_eq!(records::select(&[only.source()], name).len(), 1, "{name}");
+    }
+    let odd = wanted(
+        "n",
+        &["db shoal.backup=t c.project=.. c.service=cluster c.container-number=1 a"],
+    );
+    assert_eq!(odd[0].repository, "containers/db");
+    for line in [
+        "db shoal.backup=t /srv",
+        "db shoal.backup=t shoal.backup.keep=0 a",
+    ] {
+        assert_eq!(
+            wanted("n", &[line])[0].job(&source(None)).unwrap_err().kind,
+            FailureKind::Config
+        );
+    }
+}
+
+#[test]
+fn a_source_follows_its_container_but_no_namesake() {
+    let mut all: Vec<BackupSource> = vec![source(Some(1)).into()];
+    let mut step = |nodes: &[&str], silent: &str, line: &str| {
+        let wanted: Vec<_> = nodes.iter().flat_map(|node| wanted(node, &[line])).collect();
+        records::reconcile(&mut all, &wanted, &[silent.to_owned()].into(), at(2));
+        let show = |BackupSource { source, .. }: &BackupSource| {
+            format!("{} {} {}", source.name, source.subject.node, source.active)
+        };
+        all.iter().map(show).collect::<Vec<_>>()
+    };
+    let db = "db shoal.backup=t a";
+    assert_eq!(step(&["m"], "n", db), ["db n true", "db@m m true"]);
+    assert_eq!(step(&[], "", db), ["db n false"]);
+    assert_eq!(step(&["m"], "", db), ["db m true"]);
+    assert_eq!(
+        step(&["m"], "", "db shoal.backup=t c.project=p a"),
+        ["db m false", "db@m m true"]
+    );
+}

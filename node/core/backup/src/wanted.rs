@@ -22,6 +22,8 @@ pub struct Wanted {
     pub container: Option<String>,
     /// The owner has not run yet, or the place of its data is unknown.
     pub lacks_data: bool,
+    /// Volumes that its services name, and that are not local volumes with data.
+    pub absent: Vec<String>,
     dump: Option<Secret>,
     max_freeze: Duration,
     invalid: Option<String>,
@@ -90,19 +92,26 @@ impl Wanted {
             && (self.subject.kind != SourceKind::Container || self.subject.node_id == source.subject.node_id)
     }
 
+    /// The stack counts, so that a deployer cannot inherit, and then expire, the backups of another stack.
     pub(crate) fn is_namesake(&self, source: &Source) -> bool {
         self.target == source.target
+            && self.subject.stack == source.subject.stack
             && self.repository == source.repository
             && source.name.split('@').next() == Some(&self.name)
     }
 
-    /// Whether a scheduled attempt would be premature. The source becomes overdue if that lasts.
-    pub fn is_waiting(&self, source: &Source) -> bool {
-        self.lacks_data && self.invalid.is_none() && source.last.is_none()
+    /// A source that has no history.
+    pub fn source(&self) -> Source {
+        Source {
+            name: self.name.clone(),
+            target: self.target.clone(),
+            repository: self.repository.clone(),
+            subject: self.subject.clone(),
+            ..Source::default()
+        }
     }
 
-    /// `reset` accepts volumes that do not continue those of the last backup.
-    pub fn job(&self, source: &Source, reset: bool) -> Result<BackupJob, JobError> {
+    pub fn job(&self, source: &Source) -> Result<BackupJob, JobError> {
         let Subject {
             owner,
             volumes,
@@ -112,18 +121,19 @@ impl Wanted {
         if let Some(why) = &self.invalid {
             return Err(JobError::new(FailureKind::Config, why));
         }
-        if self.is_waiting(source) {
-            return Err(JobError::new(
-                FailureKind::Config,
-                format!("{owner} has not run yet, so it has no data"),
-            ));
-        }
         if self.lacks_data {
-            let why = format!(
-                "no node is known to have the data of {owner}: start it, or restore it with `shoal backup restore {}`",
-                source.name
-            );
+            let why = format!("no node is known to have the data of {owner}");
             return Err(JobError::new(FailureKind::Discontinued, why));
+        }
+        if let Some(name) = self
+            .absent
+            .iter()
+            .find(|name| source.identities.contains_key(*name))
+        {
+            return Err(JobError::new(
+                FailureKind::Discontinued,
+                format!("volume {name} is missing"),
+            ));
         }
         let dump = match (self.dump.clone(), self.container.clone()) {
             (Some(command), Some(container)) => Some(DumpCommand { container, command }),
@@ -145,7 +155,7 @@ impl Wanted {
             (None, _) => None,
         };
         let previous = |name: &String| {
-            let id = source.identities.get(name).filter(|_| !reset)?.clone();
+            let id = source.identities.get(name)?.clone();
             Some(VolumeIdentity { id, filled: false })
         };
         Ok(BackupJob {
@@ -183,6 +193,21 @@ pub fn merge(mut all: Vec<Wanted>) -> Vec<Wanted> {
             Some(first) => first.max_freeze = first.max_freeze.max(wanted.max_freeze),
             None => merged.push(wanted),
         }
+    }
+    // A dump covers only its owner's data.
+    let covered: Vec<_> = merged
+        .iter()
+        .flat_map(|wanted| match wanted.subject.dump {
+            true => std::slice::from_ref(&wanted.subject.owner),
+            false => &wanted.subject.members,
+        })
+        .cloned()
+        .collect();
+    for Wanted { subject, .. } in &mut merged {
+        let others = subject.members.iter().filter(|member| !covered.contains(member));
+        subject
+            .skipped
+            .extend(others.map(|member| format!("the volumes of {member}")));
     }
     merged
 }

@@ -61,6 +61,7 @@ mod resume;
 mod roles;
 mod run_options;
 mod same_port;
+mod scheduled_backups;
 mod sequences;
 mod service;
 mod service_options;

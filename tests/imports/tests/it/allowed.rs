@@ -34,6 +34,20 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node-backups-scheduler",
+        &[
+            "api-backend",
+            "api-http",
+            "api-types",
+            "raft-objects",
+            "raft-store",
+            "node-backups-jobs",
+            "node-core-backup",
+            "node-core-cluster",
+            "node-membership",
+        ],
+    ),
+    (
         "node-backups-jobs",
         &[
             "api-backend",

@@ -74,6 +74,9 @@ impl Swarm {
         let host = T::file(&self.inner.files).clone();
         let mut all = host.load()?;
         change(&mut all)?;
+        if all.iter().eq(host.cached.borrow().iter().map(|row| &**row)) {
+            return Ok(());
+        }
         Ok(blocking(move || host.save(all)).await?)
     }
 

@@ -70,6 +70,15 @@ impl<'a> Restore<'a> {
         }
     }
 
+    /// The volumes and paths that the members would use on `node`, whether they exist or not.
+    pub fn mounted(&self, node: &Node) -> Vec<String> {
+        let names = self
+            .members
+            .iter()
+            .flat_map(|task| super::names(self.state, task));
+        names.map(|name| name.on(node).into_owned()).collect()
+    }
+
     /// From each name in the snapshot to the name on `node`. They differ if a template names the node.
     pub fn names(&self, node: &Node) -> BTreeMap<String, String> {
         let mut former = Node {

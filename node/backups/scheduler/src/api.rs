@@ -1,0 +1,116 @@
+//! The backend of `/shoal/backups`.
+
+use crate::progress::Messages;
+use crate::store::select;
+use crate::turns::Work;
+use crate::{Scheduler, now};
+use async_trait::async_trait;
+use futures_util::StreamExt;
+use shoal_api_backend::{Backups, BoxStream, Bytes, Error, Result};
+use shoal_api_types::backup::{
+    AddTarget, CheckBackups, RecoverRequest, Recovered, RestoreBackup, RunBackups, SnapshotSummary, Source,
+    SourceStatus, TargetSummary, UpdateTarget,
+};
+use shoal_node_backups_jobs::api_error;
+use shoal_node_core_backup::records::share_repository;
+use shoal_node_core_backup::target::repository;
+use shoal_node_core_backup::{retention, statuses};
+use std::sync::Arc;
+
+#[async_trait]
+impl Backups for Scheduler {
+    async fn targets(&self) -> Result<Vec<TargetSummary>> {
+        self.summaries(self.swarm.stored().await?).await
+    }
+
+    async fn add_target(&self, request: AddTarget) -> Result<TargetSummary> {
+        self.add(request).await
+    }
+
+    async fn update_target(&self, name: &str, request: UpdateTarget) -> Result<()> {
+        self.change(name, request).await
+    }
+
+    async fn remove_target(&self, name: &str, force: bool) -> Result<()> {
+        self.remove(name, force).await
+    }
+
+    async fn set_paused(&self, target: Option<&str>, paused: bool) -> Result<Vec<String>> {
+        self.pause(target, paused).await
+    }
+
+    async fn sources(&self) -> Result<Vec<SourceStatus>> {
+        let targets: Vec<_> = self.swarm.stored().await?.into_iter().map(Arc::new).collect();
+        let sources: Vec<_> = self.swarm.stored().await?.into_iter().map(Arc::new).collect();
+        let mut all = statuses(&targets, &sources, now());
+        all.sort_by(|a, b| a.source.name.cmp(&b.source.name));
+        Ok(all)
+    }
+
+    async fn snapshots(&self, name: &str) -> Result<Vec<SnapshotSummary>> {
+        self.snapshots_of(&select(self.stored_sources().await?, &[name.to_owned()])?)
+            .await
+    }
+
+    async fn run(&self, request: RunBackups) -> Result<Messages> {
+        self.run_now(request).await
+    }
+
+    async fn restore(&self, request: RestoreBackup) -> Result<Messages> {
+        self.restore_now(request).await
+    }
+
+    async fn check(&self, request: CheckBackups) -> Result<Messages> {
+        self.check_now(request).await
+    }
+
+    async fn dump(&self, name: &str, snapshot: &str) -> Result<BoxStream<Result<Bytes>>> {
+        let source = self.holder(self.named(name).await?, snapshot).await?;
+        let turn = self.turns.take(&source, Work::Read).await;
+        let (source, target) = self.reload(&source).await?;
+        let (all, node) = self.list(&target, &source).await?;
+        let snapshot = retention::choose(&source, &target, &all, snapshot).map_err(Error::not_found)?;
+        if !snapshot.dump {
+            return Err(Error::invalid(format!(
+                "snapshot {:.8} has volumes, not a dump: restore it without -o",
+                snapshot.id
+            )));
+        }
+        let output = self
+            .jobs
+            .dump_on(&node, repository(&target, &source.repository), &snapshot.id)
+            .await;
+        Ok(Box::pin(output.map_err(api_error)?.inspect(move |_| {
+            let _held_until_the_end = &turn;
+        })))
+    }
+
+    async fn recover(&self, request: RecoverRequest) -> Result<Recovered> {
+        crate::recover::recover(self, request).await
+    }
+}
+
+impl Scheduler {
+    /// Oldest first.
+    pub(crate) async fn snapshots_of(&self, sources: &[Source]) -> Result<Vec<SnapshotSummary>> {
+        let mut all = Vec::new();
+        for replicas in sources.chunk_by(share_repository) {
+            let _turn = self.turns.take(&replicas[0], Work::List).await;
+            let target = self.target(&replicas[0].target).await?;
+            let (listed, _) = self.list(&target, &replicas[0]).await?;
+            for source in replicas {
+                all.extend(retention::good(source, &listed).map(|snapshot| SnapshotSummary {
+                    id: snapshot.id.clone(),
+                    source: source.name.clone(),
+                    target: source.target.clone(),
+                    time: snapshot.time,
+                    bytes: snapshot.bytes,
+                    volumes: snapshot.volumes.clone(),
+                    dump: snapshot.dump,
+                }));
+            }
+        }
+        all.sort_by_key(|snapshot| snapshot.time);
+        Ok(all)
+    }
+}

@@ -1,0 +1,53 @@
+//! Runs backups when they are due, and serves `/shoal/backups`. It works on the leader or a single host.
+//!
+//! ```text
+//! schedule ─▶ discover: labels to sources ─▶ node/cluster/membership: Raft, or a single host's files
+//!     └─▶ backup, maintain ─┐
+//! api ─▶ targets, restore ──┴▶ turns: one job per repository ─▶ dispatch ─▶ node/backups/jobs, on the volumes' node
+//! ```
+//! `node/core/backup` has the rules. Only results are stored: a job ends with its leader, and the next leader finds the source
+//! still due. Opened by `node/daemon`.
+
+mod api;
+mod backup;
+mod discover;
+mod dispatch;
+mod maintain;
+mod progress;
+mod recover;
+mod restore;
+mod schedule;
+mod store;
+mod targets;
+mod turns;
+
+use shoal_api_types::Timestamp;
+use shoal_node_backups_jobs::Jobs;
+use shoal_node_membership::Swarm;
+use std::sync::Arc;
+use std::time::SystemTime;
+use tokio::sync::Mutex;
+
+#[derive(Clone)]
+pub struct Scheduler {
+    swarm: Swarm,
+    jobs: Jobs,
+    turns: turns::Turns,
+    /// Held while sources are added or removed, so that an outdated view undoes nothing.
+    cataloging: Arc<Mutex<()>>,
+}
+
+impl Scheduler {
+    pub fn new(swarm: Swarm, jobs: Jobs) -> Self {
+        Self {
+            swarm,
+            jobs,
+            turns: turns::Turns::default(),
+            cataloging: Arc::default(),
+        }
+    }
+}
+
+fn now() -> Timestamp {
+    SystemTime::now().into()
+}

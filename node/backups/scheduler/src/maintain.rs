@@ -1,0 +1,143 @@
+//! Retention, pruning and checks. On a schedule they follow a good backup, and never make it fail.
+
+use crate::progress::{Messages, Progress};
+use crate::store::select;
+use crate::turns::Work;
+use crate::{Scheduler, now};
+use futures_util::future::join_all;
+use shoal_api_backend::{Error, Result};
+use shoal_api_types::backup::{CheckBackups, FailureKind, JobError, Operation, Source, SourceKind};
+use shoal_api_types::labels::Retention;
+use shoal_node_backups_jobs::api_error;
+use shoal_node_core_backup::records::{attempted, is_same, share_repository};
+use shoal_node_core_backup::target::repository;
+use shoal_node_core_backup::{retention, timing};
+use shoal_raft_objects::BackupTarget;
+
+/// Bounds restic's command line. The rest follows after later backups.
+const FORGOTTEN_MAX: usize = 1_000;
+
+impl Scheduler {
+    pub(crate) async fn maintain(&self, source: &Source, keep: Retention, progress: &Progress) -> Result<()> {
+        let (stored, _) = self.reload(source).await?;
+        if timing::is_check_due(&stored, now())
+            && let Err(error) = self.check_repository(source, false, progress).await
+        {
+            progress.report(
+                &source.name,
+                format!("the check of its repository failed: {error}"),
+            );
+        }
+        let (source, target) = self.reload(source).await?;
+        // In a damaged repository, an old snapshot may be the only readable one.
+        let deletes = !target.append_only && !keep.keeps_all() && !is_damaged(&source);
+        let prune = deletes && timing::is_prune_due(&source, now());
+        let error = match deletes {
+            true => self.expire(&target, &source, keep, prune).await.err(),
+            false => None,
+        };
+        if let Some(error) = &error {
+            tracing::warn!(%error, source = source.name, "could not remove old snapshots");
+            progress.report(&source.name, format!("could not remove old snapshots: {error}"));
+        }
+        let record = |stored: &mut Source| {
+            if is_same(stored, &source) {
+                attempted(&mut stored.retention_failure, error.as_ref(), now());
+            }
+            if prune && error.is_none() {
+                stored.pruned_at = Some(now());
+            }
+        };
+        self.update(&source, share_repository, record).await
+    }
+
+    async fn expire(
+        &self,
+        target: &BackupTarget,
+        source: &Source,
+        keep: Retention,
+        prune: bool,
+    ) -> Result<(), JobError> {
+        if source.subject.kind == SourceKind::Cluster {
+            return self
+                .jobs
+                .expire_cluster(&repository(target, &source.repository), prune)
+                .await;
+        }
+        let (listed, _) = self.run_anywhere(target, source, Operation::Snapshots).await?;
+        let mut ids = retention::expired(source, keep, &listed.snapshots);
+        ids.truncate(FORGOTTEN_MAX);
+        if prune || !ids.is_empty() {
+            self.run_anywhere(target, source, Operation::Forget { ids, prune })
+                .await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn check_now(&self, CheckBackups { names, read_all }: CheckBackups) -> Result<Messages> {
+        self.discover().await?;
+        let mut selected = select(self.stored_sources().await?, &names)?;
+        selected.retain(|source| source.last.is_some() || source.subject.kind == SourceKind::Cluster);
+        selected.sort_by_key(|source| (source.target.clone(), source.repository.clone()));
+        selected.dedup_by(|a, b| share_repository(a, b));
+        if selected.is_empty() {
+            return Err(Error::not_found("there is no backup to check yet"));
+        }
+        let this = self.clone();
+        Ok(Progress::spawn(move |progress| async move {
+            let (this, progress) = (&this, &progress);
+            let check = |source: Source| async move {
+                let _turn = progress.wait_for(&this.turns, &source, Work::Read).await;
+                (
+                    path(&source),
+                    this.check_repository(&source, read_all, progress).await,
+                )
+            };
+            progress.conclude("verify", join_all(selected.into_iter().map(check)).await)?;
+            Ok("No errors found".into())
+        }))
+    }
+
+    async fn check_repository(&self, source: &Source, read_all: bool, progress: &Progress) -> Result<()> {
+        let (source, target) = self.reload(source).await?;
+        // Another sample could miss the damage, and clear the problem.
+        let (subset, extent) = match read_all || is_damaged(&source) {
+            true => ("100%".into(), "all"),
+            false => (timing::check_subset(now()), "a sample of the"),
+        };
+        progress.report(
+            &path(&source),
+            format!("checking the structure and {extent} data"),
+        );
+        let error = self
+            .run_anywhere(&target, &source, Operation::Check { subset })
+            .await
+            .err();
+        let record = |stored: &mut Source| {
+            // An unreachable target says nothing about known damage.
+            if !is_damaged(stored)
+                || error
+                    .as_ref()
+                    .is_none_or(|error| error.kind == FailureKind::Damaged)
+            {
+                attempted(&mut stored.check_failure, error.as_ref(), now());
+            }
+            if error.is_none() {
+                stored.checked_at = Some(now());
+            }
+        };
+        self.update(&source, share_repository, record).await?;
+        error.map_or(Ok(()), |error| Err(api_error(error)))
+    }
+}
+
+fn is_damaged(source: &Source) -> bool {
+    source
+        .check_failure
+        .as_ref()
+        .is_some_and(|failure| failure.kind == FailureKind::Damaged)
+}
+
+fn path(source: &Source) -> String {
+    format!("{}/{}", source.target, source.repository)
+}

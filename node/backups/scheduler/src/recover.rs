@@ -1,0 +1,82 @@
+//! `shoal backup recover`: the images, then the cluster's state, then the target. A repeated request skips what is done.
+
+use crate::Scheduler;
+use shoal_api_backend::{Engines, Error, Result};
+use shoal_api_types::backup::{PauseReason, RecoverRequest, Recovered, SourceKind};
+use shoal_node_backups_jobs::api_error;
+use shoal_node_core_backup::target::{CLUSTER, check_key, credentials, parse_url, repository};
+use shoal_raft_objects::BackupTarget;
+
+const UNTRUSTED: &str = "the trust policy does not count recovered images as local builds: build and deploy again any that it refuses";
+
+/// Continues without its client.
+pub(crate) async fn recover(scheduler: &Scheduler, request: RecoverRequest) -> Result<Recovered> {
+    let work = tokio::spawn(run(scheduler.clone(), request));
+    work.await.map_err(Error::internal)?
+}
+
+async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered> {
+    let (jobs, swarm) = (&scheduler.jobs, &scheduler.swarm);
+    check_key(&request.key.0).map_err(Error::invalid)?;
+    let url = parse_url(&request.url).map_err(Error::invalid)?;
+    let mut target = BackupTarget {
+        key: request.key,
+        credentials: credentials(&url, request.credentials.into()).map_err(Error::invalid)?,
+        url,
+        paused: Some(PauseReason::Restored),
+        ..BackupTarget::default()
+    };
+    let state = jobs
+        .saved_state(&repository(&target, CLUSTER), &request.snapshot)
+        .await;
+    let state = state.map_err(|error| api_error(error.context("could not read the backup")))?;
+    (target.id, target.name) = (state.target.clone().into(), state.target.clone());
+    let is_member = !swarm.is_single_host();
+    check_host(&scheduler, &target, is_member)?;
+
+    // Tasks start as soon as the state is restored, so their images come first.
+    let (images, mut warnings) = jobs.recover_images(&state).await.map_err(api_error)?;
+    if is_member {
+        warnings.push("this node is already in a recovered swarm, whose state is kept".into());
+    } else if state.has_swarm {
+        warnings.extend(jobs.recover_swarm(&state, request.init).await?.warnings);
+    }
+    let cluster = swarm
+        .replica()
+        .and_then(|replica| replica.state.cluster().cloned());
+    if images > 0 && cluster.is_some_and(|cluster| !cluster.trust_policy.is_empty()) {
+        warnings.push(UNTRUSTED.into());
+    }
+    let stored = swarm.stored::<BackupTarget>().await?;
+    target.append_only = stored
+        .iter()
+        .any(|old| old.name == target.name && old.append_only);
+    scheduler.adopt_target(target, state.sources.clone()).await?;
+    let sources = state.sources.into_iter();
+    let sources =
+        sources.filter(|source| source.subject.kind != SourceKind::Cluster && source.last.is_some());
+    Ok(Recovered {
+        target: state.target,
+        node_id: swarm.known_nodes().0.id,
+        time: state.time,
+        images,
+        sources: sources.map(|source| source.name).collect(),
+        warnings,
+    })
+}
+
+/// Accepts an empty host, or one on which this recovery has begun.
+fn check_host(scheduler: &Scheduler, target: &BackupTarget, is_member: bool) -> Result<()> {
+    let known = scheduler.swarm.known::<BackupTarget>().unwrap_or_default();
+    match known.iter().find(|old| old.name == target.name) {
+        Some(old) if old.key == target.key && old.paused == target.paused => Ok(()),
+        _ if is_member => Err(Error::conflict(
+            "this node is already part of a swarm: recover on an empty host, or restore volumes here with `shoal backup restore`",
+        )),
+        Some(_) => Err(Error::conflict(format!(
+            "this host already has a backup target {0}: recover on an empty host, or first run `shoal backup target rm {0}`",
+            target.name
+        ))),
+        None => Ok(()),
+    }
+}
