@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use shoal_api_backend::Identified;
 use shoal_api_types::access::Grant;
 use shoal_api_types::audit::AuditRecord;
+use shoal_api_types::backup::RunBackups;
 use shoal_api_types::container::UpdateConfig;
 use shoal_api_types::go::percent_encode;
 use shoal_api_types::swarm::{ConfigSpec, NodeSpec, SecretSpec, ServiceSpec, Spec};
@@ -88,7 +89,16 @@ pub(super) async fn describe(
         }
         // A request that lacks its route's role is named by `describe_refused`.
         _ if record.role < Some(found.rule.role) => {}
-        ("webhook", "add") => {
+        ("backup", "run" | "check") => {
+            let RunBackups { names, .. } = decode(&copy_body(request).await?).unwrap_or_default();
+            record.object = names.join(",");
+        }
+        ("backup", "restore") => {
+            record.object = decode::<Names>(&copy_body(request).await?)
+                .unwrap_or_default()
+                .name;
+        }
+        ("webhook" | "backup-target", "add") => {
             let Names { name, .. } = decode(&copy_body(request).await?).unwrap_or_default();
             // An invalid name may be a misplaced URL.
             if shoal_api_types::problems::check_webhook_name(&name).is_ok() {
@@ -183,6 +193,8 @@ fn name_in_query(kind: &str, action: &str, params: &Params) -> String {
         ("container" | "plugin", "create") | ("volume", "use" | "release" | "move" | "cancel-move") => {
             (&["name"], "")
         }
+        ("backup", _) => (&["name"], ""),
+        ("backup-target", _) => (&["target"], ""),
         ("container", "commit") => (&["container"], ""),
         ("image", "pull") => (&["fromImage", "repo"], params.get("tag")),
         ("image", "save") => (&["names"], ""),

@@ -63,7 +63,12 @@ impl Swarm {
         // A client that is still sending would see a broken pipe instead of the refusal.
         let _ = tokio::time::timeout(DRAIN, tokio::io::copy(&mut input, &mut tokio::io::sink())).await;
         let state = state?;
-        let warnings = recovery::lost_labels(&state);
+        let mut warnings = recovery::lost_labels(&state);
+        if !state.backup_targets().is_empty() {
+            warnings.push(
+                "backups are paused: run `shoal backup resume` if this swarm replaces the original".into(),
+            );
+        }
         let node_id = self.start_cluster(request.init, Some(state)).await?;
         Ok(Restored { node_id, warnings })
     }

@@ -89,13 +89,23 @@ impl HostFiles {
         self.backup_sources.clear();
     }
 
-    pub(super) fn warn_if_unused(&self) {
+    /// Call it once the host has joined a swarm.
+    pub(super) fn set_aside(&self) {
         if !self.webhooks.cached.borrow().is_empty() {
             tracing::warn!(
                 "this host's webhooks are not used in a swarm; add them again with \"shoal notify add\""
             );
         }
-        if !self.backup_targets.cached.borrow().is_empty() {
+        // The swarm may take them over, so the host must not write to them again when it leaves.
+        let paused = |target: &Arc<BackupTarget>| BackupTarget {
+            paused: Some(PauseReason::Existing),
+            ..BackupTarget::clone(target)
+        };
+        let targets: Vec<_> = self.backup_targets.cached.borrow().iter().map(paused).collect();
+        if !targets.is_empty() {
+            if let Err(error) = self.backup_targets.save(targets) {
+                tracing::error!(%error, "could not pause this host's backup targets");
+            }
             tracing::warn!(
                 "this host's backup targets are not used in a swarm; add them again with \"shoal backup target add\""
             );

@@ -72,7 +72,7 @@ impl Swarm {
         match self.enter(issued.1, saved, &issued.0, remotes).await {
             Ok(membership) => {
                 self.inner.users.enter(&Default::default());
-                self.inner.files.warn_if_unused();
+                self.inner.files.set_aside();
                 *self.inner.membership.write() = Some(membership);
                 Ok(())
             }

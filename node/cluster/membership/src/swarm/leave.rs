@@ -37,6 +37,11 @@ impl Swarm {
             if !force {
                 return Err(Error::unavailable(warning(&manager)));
             }
+            if !manager.ledger.state().backup_targets().is_empty() {
+                tracing::warn!(
+                    "the swarm's backup targets no longer apply to this host; add one with \"shoal backup target add\""
+                );
+            }
             if tokio::time::timeout(LEAVE_TIMEOUT, leave_raft(&membership, &manager))
                 .await
                 .is_err()
