@@ -79,7 +79,7 @@ part_operators() { SHOAL_SEEDS=${SHOAL_SEEDS:-1000} profile=simulation cargo_tes
 
 # Simulates automatic failover under kills, partitions, delays and clock drift, and shows that each broken safety rule is noticed
 # (SHOAL_SEEDS=2000, SHOAL_FIRST_SEED).
-part_failover_sim() { SHOAL_SEEDS=${SHOAL_SEEDS:-2000} profile=simulation cargo_test tests/sim --include-ignored plane::failover; }
+part_failover-sim() { SHOAL_SEEDS=${SHOAL_SEEDS:-2000} profile=simulation cargo_test tests/sim --include-ignored plane::failover; }
 
 # Moves PostgreSQL three times under writes, each time with under 5 s of downtime (SHOAL_POSTGRES_MB=1024).
 part_postgres() {

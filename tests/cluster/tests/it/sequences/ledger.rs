@@ -16,6 +16,9 @@ const OVERLAP: &str = "a replaced task has written";
 /// The task that wrote each record of a file.
 pub type Records = Vec<String>;
 
+/// The bounds of a point: its least length, and the records of which it is a prefix.
+pub type Rewind = (usize, Records);
+
 pub fn parse_records(file: &str) -> Records {
     file.lines()
         .map(|line| line.split(' ').nth(1).unwrap_or_default().to_owned())
@@ -85,6 +88,8 @@ impl Drop for Pipe {
 pub struct Log {
     pub acked: Records,
     pub host: String,
+    /// The next task continues from a promoted or restored point.
+    pub rewind: Option<Rewind>,
     /// Tasks that have a successor, and so may write no further record.
     replaced: BTreeSet<String>,
     /// Tasks on a copy that the user has given up.
@@ -95,6 +100,17 @@ impl Log {
     pub fn accept(&mut self, ack: &Ack) -> Result<(), Failure> {
         if self.abandoned.contains(ack.task()) {
             return Ok(());
+        }
+        if let Some((least, most)) = self.rewind.take() {
+            let found: Records = ack
+                .records
+                .iter()
+                .take_while(|task| *task != ack.task())
+                .cloned()
+                .collect();
+            // The point's last record may never have been acknowledged.
+            let is_point = found.len() >= least && most.starts_with(&found[..found.len().saturating_sub(1)]);
+            self.restore(if is_point { found } else { most });
         }
         let fail = |kind| {
             let (found, acked) = (summary(&ack.records), summary(&self.acked));
@@ -125,6 +141,7 @@ impl Log {
 
     /// The user has replaced the data. A record of an earlier task beyond `records` shows that a copy was missed.
     pub fn restore(&mut self, records: Records) {
+        self.rewind = None;
         self.replaced.extend(std::mem::replace(&mut self.acked, records));
     }
 
@@ -134,6 +151,7 @@ impl Log {
 
     /// The user has asked for a loss: the file continues from `records`, whatever they are.
     pub fn abandon(&mut self, records: Records) {
+        self.rewind = None;
         self.abandoned.extend(std::mem::replace(&mut self.acked, records));
         self.abandoned.append(&mut self.replaced);
         if let Some(writer) = self.acked.last() {

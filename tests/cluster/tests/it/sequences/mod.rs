@@ -8,6 +8,7 @@ mod ledger;
 mod observe;
 mod operator;
 mod project;
+mod protection;
 mod steps;
 
 use operator::Operator;
@@ -43,8 +44,12 @@ impl Runner {
     /// A failure drops the steps that were not reached.
     fn run(&mut self, seed: u64, sequence: &mut Sequence) -> Result<(), Failure> {
         self.runs += 1;
-        let cluster = self.cluster.get_or_insert_with(|| Cluster::form(3, 0));
+        let cluster = self
+            .cluster
+            .get_or_insert_with(|| Cluster::form_with_tool(3, 0, shoal_tests_harness::Tool::Restic));
         let mut operator = Operator::new(cluster, format!("s{}", self.runs), seed % 2 == 1);
+        operator.project.has_backups = steps::is_protected(seed);
+        operator.project.has_standby = steps::is_protected(seed);
         let result = play(&mut operator, sequence);
         if result.is_err() {
             let _ = operator.run(Tool::Shoal, "volume where");
@@ -76,6 +81,9 @@ impl Runner {
 }
 
 fn play(operator: &mut Operator<'_>, sequence: &mut Sequence) -> Result<(), Failure> {
+    if operator.project.has_backups {
+        operator.add_backup_target()?;
+    }
     deploy_all(operator)?;
     for (done, (position, step)) in sequence.clone().into_iter().enumerate() {
         println!("  step {position}: {:?}", step.action);

@@ -34,7 +34,7 @@ fn text(value: &Value) -> &str {
 }
 
 impl Operator<'_> {
-    fn get(&self, path: &str) -> Result<Value, String> {
+    pub fn get(&self, path: &str) -> Result<Value, String> {
         let start = Instant::now();
         let answer = request(&self.cluster.hosts[self.via].socket(), "GET", path, None);
         if start.elapsed() > WAIT_MIN {

@@ -1,7 +1,7 @@
 //! Carries out steps with `shoal` and the stock CLI.
 
 use super::Failure;
-use super::ledger::{Ack, Log, Pipe, Records, parse_records};
+use super::ledger::{Ack, Log, Pipe, Records, Rewind, parse_records};
 use super::project::{Project, Role, Tool};
 use super::steps::{Action, Interrupted, Outage, Place, Prune, Step};
 use nix::sys::signal::{Signal, kill};
@@ -19,7 +19,7 @@ const COMMAND_TIMEOUT: Duration = Duration::from_secs(150);
 const INTERRUPT_DELAY_MAX: Duration = Duration::from_secs(3);
 
 /// Whether the command succeeded. A refusal is no failure.
-type Outcome = Result<bool, Failure>;
+pub type Outcome = Result<bool, Failure>;
 
 pub struct Operator<'a> {
     pub cluster: &'a mut Cluster,
@@ -37,6 +37,8 @@ pub struct Operator<'a> {
     pub has_diverged: bool,
     /// The output of the last command.
     pub output: String,
+    /// The service and the contents of the last `backup run`.
+    pub snapshot: Option<(String, Rewind)>,
     directory: PathBuf,
     backup: Option<Records>,
     interrupt_after: Option<usize>,
@@ -65,6 +67,7 @@ impl<'a> Operator<'a> {
             has_diverged: false,
             output: String::new(),
             directory,
+            snapshot: None,
             backup: None,
             interrupt_after: None,
         }
@@ -107,8 +110,24 @@ impl<'a> Operator<'a> {
                 self.start_interrupted(command)
             }
             Action::Down(node, outage) => self.take_down(node, outage),
+            Action::Protect(step) => self.protect(step),
             Action::Up => self.bring_up(),
         }
+    }
+
+    /// The target has the stack's name.
+    pub fn add_backup_target(&mut self) -> Outcome {
+        let store = self.directory.join("store");
+        fs::create_dir(&store).unwrap();
+        fs::write(self.directory.join("input"), "").unwrap();
+        self.run(
+            Tool::Shoal,
+            &format!(
+                "backup target add {0} {1} --key-file {1}.key",
+                self.project.stack,
+                store.display()
+            ),
+        )
     }
 
     pub fn deploy(&mut self, tool: Tool, options: &str) -> Outcome {
@@ -133,7 +152,7 @@ impl<'a> Operator<'a> {
         Ok(done)
     }
 
-    fn scale(&mut self, role: Role, replicas: u32) -> Outcome {
+    pub fn scale(&mut self, role: Role, replicas: u32) -> Outcome {
         self.run(
             Tool::Docker,
             &format!("service scale --detach {}={replicas}", self.project.service(role)),
@@ -278,7 +297,7 @@ impl<'a> Operator<'a> {
     }
 
     /// One node at a time, so that the managers keep their quorum.
-    fn take_down(&mut self, node: Place, outage: Outage) -> Outcome {
+    pub fn take_down(&mut self, node: Place, outage: Outage) -> Outcome {
         if self.down.is_some() {
             return Ok(false);
         }
@@ -307,7 +326,7 @@ impl<'a> Operator<'a> {
         (home.unwrap_or(0) + offset) % 3
     }
 
-    fn host_name(&self, place: Place) -> String {
+    pub fn host_name(&self, place: Place) -> String {
         format!("host{}", self.host(place) + 1)
     }
 

@@ -40,6 +40,9 @@ pub struct Project {
     pub checkout: PathBuf,
     pub edits: BTreeMap<Role, u32>,
     pub renames: BTreeMap<Role, u32>,
+    /// These two concern the database.
+    pub has_backups: bool,
+    pub has_standby: bool,
     /// The directory of the writer and of the pipe for its acknowledgements.
     ledger: PathBuf,
 }
@@ -53,6 +56,8 @@ impl Project {
             checkout,
             edits: BTreeMap::new(),
             renames: BTreeMap::new(),
+            has_backups: false,
+            has_standby: false,
             ledger: ledger.into(),
         }
     }
@@ -80,6 +85,13 @@ impl Project {
             "volumes": {"own": named("own"), "common": named("common")},
             "networks": {"default": named("default")},
         });
+        let deploy = &mut file["services"][self.key(Role::Db)]["deploy"];
+        if self.has_backups {
+            deploy["labels"] = json!({"shoal.backup": self.stack, "shoal.backup.schedule": "off"});
+        }
+        if self.has_standby {
+            deploy["labels"]["shoal.volumes.standby"] = "1s".into();
+        }
         match tool {
             Tool::Shoal => file["name"] = self.stack.as_str().into(),
             Tool::Docker => file["version"] = "3.8".into(),

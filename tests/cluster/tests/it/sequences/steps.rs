@@ -44,6 +44,18 @@ pub enum Action {
     Interrupt(Interrupted, usize),
     Down(Place, Outage),
     Up,
+    Protect(Protection),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub enum Protection {
+    /// Adds or removes the label.
+    Standby(bool),
+    Promote,
+    /// Crashes the database's host, and promotes its copy.
+    FailOver,
+    RunBackup,
+    RestoreBackup(Place),
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -68,6 +80,11 @@ pub enum Outage {
     DaemonKilled,
 }
 
+/// Whether the database has backups and a standby copy in this seed's sequence.
+pub fn is_protected(seed: u64) -> bool {
+    seed.is_multiple_of(3)
+}
+
 /// A longer sequence of the same seed begins with the shorter one.
 pub fn generate(seed: u64, count: usize) -> Vec<Step> {
     let mut rng = ChaCha8Rng::seed_from_u64(seed);
@@ -79,8 +96,10 @@ pub fn generate(seed: u64, count: usize) -> Vec<Step> {
         } else {
             let is_one_down = repairs.iter().any(|repair| matches!(repair, Action::Up));
             let action = loop {
+                let protects = is_protected(seed) && rng.random_bool(0.4);
+                let choose = if protects { choose_protection } else { choose };
                 match choose(&mut rng) {
-                    Action::Down(..) if is_one_down => {}
+                    Action::Down(..) | Action::Protect(Protection::FailOver) if is_one_down => {}
                     action => break action,
                 }
             };
@@ -124,12 +143,30 @@ fn choose(rng: &mut ChaCha8Rng) -> Action {
     pick(rng, &actions)
 }
 
+fn choose_protection(rng: &mut ChaCha8Rng) -> Action {
+    use Protection::*;
+    let restore = RestoreBackup(Place(Role::Db, rng.random_range(0..3)));
+    Action::Protect(pick(
+        rng,
+        &[
+            Standby(false),
+            Promote,
+            Promote,
+            FailOver,
+            FailOver,
+            RunBackup,
+            restore,
+        ],
+    ))
+}
+
 fn repair(action: Action) -> Option<Action> {
     match action {
         Action::Scale(role, 0) => Some(Action::Scale(role, 1)),
         Action::Remove(_) | Action::Deploy(Tool::Docker) => Some(Action::Deploy(Tool::Shoal)),
         Action::Drain { .. } | Action::Interrupt(Interrupted::Drain(_), _) => Some(Action::Activate),
-        Action::Down(..) => Some(Action::Up),
+        Action::Down(..) | Action::Protect(Protection::FailOver) => Some(Action::Up),
+        Action::Protect(Protection::Standby(false)) => Some(Action::Protect(Protection::Standby(true))),
         _ => None,
     }
 }

@@ -52,7 +52,7 @@ enum Step {
     NewLeader,
     Label(Option<&'static str>),
     Promote(&'static str),
-    /// Kills the host of `db`, and promotes its copy.
+    /// Gives `db` a standby, kills its host, and promotes the copy.
     FailOver,
     ResetStandby,
     RunBackup,
@@ -174,6 +174,9 @@ impl Model {
             }
             Step::Promote(role) => return self.promote(&self.name_of(role)),
             Step::FailOver => {
+                self.heal();
+                self.perform(Step::Label(self.file.failover.or(Some("manual"))))?;
+                self.run(Duration::from_secs(6));
                 self.lose(&self.holder("app_data").ok_or("no data")?, true);
                 self.run(Duration::from_secs(6));
                 return self.promote(self.file.db());
@@ -282,7 +285,7 @@ fn shrink(seed: u64, file: &File, mut steps: Sequence, mut story: String) -> Str
 fn no_sequence_loses_a_record_or_adds_a_writer() {
     const SHRUNK_MAX: usize = 3;
     let number = |name, default| std::env::var(name).map_or(default, |text| text.parse::<u64>().unwrap());
-    let (first, count) = (number("SHOAL_FIRST_SEED", 0), number("SHOAL_SEEDS", 30));
+    let (first, count) = (number("SHOAL_FIRST_SEED", 0), number("SHOAL_SEEDS", 50));
     let (mut seen, mut failed, mut stories) = (BTreeSet::new(), Vec::new(), String::new());
     for seed in first..first + count {
         let (file, steps) = generate(&mut Dice::new(seed));
@@ -298,7 +301,7 @@ fn no_sequence_loses_a_record_or_adds_a_writer() {
     }
     assert!(failed.is_empty(), "seeds {failed:?} failed:\n{stories}");
     assert!(
-        count < 30 || seen.len() == 9,
+        count < 50 || seen.len() == 9,
         "the sequences did little: {seen:?}"
     );
 }
