@@ -143,13 +143,22 @@ part_stacks() {
   install_sshd
   use_postgres_image
   SHOAL_ROUNDS=${SHOAL_DEPLOYS:-12} SHOAL_TEST_BIN=${SHOAL_RELEASE:-$SHOAL_TEST_BIN} \
-    cargo_test tests/cluster --ignored --test-threads=1 --skip=takeover compose::
+    cargo_test tests/cluster --ignored --test-threads=1 --skip=takeover --skip=recovery:: compose::
   fetch_clients "$tools/clients"
   for age in oldest newest; do
     export SHOAL_TEST_COMPOSE=$tools/clients/$age/docker-compose
     cargo_test cli
     cargo_test tests/cluster compose::
   done
+}
+
+# Recovers deploy/examples/shop from an S3 server after all nodes are lost, and runs backups against failing targets.
+# Needs micromamba.
+part_recovery() {
+  install_from_conda seaweedfs weed
+  use_postgres_image
+  SHOAL_TEST_SEAWEEDFS=$tools/seaweedfs/bin/weed \
+    cargo_test tests/cluster --ignored --test-threads=1 compose::recovery:: backup_jobs::
 }
 
 # Checks that sequences of deploys, drains, moves, restores, prunes and outages on three nodes lose no record (SHOAL_SEEDS=40 from

@@ -5,6 +5,7 @@ mod across_nodes;
 mod attached;
 mod audit;
 mod backup;
+mod backup_jobs;
 mod build_cache;
 mod chaos;
 mod churn;

@@ -10,15 +10,7 @@ use std::time::{Duration, Instant};
 #[ignore = "needs the PostgreSQL image: tests/run long stacks"]
 fn one_file_runs_under_compose_and_on_three_nodes() {
     let c = Cluster::form(3, 0);
-    let shop = Project::new(&c.hosts[0], "shop", "");
-    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/examples/shop/.");
-    run_ok(Command::new("cp").args(["-r", example]).arg(&shop.dir));
-    std::fs::write(shop.dir.join(".env"), "POSTGRES_IMAGE=shoal-test/postgres\n").unwrap();
-    shop.host.docker_ok(&[
-        "load",
-        "-i",
-        &std::env::var("SHOAL_TEST_POSTGRES").expect("SHOAL_TEST_POSTGRES"),
-    ]);
+    let shop = shop(&c.hosts[0]);
 
     shop.docker("compose up -d");
     order(shop.host);
@@ -54,6 +46,19 @@ fn one_file_runs_under_compose_and_on_three_nodes() {
     assert!(times[1] < times[0] + Duration::from_secs(1));
 }
 
+pub(super) fn shop(host: &Host) -> Project<'_> {
+    let shop = Project::new(host, "shop", "");
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../../deploy/examples/shop/.");
+    run_ok(Command::new("cp").args(["-r", example]).arg(&shop.dir));
+    std::fs::write(shop.dir.join(".env"), "POSTGRES_IMAGE=shoal-test/postgres\n").unwrap();
+    shop.host.docker_ok(&[
+        "load",
+        "-i",
+        &std::env::var("SHOAL_TEST_POSTGRES").expect("SHOAL_TEST_POSTGRES"),
+    ]);
+    shop
+}
+
 fn median(work: impl Fn() -> String) -> Duration {
     let time = |_| {
         let began = Instant::now();
@@ -65,13 +70,13 @@ fn median(work: impl Fn() -> String) -> Duration {
     times[times.len() / 2]
 }
 
-fn order(host: &Host) {
+pub(super) fn order(host: &Host) {
     await_page(host, "", "0 ordered");
     await_page(host, "?order", "1 ordered");
     await_page(host, "", "1 ordered, 1 shipped");
 }
 
-fn await_page(host: &Host, query: &str, phrase: &str) {
+pub(super) fn await_page(host: &Host, query: &str, phrase: &str) {
     let url = format!("http://{}:8080/{query}", host.address);
     eventually(phrase, Duration::from_secs(60), || {
         let output = run(host

@@ -9,6 +9,7 @@ mod group_move;
 mod networking;
 mod node_volumes;
 mod project_files;
+mod recovery;
 mod stopping;
 mod takeover;
 mod unchanged;
