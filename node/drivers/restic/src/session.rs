@@ -5,16 +5,22 @@ use crate::process::{Exit, Process, local};
 use crate::{Restic, Result, snapshot};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
+use shoal_api_types::Timestamp;
 use shoal_api_types::backup::{CLUSTER_REPOSITORY, FailureKind, JobError, Repository, StoredSnapshot};
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime};
 use tempfile::TempDir;
 
 const CA_FILE: &str = "ca.pem";
 /// Keeps a command line within the kernel's limit.
 const IDS_MAX: usize = 1000;
+/// Reading one takes a run of restic.
+const LOCKS_MAX: usize = 8;
+/// After this, restic removes a lock without looking for its process.
+const LOCK_LIFETIME: Duration = Duration::from_secs(30 * 60);
 
 pub struct Session {
     restic: Restic,
@@ -44,13 +50,21 @@ impl Session {
         })
     }
 
-    /// Verifies that a backup can begin, and creates the repository if that is allowed.
+    /// Opens the repository, or creates it if that is allowed. Removes the locks that restic can prove to be stale.
     pub async fn prepare(&self) -> Result<()> {
         let unlock = self.writing(&["unlock"])?;
         let exit = self.run(self.reading(&["list", "locks"])).await?;
-        // A stream cannot be repeated after a stale lock has refused it.
-        if !self.init_if_missing(&exit).await? && !self.output(exit).await?.is_empty() {
-            // If this fails and the lock matters, the backup reports it.
+        if self.init_if_missing(&exit).await? {
+            return Ok(());
+        }
+        let locks = String::from_utf8_lossy(&self.output(exit).await?).into_owned();
+        for id in locks.split_whitespace().take(LOCKS_MAX) {
+            if names_live_process(&self.run(self.reading(&["cat", "lock", id])).await?.output) {
+                return Ok(());
+            }
+        }
+        if !locks.is_empty() {
+            // If this fails and a lock matters, the next command reports it.
             self.run(unlock).await?;
         }
         Ok(())
@@ -123,11 +137,10 @@ impl Session {
         })))
     }
 
-    /// `unlock` removes only locks that restic can prove to be stale.
     async fn run_exclusive(&self, args: &[&str]) -> Result<()> {
         let mut exit = self.run(self.writing(args)?).await?;
         if exit.code == Some(LOCKED) {
-            self.run(self.writing(&["unlock"])?).await?.result?;
+            self.prepare().await?;
             exit = self.run(self.writing(args)?).await?;
         }
         self.output(exit).await.map(drop)
@@ -208,5 +221,41 @@ impl Session {
 
     fn url(&self) -> String {
         format!("{}/{}", self.repository.location, self.repository.name)
+    }
+}
+
+/// `restic unlock` probes a lock's process with SIGHUP, and after a reboot that pid may be a service's.
+fn names_live_process(lock: &[u8]) -> bool {
+    #[derive(serde::Deserialize)]
+    struct Lock {
+        time: Timestamp,
+        hostname: String,
+        pid: u32,
+    }
+    serde_json::from_slice(lock).is_ok_and(|lock: Lock| {
+        lock.time > Timestamp::from(SystemTime::now() - LOCK_LIFETIME)
+            && lock.hostname.as_bytes() == rustix::system::uname().nodename().to_bytes()
+            && Path::new(&format!("/proc/{}", lock.pid)).exists()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_fresh_lock_with_a_reused_pid_is_not_probed() {
+        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
+        let lock = |age: Duration, host: &str, pid: u32| {
+            let time = Timestamp::from(SystemTime::now() - age);
+            serde_json::json!({"time": time, "hostname": host, "pid": pid})
+                .to_string()
+                .into_bytes()
+        };
+        let pid = std::process::id();
+        assert!(names_live_process(&lock(Duration::ZERO, &host, pid)));
+        assert!(!names_live_process(&lock(LOCK_LIFETIME * 2, &host, pid)));
+        assert!(!names_live_process(&lock(Duration::ZERO, "another host", pid)));
+        assert!(!names_live_process(&lock(Duration::ZERO, &host, u32::MAX)));
     }
 }
