@@ -10,7 +10,7 @@ use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 pub struct Host {
-    pub(crate) name: String,
+    pub name: String,
     /// Set by `World::host`, as is `address`.
     pub number: u8,
     pub netns: String,
