@@ -25,6 +25,7 @@ use shoal_node_monitor::{Config as MonitorConfig, Monitor};
 use shoal_node_peers::{OfferedImages, PeerCaches};
 use shoal_node_problems::{ProblemService, Proxies};
 use shoal_node_remote::RemoteContainers;
+use shoal_node_standby::{Config as StandbyConfig, StandbyService};
 use shoal_node_tasks::{Attachments, Inventory, TaskRunner};
 use shoal_node_users::{Config as UsersConfig, UserService};
 use std::path::Path;
@@ -127,10 +128,17 @@ async fn serve_with(
         runner.others.clone(),
         config.cluster_access,
     );
+    let standby = StandbyService::new(StandbyConfig {
+        volumes: engine.volumes.table().clone(),
+        containers: engine.containers.clone(),
+        points: points.clone(),
+        cluster_access: config.cluster_access,
+    });
     let swarm = Swarm::open(SwarmConfig {
         dir: config.data_root.join("swarm"),
         users_file: config.data_root.join("users.json"),
         executor: runner,
+        standby: Some(Arc::new(standby)),
         events: Arc::new(SwarmEvents(engine.events.clone())),
         images: Arc::new(offered.with_build_cache(&builder, trust)),
         default_advertise_addr: config.swarm_default_advertise_addr.clone().unwrap_or_default(),

@@ -13,6 +13,7 @@ use crate::reporter::Reporter;
 use crate::runner::Shared;
 use crate::saved_tasks::SavedTasks;
 use crate::session::Session;
+use crate::standby::{StandbyHost, StandbyLink};
 use crate::worker::Worker;
 use shoal_api_wire::dispatcher::DialBack;
 use shoal_node_core_network::overlay::{NetworkEntries, NetworkUpdate};
@@ -57,6 +58,7 @@ pub struct Config {
     /// Where other nodes shall send what travels on cluster networks; empty for where this node's session comes from.
     pub data_path_addr: watch::Receiver<String>,
     pub executor: Arc<dyn Executor>,
+    pub standby: Option<Arc<dyn StandbyHost>>,
     pub dial_back: OnDialBack,
     pub on_cluster: OnCluster,
 }
@@ -139,7 +141,21 @@ impl Agent {
         loops.spawn(async move { applying.networks.run(node, applying.executor.clone(), over).await });
         let monitor = crate::data_path::monitor(shared.clone(), open_channel.clone());
         loops.spawn(stop.clone().run_until_cancelled_owned(monitor));
+        let standby_orders = watch::Sender::default();
+        if let Some(standby) = config.standby {
+            let link = StandbyLink {
+                orders: standby_orders.subscribe(),
+                orders_file: config.state_dir.join("standby-orders"),
+                session: open_channel.clone(),
+                leases: shared.leases.clone(),
+                executor: shared.executor.clone(),
+                stop: stop.clone(),
+                credentials: config.credentials.clone(),
+            };
+            loops.spawn(async move { standby.run(link).await });
+        }
         let session = Session {
+            standby_orders,
             credentials: config.credentials,
             managers: managers.clone(),
             own: config.own_manager,

@@ -174,6 +174,11 @@ pub trait Executor: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// Fetches the image and the project files of a task that may come to this node later.
+    async fn prefetch(&self, _task: &Task) -> Result<(), TaskError> {
+        Ok(())
+    }
+
     /// Creates the container, from the image that `fetch` returned.
     async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError>;
 

@@ -30,6 +30,7 @@ mod reporter;
 mod runner;
 mod saved_tasks;
 mod session;
+mod standby;
 mod worker;
 
 pub use agent::{Agent, Config, OnCluster, OnDialBack};
@@ -42,3 +43,4 @@ pub use leases::{Leases, boot_time, renewal_interval};
 pub use managers::{ClusterView, ManagerPeer};
 pub use peers::Peers;
 pub use renewal::RenewError;
+pub use standby::{StandbyFrames, StandbyHost, StandbyLink};

@@ -57,6 +57,7 @@ pub(crate) struct Session {
     /// The channel to that manager.
     pub channel: watch::Sender<Option<Channel>>,
     pub dial_back: OnDialBack,
+    pub standby_orders: watch::Sender<Bytes>,
     /// Set when the managers say that this node is not part of the cluster any more.
     pub removed: watch::Sender<Option<String>>,
     /// Set before `stop` when the node leaves its cluster.

@@ -3,14 +3,14 @@
 //! A listener holds only a log index. So nothing is done or stored while there is none, a slow one queues nothing, and
 //! it can continue on any other manager without a gap or a repetition.
 
-use crate::convert::event::{describe, describe_task};
+use crate::convert::event::{describe, describe_promotion, describe_task};
 use crate::manager::Manager;
 use futures_util::StreamExt;
 use futures_util::stream::{self, BoxStream};
 use shoal_api_types::Timestamp;
 use shoal_api_types::event::{EventActor, EventMessage};
 use shoal_api_wire::engines::{EventBatch, WatchEventsRequest};
-use shoal_raft_consensus::Change;
+use shoal_raft_consensus::{Change, State};
 use shoal_raft_objects::Event;
 use std::time::SystemTime;
 use tonic::Status;
@@ -29,30 +29,35 @@ pub fn watch_events(
     if let Some(from) = from {
         watcher.seek(from);
     }
-    let first = batch(watcher.position(), &[], tasks);
-    let changes = stream::unfold(watcher, move |mut watcher| async move {
+    let ledger = manager.ledger.clone();
+    let first = batch(&ledger.state(), watcher.position(), &[], tasks);
+    let changes = stream::unfold((watcher, ledger), move |(mut watcher, ledger)| async move {
         let next = match watcher.next().await? {
-            Change::Events { index, events } => batch(index + 1, &events, tasks),
+            Change::Events { index, events } => batch(&ledger.state(), index + 1, &events, tasks),
             Change::Lagged(_) => Err(Status::out_of_range(LAGGED)),
         };
-        Some((next, watcher))
+        Some((next, (watcher, ledger)))
     });
     let stopped = manager.stop.clone().cancelled_owned();
     stream::iter([first]).chain(changes).take_until(stopped).boxed()
 }
 
-fn batch(next: u64, events: &[Event], tasks: bool) -> Result<EventBatch, Status> {
+fn batch(state: &State, next: u64, events: &[Event], tasks: bool) -> Result<EventBatch, Status> {
     let now = Timestamp::from(SystemTime::now());
     let message = |event: &Event| {
-        let (kind, action, attributes) = match describe(event) {
+        let description = match describe(event) {
             None if tasks => describe_task(event),
             description => description,
-        }?;
+        };
+        let (id, (kind, action, attributes)) = match description {
+            Some(description) => (event.object().id().to_owned(), description),
+            None => describe_promotion(state, event)?,
+        };
         Some(EventMessage {
             kind: kind.into(),
             action: action.into(),
             actor: EventActor {
-                id: event.object().id().into(),
+                id,
                 attributes: attributes.into(),
             },
             scope: "swarm".into(),

@@ -271,6 +271,11 @@ impl Executor for TaskRunner {
         }
     }
 
+    async fn prefetch(&self, task: &Task) -> Result<(), TaskError> {
+        crate::project_files::fetch(self, task).await?;
+        image::ensure(self, task).await.map(drop)
+    }
+
     async fn prepare(&self, task: &Task, image_id: Option<String>) -> Result<(), TaskError> {
         if task.spec.plugin_spec.is_some() || self.containers.contains(&task.name()) {
             return Ok(());

@@ -124,6 +124,22 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "node-standby",
+        &[
+            "api-backend",
+            "api-types",
+            "api-wire",
+            "raft-objects",
+            "node-agent",
+            "node-core-cluster",
+            "node-drivers-archive",
+            "node-engine",
+            "node-os",
+            "node-points",
+            "node-volumes",
+        ],
+    ),
+    (
         "node-tasks",
         &[
             "node-seeding",

@@ -119,7 +119,10 @@ impl<'a> Conversation<'a> {
                 let peers = list.peers.into_iter().map(|p| (p.node_id.into(), p.addr));
                 session.peers.set(peers.collect());
             }
-            Some(from_manager::Message::Alive(_) | from_manager::Message::StandbyOrders(_)) | None => {}
+            Some(from_manager::Message::StandbyOrders(list)) => {
+                drop(session.standby_orders.send_replace(list.orders))
+            }
+            Some(from_manager::Message::Alive(_)) | None => {}
         }
         Ok(())
     }

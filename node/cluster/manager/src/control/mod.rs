@@ -14,6 +14,7 @@ mod project_files;
 mod secrets_and_configs;
 mod service;
 mod service_actions;
+mod standbys;
 pub(crate) mod stored;
 mod task;
 mod users;

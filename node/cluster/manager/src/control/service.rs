@@ -105,11 +105,16 @@ impl Services for Control {
         Ok(api::ServiceExplanation {
             moves: self.manager.moves.statuses(&state, Some(&service.id), now.clock),
             backups: super::backups::of_service(&state, &service.spec.name, now.wall),
+            standbys: shoal_node_core_cluster::standby::statuses(&state, Some(&service.id), now),
             ..explain(&state, &service)
         })
     }
 
     fn project_files(&self) -> Result<&dyn shoal_api_backend::ProjectFiles> {
+        Ok(self)
+    }
+
+    fn standbys(&self) -> Result<&dyn shoal_api_backend::Standbys> {
         Ok(self)
     }
 

@@ -2,6 +2,7 @@
 
 use super::node::{availability, role, state};
 use shoal_api_types::event::STACK;
+use shoal_raft_consensus::State;
 use shoal_raft_objects::{Event, Network, Node, Object, Service};
 use std::collections::BTreeMap;
 
@@ -72,6 +73,36 @@ pub(crate) fn describe_task(event: &Event) -> Option<Description> {
     let mut attributes = BTreeMap::from(attributes.map(|(key, value)| (key.to_owned(), value)));
     add_stack(&mut attributes, event.object());
     Some(("task", action(event), attributes))
+}
+
+/// Describes the promotion of a standby copy as an event of its service. Also returns the service's id.
+pub(crate) fn describe_promotion(state: &State, event: &Event) -> Option<(String, Description)> {
+    let (
+        Event::Updated {
+            old: Object::Standby(old),
+            ..
+        },
+        Object::Standby(new),
+    ) = (event, event.object())
+    else {
+        return None;
+    };
+    let promotion = new
+        .last_promotion
+        .as_ref()
+        .filter(|_| old.last_promotion != new.last_promotion)?;
+    let (name, slot) = new.members.first()?;
+    let service = state.service_named(name)?;
+    let attributes = [
+        ("name", name.clone()),
+        ("slot", slot.to_string()),
+        ("node.old", old.owner.to_string()),
+        ("node.new", new.owner.to_string()),
+        ("automatic", promotion.automatic.to_string()),
+    ];
+    let mut attributes = BTreeMap::from(attributes.map(|(key, value)| (key.to_owned(), value)));
+    add_stack(&mut attributes, &Object::Service(service.clone()));
+    Some((service.id.to_string(), ("service", "promote", attributes)))
 }
 
 fn action(event: &Event) -> &'static str {

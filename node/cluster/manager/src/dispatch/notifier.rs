@@ -2,7 +2,7 @@
 
 use super::sessions::{News, Sessions};
 use super::tally::Tally;
-use crate::convert::event::describe;
+use crate::convert::event::{describe, describe_promotion};
 use crate::host::Events;
 use shoal_node_core_cluster::concern::{self, Concern};
 use shoal_node_core_cluster::mesh;
@@ -43,6 +43,9 @@ pub(crate) async fn run(
                 news.awaited |= concern::is_awaited(event);
                 news.overview |= matches!(event.object(), Object::Node(_));
                 everything |= matches!(event.object(), Object::Cluster(_)) && !moves::is_progress(event);
+                if let Some((id, (kind, action, attributes))) = describe_promotion(&view, event) {
+                    events.emit(kind, action, &id, attributes);
+                }
                 if let Some((kind, action, attributes)) = describe(event) {
                     events.emit(kind, action, event.object().id(), attributes);
                 }

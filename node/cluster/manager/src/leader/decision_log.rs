@@ -1,10 +1,11 @@
-//! Logs and counts the changes of nodes' health, and counts stopped tasks. It reads committed events, so it never reports a
-//! decision that was refused.
+//! Logs and counts the changes of nodes' health, logs promotions, and counts stopped tasks. It reads committed events, so it
+//! never reports a decision that was refused.
 
 use crate::manager::Manager;
 use crate::metrics::health::{NODES_MARKED_DOWN, count_stop};
 use shoal_raft_consensus::Change;
-use shoal_raft_objects::{Event, Node, NodeState, Object, Time};
+use shoal_raft_objects::standby::Phase;
+use shoal_raft_objects::{Event, Node, NodeState, Object, Standby, Time};
 use tokio_util::sync::CancellationToken;
 
 pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
@@ -27,6 +28,7 @@ pub(crate) async fn run(manager: &Manager, over: CancellationToken) {
                         count_stop(reason);
                     }
                 }
+                (Object::Standby(old), Object::Standby(new)) => log_promotion(old, new),
                 _ => {}
             }
         }
@@ -78,6 +80,28 @@ fn log_absence(old: &Node, new: &Node, now: Time) {
                 name,
                 hold = reason.name(),
                 "the hold of a down node has ended: its tasks may be replaced"
+            );
+        }
+        _ => {}
+    }
+}
+
+fn log_promotion(old: &Standby, new: &Standby) {
+    let (replica, owner, epoch) = (new.name.as_str(), new.owner.as_str(), new.epoch);
+    match (old.phase, new.phase) {
+        (Phase::Copying, Phase::Fencing(fence)) => {
+            tracing::warn!(replica, owner, cause = ?fence.cause, "fencing a replica to promote its standby copy");
+        }
+        (Phase::Fencing(_), Phase::Copying) => {
+            tracing::info!(replica, owner, "lifted the fence without a promotion")
+        }
+        (Phase::Fencing(_), Phase::Activating { .. }) => {
+            tracing::warn!(
+                replica,
+                owner,
+                epoch,
+                previous = old.owner.as_str(),
+                "promoted a standby copy"
             );
         }
         _ => {}

@@ -13,7 +13,7 @@ use shoal_api_wire::dispatcher::{
 use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_node_core_cluster::lease;
 use shoal_node_core_host::task::volumes;
-use shoal_raft_objects::{AttachedContainer, codec};
+use shoal_raft_objects::{AttachedContainer, StandbyReport, codec};
 use std::sync::Arc;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -103,8 +103,17 @@ impl Dispatcher for Service {
         &self,
         request: Request<StandbyReports>,
     ) -> Result<Response<StandbysReported>, Status> {
-        self.0.known_caller(request.extensions()).await?;
-        Err(Status::unimplemented("standby copies"))
+        let (caller, manager) = self.0.known_caller(request.extensions()).await?;
+        let reports: Vec<StandbyReport> =
+            codec::decode(&request.get_ref().reports).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let control = Control { manager };
+        for report in &reports {
+            control
+                .store_standby_report(&caller.node, report)
+                .await
+                .map_err(to_status)?;
+        }
+        Ok(Response::new(StandbysReported {}))
     }
 
     async fn get_secret(

@@ -2,6 +2,7 @@
 
 mod description;
 mod messages;
+mod standby_orders;
 
 use crate::authority::rotation;
 use crate::dispatch::sessions::{Entry, Out};
@@ -19,6 +20,7 @@ use shoal_node_core_session::relay::Signal;
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{TaskId, TaskStatus, codec};
+use standby_orders::OrderFeed;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,6 +75,7 @@ pub(crate) async fn run(
         sent: Set::default(),
         managers: Managers::default(),
         peers: None,
+        standby_orders: OrderFeed::default(),
         topics: BTreeSet::new(),
         overview_index: None,
         grace: Duration::ZERO,
@@ -105,6 +108,7 @@ struct Session {
     sent: Set,
     managers: Managers,
     peers: Option<Peers>,
+    standby_orders: OrderFeed,
     topics: BTreeSet<Topic>,
     /// As of which log index the welcome, the managers and the peers are.
     overview_index: Option<u64>,
@@ -227,6 +231,12 @@ impl Session {
         let state = self.manager.ledger.state();
         if self.overview_index.replace(overview_index) != Some(overview_index) {
             self.send_overview(&state).await?;
+        }
+        if let Some(orders) = self
+            .standby_orders
+            .next(&self.manager, entry, &state, &self.caller.node)?
+        {
+            self.send(from_manager::Message::StandbyOrders(orders)).await?;
         }
         if !self.complete {
             self.sent = assignments::of_node(&state, &self.caller.node);

@@ -1,11 +1,13 @@
-//! A node's listener for the cluster: mutual TLS on one port. Every node serves Images on it; a manager adds its own services.
+//! A node's listener for the cluster: mutual TLS on one port. Every node serves Images and Standby on it; a manager adds its own services.
 
 mod images;
+mod standby;
 mod stream;
 
 use crate::SwarmError;
 use shoal_api_wire::channel::{CONNECTION_WINDOW, KEEPALIVE_SLOW, STREAM_WINDOW};
-use shoal_node_agent::ImageSource;
+use shoal_api_wire::standby::standby_server::StandbyServer;
+use shoal_node_agent::{ImageSource, StandbyHost};
 use shoal_node_drivers_certs::Credentials;
 use shoal_node_manager::serve::{self, ServerState};
 use shoal_raft_objects::Role;
@@ -50,6 +52,7 @@ impl Server {
         credentials: Credentials,
         state: Arc<ServerState>,
         images: Arc<dyn ImageSource>,
+        standby: Option<Arc<dyn StandbyHost>>,
         role: Role,
     ) -> Self {
         let stop = CancellationToken::new();
@@ -61,6 +64,10 @@ impl Server {
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW)
             .add_service(images::ImagesEndpoint::new(state.clone(), images));
+        if let Some(host) = standby {
+            let state = state.clone();
+            router = router.add_service(StandbyServer::new(standby::Service { state, host }));
+        }
         if role == Role::Manager {
             router = serve::add_services(router, state.clone());
         }

@@ -187,6 +187,9 @@ impl Swarm {
         }
         self.inner.executor.set_trust_policy("");
         self.inner.users.use_host();
+        if let Some(standby) = &self.inner.standby {
+            standby.leave().await;
+        }
     }
 }
 

@@ -142,6 +142,7 @@ impl Membership {
             self.credentials.clone(),
             state,
             parts.images.clone(),
+            parts.standby.clone(),
             role,
         )
     }
@@ -207,6 +208,7 @@ impl Membership {
     pub fn start_agent(&self, parts: &Inner, managers: Vec<ManagerPeer>) -> Result<(), SwarmError> {
         let config = shoal_node_agent::Config {
             executor: parts.executor.clone(),
+            standby: parts.standby.clone(),
             credentials: self.credentials.clone(),
             files: self.files.clone(),
             state_dir: parts.home.agent(),

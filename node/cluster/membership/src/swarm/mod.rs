@@ -36,7 +36,7 @@ use membership::Membership;
 use parking_lot::{Mutex, RwLock};
 use shoal_api_backend::{BoxStream, ControlPlane, Error, Forwarding, RestoreSwarm, Restored, Result, Route};
 use shoal_api_types::swarm::{Info, InitRequest, JoinRequest, UnlockRequest};
-use shoal_node_agent::{Executor, ImageSource};
+use shoal_node_agent::{Executor, ImageSource, StandbyHost};
 use shoal_node_drivers_certs::UnlockKey;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_manager::Control;
@@ -62,6 +62,7 @@ pub struct Config {
     pub events: Arc<dyn Events>,
     /// This node's images, as served to other nodes.
     pub images: Arc<dyn ImageSource>,
+    pub standby: Option<Arc<dyn StandbyHost>>,
     /// The address or interface that this host is known by in a cluster, if `init` or `join` names none; may be empty.
     pub default_advertise_addr: String,
     /// A manager calls secret providers, and checks network drivers.
@@ -76,6 +77,7 @@ pub(crate) struct Inner {
     executor: Arc<dyn Executor>,
     events: Arc<dyn Events>,
     images: Arc<dyn ImageSource>,
+    standby: Option<Arc<dyn StandbyHost>>,
     default_advertise_addr: String,
     plugins: Plugins,
     timing: Timing,
@@ -114,6 +116,7 @@ impl Swarm {
             executor: config.executor,
             events: config.events,
             images: config.images,
+            standby: config.standby,
             default_advertise_addr: config.default_advertise_addr,
             plugins: config.plugins,
             timing: config.timing,

@@ -5,6 +5,7 @@ use super::Containers;
 use super::volume_writes::{Observer, Scope};
 use crate::error::{Error, Result, conflict, failed, not_implemented};
 use futures_util::future::try_join_all;
+use shoal_node_core_host::task::TASK_ID;
 use shoal_node_drivers_shim::{self as shim, Hold, Shim};
 use std::time::{Duration, Instant};
 
@@ -78,6 +79,23 @@ impl Containers {
             since,
             deadline,
         })
+    }
+
+    /// Returns the sorted names of the live containers that can write to these volumes, and whether each is a task.
+    pub fn writers(&self, volumes: &[String]) -> Vec<(String, bool)> {
+        let scope = Scope::new(self.actors.volumes(), volumes);
+        let mut writers = Vec::new();
+        for handle in self.registry.all() {
+            let view = handle.view();
+            if !view.gone && view.phase().is_live() && scope.is_writable_by(&view.record) {
+                writers.push((
+                    view.record.name.clone(),
+                    view.record.config.labels.contains_key(TASK_ID),
+                ));
+            }
+        }
+        writers.sort();
+        writers
     }
 
     async fn prepare_writers(&self, scope: &Scope) -> Result<Vec<(String, Shim)>> {

@@ -1,0 +1,105 @@
+//! The entry points for the agent and for other nodes' calls.
+
+use crate::frames::{Call, QUEUE};
+use crate::node::{Config, Node};
+use crate::{problem, supervisor, switch};
+use async_trait::async_trait;
+use shoal_api_wire::standby::frame::Content;
+use shoal_api_wire::standby::{CopyId, Frame};
+use shoal_node_agent::{StandbyFrames, StandbyHost, StandbyLink, boot_time};
+use shoal_node_core_cluster::standby::rules::{self, Peer};
+use shoal_raft_objects::{Duty, NodeId, StandbyId};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::mpsc;
+use tonic::{Status, Streaming};
+
+const BEGIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub struct StandbyService(Arc<Node>);
+
+impl StandbyService {
+    pub fn new(config: Config) -> Self {
+        Self(Arc::new(Node::new(config)))
+    }
+
+    fn identify(&self, node: NodeId, copy: CopyId) -> Result<(StandbyId, Peer), Status> {
+        if !self.0.config.cluster_access {
+            return Err(problem::to_status(&problem::no_access("standby")));
+        }
+        let CopyId {
+            id,
+            epoch,
+            generation,
+        } = copy;
+        Ok((
+            id.into(),
+            Peer {
+                node,
+                epoch,
+                generation,
+            },
+        ))
+    }
+}
+
+#[async_trait]
+impl StandbyHost for StandbyService {
+    async fn run(&self, link: StandbyLink) {
+        supervisor::run(self.0.clone(), link).await;
+    }
+
+    async fn leave(&self) {
+        for id in switch::list_copies(&self.0).await {
+            switch::set_aside(&self.0, id).await;
+        }
+    }
+
+    async fn receive_point(
+        &self,
+        caller: NodeId,
+        mut incoming: Streaming<Frame>,
+    ) -> Result<StandbyFrames, Status> {
+        let first = tokio::time::timeout(BEGIN_TIMEOUT, incoming.message()).await;
+        let first = first.map_err(|_| Status::deadline_exceeded("timed out waiting for Begin"))??;
+        let Some(Content::Begin(begin)) = first.and_then(|frame| frame.content) else {
+            return Err(Status::invalid_argument("a round must start with Begin"));
+        };
+        let (id, peer) = self.identify(caller, begin.copy.unwrap_or_default())?;
+        let orders = self.0.orders.lock();
+        if !orders.of(&id).any(|order| rules::accepts_round(order, &peer)) {
+            return Err(no_order());
+        }
+        // The retired volumes seed the copy.
+        if orders.of(&id).any(|order| order.duty == Duty::Retire) {
+            return Err(Status::unavailable("it has yet to set its old volumes aside"));
+        }
+        let receiver = orders
+            .receivers
+            .get(&id)
+            .and_then(|receiver| receiver.try_reserve().ok());
+        let receiver = receiver.ok_or_else(|| Status::unavailable("it is busy with an earlier round"))?;
+        let (outgoing, frames) = mpsc::channel(QUEUE);
+        receiver.send(Call {
+            peer,
+            sources: begin.sources,
+            incoming,
+            outgoing,
+        });
+        Ok(frames.into())
+    }
+
+    fn renew_lease(&self, caller: NodeId, copy: CopyId) -> Result<(), Status> {
+        let (id, peer) = self.identify(caller, copy)?;
+        let mut orders = self.0.orders.lock();
+        if !orders.of(&id).any(|order| rules::grants_renewal(order, &peer)) {
+            return Err(no_order());
+        }
+        orders.renewed.insert(id, boot_time());
+        Ok(())
+    }
+}
+
+fn no_order() -> Status {
+    Status::permission_denied("the managers have not assigned it this copy")
+}

@@ -1,0 +1,27 @@
+//! This node's part in standby copies: it sends points of its volumes, holds other nodes' copies, and carries out promotions.
+//!
+//! ```text
+//! managers ── orders ──▶ supervisor: stores them, and runs a worker for each ── reports ──▶ managers
+//!
+//! owner ─┬─ send ───── changed blocks ────▶ receive ── holder
+//!        └─ leases ─── own connection ────▶ host
+//! ```
+//! Copies and renewals follow the stored orders, so they continue without managers. `core/cluster/standby` makes the decisions,
+//! `node/host/points` captures the data, and `node/host/volumes` stores it. `node/daemon` hands [`StandbyService`] to the membership.
+
+mod frames;
+mod holder;
+mod host;
+mod leases;
+mod node;
+mod owner;
+mod problem;
+mod receive;
+mod send;
+mod stored_point;
+mod supervisor;
+mod switch;
+mod worker;
+
+pub use host::StandbyService;
+pub use node::Config;

@@ -1,0 +1,82 @@
+//! The state that all workers and the listener share.
+
+use crate::frames::Call;
+use parking_lot::Mutex;
+use shoal_api_backend::{Error, Result};
+use shoal_node_agent::boot_time;
+use shoal_node_engine::Containers;
+use shoal_node_points::Points;
+use shoal_node_volumes::VolumeTable;
+use shoal_raft_objects::{StandbyId, StandbyOrder};
+use std::collections::HashMap;
+use std::time::Duration;
+use tokio::sync::{Semaphore, mpsc};
+
+/// Rounds that this node sends at a time.
+const ROUNDS_MAX: usize = 8;
+/// Those among them that may send everything, so that long first copies do not delay all others.
+const FIRST_ROUNDS_MAX: usize = 4;
+
+pub struct Config {
+    pub volumes: VolumeTable,
+    pub containers: Containers,
+    pub points: Points,
+    /// Without it the node neither sends nor receives.
+    pub cluster_access: bool,
+}
+
+pub(crate) struct Node {
+    pub config: Config,
+    /// Never held during I/O, so that no disk delays a renewal.
+    pub orders: Mutex<Orders>,
+    pub rounds: Semaphore,
+    pub first_rounds: Semaphore,
+    started: Duration,
+}
+
+#[derive(Default)]
+pub(crate) struct Orders {
+    /// Durable.
+    pub stored: Vec<StandbyOrder>,
+    /// The boot time of each copy's last renewal.
+    pub renewed: HashMap<StandbyId, Duration>,
+    pub receivers: HashMap<StandbyId, mpsc::Sender<Call>>,
+}
+
+impl Orders {
+    pub fn of<'a>(&'a self, id: &'a StandbyId) -> impl Iterator<Item = &'a StandbyOrder> {
+        self.stored.iter().filter(move |order| order.id == *id)
+    }
+}
+
+impl Node {
+    pub fn new(config: Config) -> Self {
+        Self {
+            config,
+            orders: Mutex::default(),
+            rounds: Semaphore::new(ROUNDS_MAX),
+            first_rounds: Semaphore::new(FIRST_ROUNDS_MAX),
+            started: boot_time(),
+        }
+    }
+
+    /// The previous daemon may have granted a renewal right before this one started.
+    pub fn last_renewal(&self, id: &StandbyId) -> Duration {
+        self.orders
+            .lock()
+            .renewed
+            .get(id)
+            .copied()
+            .unwrap_or(self.started)
+    }
+
+    pub async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&VolumeTable) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
+        let volumes = self.config.volumes.clone();
+        tokio::task::spawn_blocking(move || work(&volumes))
+            .await
+            .map_err(Error::internal)?
+    }
+}
