@@ -106,6 +106,13 @@ part_freezes() {
   cargo_test tests/cluster --ignored points::times
 }
 
+# Measures the cost of a standby copy for PostgreSQL, and its failover (SHOAL_POSTGRES_MB=1024, SHOAL_STANDBY_SECONDS=60).
+part_standby() {
+  use_release_build
+  use_postgres_image
+  cargo_test tests/cluster --ignored standby::benchmark
+}
+
 # Injects random faults into a busy cluster (SHOAL_CHAOS=60).
 part_chaos() { SHOAL_CHAOS=${SHOAL_CHAOS:-60} cargo_test tests/cluster random_faults; }
 

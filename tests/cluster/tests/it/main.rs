@@ -74,6 +74,7 @@ mod signing_tools;
 mod six;
 mod slow;
 mod stacks;
+mod standby;
 mod strangers;
 mod streams;
 mod task_events;

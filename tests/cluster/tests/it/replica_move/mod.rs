@@ -36,7 +36,7 @@ fn python(directory: &Path, script: &str) -> String {
     )
 }
 
-fn shoal(host: &Host, line: &str) -> Command {
+pub(crate) fn shoal(host: &Host, line: &str) -> Command {
     let mut command = Command::new(binary("shoal"));
     command
         .args(["-H", &host.url()])
@@ -46,13 +46,13 @@ fn shoal(host: &Host, line: &str) -> Command {
 }
 
 #[track_caller]
-fn refused(host: &Host, line: &str, why: &str) {
+pub(crate) fn refused(host: &Host, line: &str, why: &str) {
     let out = run(&mut shoal(host, line));
     assert!(!out.status.success(), "{line} succeeded");
     has(&String::from_utf8_lossy(&out.stderr), why);
 }
 
-fn files(host: &Host, volume: &str) -> PathBuf {
+pub(crate) fn files(host: &Host, volume: &str) -> PathBuf {
     host.data_root().join("volumes").join(volume).join("_data")
 }
 
@@ -66,7 +66,7 @@ fn home(c: &Cluster) -> usize {
     holders[0]
 }
 
-fn number(variable: &str, default: u64) -> u64 {
+pub(crate) fn number(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |text| text.parse().unwrap())
 }
 
