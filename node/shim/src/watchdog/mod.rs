@@ -169,10 +169,11 @@ impl EventLoop {
         let Some(end) = self.watchdog.as_mut().and_then(Watchdog::end) else {
             return;
         };
-        let Some(watchdog) = self
-            .watchdog
-            .take_if(|_| end == End::Died && self.lease.is_none())
-        else {
+        if end != End::Died {
+            // The watchdog kills the rest. Waiting for that here would keep the first process waiting for unreaped execs.
+            return self.kill_first_process();
+        }
+        let Some(watchdog) = self.watchdog.take_if(|_| self.lease.is_none()) else {
             return self.kill_watched();
         };
         self.poll.remove(&watchdog.reports);
@@ -186,11 +187,10 @@ impl EventLoop {
 
     /// Kills every process of a container that has a watchdog.
     pub fn kill_watched(&self) {
-        let Some(watchdog) = &self.watchdog else { return };
-        self.poll.remove(&watchdog.reports);
-        if let Some(process) = self.processes.get(&CONTAINER) {
-            let _ = process.signal(libc::SIGKILL);
+        if self.watchdog.is_none() {
+            return;
         }
+        self.kill_first_process();
         if let Some(Err(error)) = self.container.cgroup.as_ref().map(Cgroup::kill) {
             log_error!("shoal-shim: could not kill the container's processes: {error}");
         }
@@ -201,6 +201,15 @@ impl EventLoop {
         self.kill_watched();
         let failure = self.watchdog.take()?.stop()?;
         (self.lease.is_some() && code == 128 + libc::SIGKILL).then(|| failure.to_owned())
+    }
+
+    fn kill_first_process(&self) {
+        if let Some(watchdog) = &self.watchdog {
+            self.poll.remove(&watchdog.reports);
+        }
+        if let Some(process) = self.processes.get(&CONTAINER) {
+            let _ = process.signal(libc::SIGKILL);
+        }
     }
 
     fn is_in_cgroup(&self) -> bool {

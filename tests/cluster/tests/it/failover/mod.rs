@@ -35,7 +35,8 @@ fn create_server(c: &Cluster, options: &str) {
          --label shoal.volumes.standby=1s --label shoal.volumes.failover=auto --label shoal.node-loss.lease={LEASE:?} \
          --label shoal.volumes.failover.max-loss={MAX_LOSS:?} {options} {IMAGE} nc -ll -p {PORT} -e"
     );
-    crate::across_nodes::sh(&c.hosts[0], &create, SERVER);
+    let args: Vec<&str> = create.split_whitespace().chain(["sh", "-c", SERVER]).collect();
+    c.hosts[0].docker_ok(&args);
 }
 
 fn file(host: &Host, volume: &str, name: &str) -> PathBuf {
@@ -99,10 +100,23 @@ fn await_frozen(host: &Host) {
 #[test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
 fn a_lost_quorum_freezes_nothing_and_an_isolated_owner_is_replaced() {
-    let mut c = Cluster::form(1, 2);
+    lose_quorum_then_owner(Cluster::form(1, 2), "");
+}
+
+#[test]
+#[ignore = "needs runc"]
+fn freezes_work_with_an_external_runtime() {
+    let config = r#"{"runtimes": {"other": {"path": "runc"}}, "service-allow": ["runtime"]}"#;
+    lose_quorum_then_owner(
+        Cluster::form_with(1, 2, config),
+        "--container-label shoal.run.runtime=other",
+    );
+}
+
+fn lose_quorum_then_owner(mut c: Cluster, options: &str) {
     create_server(
         &c,
-        &format!("{ON_WORKERS} --health-cmd true --health-interval 500ms --health-retries 2"),
+        &format!("{ON_WORKERS} {options} --health-cmd true --health-interval 500ms --health-retries 2"),
     );
     let mut clients = Clients::start(&c);
     let standby = index_of(&c, &await_protected(&c, &clients).standby);
