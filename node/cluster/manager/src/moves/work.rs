@@ -98,6 +98,7 @@ impl Work<'_> {
             return Err(Error::unavailable("the move has reached another phase"));
         }
         let containers = moves::source_containers(&state, self.moving);
+        let standby = moves::seeded_standby(&state, self.moving);
         drop(state);
         match self.moving.phase {
             MovePhase::Preparing => self.prepare(containers).await,
@@ -107,7 +108,8 @@ impl Work<'_> {
             MovePhase::Cleaning => {
                 // Fails unless the target is alive and still has the copy, rather than a new volume of that name.
                 self.on_target(Action::Activate).await?;
-                self.on_source(Action::Delete).await
+                self.on_source(standby.map_or(Action::Delete, Action::SeedStandby))
+                    .await
             }
             MovePhase::Resuming => self.on_source(Action::Release).await,
             MovePhase::Discarding => {
