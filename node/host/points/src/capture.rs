@@ -55,8 +55,8 @@ impl Capture {
         let mut sources = Vec::new();
         for name in &request.volumes {
             let mut source = Source::open(&host.table, name)?;
-            if let (Some(identity), Some(previous)) = (&source.identity, request.previous.get(name))
-                && !identity.continues(previous)
+            if let Some(previous) = request.previous.get(name)
+                && !source.identity.continues(previous)
             {
                 return Err(Error::Recreated(name.clone()));
             }
@@ -146,7 +146,7 @@ impl Capture {
         let identities = self
             .sources
             .iter()
-            .filter_map(|source| Some((source.name.clone(), source.identity.clone()?)));
+            .map(|source| (source.name.clone(), source.identity.clone()));
         Ok(Point {
             at,
             boot_time: Duration::try_from(boot_time).unwrap_or_default(),

@@ -48,7 +48,7 @@ fn remedies(method: Method) -> &'static str {
         }
         Method::Compare => {
             "without reflinks, recently changed files are read whole during the freeze. Raise shoal.volumes.max-freeze, \
-             use volumes in a data root on XFS or Btrfs, or back up a dump instead (shoal.backup.dump)"
+             put the data root on XFS or Btrfs, or back up a dump instead (shoal.backup.dump)"
         }
     }
 }
@@ -56,7 +56,10 @@ fn remedies(method: Method) -> &'static str {
 impl Error {
     /// Recovers an error of this crate that has passed through a writer.
     pub(crate) fn io(attempt: impl Display, source: impl Into<io::Error>) -> Self {
-        let other = |source| backend::Error::internal(source).context(attempt).into();
+        let other = |source: io::Error| match source.kind() {
+            io::ErrorKind::BrokenPipe => Self::cancelled(),
+            _ => backend::Error::internal(source).context(attempt).into(),
+        };
         source.into().downcast().unwrap_or_else(other)
     }
 
@@ -67,6 +70,10 @@ impl Error {
             archive::Error::Io { what, source } => Self::io(format!("{attempt}: {what}"), source),
             other => backend::Error::internal(other).context(attempt).into(),
         }
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        matches!(self, Self::Other(error) if error.class == Class::Unavailable)
     }
 
     pub(crate) fn cancelled() -> Self {

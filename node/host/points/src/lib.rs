@@ -23,5 +23,5 @@ mod source;
 
 pub use error::Error;
 pub use outbox::Pass;
-pub use point::{Method, Point, Request, directory_name};
+pub use point::{Method, Point, Request};
 pub use points::{Points, Tree};

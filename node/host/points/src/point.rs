@@ -7,7 +7,6 @@ use std::time::{Duration, SystemTime};
 
 #[derive(Debug, Clone)]
 pub struct Request {
-    /// Names of local volumes, and absolute paths of host directories.
     pub volumes: Vec<String>,
     pub max_freeze: Duration,
     /// The identities at the last point. A volume that is listed must continue its own.
@@ -23,7 +22,6 @@ pub struct Point {
     pub frozen: Duration,
     /// `Reflink` only if all volumes were cloned.
     pub method: Method,
-    /// Host directories have none.
     pub identities: BTreeMap<String, VolumeIdentity>,
 }
 
@@ -41,9 +39,4 @@ impl fmt::Display for Method {
             Method::Compare => "compare",
         })
     }
-}
-
-/// The name of a volume or host directory in a tree. No volume has `%` in its name.
-pub fn directory_name(volume: &str) -> String {
-    volume.replace('%', "%25").replace('/', "%2F")
 }

@@ -3,7 +3,7 @@
 use crate::capture::{Capture, Host};
 use crate::error::{Error, Result};
 use crate::outbox::{Outbox, Pass};
-use crate::point::{Point, Request, directory_name};
+use crate::point::{Point, Request};
 use crate::scratch::Scratch;
 use futures_util::StreamExt;
 use shoal_node_drivers_archive::{self as archive, Mirror};
@@ -33,7 +33,7 @@ pub struct Tree {
 }
 
 impl Tree {
-    /// Contains each volume under its [`directory_name`].
+    /// Contains each volume under its name.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -95,13 +95,12 @@ impl Points {
             }
             Ok(point)
         });
-        // If either fails, so does the other. Only a failure of the copy itself is reported by `apply`.
-        let (point, applied) = tokio::join!(captured, apply(&scratch, passes));
-        let is_complete = applied?;
-        let point = point?;
-        if !is_complete {
-            return Err(Error::Disturbed("its local copy is incomplete".into()));
-        }
+        let point = match tokio::join!(captured, apply(&scratch, passes)) {
+            (Ok(point), applied) => applied.map(|()| point)?,
+            // A failure of either ends the other.
+            (Err(error), Err(cause)) if error.is_cancelled() => return Err(cause),
+            (Err(error), _) => return Err(error),
+        };
         Ok(Tree {
             point,
             path: scratch.path().join(TREE),
@@ -116,7 +115,7 @@ impl Points {
 }
 
 fn place(volume: &str) -> String {
-    format!("{TREE}/{}", directory_name(volume))
+    format!("{TREE}/{volume}")
 }
 
 /// Runs `work` and sends its passes, unless the disk fills up or the future is dropped.
@@ -138,8 +137,8 @@ async fn supervise<T: Send + 'static>(
     }
 }
 
-/// Applies passes to the local copies. Returns false if one was cut off.
-async fn apply(scratch: &Arc<Scratch>, mut passes: Receiver<Pass>) -> Result<bool> {
+/// Applies passes to the local copies.
+async fn apply(scratch: &Arc<Scratch>, mut passes: Receiver<Pass>) -> Result<()> {
     while let Some(Pass { volume, tar }) = passes.recv().await {
         let disk = scratch.clone();
         let tar = tar.map(move |chunk| disk.check_space(0).map_err(Into::into).and(chunk));
@@ -148,19 +147,11 @@ async fn apply(scratch: &Arc<Scratch>, mut passes: Receiver<Pass>) -> Result<boo
         let applied = thread(move || {
             let copy = File::open(scratch.path().join(place(&volume)));
             let copy = copy.map_err(|e| Error::io(format!("could not open the copy of {volume}"), e))?;
-            match archive::update_unsynced(copy.as_fd(), reader) {
-                Ok(()) => Ok(true),
-                Err(archive::Error::Stream(_) | archive::Error::Refused(_)) => {
-                    scratch.check_space(0).map(|()| false)
-                }
-                Err(error) => Err(Error::archive(&volume, error)),
-            }
+            archive::update_unsynced(copy.as_fd(), reader).map_err(|e| Error::archive(&volume, e))
         });
-        if !tokio::join!(applied, feed).0? {
-            return Ok(false);
-        }
+        tokio::join!(applied, feed).0?;
     }
-    Ok(true)
+    Ok(())
 }
 
 async fn thread<T: Send + 'static>(work: impl FnOnce() -> Result<T> + Send + 'static) -> Result<T> {

@@ -1,22 +1,20 @@
-//! One volume or host directory of a point.
+//! One volume of a point.
 
 use crate::error::{Error, Result};
 use crate::outbox::{Outbox, Spooling};
 use crate::scratch::Scratch;
 use rustix::fs::{Mode, OFlags, fstat};
-use shoal_api_backend::{self as backend, Class};
+use shoal_api_backend::Class;
 use shoal_api_types::transfer::VolumeIdentity;
 use shoal_node_drivers_archive::{Clones, Mirror, data_bytes};
 use shoal_node_volumes::VolumeTable;
 use std::fs::File;
 use std::os::fd::AsFd;
-use std::path::Path;
 use std::time::SystemTime;
 
 pub struct Source {
     pub name: String,
-    /// None for a host directory.
-    pub identity: Option<VolumeIdentity>,
+    pub identity: VolumeIdentity,
     /// The receiver's copy after the passes so far. None if it is empty.
     pub mirror: Option<Mirror>,
     /// None without reflinks.
@@ -26,10 +24,7 @@ pub struct Source {
 
 impl Source {
     pub fn open(table: &VolumeTable, name: &str) -> Result<Self> {
-        let (path, identity) = match name.starts_with('/') {
-            true => (name.into(), None),
-            false => (table.path(name), Some(identity(table, name)?)),
-        };
+        let (path, identity) = (table.path(name), identity(table, name)?);
         let top = rustix::fs::open(&path, OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
         let top = top.map_err(|e| Error::io(format!("could not open directory {}", path.display()), e))?;
         Ok(Self {
@@ -41,18 +36,8 @@ impl Source {
         })
     }
 
-    /// A host directory is never cloned, because other file systems may be mounted in it.
     pub fn choose_method(&mut self, scratch: &Scratch, number: usize) -> Result<()> {
-        if self.identity.is_none() {
-            let real = |path: &Path| {
-                path.canonicalize()
-                    .map_err(|e| Error::io(format!("could not resolve {}", path.display()), e))
-            };
-            if real(&scratch.path())?.starts_with(real(self.name.as_ref())?) {
-                let why = format!("cannot capture {}: it contains the data root", self.name);
-                return Err(backend::Error::invalid(why).into());
-            }
-        } else if scratch.can_clone_from(&self.top)? {
+        if scratch.can_clone_from(&self.top)? {
             let clones = Clones::new(scratch.top.as_fd(), format!("clones-{number}"));
             self.clones = Some(clones.map_err(|e| Error::archive(&self.name, e))?);
         }
