@@ -124,6 +124,56 @@ groups:
           summary: "The update of {{ $labels.service }} is {{ $labels.state }}"
           description: "Run: shoal service ps --no-trunc {{ $labels.service }}"
 
+  - name: shoal-data
+    rules:
+      - alert: ShoalBackupFailed
+        expr: max by (name, target) (shoal_backup_failed) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "The backup of {{ $labels.name }} to {{ $labels.target }} fails"
+          description: "Run: shoal backup ls"
+      - alert: ShoalBackupOverdue
+        expr: max by (name, target) (shoal_backup_overdue) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.name }} has no recent backup at {{ $labels.target }}"
+          description: "Run: shoal backup ls"
+      - alert: ShoalBackupCheckFailed
+        expr: max by (name, target) (shoal_backup_check_failed) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The backups of {{ $labels.name }} at {{ $labels.target }} are damaged or could not be checked"
+          description: "Run: shoal backup check --read-all {{ $labels.name }}"
+      - alert: ShoalBackupsPaused
+        expr: max by (target) (shoal_backup_paused) == 1
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "Backups to {{ $labels.target }} are paused"
+          description: "If no other cluster uses the target, run: shoal backup resume {{ $labels.target }}"
+      - alert: ShoalStandbyUnhealthy
+        expr: min by (replica) (shoal_standby_healthy) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The standby copy of {{ $labels.replica }} is incomplete or has a problem"
+          description: "Run: shoal service standby {{ $labels.replica }}"
+      - alert: ShoalStandbyStale
+        expr: max by (replica) (shoal_standby_age_seconds > 3 * shoal_standby_interval_seconds + 60)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The standby copy of {{ $labels.replica }} is {{ $value | humanizeDuration }} old"
+          description: "Run: shoal service standby {{ $labels.replica }}"
+      - alert: ShoalFailedOver
+        expr: time() - max by (replica) (shoal_standby_last_failover_timestamp_seconds) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.replica }} switched to its standby copy, and may have lost writes"
+          description: "Run: shoal service standby {{ $labels.replica }}"
+
   - name: shoal-nodes
     rules:
       - alert: ShoalDiskAlmostFull

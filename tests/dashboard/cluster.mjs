@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 const script = fileURLToPath(new URL("cluster", import.meta.url));
-const state = process.env.CLUSTER_STATE ?? `/var/tmp/shoal-${process.env.CLUSTER_NAME ?? "dash"}`;
+export const state = process.env.CLUSTER_STATE ?? `/var/tmp/shoal-${process.env.CLUSTER_NAME ?? "dash"}`;
 
 /** Runs the script with these words, and returns its output. */
 export async function cluster(words) {

@@ -1,8 +1,9 @@
-// A service's dependencies and a job's runs.
+// A service's dependencies, backups and standby copies, and a job's runs.
 import assert from "node:assert/strict";
+import { mkdir } from "node:fs/promises";
 import { describe, it } from "node:test";
-import { button, confirm, findFlaws, go, link, region, row, see, setUp, signIn } from "./browser.mjs";
-import { shoal } from "./cluster.mjs";
+import { button, confirm, findFlaws, go, link, problem, region, review, row, see, setUp, signIn } from "./browser.mjs";
+import { shoal, state } from "./cluster.mjs";
 
 describe("orchestration", () => {
   setUp("none");
@@ -25,5 +26,24 @@ describe("orchestration", () => {
     await go(page, "#/services/seed");
     await see(page, "Scheduled");
     assert.deepEqual(await findFlaws(page), []);
+  });
+
+  it("shows the age of a backup and of a standby copy", async (t) => {
+    const labels = "--label shoal.backup=nas --label shoal.volumes.standby=5s --label shoal.volumes.max-freeze=1m";
+    await shoal(`service create --name db ${labels} --mount src=data,dst=/data tools:1 sleep 1000`);
+    const page = await signIn(t);
+    await problem(page, "there is no target nas").waitFor();
+    await mkdir(`${state}/nas`);
+    await shoal(`backup target add nas ${state}/nas --key-file ${state}/recovery.key`);
+    await shoal("backup run db");
+    const copies = region(page, "Backups and standbys").getByRole("listitem").filter({ hasText: "db.1" });
+    for (const [name, address] of [
+      ["overview-copies", "#/"],
+      ["service-copies", "#/services/db"],
+    ]) {
+      await go(page, address);
+      for (const hasText of ["Backup to nas", "Standby on node"]) await see(copies.filter({ hasText }), /ago|just now/);
+      await review(page, name);
+    }
   });
 });

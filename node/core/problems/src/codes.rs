@@ -37,6 +37,26 @@ pub const ROLLBACK_PAUSED: Code = Code("rollback-paused", "Rollback paused", Err
 pub const ROLLED_BACK: Code = Code("rolled-back", "Rolled back", Warning);
 pub const NO_ELIGIBLE_NODE: Code = Code("no-eligible-node", "No node fits", Warning);
 
+pub const BACKUP_FAILED: Code = Code("backup-failed", "Backup failed", Error);
+pub const BACKUP_OVERDUE: Code = Code("backup-overdue", "Backup overdue", Error);
+pub const BACKUP_DAMAGED: Code = Code("backup-damaged", "Backup damaged", Error);
+pub const BACKUP_TARGET_UNKNOWN: Code = Code("backup-target-unknown", "No backup target", Error);
+pub const RESTIC_MISSING: Code = Code("restic-missing", "No restic", Error);
+pub const BACKUP_PAUSED: Code = Code("backup-paused", "Backups paused", Warning);
+pub const BACKUP_NOT_RESTORED: Code = Code("backup-not-restored", "Not restored", Warning);
+pub const BACKUP_CHECK_FAILED: Code = Code("backup-check-failed", "Backup check failed", Warning);
+pub const BACKUP_RETENTION_FAILED: Code = Code("backup-retention-failed", "Retention failed", Warning);
+pub const BACKUP_OMITS_DATA: Code = Code("backup-omits-data", "Backup omits data", Warning);
+
+pub const NO_STANDBY: Code = Code("no-standby", "No standby", Warning);
+pub const STANDBY_FAILED: Code = Code("standby-failed", "Standby failing", Warning);
+pub const STANDBY_STALE: Code = Code("standby-stale", "Standby stale", Error);
+pub const FAILOVER_NEEDED: Code = Code("failover-needed", "Failover needed", Error);
+pub const FAILOVER_REFUSED: Code = Code("failover-refused", "Failover refused", Error);
+pub const FAILED_OVER: Code = Code("failed-over", "Failed over", Warning);
+pub const OLD_DATA_KEPT: Code = Code("old-data-kept", "Old data kept", Warning);
+pub const LEASE_EXPIRED: Code = Code("lease-expired", "Frozen", Error);
+
 pub const PLUGIN_FAILED: Code = Code("plugin-failed", "Plugin failed", Error);
 pub const WEBHOOK_FAILING: Code = Code("webhook-failing", "Delivery fails", Warning);
 
@@ -54,6 +74,19 @@ impl Code {
 
     pub fn error_if(self, is_error: bool) -> Self {
         Self(self.0, self.1, if is_error { Error } else { Warning })
+    }
+}
+
+/// Gives `found` the fields that name `object`, and an id below that of `object`.
+pub fn of_object(object: &Problem, topic: &str, found: Problem) -> Problem {
+    Problem {
+        id: format!("{}/{topic}", object.id),
+        kind: object.kind,
+        name: object.name.clone(),
+        object_id: object.object_id.clone(),
+        node: object.node.clone(),
+        stack: object.stack.clone(),
+        ..found
     }
 }
 

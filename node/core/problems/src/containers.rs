@@ -59,6 +59,31 @@ impl Container<'_> {
         })
     }
 
+    /// For a container with the label `shoal.backup`. The list drops the problem if the target exists.
+    pub fn backup_target(&self, target: &str) -> Problem {
+        crate::backups::if_unknown(target, self.object())
+    }
+
+    /// For a task's container whose lease for automatic failover has expired.
+    pub fn frozen(&self) -> Problem {
+        let found = Problem {
+            hint: "restore this node's connection to the managers or to the standby's node".into(),
+            ..LEASE_EXPIRED.because("its lease has expired, so it is frozen while its standby may take over")
+        };
+        of_object(&self.object(), "lease", found)
+    }
+
+    fn object(&self) -> Problem {
+        Problem {
+            id: format!("container/{}", self.id),
+            kind: ProblemKind::Container,
+            name: self.name.into(),
+            object_id: self.id.into(),
+            stack: self.stack.into(),
+            ..Problem::default()
+        }
+    }
+
     fn while_running(&self, wall: Time) -> Option<Problem> {
         let state = self.state;
         let waits = state.phase == Phase::Restarting;

@@ -3,10 +3,12 @@
 //! ```text
 //! on each node     containers, host ─▶ NodeReport ─┐
 //! on the leader    nodes, services ─▶ replicas ────┴▶ list ─▶ tracker (one per webhook) ─▶ message
+//!                  backups, standbys ────────────────▲
 //! ```
 //! A problem's reason is built from fixed words, names and numbers. An error's own text may quote a command or a password,
 //! so it goes into the detail. No clock and no I/O. Called by `node/monitoring/problems`.
 
+mod backups;
 mod codes;
 pub mod containers;
 pub mod host;
@@ -15,9 +17,11 @@ pub mod message;
 mod nodes;
 mod replicas;
 mod services;
+mod standbys;
 #[cfg(test)]
 mod tests;
 pub mod tracker;
 pub mod unsaved;
 
+pub use backups::Backups;
 pub use list::{ClusterView, Input, Response, list};

@@ -1,10 +1,12 @@
 //! Merges the managers' state and the nodes' reports into one sorted list.
 
-use crate::codes::WEBHOOK_FAILING;
+use crate::backups::Backups;
+use crate::codes::{BACKUP_TARGET_UNKNOWN, WEBHOOK_FAILING};
 use crate::replicas::Context;
 use crate::unsaved::FAILURES_MAX;
-use crate::{host, nodes};
+use crate::{host, nodes, standbys};
 use shoal_api_types::problems::{CLUSTER_SOURCE, NodeReport, Problem, ProblemKind, ProblemList, Unchecked};
+use shoal_node_core_cluster::standby;
 use shoal_raft_objects::{NodeId, Now, Webhook};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -41,18 +43,34 @@ pub struct Input<'a> {
     /// Id, name and response, with this node first.
     pub nodes: &'a [(String, String, Response)],
     pub webhooks: &'a [Arc<Webhook>],
+    /// `None` on a node that does not know them.
+    pub backups: Option<&'a Backups>,
     pub now: Now,
 }
 
 pub fn list(input: &Input<'_>) -> ProblemList {
     let mut list = of_nodes(input);
+    let state = match input.cluster {
+        ClusterView::Manager { state, .. } => Some(state),
+        _ => None,
+    };
     let shared = of_state(input)
         .into_iter()
+        .chain(
+            input
+                .backups
+                .into_iter()
+                .flat_map(|backups| backups.problems(state, input.now.wall)),
+        )
         .chain(input.webhooks.iter().filter_map(|webhook| failing(webhook)));
     list.problems.extend(shared.map(|found| Problem {
         source: CLUSTER_SOURCE.into(),
         ..found
     }));
+    list.problems.retain(|found| match input.backups {
+        Some(backups) => !backups.refutes(found),
+        None => found.code != BACKUP_TARGET_UNKNOWN.0,
+    });
     if let Some((_, name, _)) = input.nodes.first().filter(|_| !input.has_leader) {
         list.problems.push(Problem {
             source: "quorum".into(),
@@ -178,6 +196,9 @@ fn of_state(input: &Input<'_>) -> Vec<Problem> {
             .iter()
             .flat_map(|service| context.service(service)),
     );
+    for status in standby::statuses(state, None, input.now) {
+        found.extend(standbys::problems(&status, input.now.wall));
+    }
     found
 }
 

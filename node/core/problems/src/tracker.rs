@@ -3,7 +3,7 @@
 //! A message is the difference between the list and the webhook's stored open problems. The tracker holds only timers, so a
 //! new leader sends what the old one had not. Times are by any monotonic clock.
 
-use crate::codes::{NODE_UNREACHABLE, RESTARTING};
+use crate::codes::{NODE_UNREACHABLE, RESTARTING, STANDBY_FAILED};
 use crate::list::order;
 use shoal_api_types::problems::{CLUSTER_SOURCE, Problem, ProblemList, Severity};
 use shoal_raft_objects::Webhook;
@@ -103,7 +103,8 @@ impl Tracker {
         if !is_known && self.unsent.len() + webhook.open.len() >= limit {
             return;
         }
-        let is_transient = [RESTARTING.0, NODE_UNREACHABLE.0].contains(&found.code.as_str());
+        let is_transient =
+            [RESTARTING.0, STANDBY_FAILED.0, NODE_UNREACHABLE.0].contains(&found.code.as_str());
         let due = now + if is_transient { SETTLE_TRANSIENT } else { SETTLE };
         let due = self.unsent.get(id).map_or(due, |unsent| unsent.due.min(due));
         let problem = Problem {

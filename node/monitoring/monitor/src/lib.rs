@@ -9,6 +9,7 @@
 //! It only reads, and stores nothing on disk. Other crates count into `node/monitoring/metrics`, and `node/cluster/membership` adds the
 //! cluster's figures. `api/http` merges the status and the history of several nodes. Opened by `node/daemon`.
 
+mod backups;
 mod containers;
 mod details;
 mod history;

@@ -113,6 +113,7 @@ impl Inner {
         let mut out = Scrape::default();
         if let Some(node) = self.node.get() {
             node.swarm.add_metrics(&mut out);
+            crate::backups::add(&mut out, &node.swarm);
         }
         host::add_disk(&mut out, &self.config.data_root);
         host::add_process(&mut out);

@@ -5,10 +5,11 @@ use futures_util::{StreamExt, stream};
 use http::Method;
 use serde::de::DeserializeOwned;
 use shoal_api_backend::{Class, ClusterNode, Duplex, Engines, Error, Forwarding, Result, Route};
+use shoal_api_types::labels::BACKUP;
 use shoal_api_types::problems::{NodeReport, ProblemList};
 use shoal_node_core_access::stack_of;
 use shoal_node_core_problems::containers::Container;
-use shoal_node_core_problems::{ClusterView, Input, Response, host, list};
+use shoal_node_core_problems::{Backups, ClusterView, Input, Response, host, list};
 use shoal_node_engine::Owner;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -58,8 +59,15 @@ impl ProblemService {
                 report
                     .unhealthy
                     .extend(container.is_unhealthy().then(|| task.to_owned()));
+                report
+                    .problems
+                    .extend(view.is_lease_frozen().then(|| container.frozen()));
             } else if record.owner() == Owner::User {
                 report.problems.extend(container.problem(wall));
+                let target = config.labels.get(BACKUP);
+                report
+                    .problems
+                    .extend(target.map(|target| container.backup_target(target)));
             }
         }
         Ok(report)
@@ -104,6 +112,12 @@ impl ProblemService {
         nodes.insert(0, (own.id, own.name, report));
 
         let replica = self.swarm.replica();
+        let backups = self
+            .swarm
+            .known()
+            .zip(self.swarm.known())
+            .filter(|_| replica.is_some() || self.swarm.is_single_host())
+            .map(|(targets, sources)| Backups { targets, sources });
         list(&Input {
             cluster: match &replica {
                 Some(replica) => ClusterView::Manager {
@@ -116,6 +130,7 @@ impl ProblemService {
             has_leader,
             nodes: &nodes,
             webhooks: &self.swarm.known().unwrap_or_default(),
+            backups: backups.as_ref(),
             now: replica
                 .as_ref()
                 .map_or_else(|| wall_time().into(), |replica| replica.now),

@@ -106,6 +106,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         &[
             "api-types",
             "node-core-access",
+            "node-core-backup",
             "node-core-cluster",
             "node-core-host",
             "raft-objects",
@@ -118,6 +119,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "api-backend",
             "api-types",
             "node-core-access",
+            "node-core-backup",
             "node-engine",
             "node-membership",
             "node-os",

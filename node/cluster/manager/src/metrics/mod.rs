@@ -3,6 +3,7 @@
 mod cluster;
 pub(crate) mod health;
 mod orchestration;
+mod standbys;
 
 use crate::manager::Manager;
 use shoal_api_types::monitor::RaftStatus;
@@ -80,6 +81,7 @@ impl Manager {
         );
         self.moves.add_metrics(out, &state, self.ledger.now().clock);
         health::add(out, &state);
+        standbys::add(out, &state, self.ledger.now());
         cluster::add(out, &state, &self.tally);
     }
 }

@@ -73,6 +73,7 @@ impl Scene {
             has_leader: true,
             nodes: &[("n".into(), "node".into(), Response::Report(self.report.clone()))],
             webhooks: &[],
+            backups: None,
             now: at.after(Duration::from_secs(seconds)).into(),
         });
         assert!(

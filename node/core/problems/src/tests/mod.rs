@@ -1,3 +1,4 @@
 mod cluster;
 mod containers;
+mod copies;
 mod notifications;

@@ -8,14 +8,14 @@ use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, eventually, run_ok};
 use std::time::Duration;
 
-const CONFIG: &str = r#"{"metrics-addr": "0.0.0.0:9323"}"#;
+pub const CONFIG: &str = r#"{"metrics-addr": "0.0.0.0:9323"}"#;
 const SOON: Duration = Duration::from_secs(40);
 
 fn typed(host: &Host, words: &str) -> String {
     host.docker_ok(&words.split_whitespace().collect::<Vec<_>>())
 }
 
-fn fetch(host: &Host, path: &str) -> String {
+pub fn fetch(host: &Host, path: &str) -> String {
     let url = format!("http://127.0.0.1:9323{path}");
     run_ok(host.command("curl").args(["-sS", "--fail-with-body", &url]))
 }

@@ -150,8 +150,13 @@ fn prometheus_discovers_a_cluster_and_fills_the_dashboard() {
 
     let rules = shipped("alerts.yml");
     let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    // No node has a condition here. The tests of conditions scrape that metric.
-    for metric in words.filter(|word| word.starts_with("shoal_") && *word != "shoal_node_condition") {
+    // There are no conditions, backups or standbys here. Their own tests scrape those metrics.
+    let is_absent = |word: &str| {
+        ["shoal_node_condition", "shoal_backup_", "shoal_standby_"]
+            .iter()
+            .any(|start| word.starts_with(start))
+    };
+    for metric in words.filter(|word| word.starts_with("shoal_") && !is_absent(word)) {
         number(worker, metric);
     }
     number(worker, r#"ALERTS{alertname="ShoalServiceDown",service="stuck"}"#);

@@ -1,6 +1,7 @@
 //! `shoal status` and `shoal notify`. The machine may have problems of its own, such as little disk space, so no case expects
 //! an empty list.
 
+mod copies;
 mod faults;
 mod receiver;
 

@@ -124,6 +124,28 @@ export interface Explanation {
   Runs?: JobRun[];
   Rebalance?: Maybe<{ State: string; Moved: number; Message: string }>;
   Moves?: ReplicaMove[];
+  Backups?: BackupStatus[];
+  Standbys?: StandbyStatus[];
+}
+
+export interface BackupStatus {
+  Source: {
+    Name: string;
+    Target: string;
+    Active: boolean;
+    Subject: { Skipped: string[] };
+    Last: Maybe<{ Time: string }>;
+  };
+  Paused: Maybe<string>;
+}
+
+export interface StandbyStatus {
+  Replica: string;
+  Standby: string;
+  State: string;
+  Automatic: boolean;
+  Uncovered: string[];
+  Point: Maybe<{ TakenAt: string }>;
 }
 
 export interface Dependency {

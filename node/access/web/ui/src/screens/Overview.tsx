@@ -2,6 +2,7 @@
 import { useMemo } from "preact/hooks";
 import type { History, Problem } from "../api/types";
 import { Ago, Command, Empty, Loading, Sparkline, Status, Text, usePaged } from "../components/basics";
+import { AllCopies } from "../components/Copies";
 import { Replicas } from "../components/cells";
 import { Icon, ToneIcon } from "../components/Icon";
 import { Card, isUnavailable, useTitle } from "../components/layout";
@@ -202,6 +203,7 @@ export function Overview() {
           <div class="column">
             {changing.length > 0 && <Changing services={changing} />}
             <StackList />
+            <AllCopies />
           </div>
         )}
       </div>

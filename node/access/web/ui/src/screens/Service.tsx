@@ -4,6 +4,7 @@ import { serviceActions } from "../actions/service";
 import type { Explanation, NodeVerdict, ResolvedImage } from "../api/types";
 import { Ago, Facts, LinkButton, Status, Text, usePaged } from "../components/basics";
 import { Charts } from "../components/Charts";
+import { Copies } from "../components/Copies";
 import { NodeLink, Ports } from "../components/cells";
 import { ActionButtons } from "../components/Dialog";
 import { LabelCard, Problems } from "../components/details";
@@ -108,11 +109,11 @@ function ServicePage({ view }: { view: ServiceView }) {
     on: ({ Type, Actor }) => Type === "node" || Actor.ID === id || Actor.Attributes?.["service.id"] === id,
     everyMs,
   });
-  // No event of this service reports copied bytes, a skipped run or the state of a dependency.
-  const { Held, Moves, Rebalance, Schedule } = explanation.data ?? {};
+  // No event of this service reports copied bytes, a skipped run, a backup or the state of a dependency.
+  const { Held, Moves, Rebalance, Schedule, Backups, Standbys } = explanation.data ?? {};
   const isChanging =
     Held || Rebalance?.State === "running" || Moves?.some(({ Phase }) => Phase !== "done" && Phase !== "failed");
-  const interval = isChanging ? 1000 : Schedule ? 10_000 : undefined;
+  const interval = isChanging ? 1000 : Schedule || Backups?.length || Standbys?.length ? 10_000 : undefined;
   useEffect(() => setEveryMs(interval), [interval]);
   const history = useHistory(
     { service: id, points: view.desired > 100 ? 60 : 360 },
@@ -149,6 +150,7 @@ function ServicePage({ view }: { view: ServiceView }) {
       {isRollingOut(view) && !explanation.data?.Held && <Rollout view={view} />}
       {isWaiting && <Placement query={explanation} />}
       <Slots view={view} />
+      <Copies backups={Backups} standbys={Standbys} />
       <Charts
         query={history}
         lineOf={({ Slot, Node }) => (Slot ? `#${Slot}` : Node)}

@@ -1,0 +1,251 @@
+//! The problems of scheduled backups and their targets.
+
+use crate::codes::*;
+use shoal_api_types::backup::{Failure, FailureKind, PauseReason, Source, SourceKind, SourceStatus};
+use shoal_api_types::durations::human;
+use shoal_api_types::labels::{BACKUP, check_target_name};
+use shoal_api_types::problems::{Problem, ProblemKind};
+use shoal_node_core_access::stack_of;
+use shoal_raft_objects::{BackupSource, BackupTarget, Time};
+use shoal_raft_store::State;
+use std::sync::Arc;
+
+/// Leaving a mount out may be intended, so it is a problem only at first.
+const OMISSION_NOTICE_SECONDS: i64 = 86_400;
+
+#[derive(Default)]
+pub struct Backups {
+    pub targets: Vec<Arc<BackupTarget>>,
+    pub sources: Vec<Arc<BackupSource>>,
+}
+
+/// The problem of a label that names `target`, should that not exist. A worker does not know the targets, so it reports
+/// this for each labelled container, and [`Backups::refutes`] decides.
+pub(crate) fn if_unknown(target: &str, object: Problem) -> Problem {
+    let found = Problem {
+        hint: "shoal backup target ls".into(),
+        ..BACKUP_TARGET_UNKNOWN.because(unknown_reason(target))
+    };
+    of_object(&object, "backup-target", found)
+}
+
+fn unknown_reason(target: &str) -> String {
+    match check_target_name(target) {
+        Ok(()) => format!("it is not backed up: there is no target {target}"),
+        Err(_) => format!("it is not backed up: the label {BACKUP} should be the name of a target"),
+    }
+}
+
+impl Backups {
+    pub(crate) fn refutes(&self, found: &Problem) -> bool {
+        found.code == BACKUP_TARGET_UNKNOWN.0
+            && self
+                .targets
+                .iter()
+                .any(|target| found.reason == unknown_reason(&target.name))
+    }
+
+    /// `state` is `None` on a single host.
+    pub(crate) fn problems(&self, state: Option<&State>, wall: Time) -> Vec<Problem> {
+        let now = timestamp(wall.0).unwrap_or_default();
+        let statuses = shoal_node_core_backup::statuses(&self.targets, &self.sources, now);
+        let mut all: Vec<_> = self
+            .targets
+            .iter()
+            .filter_map(|target| paused(target, &statuses))
+            .collect();
+        for status in statuses.iter().filter(|status| status.source.active) {
+            let (source, object) = (&status.source, object(&status.source, state));
+            let topics = [
+                ("run", last_run(status, now.seconds)),
+                (
+                    "check",
+                    source
+                        .check_failure
+                        .as_ref()
+                        .map(|failure| failed_check(source, failure)),
+                ),
+                (
+                    "retention",
+                    source.retention_failure.as_ref().map(failed_retention),
+                ),
+                ("omission", omission(source, now.seconds)),
+            ];
+            all.extend(
+                topics
+                    .into_iter()
+                    .filter_map(|(topic, found)| Some(of_object(&object, topic, found?))),
+            );
+        }
+        for service in state.iter().flat_map(|state| state.services().iter()) {
+            let label = |key: &str| service.spec.labels.get(key).map(String::as_str);
+            all.extend(label(BACKUP).map(|target| {
+                let object = Problem {
+                    id: format!("service/{}", service.id),
+                    kind: ProblemKind::Service,
+                    name: service.spec.name.clone(),
+                    object_id: service.id.to_string(),
+                    stack: stack_of(label).unwrap_or_default().into(),
+                    ..Problem::default()
+                };
+                if_unknown(target, object)
+            }));
+        }
+        all
+    }
+}
+
+fn object(source: &Source, state: Option<&State>) -> Problem {
+    let subject = &source.subject;
+    let (kind, name, service) = match subject.kind {
+        SourceKind::Service => (
+            ProblemKind::Service,
+            &subject.owner,
+            state.and_then(|state| state.service_named(&subject.owner)),
+        ),
+        SourceKind::Container => (ProblemKind::Container, &subject.owner, None),
+        SourceKind::Cluster => (ProblemKind::Cluster, &source.name, None),
+    };
+    Problem {
+        id: format!("backup/{}/{}", source.target, source.name),
+        kind,
+        name: name.clone(),
+        object_id: service.map(|service| service.id.to_string()).unwrap_or_default(),
+        node: subject.node.clone(),
+        stack: subject.stack.clone(),
+        ..Problem::default()
+    }
+}
+
+/// One problem for the whole target, which becomes an error once a backup is overdue.
+fn paused(target: &BackupTarget, statuses: &[SourceStatus]) -> Option<Problem> {
+    let name = &target.name;
+    let why = match target.paused? {
+        PauseReason::User => "an admin paused it",
+        PauseReason::Existing => "it had backups when it was added",
+        PauseReason::Restored => "this cluster was recovered from a backup",
+    };
+    let is_overdue = statuses
+        .iter()
+        .any(|status| status.overdue && status.source.target == *name);
+    Some(Problem {
+        id: format!("backup/{name}"),
+        name: name.clone(),
+        hint: format!("if no other cluster uses the target: shoal backup resume {name}"),
+        ..BACKUP_PAUSED
+            .error_if(is_overdue)
+            .because(format!("nothing is backed up to {name}, because {why}"))
+    })
+}
+
+fn last_run(status: &SourceStatus, now: i64) -> Option<Problem> {
+    let source @ Source { name, target, .. } = &status.source;
+    let last = source
+        .last
+        .as_ref()
+        .map_or("there is no good backup yet".into(), |last| {
+            format!(
+                "the last good backup is {} old",
+                human(now - last.time.seconds).to_lowercase()
+            )
+        });
+    if source.awaits_restore {
+        return Some(Problem {
+            hint: format!("shoal backup restore {name}"),
+            ..BACKUP_NOT_RESTORED.because(format!(
+                "the data of {name} was not restored from {target}; {last}"
+            ))
+        });
+    } else if status.paused.is_some() {
+        return None;
+    }
+    let run = format!("shoal backup run {name}");
+    let Some(failure) = &source.failure else {
+        return status.overdue.then(|| Problem {
+            hint: run,
+            ..BACKUP_OVERDUE.because(format!(
+                "the backup of {name} to {target} is long past its time; {last}"
+            ))
+        });
+    };
+    let (code, hint) = match failure.kind {
+        FailureKind::Restic => (
+            RESTIC_MISSING,
+            "shoal backup target ls names the nodes that need restic".into(),
+        ),
+        FailureKind::Damaged => (BACKUP_DAMAGED, format!("shoal backup check {name}")),
+        FailureKind::Credentials => (
+            BACKUP_FAILED,
+            format!("shoal backup target update --credentials-file FILE {target}"),
+        ),
+        FailureKind::Discontinued => (
+            BACKUP_FAILED,
+            format!(
+                "shoal backup restore {name}, or to accept the new data: shoal backup run --reset {name}"
+            ),
+        ),
+        _ => (BACKUP_FAILED, run),
+    };
+    let reason = format!("{name} to {target}: {}; {last}", cause(failure.kind));
+    Some(failed(code.because(reason), failure, hint))
+}
+
+fn failed_check(source: &Source, failure: &Failure) -> Problem {
+    let Source { name, target, .. } = source;
+    let code = match failure.kind {
+        FailureKind::Damaged => BACKUP_DAMAGED,
+        _ => BACKUP_CHECK_FAILED,
+    };
+    let reason = format!("the check of {name} at {target} failed: {}", cause(failure.kind));
+    failed(
+        code.because(reason),
+        failure,
+        format!("shoal backup check --read-all {name}"),
+    )
+}
+
+fn failed_retention(failure: &Failure) -> Problem {
+    let reason = format!("old backups could not be removed: {}", cause(failure.kind));
+    let hint = "if the target refuses deletion: shoal backup target update --append-only TARGET";
+    failed(BACKUP_RETENTION_FAILED.because(reason), failure, hint.into())
+}
+
+fn omission(source: &Source, now: i64) -> Option<Problem> {
+    let skipped = &source.subject.skipped;
+    let is_news =
+        source.subject.kind == SourceKind::Cluster || now - source.since.seconds < OMISSION_NOTICE_SECONDS;
+    (is_news && !skipped.is_empty()).then(|| Problem {
+        detail: skipped.join("; "),
+        hint: "shoal backup ls".into(),
+        ..BACKUP_OMITS_DATA.because(match source.subject.kind {
+            SourceKind::Cluster => "its backup lacks images that no registry has",
+            _ => "its backup has only named local volumes, and leaves out other writable mounts",
+        })
+    })
+}
+
+fn failed(found: Problem, failure: &Failure, hint: String) -> Problem {
+    Problem {
+        detail: failure.message.clone(),
+        since: Some(failure.since),
+        hint,
+        ..found
+    }
+}
+
+fn cause(kind: FailureKind) -> &'static str {
+    match kind {
+        FailureKind::Config => "a label is invalid, or there is nothing to back up",
+        FailureKind::Node => "the node is down or did not accept the job",
+        FailureKind::Restic => "the node has no restic, or one that is too old",
+        FailureKind::Credentials => "the target refused the credentials or the key",
+        FailureKind::Target => "the target is unreachable, too slow or not mounted",
+        FailureKind::TargetFull => "the target is full",
+        FailureKind::Locked => "the repository is locked",
+        FailureKind::Damaged => "the repository is damaged or gone",
+        FailureKind::Dump => "the dump command failed",
+        FailureKind::Point => "no consistent point of the volumes could be taken",
+        FailureKind::Discontinued => "a volume is missing or was recreated",
+        FailureKind::NotEmpty | FailureKind::Other => "an error occurred",
+    }
+}

@@ -1,0 +1,145 @@
+//! The problems of standby copies and failovers.
+
+use crate::codes::*;
+use shoal_api_types::durations::human;
+use shoal_api_types::problems::{Problem, ProblemKind};
+use shoal_api_types::swarm::{StandbyProblemKind as Kind, StandbyState, StandbyStatus};
+use shoal_raft_objects::Time;
+
+const SECOND: i64 = 1_000_000_000;
+/// A copy is stale after this many intervals plus the slack, which covers an election or a daemon's restart.
+const STALE_INTERVALS: i64 = 3;
+const STALE_SLACK: i64 = 60 * SECOND;
+const FAILOVER_NOTICE_SECONDS: i64 = 3600;
+
+pub(crate) fn problems(status: &StandbyStatus, wall: Time) -> Vec<Problem> {
+    let object = Problem {
+        id: format!("standby/{}", status.replica),
+        kind: ProblemKind::Service,
+        name: status.service.clone(),
+        object_id: status.service_id.clone(),
+        node: status.owner.clone(),
+        stack: status.stack.clone(),
+        ..Problem::default()
+    };
+    // A refusal has its own topic, so that it is sent even if the copy had an error before.
+    let is_refusal = status
+        .problem
+        .as_ref()
+        .is_some_and(|problem| problem.kind == Kind::PromotionRefused);
+    let topics = [
+        (
+            if is_refusal { "refusal" } else { "copy" }.to_owned(),
+            copy(status),
+        ),
+        (
+            format!(
+                "failover-{}",
+                status.last_promotion.as_ref().map_or(0, |past| past.at.seconds)
+            ),
+            failover(status, wall),
+        ),
+        ("kept".to_owned(), kept(status)),
+    ];
+    topics
+        .into_iter()
+        .filter_map(|(topic, found)| Some(of_object(&object, &topic, found?)))
+        .collect()
+}
+
+fn copy(status: &StandbyStatus) -> Option<Problem> {
+    // The copy of a removed service is kept, but nothing depends on it.
+    if status.service_id.is_empty() {
+        return None;
+    }
+    let (replica, age) = (&status.replica, status.point.as_ref().map(|point| point.age));
+    let limit = status
+        .interval
+        .saturating_mul(STALE_INTERVALS)
+        .saturating_add(STALE_SLACK);
+    let exceeds_max_loss = status.automatic && age > Some(status.max_loss);
+    let is_stale = status.state == StandbyState::Ready && (age > Some(limit) || exceeds_max_loss);
+    let (code, cause) = match status.problem.as_ref().map(|problem| problem.kind) {
+        None if is_stale => (STANDBY_STALE, "copying does not keep up with the interval"),
+        None => return None,
+        Some(Kind::PromotionRefused) if status.automatic => (
+            FAILOVER_REFUSED,
+            "its node is down, and a safety rule prevents the failover",
+        ),
+        Some(Kind::PromotionRefused) => (FAILOVER_NEEDED, "its node is down, and failover is manual"),
+        Some(Kind::NoNode) => (NO_STANDBY, "no other node could take over"),
+        Some(Kind::NoVolumes) => (NO_STANDBY, "it has no named local volume"),
+        Some(Kind::SourceMissing | Kind::SourceRecreated) => (
+            STANDBY_FAILED.error_if(true),
+            "a volume is missing or was recreated",
+        ),
+        Some(Kind::Unreachable) => (STANDBY_FAILED, "the standby's node is unreachable"),
+        Some(Kind::StandbyFull) => (STANDBY_FAILED, "the standby's disk is full"),
+        Some(Kind::SourceFull) => (STANDBY_FAILED, "its node has no room to capture the changes"),
+        Some(Kind::FreezeTimeout) => (
+            STANDBY_FAILED,
+            "the capture takes longer than shoal.volumes.max-freeze",
+        ),
+        Some(Kind::RestartNeeded) => (
+            STANDBY_FAILED,
+            "a container runs under an older shim or without a lease",
+        ),
+        Some(Kind::ImageMissing) => (STANDBY_FAILED, "the standby's node could not fetch an image"),
+        Some(Kind::Failed) => (STANDBY_FAILED, "an error occurred"),
+    };
+    let last = age.map_or("there is no complete copy".into(), |age| {
+        format!(
+            "the copy on {} is {} old",
+            status.standby,
+            human(age / SECOND).to_lowercase()
+        )
+    });
+    let can_promote = age.is_some() && [FAILOVER_REFUSED.0, FAILOVER_NEEDED.0].contains(&code.0);
+    let code = if is_stale { code.error_if(true) } else { code };
+    Some(Problem {
+        detail: status
+            .problem
+            .as_ref()
+            .map(|problem| problem.message.clone())
+            .unwrap_or_default(),
+        hint: format!(
+            "shoal service {} {replica}",
+            if can_promote { "promote" } else { "standby" }
+        ),
+        ..code.because(format!("{replica}: {cause}; {last}"))
+    })
+}
+
+fn failover(status: &StandbyStatus, wall: Time) -> Option<Problem> {
+    let past = status.last_promotion.as_ref()?;
+    let how = if past.automatic {
+        "automatically"
+    } else {
+        "by command"
+    };
+    let age = human(past.at.seconds - past.point_at.seconds).to_lowercase();
+    (wall.0 / SECOND - past.at.seconds < FAILOVER_NOTICE_SECONDS).then(|| Problem {
+        since: Some(past.at),
+        hint: format!("shoal service standby {}", status.replica),
+        ..FAILED_OVER.because(format!(
+            "{} left {} {how}, for a copy that was {age} old; it lacks any later writes",
+            status.replica, past.from
+        ))
+    })
+}
+
+fn kept(status: &StandbyStatus) -> Option<Problem> {
+    let names: Vec<_> = status
+        .kept
+        .iter()
+        .map(|kept| format!("{}/{}", kept.node, kept.name))
+        .collect();
+    let first = names.first()?;
+    Some(Problem {
+        hint: format!("save what you need with shoal volume backup, then: shoal volume rm --force {first}"),
+        ..OLD_DATA_KEPT.because(format!(
+            "the data from before a failover is kept in {}",
+            names.join(", ")
+        ))
+    })
+}
