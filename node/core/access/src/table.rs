@@ -193,7 +193,7 @@ pub static RULES: &[Rule] = &[
     delete("/shoal/services/{id}/move", "service", "cancel-move", Admin).served(Leader)
         .doc("slot", "cancels a replica's move"),
     get("/shoal/standbys", "standby", "list", Viewer).reply(List).served(Leader).shows(&shapes::STANDBY)
-        .doc("", "lists the standby copies; `explain` has a service's under `Standbys`"),
+        .doc("", "lists the [standby copies](../operate/standby.md); `explain` has a service's under `Standbys`"),
     post("/shoal/services/{id}/promote", "service", "promote", Admin).served(Leader)
         .doc("", "switches a replica to its standby copy. Takes `Slot` and `DryRun`, and the `Epoch` and `Lossless` of a preview"),
     post("/shoal/services/{id}/reset-standby", "service", "reset-standby", Admin).served(Leader)
@@ -242,9 +242,9 @@ pub static RULES: &[Rule] = &[
         .doc("", "[creates a join token](../security/cluster-security.md#join-tokens) from `Role`, `Labels` and `TTL`"),
     post("/swarm/unlock", "swarm", "unlock", Admin),
     post("/shoal/swarm/backup", "swarm", "backup", Admin)
-        .doc("stale", "[streams a backup](../operate/backups.md#api) of the cluster"),
+        .doc("stale", "[streams a backup](../operate/backup-files.md#api) of the cluster"),
     post("/shoal/swarm/restore", "swarm", "restore", Admin)
-        .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](../operate/backups.md#api)"),
+        .doc("listen-addr advertise-addr data-path-addr availability", "[restores a backup](../operate/backup-files.md#api)"),
 
     get("/plugins", "plugin", "list", Admin),
     get("/shoal/plugins/remote", "plugin", "resolve", Admin).doc("remote", "returns the digest, configuration and privileges of a [plugin](../operate/plugins.md#plugins-in-a-swarm) in its registry"),
@@ -305,7 +305,7 @@ pub static RULES: &[Rule] = &[
     delete("/shoal/webhooks/{name}", "webhook", "remove", Admin).served(LeaderOrHost)
         .doc("", "removes a webhook"),
     get("/shoal/backups", "backup", "list", Viewer).reply(List).served(LeaderOrHost).shows(&shapes::BACKUP)
-        .doc("", "lists what is backed up, with the last good backup and any failure"),
+        .doc("", "lists [what is backed up](../operate/backups.md), with the last good backup and any failure"),
     get("/shoal/backups/targets", "backup-target", "list", Admin).served(LeaderOrHost)
         .doc("", "lists the backup targets, without their keys and credentials"),
     post("/shoal/backups/targets", "backup-target", "add", Admin).served(LeaderOrHost)
