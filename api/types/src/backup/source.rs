@@ -68,6 +68,8 @@ pub struct Subject {
     pub dump: bool,
     /// Writable mounts that are not backed up, such as `bind mount /srv/files`.
     pub skipped: Vec<String>,
+    /// The user has accepted that.
+    pub allows_partial: bool,
     pub schedule: String,
     pub timezone: String,
     pub keep: String,

@@ -1,7 +1,9 @@
 //! The labels that schedule backups of a service or a plain container.
 
 use super::read::{Labels, duration, get, invalid, needs};
-use super::{BACKUP, BACKUP_DUMP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, MAX_FREEZE, STANDBY};
+use super::{
+    ALLOW_PARTIAL, BACKUP, BACKUP_DUMP, BACKUP_KEEP, BACKUP_SCHEDULE, BACKUP_TIMEZONE, MAX_FREEZE, STANDBY,
+};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
@@ -68,6 +70,10 @@ impl<'a> BackupOptions<'a> {
 /// The longest freeze for a consistent point.
 pub fn max_freeze(labels: &Labels) -> Result<Duration, String> {
     Ok(duration(labels, MAX_FREEZE, MAX_FREEZE_MIN..=MAX_FREEZE_MAX)?.unwrap_or(MAX_FREEZE_DEFAULT))
+}
+
+pub fn allows_partial(labels: &Labels) -> bool {
+    get(labels, ALLOW_PARTIAL) == Some("true")
 }
 
 /// The error does not quote the name, which may be a misplaced URL.

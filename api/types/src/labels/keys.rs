@@ -22,6 +22,8 @@ pub const BACKUP_TIMEZONE: &str = "shoal.backup.timezone";
 pub const BACKUP_KEEP: &str = "shoal.backup.keep";
 pub const BACKUP_DUMP: &str = "shoal.backup.dump";
 pub const MAX_FREEZE: &str = "shoal.volumes.max-freeze";
+/// Service or plain container: `true` accepts that its backups and standby copies leave out some writable mounts.
+pub const ALLOW_PARTIAL: &str = "shoal.volumes.allow-partial";
 /// Service: the interval at which its volumes are copied to a second node.
 pub const STANDBY: &str = "shoal.volumes.standby";
 pub const STANDBY_RATE: &str = "shoal.volumes.standby.rate";

@@ -72,6 +72,8 @@ pub const ALL: &[Label] = &[
         "[a shell command](../operate/backups.md#dumps) whose output is saved instead of the volumes"),
     row(MAX_FREEZE, SERVICE_OR_CONTAINER, Parsed, Deployer, NODES_7,
         "[the longest freeze](../operate/consistent-points.md) for a backup or a standby copy: up to `10m`; default `2s`"),
+    row(ALLOW_PARTIAL, SERVICE_OR_CONTAINER, SWITCH, Deployer, NODES_7,
+        "ends the warning about [mounts that a backup or standby leaves out](../operate/backups.md#what-is-backed-up); default `false`"),
     row(STANDBY, SERVICE, Parsed, Deployer, NODES_7,
         "[copies its volumes to a second node](../operate/standby.md) at this interval: `1s` to `24h`"),
     row(STANDBY_RATE, SERVICE, Parsed, Deployer, NODES_7,

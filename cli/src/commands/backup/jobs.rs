@@ -184,9 +184,10 @@ async fn follow(s: &Session, verb: &str, request: impl serde::Serialize) -> Resu
             bail!("{}", error.message);
         }
         is_complete = message.id.is_empty();
-        match is_complete {
-            true => println!("{}", message.status),
-            false => println!("{}: {}", message.id, message.status),
+        match message.status.strip_prefix("WARNING: ") {
+            _ if is_complete => println!("{}", message.status),
+            Some(warning) => eprintln!("WARNING: {}: {warning}", message.id),
+            None => println!("{}: {}", message.id, message.status),
         }
     }
     ensure!(is_complete, LOST);

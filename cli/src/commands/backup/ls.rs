@@ -64,7 +64,7 @@ pub fn state(status: &SourceStatus) -> &'static str {
         (source.check_failure.is_some(), "check failed"),
         (status.overdue, "overdue"),
         (source.last.is_none(), "pending"),
-        (!source.subject.skipped.is_empty(), "ok, with omissions"),
+        (!source.subject.skipped.is_empty(), "partial"),
     ];
     let found = states.into_iter().find(|(holds, _)| *holds);
     found.map_or("ok", |(_, state)| state)

@@ -76,7 +76,7 @@ pub fn last_good(status: &StandbyStatus) -> String {
 pub fn state(status: &StandbyStatus) -> String {
     match &status.problem {
         Some(problem) => format!("{} ({})", status.state.name(), problem.kind.name()),
-        None if !status.uncovered.is_empty() => format!("{}, with omissions", status.state.name()),
+        None if !status.uncovered.is_empty() => format!("{} (partial)", status.state.name()),
         None => status.state.name().into(),
     }
 }

@@ -4,7 +4,7 @@ use crate::target::CLUSTER;
 use shoal_api_types::backup::{
     BackupJob, DumpCommand, FailureKind, JobError, Secret, Source, SourceKind, Subject,
 };
-use shoal_api_types::labels::{BACKUP, BACKUP_SCHEDULE_DEFAULT, BackupOptions, Retention};
+use shoal_api_types::labels::{BACKUP, BACKUP_SCHEDULE_DEFAULT, BackupOptions, Retention, allows_partial};
 use shoal_api_types::transfer::VolumeIdentity;
 use shoal_node_core_schedule::cron::Schedule;
 use std::collections::BTreeMap;
@@ -44,6 +44,7 @@ impl Wanted {
             subject: Subject {
                 schedule: BACKUP_SCHEDULE_DEFAULT.into(),
                 timezone: "UTC".into(),
+                allows_partial: allows_partial(labels),
                 ..subject
             },
             ..Self::default()

@@ -6,8 +6,9 @@ use crate::cluster::scheduler_node;
 use crate::groups::{self, Data, is_global, network_owner, replicas};
 use crate::{Cluster, Finding, Findings, Stack, jobs, loopback, names};
 use shoal_api_types::labels::{
-    Affinity, COMPOSE, FAILOVER, FAILOVER_MAX_LOSS, MAX_FREEZE, NODE_LOSS_LEASE, STACK_DATA_NODE, STANDBY,
-    STANDBY_RATE, ServiceOptions, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP, VOLUME_SHARED,
+    ALLOW_PARTIAL, Affinity, COMPOSE, FAILOVER, FAILOVER_MAX_LOSS, MAX_FREEZE, NODE_LOSS_LEASE,
+    STACK_DATA_NODE, STANDBY, STANDBY_RATE, ServiceOptions, VOLUME_AFFINITY, VOLUME_FOLLOW, VOLUME_GROUP,
+    VOLUME_SHARED,
 };
 use shoal_api_types::mount::MountType;
 use shoal_api_types::swarm::{ServiceSpec, Task};
@@ -271,6 +272,7 @@ impl<'a> Scene<'a> {
                 STANDBY,
                 STANDBY_RATE,
                 MAX_FREEZE,
+                ALLOW_PARTIAL,
                 FAILOVER,
                 FAILOVER_MAX_LOSS,
                 NODE_LOSS_LEASE,

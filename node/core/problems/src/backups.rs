@@ -10,8 +10,8 @@ use shoal_raft_objects::{BackupSource, BackupTarget, Time};
 use shoal_raft_store::State;
 use std::sync::Arc;
 
-/// Leaving a mount out may be intended, so it is a problem only at first.
-const OMISSION_NOTICE_SECONDS: i64 = 86_400;
+pub(crate) const PARTIAL_HINT: &str =
+    "keep the data in a named volume, or accept this with the label shoal.volumes.allow-partial=true";
 
 #[derive(Default)]
 pub struct Backups {
@@ -69,7 +69,7 @@ impl Backups {
                     "retention",
                     source.retention_failure.as_ref().map(failed_retention),
                 ),
-                ("omission", omission(source, now.seconds)),
+                ("partial", partial(source)),
             ];
             all.extend(
                 topics
@@ -210,17 +210,18 @@ fn failed_retention(failure: &Failure) -> Problem {
     failed(BACKUP_RETENTION_FAILED.because(reason), failure, hint.into())
 }
 
-fn omission(source: &Source, now: i64) -> Option<Problem> {
-    let skipped = &source.subject.skipped;
-    let is_news =
-        source.subject.kind == SourceKind::Cluster || now - source.since.seconds < OMISSION_NOTICE_SECONDS;
-    (is_news && !skipped.is_empty()).then(|| Problem {
-        detail: skipped.join("; "),
-        hint: "shoal backup ls".into(),
-        ..BACKUP_OMITS_DATA.because(match source.subject.kind {
-            SourceKind::Cluster => "its backup lacks images that no registry has",
-            _ => "its backup has only named local volumes, and leaves out other writable mounts",
-        })
+fn partial(Source { subject, .. }: &Source) -> Option<Problem> {
+    let (reason, hint) = match subject.kind {
+        SourceKind::Cluster => (
+            "its backup lacks images that no registry has",
+            "build or load them again, then: shoal backup run cluster",
+        ),
+        _ => ("its backup leaves out a writable mount", PARTIAL_HINT),
+    };
+    (!subject.allows_partial && !subject.skipped.is_empty()).then(|| Problem {
+        detail: subject.skipped.join("; "),
+        hint: hint.into(),
+        ..BACKUP_PARTIAL.because(reason)
     })
 }
 

@@ -46,11 +46,12 @@ pub const BACKUP_PAUSED: Code = Code("backup-paused", "Backups paused", Warning)
 pub const BACKUP_NOT_RESTORED: Code = Code("backup-not-restored", "Not restored", Warning);
 pub const BACKUP_CHECK_FAILED: Code = Code("backup-check-failed", "Backup check failed", Warning);
 pub const BACKUP_RETENTION_FAILED: Code = Code("backup-retention-failed", "Retention failed", Warning);
-pub const BACKUP_OMITS_DATA: Code = Code("backup-omits-data", "Backup omits data", Warning);
+pub const BACKUP_PARTIAL: Code = Code("backup-partial", "Backup partial", Warning);
 
 pub const NO_STANDBY: Code = Code("no-standby", "No standby", Warning);
 pub const STANDBY_FAILED: Code = Code("standby-failed", "Standby failing", Warning);
 pub const STANDBY_STALE: Code = Code("standby-stale", "Standby stale", Error);
+pub const STANDBY_PARTIAL: Code = Code("standby-partial", "Standby partial", Warning);
 pub const FAILOVER_NEEDED: Code = Code("failover-needed", "Failover needed", Error);
 pub const FAILOVER_REFUSED: Code = Code("failover-refused", "Failover refused", Error);
 pub const FAILED_OVER: Code = Code("failed-over", "Failed over", Warning);

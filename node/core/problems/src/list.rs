@@ -197,7 +197,7 @@ fn of_state(input: &Input<'_>) -> Vec<Problem> {
             .flat_map(|service| context.service(service)),
     );
     for status in standby::statuses(state, None, input.now) {
-        found.extend(standbys::problems(&status, input.now.wall));
+        found.extend(standbys::problems(state, &status, input.now.wall));
     }
     found
 }

@@ -1,10 +1,13 @@
 //! The problems of standby copies and failovers.
 
+use crate::backups::PARTIAL_HINT;
 use crate::codes::*;
 use shoal_api_types::durations::human;
+use shoal_api_types::labels::allows_partial;
 use shoal_api_types::problems::{Problem, ProblemKind};
 use shoal_api_types::swarm::{StandbyProblemKind as Kind, StandbyState, StandbyStatus};
 use shoal_raft_objects::Time;
+use shoal_raft_store::State;
 
 const SECOND: i64 = 1_000_000_000;
 /// A copy is stale after this many intervals plus the slack, which covers an election or a daemon's restart.
@@ -12,7 +15,7 @@ const STALE_INTERVALS: i64 = 3;
 const STALE_SLACK: i64 = 60 * SECOND;
 const FAILOVER_NOTICE_SECONDS: i64 = 3600;
 
-pub(crate) fn problems(status: &StandbyStatus, wall: Time) -> Vec<Problem> {
+pub(crate) fn problems(state: &State, status: &StandbyStatus, wall: Time) -> Vec<Problem> {
     let object = Problem {
         id: format!("standby/{}", status.replica),
         kind: ProblemKind::Service,
@@ -40,6 +43,7 @@ pub(crate) fn problems(status: &StandbyStatus, wall: Time) -> Vec<Problem> {
             failover(status, wall),
         ),
         ("kept".to_owned(), kept(status)),
+        ("partial".to_owned(), partial(state, status)),
     ];
     topics
         .into_iter()
@@ -125,6 +129,15 @@ fn failover(status: &StandbyStatus, wall: Time) -> Option<Problem> {
             "{} left {} {how}, for a copy that was {age} old; it lacks any later writes",
             status.replica, past.from
         ))
+    })
+}
+
+fn partial(state: &State, status: &StandbyStatus) -> Option<Problem> {
+    let labels = &state.service_named(&status.service)?.spec.labels;
+    (!allows_partial(labels) && !status.uncovered.is_empty()).then(|| Problem {
+        detail: status.uncovered.join("; "),
+        hint: PARTIAL_HINT.into(),
+        ..STANDBY_PARTIAL.because("its standby copy leaves out a writable mount")
     })
 }
 

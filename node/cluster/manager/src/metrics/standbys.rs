@@ -3,8 +3,8 @@
 use shoal_api_types::swarm::StandbyStatus;
 use shoal_node_core_cluster::standby;
 use shoal_node_metrics::{Labels, Scrape};
-use shoal_raft_objects::Now;
 use shoal_raft_consensus::State;
+use shoal_raft_objects::Now;
 
 type Gauge = (&'static str, &'static str, fn(&StandbyStatus) -> Option<f64>);
 

@@ -36,6 +36,16 @@ fn a_sources_record_decides_its_problem() {
     let old = json!({"Last": {"Time": "1970-01-01T03:00:00Z"}});
     for (patch, paused, expected) in [
         (json!({}), false, ""),
+        (
+            json!({"Subject": {"Skipped": ["/a"]}}),
+            false,
+            "warning backup-partial",
+        ),
+        (
+            json!({"Subject": {"Skipped": ["/a"], "AllowsPartial": true}}),
+            false,
+            "",
+        ),
         (json!({}), true, "warning backup-paused"),
         (old.clone(), false, "error backup-overdue"),
         (old, true, "error backup-paused"),
@@ -119,6 +129,13 @@ fn a_standbys_status_decides_its_problem() {
         ),
     ] {
         let good = json!({"ServiceID": "s", "State": "ready", "Interval": 60 * SECOND, "Point": {"Age": 70 * SECOND}});
-        assert_eq!(summary(standbys::problems(&patched(good, patch), NOW)), expected);
+        assert_eq!(
+            summary(standbys::problems(
+                &Default::default(),
+                &patched(good, patch),
+                NOW
+            )),
+            expected
+        );
     }
 }
