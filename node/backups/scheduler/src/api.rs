@@ -68,7 +68,7 @@ impl Backups for Scheduler {
         let source = self.holder(self.named(name).await?, snapshot).await?;
         let turn = self.turns.take(&source, Work::Read).await;
         let (source, target) = self.reload(&source).await?;
-        let (all, node) = self.list(&target, &source).await?;
+        let (all, node) = self.list(&target, &source).await.map_err(api_error)?;
         let snapshot = retention::choose(&source, &target, &all, snapshot).map_err(Error::not_found)?;
         if !snapshot.dump {
             return Err(Error::invalid(format!(
@@ -97,7 +97,7 @@ impl Scheduler {
         for replicas in sources.chunk_by(share_repository) {
             let _turn = self.turns.take(&replicas[0], Work::List).await;
             let target = self.target(&replicas[0].target).await?;
-            let (listed, _) = self.list(&target, &replicas[0]).await?;
+            let (listed, _) = self.list(&target, &replicas[0]).await.map_err(api_error)?;
             for source in replicas {
                 all.extend(retention::good(source, &listed).map(|snapshot| SnapshotSummary {
                     id: snapshot.id.clone(),

@@ -136,7 +136,7 @@ impl Scheduler {
             format!("saved snapshot {:.8}: {size}, {added} added", good.snapshot),
         );
         for skipped in &source.subject.skipped {
-            progress.report(&source.name, format!("not backed up: {skipped}"));
+            progress.report(&source.name, format!("warning: not backed up: {skipped}"));
         }
         match source.last {
             Some(_) => self.maintain(&source, wanted.keep, progress).await,
@@ -173,6 +173,9 @@ impl Scheduler {
                 .iter()
                 .any(|other| share_repository(other, source) && other.last.is_some());
         let operation = Operation::Backup(wanted.job(source)?);
+        if !reset && records::is_unverifiable(source) {
+            records::check_history(source, &self.list(target, source).await?.0)?;
+        }
         self.jobs
             .run_on(
                 &source.subject.node_id,

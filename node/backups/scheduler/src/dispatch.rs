@@ -3,7 +3,6 @@
 use crate::Scheduler;
 use shoal_api_backend::{Error, Result};
 use shoal_api_types::backup::{FailureKind, Job, JobError, JobReport, Operation, Source, StoredSnapshot};
-use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::target::{is_directory, repository};
 use shoal_raft_objects::BackupTarget;
 use std::time::Duration;
@@ -69,14 +68,14 @@ impl Scheduler {
         &self,
         target: &BackupTarget,
         source: &Source,
-    ) -> Result<(Vec<StoredSnapshot>, String)> {
+    ) -> Result<(Vec<StoredSnapshot>, String), JobError> {
         match self.run_anywhere(target, source, Operation::Snapshots).await {
             Ok((report, node)) => Ok((report.snapshots, node)),
             // The first backup creates the repository.
             Err(error) if error.kind == FailureKind::Damaged && source.last.is_none() => {
                 Ok(Default::default())
             }
-            Err(error) => Err(api_error(error)),
+            Err(error) => Err(error),
         }
     }
 }

@@ -25,7 +25,7 @@ impl Scheduler {
         {
             progress.report(
                 &source.name,
-                format!("the check of its repository failed: {error}"),
+                format!("warning: the check of its repository failed: {error}"),
             );
         }
         let (source, target) = self.reload(source).await?;
@@ -38,7 +38,10 @@ impl Scheduler {
         };
         if let Some(error) = &error {
             tracing::warn!(%error, source = source.name, "could not remove old snapshots");
-            progress.report(&source.name, format!("could not remove old snapshots: {error}"));
+            progress.report(
+                &source.name,
+                format!("warning: could not remove old snapshots: {error}"),
+            );
         }
         let record = |stored: &mut Source| {
             if is_same(stored, &source) {

@@ -145,13 +145,15 @@ impl Scheduler {
         progress.conclude("restore", failed)?;
         let mut missing: Vec<_> = unavailable.into_iter().map(|(name, _)| name).collect();
         missing.dedup();
-        let done = match restored.is_empty() {
+        if !missing.is_empty() {
+            return Err(Error::not_found(format!(
+                "data is still missing for {}",
+                missing.join(", ")
+            )));
+        }
+        Ok(match restored.is_empty() {
             true => "Nothing to restore".to_owned(),
             false => format!("Restored {}", restored.join(", ")),
-        };
-        Ok(match missing.is_empty() {
-            true => done,
-            false => format!("{done}; data is still missing for {}", missing.join(", ")),
         })
     }
 
@@ -182,7 +184,7 @@ impl Scheduler {
             return Ok(Outcome::Restored);
         }
         let (name, subject) = (&source.name, &source.subject);
-        let (snapshots, _) = self.list(&target, &source).await?;
+        let (snapshots, _) = self.list(&target, &source).await.map_err(api_error)?;
         let snapshot = match retention::choose(&source, &target, &snapshots, &request.snapshot) {
             Ok(snapshot) if snapshot.dump => {
                 return Ok(Outcome::Unavailable(format!(
@@ -234,7 +236,10 @@ impl Scheduler {
             .iter()
             .filter(|volume| !snapshot.volumes.contains(volume));
         for missing in absent.chain(&subject.skipped) {
-            progress.report(name, format!("not in this snapshot: {missing}"));
+            progress.report(
+                name,
+                format!("warning: {missing} is not in this snapshot, and was not restored"),
+            );
         }
         Ok(Outcome::Restored)
     }

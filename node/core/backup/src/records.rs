@@ -1,5 +1,6 @@
 //! Changes of the stored sources, and their selection by name.
 
+use crate::retention;
 use crate::timing::request_refresh;
 use crate::wanted::Wanted;
 use shoal_api_types::Timestamp;
@@ -89,6 +90,25 @@ pub fn recovered(source: Source) -> Source {
         failure: None,
         retention_failure: None,
         ..source
+    }
+}
+
+/// Whether another host may have backed up the source, and no volume's identity would show that this is other data. A catalog
+/// can be older than the repositories, and a dump may have no volume.
+pub fn is_unverifiable(source: &Source) -> bool {
+    let mut volumes = source.subject.volumes.iter();
+    source.last.is_none()
+        || (source.awaits_restore && !volumes.any(|name| source.identities.contains_key(name)))
+}
+
+/// Refuses to supersede the snapshots of such a source, except those of its own interrupted attempts.
+pub fn check_history(source: &Source, all: &[StoredSnapshot]) -> Result<(), JobError> {
+    match retention::good(source, all).any(|snapshot| source.awaits_restore || snapshot.time < source.since) {
+        true => Err(JobError::new(
+            FailureKind::Discontinued,
+            "the target has earlier backups of it, which were not restored here",
+        )),
+        false => Ok(()),
     }
 }
 

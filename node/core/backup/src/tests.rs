@@ -275,3 +275,17 @@ fn a_source_follows_its_container_but_no_namesake() {
         ["db m false", "db@m m true"]
     );
 }
+
+#[test]
+fn a_new_host_supersedes_no_backup_that_it_cannot_verify() {
+    let accepts = |source: &Source, seconds| {
+        !records::is_unverifiable(source) || records::check_history(source, &[snapshot(seconds)]).is_ok()
+    };
+    assert!(!accepts(&source(None), -5), "the catalog lacked it");
+    assert!(accepts(&source(None), 5), "its own interrupted attempt");
+    assert!(!accepts(&records::recovered(source(None)), 5));
+    let mut known = records::recovered(source(Some(5)));
+    assert!(!accepts(&known, 5));
+    known.identities.insert("a".into(), "id".into());
+    assert!(accepts(&known, 5), "the node compares the identity");
+}
