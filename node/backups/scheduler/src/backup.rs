@@ -136,7 +136,7 @@ impl Scheduler {
             format!("saved snapshot {:.8}: {size}, {added} added", good.snapshot),
         );
         for skipped in &source.subject.skipped {
-            progress.report(&source.name, format!("warning: not backed up: {skipped}"));
+            progress.report(&source.name, format!("WARNING: not backed up: {skipped}"));
         }
         match source.last {
             Some(_) => self.maintain(&source, wanted.keep, progress).await,

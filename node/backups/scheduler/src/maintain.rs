@@ -25,7 +25,7 @@ impl Scheduler {
         {
             progress.report(
                 &source.name,
-                format!("warning: the check of its repository failed: {error}"),
+                format!("WARNING: the check of its repository failed: {error}"),
             );
         }
         let (source, target) = self.reload(source).await?;
@@ -40,7 +40,7 @@ impl Scheduler {
             tracing::warn!(%error, source = source.name, "could not remove old snapshots");
             progress.report(
                 &source.name,
-                format!("warning: could not remove old snapshots: {error}"),
+                format!("WARNING: could not remove old snapshots: {error}"),
             );
         }
         let record = |stored: &mut Source| {

@@ -238,7 +238,7 @@ impl Scheduler {
         for missing in absent.chain(&subject.skipped) {
             progress.report(
                 name,
-                format!("warning: {missing} is not in this snapshot, and was not restored"),
+                format!("WARNING: {missing} is not in this snapshot, and was not restored"),
             );
         }
         Ok(Outcome::Restored)
