@@ -13,6 +13,8 @@ use shoal_raft_store::State;
 /// The conditions that no user can override. Returns the copy to promote.
 pub(super) fn check<'a>(state: &State, record: &'a Standby) -> Result<(&'a StandbyCopy, &'a Point), String> {
     let whole = whole_copy(record).and_then(|copy| Some((copy, copy.point.as_ref()?)));
+    // After a move to the standby's node, the former copy is lost with the owner.
+    let whole = whole.filter(|(copy, _)| copy.node != record.owner || !is_lost(state, &copy.node));
     let (copy, point) = whole.ok_or("there is no complete standby copy")?;
     let node = node_name(state, &copy.node);
     if is_lost(state, &copy.node) {
