@@ -59,8 +59,7 @@ impl Containers {
             .map(|writers| writers.len())
     }
 
-    /// Freezes every container that can write to one of these volumes, for at most `bound`. An absolute path
-    /// stands for a host directory.
+    /// Freezes every container that can write to one of these volumes, for at most `bound`.
     pub async fn freeze(&self, volumes: &[String], bound: Duration) -> Result<Frozen> {
         let scope = Scope::new(self.actors.volumes(), volumes);
         // First, so that a container that starts is either listed or observed.

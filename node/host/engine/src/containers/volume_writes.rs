@@ -29,7 +29,7 @@ pub struct Write {
     record: Arc<Record>,
 }
 
-/// The volumes and host directories of a freeze.
+/// The volumes of a freeze.
 #[derive(Clone)]
 pub struct Scope {
     table: VolumeTable,
@@ -125,10 +125,6 @@ impl Scope {
     /// A bind of all volumes or of the host's root, as agents have, does not count.
     fn is_reached_by(&self, source: &Path) -> bool {
         self.volumes.iter().any(|name| {
-            if name.starts_with('/') {
-                return source.starts_with(name)
-                    || source.parent().is_some() && Path::new(name).starts_with(source);
-            }
             self.table
                 .path(name)
                 .parent()

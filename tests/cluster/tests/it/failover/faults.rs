@@ -11,6 +11,8 @@ pub enum Fault {
     KillDaemon,
     KillShims,
     KillDaemonAndShims,
+    /// Only the watchdog is left to stop the container.
+    KillDaemonAndIsolate,
     Isolate,
     DropInput,
     DropOutput,
@@ -26,6 +28,9 @@ impl Fault {
             Self::KillDaemon => host.kill(),
             Self::KillShims => signal_all(host, "shoal-shim", Signal::SIGKILL),
             Self::KillDaemonAndShims => [Self::KillDaemon, Self::KillShims]
+                .into_iter()
+                .for_each(|fault| fault.inject(c, victim)),
+            Self::KillDaemonAndIsolate => [Self::KillDaemon, Self::Isolate]
                 .into_iter()
                 .for_each(|fault| fault.inject(c, victim)),
             Self::Isolate => [Self::DropInput, Self::DropOutput]

@@ -180,6 +180,14 @@ fn other_nodes_drop_the_traffic_of_a_task_that_outslept_its_lease() {
     c.hosts[owner].kill();
     assert!(responds(&send(&c.hosts[0], "1\n").unwrap()));
     signal_all(&c.hosts[owner], "shoal-lease", Signal::SIGSTOP);
+    // The cluster would wait for a host that still responds.
+    eventually("the node is down", LIMIT, || {
+        ok(&c.hosts[0], "node ls").contains("Down").then_some(())
+    });
+    ok(
+        &c.hosts[0],
+        &format!("node update --availability drain host{}", c.hosts[owner].number),
+    );
     eventually("the standby takes over", LIMIT, || {
         sleep(Duration::from_millis(300));
         responds(&send(&c.hosts[0], "1000000\n")?);

@@ -61,15 +61,16 @@ fn the_survivor_has_a_recent_prefix_after_each_fault() {
         };
         let faults = [
             Crash,
-            KillDaemon,
+            KillDaemonAndIsolate,
             KillDaemonAndShims,
             Isolate,
             DropInput,
             DropOutput,
+            KillDaemon,
             KillShims,
             CutFrom(other),
         ];
-        // The last two leave the node up.
+        // With the last three the host still responds, and the cluster waits for it.
         let choice = if victim == OwnerWithStaleCopy {
             &faults[..6]
         } else {
@@ -98,7 +99,7 @@ fn the_survivor_has_a_recent_prefix_after_each_fault() {
             c.hosts[second].start();
         }
         sleep(length.saturating_sub(began.elapsed()));
-        if victim == OwnerWithStaleCopy || victim == Owner && length > LEASE * 3 {
+        if victim == OwnerWithStaleCopy || victim == Owner && fault != KillDaemon && length > LEASE * 3 {
             eventually("the service runs, or a refusal says why not", LIMIT, || {
                 (clients.ack_since(began + LEASE).is_some() || is_refused(&c.hosts[witness])).then_some(())
             });
