@@ -238,3 +238,25 @@ fn no_user_builds_while_a_manager_would_drop_the_grant() {
         assert!(text.contains("newer version"), "{text}");
     }
 }
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn a_replica_moves_between_builds_with_its_volume() {
+    for builds in [[None, earlier()], [earlier(), None]] {
+        let c = Cluster::form_of_builds(&builds);
+        c.sleepers(
+            0,
+            "db",
+            1,
+            &words("--mount src=data,dst=/data --update-monitor 100ms"),
+        );
+        let file = |host: usize| c.hosts[host].data_root().join("volumes/data/_data/file");
+        let home = usize::from(c.pids(0).is_empty());
+        std::fs::write(file(home), "kept").unwrap();
+        for to in [1 - home, home] {
+            run_ok(&mut c.hosts[0].shoal_command(&["service", "move", "db.1", &name(&c.hosts[to])]));
+            assert_eq!(std::fs::read(file(to)).unwrap(), b"kept");
+            assert!(!file(1 - to).exists());
+        }
+    }
+}
