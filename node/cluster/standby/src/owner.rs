@@ -21,11 +21,20 @@ pub async fn run(worker: &Worker) {
     find_plain_writers(worker);
     if !worker.node.config.cluster_access {
         worker.set_problem(Some(problem::no_access("replica's node")));
-    } else if !worker.order().peer.as_str().is_empty() {
+    } else if worker.order().peer.as_str().is_empty() {
+        worker.set_problem(None);
+    } else {
+        // A report before the first round's outcome would clear a problem that a restart has not solved.
+        // But a first copy may take hours.
+        let report = async {
+            sleep(2 * TRANSIENT_TIMEOUT).await;
+            worker.update(|_| {});
+        };
         tokio::join!(
             send_points(worker),
             leases::keep_renewing(worker),
-            watch_plain_writers(worker)
+            watch_plain_writers(worker),
+            report
         );
     }
 }
@@ -98,8 +107,11 @@ async fn watch_plain_writers(worker: &Worker) {
 
 fn find_plain_writers(worker: &Worker) {
     let writers = worker.node.config.containers.writers(&worker.order().volumes);
-    let names = writers
+    let names: Vec<_> = writers
         .into_iter()
-        .filter_map(|(name, is_task)| (!is_task).then_some(name));
-    worker.update(|progress| progress.plain_writers = names.collect());
+        .filter_map(|(name, is_task)| (!is_task).then_some(name))
+        .collect();
+    if worker.has_progress() || !names.is_empty() {
+        worker.update(|progress| progress.plain_writers = names);
+    }
 }

@@ -73,6 +73,11 @@ impl Supervisor {
             orders.retain(|order| matches!(order.duty, Duty::Send | Duty::Receive { .. }));
             self.saved = bytes.into();
             self.apply(orders);
+        } else {
+            // A node without orders needs no file.
+            self.saved = codec::encode(&Vec::<StandbyOrder>::new())
+                .map_err(io::Error::other)?
+                .into();
         }
         Ok(())
     }

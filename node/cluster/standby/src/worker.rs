@@ -63,6 +63,10 @@ impl Worker {
         self.order.borrow().clone()
     }
 
+    pub fn has_progress(&self) -> bool {
+        self.progress.borrow().is_some()
+    }
+
     /// Returns whether anything has changed.
     pub fn update(&self, change: impl FnOnce(&mut Progress)) -> bool {
         self.progress.send_if_modified(|progress| {

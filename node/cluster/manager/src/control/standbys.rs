@@ -40,7 +40,9 @@ impl Standbys for Control {
                 node: promotion.target.to_string(),
                 force: false,
             };
-            response.replica_move = Some(self.move_replica(service, request).await?);
+            let moved = self.move_replica(service, request).await;
+            let context = "the replica's node is up, so this promotion is a `shoal service move`";
+            response.replica_move = Some(moved.map_err(|error| error.context(context))?);
         }
         Ok(response)
     }

@@ -89,25 +89,28 @@ fn a_full_standby_and_a_recreated_source_are_named() {
     await_point(&c);
     assert_eq!(c.pids(owner), pids);
 
-    let copies = || {
-        run_ok(
-            Command::new("find")
-                .arg(volumes(standby))
-                .args(["-ignore_readdir_race", "-name", "ballast"]),
-        )
+    let recreate = |host: usize| {
+        ok(&c.hosts[0], "service scale -d db=0");
+        eventually("the volume is removed", LIMIT, || {
+            c.hosts[host]
+                .docker(&["volume", "rm", "data"])
+                .status
+                .success()
+                .then_some(())
+        });
+        ok(&c.hosts[host], "volume create data");
+        ok(&c.hosts[0], "service scale -d db=1");
+        await_problem(&c, StandbyProblemKind::SourceRecreated);
     };
-    ok(&c.hosts[0], "service scale -d db=0");
-    eventually("the volume is removed", LIMIT, || {
-        c.hosts[owner]
-            .docker(&["volume", "rm", "data"])
-            .status
-            .success()
-            .then_some(())
-    });
-    ok(&c.hosts[owner], "volume create data");
-    ok(&c.hosts[0], "service scale -d db=1");
-    await_problem(&c, StandbyProblemKind::SourceRecreated);
-    assert_ne!(copies(), "");
+    recreate(owner);
+    promote_to(&c, standby);
+    assert!(fs::read(files(&c.hosts[standby], "data").join("ballast")).unwrap() == ballast(1));
+    has(
+        &ok(&c.hosts[0], "events --since 1h --until 0s -f type=service"),
+        "service promote",
+    );
+    assert_eq!(await_point(&c), (standby, owner));
+    recreate(standby);
     run_ok(&mut shoal(&c.hosts[0], "service standby --reset db"));
     await_point(&c);
     for host in [1, 2] {
