@@ -52,6 +52,23 @@ pub(crate) fn is_activating(state: &State, name: &str, node: &NodeId) -> bool {
     of_volume(state, name, node).is_some_and(|record| matches!(record.phase, Phase::Activating { .. }))
 }
 
+/// Refuses to replace a volume that a promotion is about to publish. One that is stuck must not block the remedy.
+pub(crate) fn check_settled(state: &State, name: &str) -> Result<(), String> {
+    let mut records =
+        crate::volumes::records::named(state, name).filter_map(|copy| of_volume(state, name, &copy.node));
+    let found = records.find(|record| {
+        let is_stuck =
+            is_lost(state, &record.owner) || record.copy.as_ref().is_none_or(|copy| copy.problem.is_some());
+        matches!(record.phase, Phase::Activating { .. }) && !is_stuck
+    });
+    found.map_or(Ok(()), |record| {
+        Err(format!(
+            "the standby copy of {} is being promoted: wait for that",
+            record.name
+        ))
+    })
+}
+
 /// The members whose services exist.
 fn members(state: &State, record: &Standby) -> Vec<Member> {
     let owner = moves::node_or_removed(state, &record.owner);

@@ -276,6 +276,7 @@ fn check_idle<'a>(
     if is_moving(state, name) {
         return Err("it is being moved: wait for that, or cancel the move".into());
     }
+    crate::standby::check_settled(state, name)?;
     let mut tasks = copies.flat_map(|copy| users(state, copy));
     // One that is about to be refused for a missing path must not block the remedy.
     let has_started = |task: &Task| task.status.state >= TaskState::Ready || !name.starts_with('/');

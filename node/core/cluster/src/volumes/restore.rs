@@ -162,6 +162,9 @@ impl<'a> Restore<'a> {
 
     fn check_idle(&self, except: Option<&NodeId>) -> Result<(), String> {
         let state = self.state;
+        self.volumes
+            .iter()
+            .try_for_each(|name| crate::standby::check_settled(state, name))?;
         if let Some(name) = self.volumes.iter().find(|name| records::is_moving(state, name)) {
             return Err(format!(
                 "volume {name} is being moved: wait for that, or cancel the move"

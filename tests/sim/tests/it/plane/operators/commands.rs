@@ -207,7 +207,7 @@ impl Model {
     pub fn restore(&mut self, name: &str, at: &NodeId) -> Outcome {
         let all = self.acknowledged.get(name).ok_or("there is no backup")?;
         let records = all[..all.len().div_ceil(2)].to_vec();
-        if !self.is_reachable(at) || self.is_in_use(name, at) || self.is_moving() {
+        if !self.is_reachable(at) || self.is_in_use(name, at) || self.is_moving() || self.is_promoting() {
             return Err("in use".into());
         }
         // The user stops what is no task.

@@ -1,6 +1,7 @@
 //! The world with disks, the leader's work on them, and the checks of what the containers find there.
 
 use super::file::{File, ROLE};
+use shoal_api_types::labels::COMPOSE;
 use shoal_node_core_cluster::volumes::survey::{self, Reports};
 use shoal_node_core_cluster::{explain, moves};
 use shoal_raft_objects::service::ModeKind;
@@ -252,6 +253,16 @@ impl Model {
             );
             if !writes && !self.acknowledged.contains_key(&name) {
                 continue;
+            }
+            // Without the labels of `shoal stack deploy`, host paths and anonymous volumes tie no service to a node.
+            let service = user
+                .split('.')
+                .next()
+                .and_then(|name| self.world.state.service_named(name));
+            let is_untied = name.contains(['/', '.'])
+                && service.is_some_and(|service| !service.spec.labels.contains_key(COMPOSE));
+            if is_untied && self.seen.contains("restored") {
+                self.acknowledged.remove(&name);
             }
             let acknowledged = self
                 .acknowledged
