@@ -17,7 +17,6 @@ const SCALE_MB: u64 = 15;
 const COUNT_CHANGES: &str = r"
 import os, pickle, sys, zlib
 top, saved = sys.argv[1:]
-os.nice(19)
 old = pickle.load(open(saved, 'rb')) if os.path.exists(saved) else set()
 new, changed = set(), 0
 [data] = [directory for directory, _, names in os.walk(top) if 'postgresql.conf' in names]
@@ -96,14 +95,12 @@ fn measure_cost(c: &Cluster, interval: Duration) -> (f64, f64, f64) {
     let (mut with, mut sent, mut changed, mut frozen) = (vec![], vec![], vec![], vec![]);
     for run in 1..=count as u32 {
         let before = received_bytes(&c.hosts[standby]);
-        std::thread::scope(|scope| {
-            let counting = scope.spawn(count_changes);
-            with.push(run_load(
-                c,
-                (start + interval * run).saturating_duration_since(Instant::now()),
-            ));
-            changed.push(counting.join().unwrap() / MIB);
-        });
+        changed.push(count_changes() / MIB);
+        let length = (start + interval * run).saturating_duration_since(Instant::now());
+        if length < interval * 9 / 10 {
+            println!("run {run} begins late, and misses the start of its round");
+        }
+        with.push(run_load(c, length));
         sent.push((received_bytes(&c.hosts[standby]) - before) as f64 / MIB);
         let status = await_status(c, "the status", |_| true);
         let point = status.point.as_ref().unwrap();
