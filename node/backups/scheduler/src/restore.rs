@@ -241,6 +241,12 @@ impl Scheduler {
                 format!("WARNING: {missing} is not in this snapshot, and was not restored"),
             );
         }
+        if let Some(state) = self.state()?.filter(|_| subject.kind == SourceKind::Service) {
+            let restore = Restore::new(&state, subject, &snapshot.volumes);
+            restore
+                .check_whole(&node.id.as_str().into())
+                .map_err(Error::conflict)?;
+        }
         Ok(Outcome::Restored)
     }
 
@@ -328,9 +334,13 @@ impl Scheduler {
                 Ok(report) => return Ok((node, report)),
                 Err(error) if is_unequipped(&error, target) => last_error = api_error(error),
                 Err(error) if error.kind == FailureKind::NotEmpty => {
+                    let place = match node.id.is_empty() {
+                        true => String::new(),
+                        false => format!(" --node {}", node.name),
+                    };
                     return Err(Error::conflict(format!(
-                        "its volumes on {} have files: replace them with `shoal backup restore {name} --force`",
-                        node.name
+                        "its volumes have files: replace them with `shoal backup restore {name} --snapshot {:.8}{place} --force`",
+                        snapshot.id
                     )));
                 }
                 Err(error) => return Err(api_error(error)),

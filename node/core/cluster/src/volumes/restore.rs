@@ -142,6 +142,25 @@ impl<'a> Restore<'a> {
             .collect())
     }
 
+    /// Fails if a member will wait for data that the snapshot lacks and that is not on `node`.
+    pub fn check_whole(&self, node: &NodeId) -> Result<(), String> {
+        let mut names = self
+            .state
+            .node(node)
+            .map_or_else(Vec::new, |node| self.mounted(node));
+        names.retain(|name| !self.volumes.contains(name));
+        let mut copies = names.iter().flat_map(|name| records::named(self.state, name));
+        match copies.find(|copy| copy.state == CopyState::Current && copy.node != *node && self.is_own(copy))
+        {
+            Some(copy) => Err(format!(
+                "the snapshot is in place, but a task will wait for {0}, which was on {1}: bring that to the same node, or give it \
+                 up with `shoal volume release {0}`",
+                copy.name, copy.hostname
+            )),
+            None => Ok(()),
+        }
+    }
+
     fn refusal(&self, node: &Node) -> Option<String> {
         if is_lost(Some(node)) {
             return Some("is down".into());
