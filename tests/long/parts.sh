@@ -40,6 +40,7 @@ part_failures() {
 
 # Kills and partitions the owner, the standby and the leader of a service with automatic failover (SHOAL_ROUNDS=50, SHOAL_SEED).
 part_failover() {
+  use_previous_release
   use_fresh_seed
   SHOAL_ROUNDS=${SHOAL_ROUNDS:-50} cargo_test tests/cluster --include-ignored failover::
 }

@@ -210,3 +210,33 @@ fn other_nodes_drop_the_traffic_of_a_task_that_outslept_its_lease() {
         (!is_fenced(&c.hosts[0])).then_some(())
     });
 }
+
+#[test]
+#[ignore = "needs the programs of an earlier build"]
+fn a_container_under_an_older_shim_needs_a_restart() {
+    let mut c = Cluster::form_of_builds(&vec![crate::mixed_builds::earlier(); 2]);
+    c.sleepers(0, "db", 1, &["--mount=src=data,dst=/data"]);
+    for host in &mut c.hosts {
+        host.stop();
+        host.programs = None;
+        host.start();
+    }
+    let update = |option| {
+        let args = ["service", "update", "-d", "--no-resolve-image", option, "db"];
+        eventually(option, LIMIT, || {
+            c.hosts[0].docker(&args).status.success().then_some(())
+        });
+    };
+    update("--label-add=shoal.volumes.standby=1s");
+    let problem = eventually("a restart is requested", LIMIT, || {
+        status(&c.hosts[0])?
+            .problem
+            .filter(|problem| problem.kind == StandbyProblemKind::RestartNeeded)
+    });
+    assert!(
+        problem.message.contains("service update --force db"),
+        "{problem:?}"
+    );
+    update("--force");
+    eventually("a point", LIMIT, || status(&c.hosts[0])?.point);
+}
