@@ -104,7 +104,7 @@ fn the_survivor_has_a_recent_prefix_after_each_fault() {
                 (clients.ack_since(began + LEASE).is_some() || is_refused(&c.hosts[witness])).then_some(())
             });
         }
-        let refused = length > LEASE && is_refused(&c.hosts[witness]);
+        let refused = (length > LEASE || victim == OwnerWithStaleCopy) && is_refused(&c.hosts[witness]);
         heal(&mut c);
 
         let healed = Instant::now();
@@ -120,7 +120,7 @@ fn the_survivor_has_a_recent_prefix_after_each_fault() {
         before = after;
     }
     eprintln!(
-        "{promotions} promotions, {refusals} refusals, longest loss {:.1?} of {MAX_LOSS:?}",
+        "{promotions} promotions, {refusals} refused or delayed, longest loss {:.1?} of {MAX_LOSS:?}",
         clients.longest_loss
     );
     assert!(promotions > 0 || rounds(50) < 20, "no fault led to a promotion");
