@@ -130,6 +130,9 @@ pub trait Services: Send + Sync {
     fn records(&self) -> Result<&dyn crate::VolumeRecords> {
         Err(crate::Error::not_implemented("recording volumes"))
     }
+    fn ingress(&self) -> Result<&dyn crate::Ingress> {
+        Err(crate::Error::not_implemented("the HTTPS ingress"))
+    }
     fn standbys(&self) -> Result<&dyn crate::Standbys> {
         Err(crate::Error::not_implemented("keeping standby copies"))
     }

@@ -62,6 +62,9 @@ pub struct Grant {
     /// Whether a deployer may build the images of its stacks. Managers need feature level 5.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub build: bool,
+    /// The domains that a deployer's services may use as host names. Empty means any. Nodes need feature level 7.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub domains: Vec<String>,
 }
 
 impl Grant {

@@ -20,6 +20,7 @@ pub mod filters;
 pub mod glob;
 pub mod go;
 pub mod image;
+pub mod ingress;
 pub mod labels;
 pub mod limits;
 pub mod message;

@@ -13,6 +13,7 @@ pub const TTL_MAX: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 
 const NAME_BYTES_MAX: usize = 64;
 const STACKS_MAX: usize = 16;
+const DOMAINS_MAX: usize = 64;
 /// The audit log's names for clients that are not users.
 const RESERVED_NAMES: [&str; 2] = ["root", "anonymous"];
 
@@ -62,6 +63,8 @@ pub struct UserAdded {
 #[serde(rename_all = "PascalCase", default)]
 pub struct UpdateUser {
     pub build: Option<bool>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub domains: Option<Vec<String>>,
 }
 
 /// The response to an update or a removal.
@@ -126,6 +129,7 @@ pub fn check_grant(
         stacks,
         exec,
         build,
+        domains,
     }: &Grant,
 ) -> Result<(), String> {
     if let Some(pattern) = stacks.iter().find(|pattern| !is_word(pattern, "_.-*?")) {
@@ -133,7 +137,17 @@ pub fn check_grant(
             "invalid stack pattern {pattern:?}: use up to {NAME_BYTES_MAX} letters, digits and \"_.-\", with the wildcards * and ?"
         ));
     }
+    for domain in domains {
+        let canonical = crate::labels::http_host(domain).map_err(|why| format!("invalid domain: {why}"))?;
+        if canonical != *domain {
+            return Err(format!("invalid domain {domain:?}: write it as {canonical}"));
+        }
+    }
     match role {
+        _ if domains.len() > DOMAINS_MAX => Err(format!("a user can have at most {DOMAINS_MAX} domains")),
+        _ if !domains.is_empty() && *role != Role::Deployer => {
+            Err(format!("--domain is for the role deployer, not for {role}"))
+        }
         _ if stacks.len() > STACKS_MAX => Err(format!("a user can have at most {STACKS_MAX} stack patterns")),
         Role::Deployer if stacks.is_empty() => Err("the role deployer needs at least one --stack".into()),
         Role::Admin | Role::Discovery if !stacks.is_empty() => Err(format!(
@@ -177,6 +191,7 @@ mod tests {
                 stacks,
                 exec,
                 build: false,
+                domains: Vec::new(),
             },
             ..AddUser::default()
         }

@@ -132,6 +132,8 @@ ids! {
     StandbyId,
     BackupTargetId,
     BackupSourceId,
+    IngressId,
+    CertificateId,
 }
 
 /// A manager's id inside Raft. Never reused: it is the log index of the write that admitted the manager, so a

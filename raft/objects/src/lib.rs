@@ -8,12 +8,15 @@
 //! decides over them, `node/cluster/manager` serves them, `node/cluster/agent` carries tasks out.
 
 pub mod backup;
+pub mod certificate;
 pub mod cluster;
 pub mod codec;
 pub mod feature_level;
 pub mod health;
 pub mod id;
 pub mod image;
+pub mod ingress;
+pub mod ingress_entry;
 pub mod meta;
 pub mod network;
 pub mod network_entry;
@@ -37,14 +40,16 @@ pub mod volume_record;
 pub mod webhook;
 
 pub use backup::{BackupSource, BackupTarget};
+pub use certificate::Certificate;
 pub use cluster::{CaState, Cluster, ClusterSpec, JoinTokens, RootCa};
 pub use feature_level::{FeatureLevel, RequiredLevels};
 pub use health::{Absence, Condition, ConditionKind, Hold, HoldReason};
 pub use id::{
-    BackupSourceId, BackupTargetId, ClusterId, ConfigId, IdSource, NetworkId, NodeId, RaftId, SecretId,
-    ServiceId, StandbyId, TaskId, VolumeId, WebhookId,
+    BackupSourceId, BackupTargetId, CertificateId, ClusterId, ConfigId, IdSource, IngressId, NetworkId,
+    NodeId, RaftId, SecretId, ServiceId, StandbyId, TaskId, VolumeId, WebhookId,
 };
 pub use image::{HELD_IMAGES_MAX, held_image, image_key};
+pub use ingress::{HttpRoutes, Ingress, Proxy, ProxyReport};
 pub use meta::{Annotations, Meta, Now, Time};
 pub use network::{Attachment, Network, NetworkSpec, NodeNetwork, Subnet};
 pub use network_entry::NetworkEntry;

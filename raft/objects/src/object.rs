@@ -3,7 +3,8 @@
 use crate::meta::Meta;
 use crate::volume_record::Volume;
 use crate::{
-    BackupSource, BackupTarget, Cluster, Config, Network, Node, Secret, Service, Standby, Task, Webhook,
+    BackupSource, BackupTarget, Certificate, Cluster, Config, Ingress, Network, Node, Proxy, Secret, Service,
+    Standby, Task, Webhook,
 };
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -22,6 +23,9 @@ pub enum Kind {
     Standby,
     BackupTarget,
     BackupSource,
+    Ingress,
+    Certificate,
+    Proxy,
 }
 
 /// Shared with the table that holds it: an event copies nothing.
@@ -39,6 +43,9 @@ pub enum Object {
     Standby(Arc<Standby>),
     BackupTarget(Arc<BackupTarget>),
     BackupSource(Arc<BackupSource>),
+    Ingress(Arc<Ingress>),
+    Certificate(Arc<Certificate>),
+    Proxy(Arc<Proxy>),
 }
 
 macro_rules! each {
@@ -56,6 +63,9 @@ macro_rules! each {
             Object::Standby($o) => $body,
             Object::BackupTarget($o) => $body,
             Object::BackupSource($o) => $body,
+            Object::Ingress($o) => $body,
+            Object::Certificate($o) => $body,
+            Object::Proxy($o) => $body,
         }
     };
 }
@@ -75,6 +85,9 @@ impl Object {
             Object::Standby(_) => Kind::Standby,
             Object::BackupTarget(_) => Kind::BackupTarget,
             Object::BackupSource(_) => Kind::BackupSource,
+            Object::Ingress(_) => Kind::Ingress,
+            Object::Certificate(_) => Kind::Certificate,
+            Object::Proxy(_) => Kind::Proxy,
         }
     }
 
@@ -101,6 +114,9 @@ impl Object {
             Object::Standby(o) => o.name.clone(),
             Object::BackupTarget(o) => o.name.clone(),
             Object::BackupSource(o) => o.name.clone(),
+            Object::Ingress(o) => o.name.clone(),
+            Object::Certificate(o) => o.name.clone(),
+            Object::Proxy(o) => o.name.clone(),
         }
     }
 }
@@ -126,5 +142,8 @@ from!(
     Webhook,
     Standby,
     BackupTarget,
-    BackupSource
+    BackupSource,
+    Ingress,
+    Certificate,
+    Proxy
 );

@@ -3,6 +3,7 @@
 //! The specification is the API's own type. This file adds what the cluster keeps beside it.
 
 use crate::id::{NetworkId, ServiceId};
+use crate::ingress::HttpRoutes;
 use crate::meta::{Meta, Time};
 use crate::orchestration::{Rebalance, Run, ScheduleCursor};
 use crate::service_image::ServiceImage;
@@ -81,6 +82,9 @@ pub struct Service {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub previous_image: Option<Arc<ServiceImage>>,
     pub endpoint: Endpoint,
+    /// Needs `FeatureLevel::V7`, as its labels do.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub http: Option<Arc<HttpRoutes>>,
     pub update_status: Option<UpdateStatus>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rebalance: Option<Box<Rebalance>>,
@@ -101,6 +105,11 @@ pub struct Service {
 }
 
 impl Service {
+    /// The host names that it was granted.
+    pub fn http_hosts(&self) -> impl Iterator<Item = &String> {
+        self.http.iter().flat_map(|http| &http.hosts)
+    }
+
     /// The networks that it names or has an address on; some twice.
     pub fn networks(&self) -> impl Iterator<Item = NetworkId> + '_ {
         let named = self.spec.task_template.networks.iter();

@@ -108,6 +108,9 @@ pub struct ContainerStatus {
     /// Which changes of the project did not reach its volumes.
     #[serde(skip_serializing_if = "is_default")]
     pub warnings: Vec<String>,
+    /// The port for requests from the HTTPS ingress, which the image may decide.
+    #[serde(skip_serializing_if = "is_default")]
+    pub http_port: Option<u16>,
 }
 
 /// A container of a user's own that is on a network of the cluster. It is a task without a service: its address is given

@@ -25,6 +25,9 @@ impl Users {
 
     /// The level that all managers need to store these users, and the feature that needs it.
     pub fn required_level(&self) -> (FeatureLevel, &'static str) {
+        if self.list.iter().any(|user| !user.grant.domains.is_empty()) {
+            return (FeatureLevel::V7, "limiting a user's domains");
+        }
         match self.list.iter().any(|user| user.grant.build) {
             true => (FeatureLevel::V5, "allowing a user to build"),
             false => (FeatureLevel::V3, "adding a user"),

@@ -8,8 +8,8 @@ mod task;
 use crate::state::{Holds, State};
 use crate::table::Row;
 use shoal_raft_objects::{
-    BackupSource, BackupTarget, Cluster, Config, Event, Kind, Meta, Network, Node, Object, Proposal, RaftId,
-    Refusal, Secret, Service, Standby, Task, Time, Volume, Webhook, Write,
+    BackupSource, BackupTarget, Certificate, Cluster, Config, Event, Ingress, Kind, Meta, Network, Node,
+    Object, Proposal, Proxy, RaftId, Refusal, Secret, Service, Standby, Task, Time, Volume, Webhook, Write,
 };
 use std::sync::Arc;
 
@@ -99,6 +99,9 @@ impl State {
                 Object::Standby(o) => create::<Standby>(self, at, o).map(Some),
                 Object::BackupTarget(o) => create::<BackupTarget>(self, at, o).map(Some),
                 Object::BackupSource(o) => create::<BackupSource>(self, at, o).map(Some),
+                Object::Ingress(o) => create::<Ingress>(self, at, o).map(Some),
+                Object::Certificate(o) => create::<Certificate>(self, at, o).map(Some),
+                Object::Proxy(o) => create::<Proxy>(self, at, o).map(Some),
             },
             Write::Update { object, touched } => match object {
                 Object::Cluster(o) => update::<Cluster>(self, at, o, *touched, |_, _| Ok(())),
@@ -119,6 +122,9 @@ impl State {
                 Object::Standby(o) => update::<Standby>(self, at, o, *touched, |_, _| Ok(())),
                 Object::BackupTarget(o) => update::<BackupTarget>(self, at, o, *touched, |_, _| Ok(())),
                 Object::BackupSource(o) => update::<BackupSource>(self, at, o, *touched, |_, _| Ok(())),
+                Object::Ingress(o) => update::<Ingress>(self, at, o, *touched, |_, _| Ok(())),
+                Object::Certificate(o) => update::<Certificate>(self, at, o, *touched, |_, _| Ok(())),
+                Object::Proxy(o) => update::<Proxy>(self, at, o, *touched, |_, _| Ok(())),
             },
             Write::Spec { object, version } => match object {
                 Object::Cluster(o) => {
@@ -134,9 +140,16 @@ impl State {
                 ))),
                 Object::Volume(o) => Err(Refusal::Invalid(format!("volume record {} has no spec", o.id))),
                 Object::Webhook(o) => Err(Refusal::Invalid(format!("webhook {} has no spec", o.id))),
-                Object::Standby(_) | Object::BackupTarget(_) | Object::BackupSource(_) => Err(
-                    Refusal::Invalid(format!("{:?} {} has no spec", object.kind(), object.id())),
-                ),
+                Object::Standby(_)
+                | Object::BackupTarget(_)
+                | Object::BackupSource(_)
+                | Object::Ingress(_)
+                | Object::Certificate(_)
+                | Object::Proxy(_) => Err(Refusal::Invalid(format!(
+                    "{:?} {} has no spec",
+                    object.kind(),
+                    object.id()
+                ))),
                 Object::Network(o) => {
                     respec::<Network>(self, at, o, *version, |row, o| row.spec = o.spec.clone())
                 }
@@ -167,6 +180,9 @@ impl State {
                 Kind::Standby => delete::<Standby>(self, id, *touched),
                 Kind::BackupTarget => delete::<BackupTarget>(self, id, *touched),
                 Kind::BackupSource => delete::<BackupSource>(self, id, *touched),
+                Kind::Ingress => delete::<Ingress>(self, id, *touched),
+                Kind::Certificate => delete::<Certificate>(self, id, *touched),
+                Kind::Proxy => delete::<Proxy>(self, id, *touched),
             },
         }
     }

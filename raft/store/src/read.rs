@@ -3,9 +3,9 @@
 use crate::state::State;
 use crate::table::Table;
 use shoal_raft_objects::{
-    BackupSource, BackupSourceId, BackupTarget, BackupTargetId, Cluster, Config, ConfigId, FeatureLevel,
-    Network, NetworkId, Node, NodeId, RaftId, Secret, SecretId, Service, ServiceId, Standby, StandbyId, Task,
-    TaskId, Time, Volume, VolumeId, Webhook, WebhookId,
+    BackupSource, BackupSourceId, BackupTarget, BackupTargetId, Certificate, CertificateId, Cluster, Config,
+    ConfigId, FeatureLevel, Ingress, Network, NetworkId, Node, NodeId, Proxy, RaftId, Secret, SecretId,
+    Service, ServiceId, Standby, StandbyId, Task, TaskId, Time, Volume, VolumeId, Webhook, WebhookId,
 };
 use std::sync::Arc;
 
@@ -39,6 +39,8 @@ impl State {
         standby, standbys: Standby by StandbyId;
         backup_target, backup_targets: BackupTarget by BackupTargetId;
         backup_source, backup_sources: BackupSource by BackupSourceId;
+        certificate, certificates: Certificate by CertificateId;
+        proxy, proxies: Proxy by NodeId;
     }
 
     /// Index of the last log entry that this state has seen.
@@ -49,6 +51,21 @@ impl State {
     /// The cluster object; absent until `swarm init` has written it.
     pub fn cluster(&self) -> Option<&Arc<Cluster>> {
         self.clusters.iter().next()
+    }
+
+    /// Absent until the HTTPS ingress is first enabled.
+    pub fn ingress(&self) -> Option<&Arc<Ingress>> {
+        self.ingresses.iter().next()
+    }
+
+    /// The host names that services were granted, in order.
+    pub fn http_hosts(&self) -> impl Iterator<Item = &String> {
+        self.services_by_host.keys()
+    }
+
+    pub fn services_of_host(&self, host: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
+        let ids = self.services_by_host.get(host.to_owned());
+        ids.filter_map(|id| self.services.get(id))
     }
 
     pub fn service_named(&self, name: &str) -> Option<&Arc<Service>> {

@@ -4,8 +4,9 @@ use crate::released::Release;
 use crate::table::{Index, Row, Table, TaskIndex};
 use imbl::{OrdMap, OrdSet};
 use shoal_raft_objects::{
-    BackupSource, BackupTarget, Cluster, Config, Kind, Network, NetworkId, Node, NodeId, Object, RaftId,
-    Secret, Service, ServiceId, Standby, StandbyId, Task, TaskSpec, Time, Volume, Webhook,
+    BackupSource, BackupTarget, Certificate, Cluster, Config, Ingress, Kind, Network, NetworkId, Node,
+    NodeId, Object, Proxy, RaftId, Secret, Service, ServiceId, Standby, StandbyId, Task, TaskSpec, Time,
+    Volume, Webhook,
 };
 use std::sync::Arc;
 
@@ -28,8 +29,12 @@ pub struct State {
     pub(crate) standbys: Table<Standby>,
     pub(crate) backup_targets: Table<BackupTarget>,
     pub(crate) backup_sources: Table<BackupSource>,
+    pub(crate) ingresses: Table<Ingress>,
+    pub(crate) certificates: Table<Certificate>,
+    pub(crate) proxies: Table<Proxy>,
     pub(crate) task_index: TaskIndex,
     pub(crate) services_by_network: Index<NetworkId, ServiceId>,
+    pub(crate) services_by_host: Index<String, ServiceId>,
     pub(crate) standbys_by_node: Index<NodeId, StandbyId>,
     pub(crate) standbys_by_service: Index<String, StandbyId>,
     pub(crate) raft_ids: OrdMap<RaftId, NodeId>,
@@ -62,6 +67,7 @@ macro_rules! plain {
 }
 plain!(Cluster in clusters, Network in networks, Secret in secrets, Config in configs, Volume in volumes, Webhook in webhooks);
 plain!(BackupTarget in backup_targets, BackupSource in backup_sources);
+plain!(Ingress in ingresses, Certificate in certificates, Proxy in proxies);
 
 impl Holds<Service> for State {
     fn table(&self) -> &Table<Service> {
@@ -71,6 +77,8 @@ impl Holds<Service> for State {
         let old = self.services.put(&row);
         self.services_by_network
             .update(&row.id, (old.as_deref(), Some(&row)), Service::networks);
+        self.services_by_host
+            .update(&row.id, (old.as_deref(), Some(&row)), |s| s.http_hosts().cloned());
         if let Some(old) = old {
             self.release_virtual_ips(&old, Some(&row));
         }
@@ -80,6 +88,8 @@ impl Holds<Service> for State {
         let row = self.services.take(id)?;
         self.services_by_network
             .update(id, (Some(&*row), None), Service::networks);
+        self.services_by_host
+            .update(id, (Some(&*row), None), |s| s.http_hosts().cloned());
         self.release_virtual_ips(&row, None);
         Some(row)
     }
@@ -181,6 +191,9 @@ impl State {
             Object::Standby(o) => self.restore_row::<Standby>(o),
             Object::BackupTarget(o) => self.restore_row::<BackupTarget>(o),
             Object::BackupSource(o) => self.restore_row::<BackupSource>(o),
+            Object::Ingress(o) => self.restore_row::<Ingress>(o),
+            Object::Certificate(o) => self.restore_row::<Certificate>(o),
+            Object::Proxy(o) => self.restore_row::<Proxy>(o),
         }
     }
 
@@ -215,6 +228,9 @@ impl State {
             .chain(all(&self.standbys))
             .chain(all(&self.backup_targets))
             .chain(all(&self.backup_sources))
+            .chain(all(&self.ingresses))
+            .chain(all(&self.certificates))
+            .chain(all(&self.proxies))
     }
 
     /// One object of any kind.
@@ -235,6 +251,9 @@ impl State {
             Kind::Standby => one(&self.standbys, id),
             Kind::BackupTarget => one(&self.backup_targets, id),
             Kind::BackupSource => one(&self.backup_sources, id),
+            Kind::Ingress => one(&self.ingresses, id),
+            Kind::Certificate => one(&self.certificates, id),
+            Kind::Proxy => one(&self.proxies, id),
         }
     }
 }
@@ -258,5 +277,8 @@ impl PartialEq for State {
             && same(&self.standbys, &other.standbys)
             && same(&self.backup_targets, &other.backup_targets)
             && same(&self.backup_sources, &other.backup_sources)
+            && same(&self.ingresses, &other.ingresses)
+            && same(&self.certificates, &other.certificates)
+            && same(&self.proxies, &other.proxies)
     }
 }

@@ -24,6 +24,12 @@ pub const BACKUP_DUMP: &str = "shoal.backup.dump";
 pub const MAX_FREEZE: &str = "shoal.volumes.max-freeze";
 /// Service or plain container: `true` accepts that its backups and standby copies leave out some writable mounts.
 pub const ALLOW_PARTIAL: &str = "shoal.volumes.allow-partial";
+/// Service: its host names in the HTTPS ingress.
+pub const HTTP_HOST: &str = "shoal.http.host";
+pub const HTTP_PORT: &str = "shoal.http.port";
+pub const HTTP_PATH: &str = "shoal.http.path";
+pub const HTTP_TLS: &str = "shoal.http.tls";
+pub const HTTP_PROTOCOL: &str = "shoal.http.protocol";
 /// Service: the interval at which its volumes are copied to a second node.
 pub const STANDBY: &str = "shoal.volumes.standby";
 pub const STANDBY_RATE: &str = "shoal.volumes.standby.rate";

@@ -2,6 +2,7 @@
 
 mod backup;
 mod definition;
+mod http;
 mod keys;
 mod options;
 mod read;
@@ -12,6 +13,7 @@ mod tests;
 
 pub use backup::*;
 pub use definition::{Label, Level, Place, Values};
+pub use http::*;
 pub use keys::*;
 pub use options::{Affinity, ServiceOptions, Shared};
 pub use read::invalid;

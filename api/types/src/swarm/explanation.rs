@@ -33,6 +33,8 @@ pub struct ServiceExplanation {
     pub standbys: Vec<super::StandbyStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<crate::backup::SourceStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<crate::ingress::RouteStatus>,
     /// Every node, by name.
     pub nodes: Vec<NodeVerdict>,
     /// Sentences about volumes that hold replicas, and about earlier versions of secrets and configs.

@@ -71,6 +71,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             stacks: list(m, "stack"),
             exec: on(m, "exec"),
             build: on(m, "allow-build"),
+            domains: Vec::new(),
         },
         ttl: text(m, "expires").map(nanoseconds).transpose()?,
         ..AddUser::default()

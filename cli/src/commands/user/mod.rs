@@ -77,6 +77,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             stacks,
             exec,
             build,
+            ..
         } = user.grant;
         json!({
             "Name": user.name, "Role": role, "Stacks": stacks.join(","),
@@ -98,6 +99,7 @@ fn expiry(at: Option<Timestamp>) -> String {
 async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
     let request = UpdateUser {
         build: Some(on(m, "allow-build")),
+        domains: None,
     };
     let update = async |name: &str| {
         let updated = s.client.update_user(name, &request).await;

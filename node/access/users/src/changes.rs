@@ -85,7 +85,7 @@ mod tests {
             (user.name, user.grant.role, user.grant.stacks) = (name.into(), role, vec!["shop".into()]);
             users.list.push(user);
         }
-        let build = |build| UpdateUser { build };
+        let build = |build| UpdateUser { build, domains: None };
         assert!(update(&mut users.clone(), "ann", &build(Some(true))).is_err());
         for (change, level) in [(Some(true), 5), (None, 5), (Some(false), 3)] {
             update(&mut users, "ci", &build(change)).unwrap();

@@ -133,6 +133,21 @@ impl Ledger {
         Ok(self.write(vec![write]).await?)
     }
 
+    /// Writes what `decide` makes of the current state, and decides again if another write came between.
+    pub async fn change<T>(&self, decide: impl Fn(&State) -> Result<(Vec<Write>, T)>) -> Result<T> {
+        loop {
+            let (writes, result) = decide(&self.current().await?)?;
+            if writes.is_empty() {
+                return Ok(result);
+            }
+            match self.write(writes).await {
+                Ok(_) => return Ok(result),
+                Err(WriteError::Refused(Refusal::Stale { .. })) => {}
+                Err(other) => return Err(other.into()),
+            }
+        }
+    }
+
     fn proposal(&self, writes: Vec<Write>) -> Proposal {
         let Now { clock, wall } = self.now();
         Proposal {

@@ -144,6 +144,7 @@ fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
             true => container.config.hostname.clone(),
             false => String::new(),
         },
+        http_port: None,
         writes_volume: container
             .mounts
             .iter()

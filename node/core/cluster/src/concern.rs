@@ -125,7 +125,10 @@ pub fn of(view: &State, event: &Event) -> Concern {
             | Object::Standby(_)
             | Object::Webhook(_)
             | Object::BackupTarget(_)
-            | Object::BackupSource(_),
+            | Object::BackupSource(_)
+            | Object::Ingress(_)
+            | Object::Certificate(_)
+            | Object::Proxy(_),
         ) => Subject::Orders,
         _ if crate::moves::is_progress(event) => Subject::Orders,
         // No task can name it yet.

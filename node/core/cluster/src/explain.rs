@@ -71,6 +71,7 @@ pub fn explain(state: &State, service: &Service) -> ServiceExplanation {
         runs: runs::list(state, service),
         // They depend on the wall clock, so the manager adds them.
         backups: Vec::new(),
+        routes: Vec::new(),
         rebalance: service
             .rebalance
             .as_ref()

@@ -21,6 +21,7 @@ mod enforcer;
 mod explain;
 pub mod failed_joins;
 pub mod host_probes;
+pub mod http;
 pub mod images;
 pub mod lease;
 pub mod liveness;

@@ -116,7 +116,13 @@ impl Memory {
                 // A move may have held tasks of any service.
                 self.room_changed |= crate::moves::is_progress(event);
             }
-            Object::Standby(_) | Object::Webhook(_) | Object::BackupTarget(_) | Object::BackupSource(_) => {}
+            Object::Standby(_)
+            | Object::Webhook(_)
+            | Object::BackupTarget(_)
+            | Object::BackupSource(_)
+            | Object::Ingress(_)
+            | Object::Certificate(_)
+            | Object::Proxy(_) => {}
             Object::Volume(record) => {
                 self.room_changed = true;
                 // A task on that node may have to leave, or be the copy's user.

@@ -1,9 +1,10 @@
 //! What every kind of object has in common, as far as a table cares.
 
 use shoal_raft_objects::{
-    BackupSource, BackupSourceId, BackupTarget, BackupTargetId, Cluster, ClusterId, Config, ConfigId, Kind,
-    Meta, Network, NetworkId, Node, NodeId, Object, Secret, SecretId, Service, ServiceId, Standby, StandbyId,
-    Task, TaskId, Volume, VolumeId, Webhook, WebhookId,
+    BackupSource, BackupSourceId, BackupTarget, BackupTargetId, Certificate, CertificateId, Cluster,
+    ClusterId, Config, ConfigId, Ingress, IngressId, Kind, Meta, Network, NetworkId, Node, NodeId, Object,
+    Proxy, Secret, SecretId, Service, ServiceId, Standby, StandbyId, Task, TaskId, Volume, VolumeId, Webhook,
+    WebhookId,
 };
 use std::sync::Arc;
 
@@ -81,5 +82,8 @@ row!(Webhook, WebhookId, unique: true, name: name, spec: url);
 row!(Standby, StandbyId, unique: false, name: name, spec: settings);
 row!(BackupTarget, BackupTargetId, unique: true, name: name, spec: url);
 row!(BackupSource, BackupSourceId, unique: true, name: name, spec: name);
+row!(Ingress, IngressId, unique: true, name: name, spec: settings);
+row!(Certificate, CertificateId, unique: true, name: name, spec: name);
+row!(Proxy, NodeId, unique: false, name: name, spec: name);
 // A task's own name is derived from its service, slot and id; the annotations are empty unless a user set them.
 row!(Task, TaskId, unique: false, name: annotations.name, spec: spec, state: status.state);

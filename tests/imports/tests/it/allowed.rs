@@ -194,6 +194,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-manager",
         &[
+            "node-core-ingress",
             "node-core-backup",
             "node-core-session",
             "api-types",
@@ -399,6 +400,10 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-core-backup",
         &["api-types", "raft-objects", "node-core-schedule"],
+    ),
+    (
+        "node-core-ingress",
+        &["api-types", "raft-objects", "raft-store", "node-core-cluster"],
     ),
     ("node-core-schedule", &["api-types"]),
     ("node-core-plugin", &["api-types", "node-core-host"]),

@@ -151,8 +151,10 @@ fn describe_grant(grant: &Grant) -> String {
         stacks,
         exec,
         build,
+        domains,
     } = grant;
     let mut words = vec![format!("role={role}")];
+    words.extend(domains.iter().map(|domain| format!("domain={domain}")));
     words.extend(exec.then(|| "exec=true".to_owned()));
     words.extend(build.then(|| "build=true".to_owned()));
     words.extend((!stacks.is_empty()).then(|| format!("stacks={}", stacks.join(","))));

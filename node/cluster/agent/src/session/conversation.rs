@@ -122,7 +122,7 @@ impl<'a> Conversation<'a> {
             Some(from_manager::Message::StandbyOrders(list)) => {
                 drop(session.standby_orders.send_replace(list.orders))
             }
-            Some(from_manager::Message::Alive(_)) | None => {}
+            Some(from_manager::Message::Alive(_) | from_manager::Message::IngressUpdate(_)) | None => {}
         }
         Ok(())
     }

@@ -5,6 +5,7 @@ mod attachments;
 mod backups;
 mod cluster;
 mod examine;
+mod ingress;
 mod labels;
 mod logs;
 mod moves;

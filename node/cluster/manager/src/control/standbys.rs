@@ -2,13 +2,12 @@
 
 use super::Control;
 use super::service::find_service;
-use crate::ledger::WriteError;
 use async_trait::async_trait;
 use shoal_api_backend::{Class, Error, ReplicaMoves, Result, Standbys};
 use shoal_api_types::swarm::{MoveRequest, PromoteRequest, PromoteResponse, StandbyStatus};
 use shoal_node_core_cluster::standby;
 use shoal_raft_consensus::State;
-use shoal_raft_objects::{NodeId, Refusal, StandbyReport, Write};
+use shoal_raft_objects::{NodeId, StandbyReport};
 
 #[async_trait]
 impl Standbys for Control {
@@ -32,7 +31,7 @@ impl Standbys for Control {
             let writes = std::mem::take(&mut promotion.writes);
             Ok((if request.dry_run { Vec::new() } else { writes }, promotion))
         };
-        let promotion = self.change_standbys(decide).await?;
+        let promotion = self.manager.ledger.change(decide).await?;
         let mut response = promotion.response;
         if response.lossless && !request.dry_run {
             let request = MoveRequest {
@@ -48,17 +47,20 @@ impl Standbys for Control {
     }
 
     async fn reset_standby(&self, service: &str, slot: Option<u64>) -> Result<()> {
-        self.change_standbys(|state| {
-            let name = match find_service(state, service) {
-                Ok(service) => service.spec.name.clone(),
-                // A copy outlives its service.
-                Err(error) if error.class == Class::NotFound => service.to_owned(),
-                Err(error) => return Err(error),
-            };
-            let refused = |why| Error::conflict(format!("could not reset the standby copy of {name}: {why}"));
-            Ok((standby::reset(state, &name, slot).map_err(refused)?, ()))
-        })
-        .await
+        self.manager
+            .ledger
+            .change(|state| {
+                let name = match find_service(state, service) {
+                    Ok(service) => service.spec.name.clone(),
+                    // A copy outlives its service.
+                    Err(error) if error.class == Class::NotFound => service.to_owned(),
+                    Err(error) => return Err(error),
+                };
+                let refused =
+                    |why| Error::conflict(format!("could not reset the standby copy of {name}: {why}"));
+                Ok((standby::reset(state, &name, slot).map_err(refused)?, ()))
+            })
+            .await
     }
 }
 
@@ -66,22 +68,9 @@ impl Control {
     pub(crate) async fn store_standby_report(&self, node: &NodeId, report: &StandbyReport) -> Result<()> {
         // The report's ages count from its arrival, however long the write takes.
         let now = self.manager.ledger.now();
-        self.change_standbys(|state| Ok((standby::report(state, node, report, now), ())))
+        self.manager
+            .ledger
+            .change(|state| Ok((standby::report(state, node, report, now), ())))
             .await
-    }
-
-    async fn change_standbys<T>(&self, decide: impl Fn(&State) -> Result<(Vec<Write>, T)>) -> Result<T> {
-        let ledger = &self.manager.ledger;
-        loop {
-            let (writes, result) = decide(&ledger.current().await?)?;
-            if writes.is_empty() {
-                return Ok(result);
-            }
-            match ledger.write(writes).await {
-                Ok(_) => return Ok(result),
-                Err(WriteError::Refused(Refusal::Stale { .. })) => {}
-                Err(other) => return Err(other.into()),
-            }
-        }
     }
 }

@@ -45,7 +45,15 @@ pub(crate) fn describe(event: &Event) -> Option<Description> {
         }
         (_, Object::Network(network)) => ("network", network_attributes(network)),
         (_, Object::Task(_) | Object::Cluster(_) | Object::Volume(_) | Object::Webhook(_)) => return None,
-        (_, Object::Standby(_) | Object::BackupTarget(_) | Object::BackupSource(_)) => return None,
+        (
+            _,
+            Object::Standby(_)
+            | Object::BackupTarget(_)
+            | Object::BackupSource(_)
+            | Object::Ingress(_)
+            | Object::Certificate(_)
+            | Object::Proxy(_),
+        ) => return None,
     };
     add_stack(&mut attributes, event.object());
     Some((kind, action, attributes))

@@ -7,8 +7,9 @@ use shoal_api_wire::dispatcher::dispatcher_server::Dispatcher;
 use shoal_api_wire::dispatcher::{
     AttachRequest, AttachResponse, CrossCheckRequest, CrossCheckResponse, DetachRequest, DetachResponse,
     FindRequest, FindResponse, FromAgent, FromManager, GetSecretRequest, GetSecretResponse,
-    NeededImagesRequest, NeededImagesResponse, RenewLeasesRequest, RenewLeasesResponse,
-    ServerCertificateRequest, ServerCertificateResponse, StandbyReports, StandbysReported, VolumeNames,
+    NeededImagesRequest, NeededImagesResponse, RenewLeasesRequest, RenewLeasesResponse, ReportProxyRequest,
+    ReportProxyResponse, ServerCertificateRequest, ServerCertificateResponse, StandbyReports,
+    StandbysReported, VolumeNames,
 };
 use shoal_node_core_cluster::images::{needed_by_node, needed_by_services};
 use shoal_node_core_cluster::lease;
@@ -114,6 +115,21 @@ impl Dispatcher for Service {
                 .map_err(to_status)?;
         }
         Ok(Response::new(StandbysReported {}))
+    }
+
+    async fn report_proxy(
+        &self,
+        request: Request<ReportProxyRequest>,
+    ) -> Result<Response<ReportProxyResponse>, Status> {
+        let (caller, manager) = self.0.known_caller(request.extensions()).await?;
+        let report =
+            codec::decode(&request.get_ref().report).map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let control = Control { manager };
+        control
+            .store_proxy_report(&caller.node, &report)
+            .await
+            .map_err(to_status)?;
+        Ok(Response::new(ReportProxyResponse {}))
     }
 
     async fn get_secret(

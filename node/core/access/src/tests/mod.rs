@@ -18,6 +18,7 @@ fn grant(role: Role, stacks: &[&str]) -> Grant {
         stacks: stacks.iter().map(|stack| (*stack).to_owned()).collect(),
         exec: false,
         build: false,
+        domains: Vec::new(),
     }
 }
 

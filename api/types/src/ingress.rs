@@ -1,0 +1,203 @@
+//! `/shoal/ingress`: the settings and status of the HTTPS ingress.
+
+use crate::Timestamp;
+use serde::{Deserialize, Serialize};
+
+pub const ACME_DIRECTORY_DEFAULT: &str = "https://acme-v02.api.letsencrypt.org/directory";
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct IngressSettings {
+    /// The ACME account's contact; may be empty.
+    pub email: String,
+    #[serde(rename = "ACMEDirectory")]
+    pub acme_directory: String,
+    /// PEM, for an ACME server whose certificate the hosts do not trust.
+    #[serde(rename = "ACMECA")]
+    pub acme_ca: String,
+    /// Placement constraints, all of which a node must satisfy.
+    pub constraints: Vec<String>,
+    /// Host names or ids. Empty means all nodes.
+    pub nodes: Vec<String>,
+    /// The subnets, in CIDR notation, whose `X-Forwarded-*` headers are kept.
+    pub trusted_proxies: Vec<String>,
+    #[serde(rename = "HTTPPort")]
+    pub http_port: u16,
+    #[serde(rename = "HTTPSPort")]
+    pub https_port: u16,
+    pub access_log: AccessLog,
+}
+
+impl Default for IngressSettings {
+    fn default() -> Self {
+        Self {
+            email: String::new(),
+            acme_directory: ACME_DIRECTORY_DEFAULT.into(),
+            acme_ca: String::new(),
+            constraints: Vec::new(),
+            nodes: Vec::new(),
+            trusted_proxies: Vec::new(),
+            http_port: 80,
+            https_port: 443,
+            access_log: AccessLog::default(),
+        }
+    }
+}
+
+/// The requests that a proxy logs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AccessLog {
+    Off,
+    #[default]
+    Errors,
+    All,
+}
+
+/// The body of `POST /shoal/ingress/enable`. Absent fields keep their values, also after a disable.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct EnableIngress {
+    pub email: Option<String>,
+    #[serde(rename = "ACMEDirectory")]
+    pub acme_directory: Option<String>,
+    #[serde(rename = "ACMECA")]
+    pub acme_ca: Option<String>,
+    pub constraints: Option<Vec<String>>,
+    pub nodes: Option<Vec<String>>,
+    pub trusted_proxies: Option<Vec<String>>,
+    #[serde(rename = "HTTPPort")]
+    pub http_port: Option<u16>,
+    #[serde(rename = "HTTPSPort")]
+    pub https_port: Option<u16>,
+    pub access_log: Option<AccessLog>,
+}
+
+/// `GET /shoal/ingress`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct IngressStatus {
+    pub enabled: bool,
+    /// The cluster was restored from a backup, and orders no certificate until it is resumed.
+    pub paused: bool,
+    pub settings: IngressSettings,
+    /// The nodes that should run a proxy, by name.
+    pub nodes: Vec<ProxyStatus>,
+    /// By host and path.
+    pub routes: Vec<RouteStatus>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct ProxyStatus {
+    #[serde(rename = "NodeID")]
+    pub node_id: String,
+    pub node: String,
+    pub address: String,
+    pub state: ProxyState,
+    /// Why it has failed, such as the owner of a taken port.
+    pub error: String,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ProxyState {
+    /// The node has not reported on the current settings.
+    #[default]
+    Starting,
+    Serving,
+    Failed,
+    /// The node is down. Its proxy may still serve its last routes.
+    Unknown,
+}
+
+/// One host name of one service.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct RouteStatus {
+    /// Empty if the service's labels are invalid.
+    pub host: String,
+    pub path: String,
+    #[serde(rename = "URL")]
+    pub url: String,
+    #[serde(rename = "ServiceID")]
+    pub service_id: String,
+    pub service: String,
+    pub stack: String,
+    /// The containers' port; 0 if the image decides it and no task runs.
+    pub port: u16,
+    /// Tasks that receive requests.
+    pub ready: u64,
+    /// The host's, as a value of `shoal.http.tls`.
+    #[serde(rename = "TLS")]
+    pub tls: String,
+    /// Absent with `off`, and with an error.
+    pub certificate: Option<CertificateStatus>,
+    /// Why the route is not served: the ingress is off, or another service has it.
+    pub error: String,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CertificateStatus {
+    pub state: CertificateState,
+    pub issuer: String,
+    pub not_before: Option<Timestamp>,
+    pub not_after: Option<Timestamp>,
+    /// The next order: a renewal or a retry.
+    pub next_attempt: Option<Timestamp>,
+    /// Why there is no certificate, or why it was not renewed.
+    pub failure: Option<CertificateFailure>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CertificateState {
+    /// There is none yet, and no attempt has failed.
+    #[default]
+    Pending,
+    Valid,
+    /// It is valid, and should have been replaced by now.
+    Expiring,
+    Expired,
+    /// There is none.
+    Failed,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct CertificateFailure {
+    pub reason: FailureReason,
+    /// What happened and what to do.
+    pub message: String,
+    pub at: Option<Timestamp>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum FailureReason {
+    /// The name does not resolve.
+    DnsMissing,
+    /// Another server responds for the name.
+    DnsElsewhere,
+    PortClosed,
+    RateLimited,
+    /// The CA does not issue for this name or account.
+    Rejected,
+    CaUnreachable,
+    /// No proxy serves the challenge.
+    NoProxy,
+    Paused,
+    InvalidSecret,
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+/// `GET /shoal/ingress/ca`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+pub struct InternalRoot {
+    /// PEM.
+    pub certificate: String,
+}

@@ -1,0 +1,7 @@
+//! The decisions of the HTTPS ingress: its settings, what each proxy serves, its certificates and its status.
+//!
+//! It does no I/O. The rules that the leader's step applies (who owns a host, when a task is drained) are in
+//! `core/cluster/http`.
+
+pub mod hosts;
+pub mod reports;

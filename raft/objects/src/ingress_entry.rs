@@ -1,0 +1,107 @@
+//! What a node's proxy serves. Entries are derived from the other objects, and sent like network entries.
+
+use crate::certificate::Challenge;
+use crate::id::{NodeId, ServiceId, TaskId};
+use crate::labels::HttpProtocol;
+use serde::{Deserialize, Serialize};
+use shoal_api_types::backup::Secret;
+use shoal_api_types::ingress::AccessLog;
+use std::net::SocketAddrV4;
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum IngressEntry {
+    /// A node runs a proxy while it has this entry.
+    Settings(SettingsEntry),
+    Host(HostEntry),
+    Backend(BackendEntry),
+    Certificate(CertificateEntry),
+}
+
+/// A newer entry of the same key replaces an older one.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub enum IngressKey {
+    Settings,
+    Host(String),
+    Backend(TaskId),
+    Certificate(String),
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct IngressChanges {
+    pub set: Vec<IngressEntry>,
+    pub removed: Vec<IngressKey>,
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SettingsEntry {
+    pub revision: u64,
+    pub http_port: u16,
+    pub https_port: u16,
+    /// In CIDR notation.
+    pub trusted_proxies: Vec<String>,
+    pub access_log: AccessLog,
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct HostEntry {
+    /// In lower case. A leading `*.` matches one part of a name that has no entry of its own.
+    pub name: String,
+    /// The id of its certificate, which has no entry until it is issued. `None` for plain HTTP.
+    pub certificate: Option<String>,
+    /// The longest path first.
+    pub routes: Vec<RouteEntry>,
+    pub challenges: Vec<Challenge>,
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RouteEntry {
+    pub path: String,
+    pub service: ServiceId,
+    pub service_name: String,
+}
+
+/// Its port and protocol are its own, because an update may change them.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct BackendEntry {
+    pub task: TaskId,
+    /// May have no route.
+    pub service: ServiceId,
+    pub node: NodeId,
+    /// On the ingress network.
+    pub address: SocketAddrV4,
+    pub protocol: HttpProtocol,
+    pub state: BackendState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum BackendState {
+    Ready,
+    /// Its node is lost or impaired. It gets requests only while its service has no ready backend.
+    Fallback,
+    /// It gets no new request, and is stopped once every node has listed it in `ProxyReport::drained`.
+    Draining,
+}
+
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct CertificateEntry {
+    /// A host name, or `secret:NAME`.
+    pub id: String,
+    /// The key and the chain.
+    pub pem: Secret,
+}
+
+impl IngressEntry {
+    pub fn key(&self) -> IngressKey {
+        match self {
+            Self::Settings(_) => IngressKey::Settings,
+            Self::Host(host) => IngressKey::Host(host.name.clone()),
+            Self::Backend(backend) => IngressKey::Backend(backend.task.clone()),
+            Self::Certificate(certificate) => IngressKey::Certificate(certificate.id.clone()),
+        }
+    }
+}
