@@ -1,0 +1,122 @@
+//! What a proxy serves.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+
+/// Takes effect as a whole. In each map, `None` removes the entry. Unchanged backends keep their connections.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Update {
+    /// Removes all entries that this update does not name.
+    pub complete: bool,
+    /// `None` keeps them.
+    pub settings: Option<Settings>,
+    /// By name, in lower case. A leading `*.` matches one part of a name that has no entry of its own.
+    pub hosts: BTreeMap<String, Option<Host>>,
+    /// By task id.
+    pub backends: BTreeMap<String, Option<Backend>>,
+    pub certificates: BTreeMap<String, Option<Pem>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Settings {
+    /// The target of redirects; 0 means 443.
+    pub https_port: u16,
+    /// In CIDR notation.
+    pub trusted_proxies: Vec<String>,
+    pub access_log: AccessLog,
+    /// `None` selects the proxy's own defaults. Tests lower them.
+    pub limits: Option<Limits>,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AccessLog {
+    Off,
+    All,
+    /// Responses with a status of 500 or more, and those that a task cut short.
+    #[default]
+    #[serde(other)]
+    Errors,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Limits {
+    /// Lowered to a third of the limit on open files.
+    pub connections: usize,
+    /// Requests in progress, including held ones.
+    pub requests: usize,
+    /// For the TLS handshake and the first request's head together.
+    pub head_ms: u64,
+    /// From the end of a connection's last request to the end of the next head.
+    pub idle_ms: u64,
+    /// For a client that reads nothing of a response, or sends nothing of a body of known length.
+    pub stall_ms: u64,
+    /// For a request or WebSocket with no data in either direction.
+    pub silence_ms: u64,
+    /// For one attempt to connect to a task.
+    pub connect_ms: u64,
+    /// For a request while no task accepts a connection.
+    pub hold_ms: u64,
+}
+
+impl Default for Limits {
+    fn default() -> Self {
+        Self {
+            connections: 20_000,
+            requests: 20_000,
+            head_ms: 10_000,
+            idle_ms: 75_000,
+            stall_ms: 60_000,
+            silence_ms: 3_600_000,
+            connect_ms: 2_000,
+            hold_ms: 60_000,
+        }
+    }
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Host {
+    /// The id of its certificate, which may have no entry yet. `None` for plain HTTP.
+    pub certificate: Option<String>,
+    pub routes: Vec<Route>,
+    /// HTTP-01 key authorizations, by token.
+    pub challenges: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Route {
+    /// `/`, or whole segments without a trailing slash. The longest match wins.
+    pub path: String,
+    /// The id that its backends name.
+    pub service: String,
+    /// For counters and the access log.
+    pub service_name: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Backend {
+    pub service: String,
+    pub address: SocketAddr,
+    #[serde(default)]
+    pub h2c: bool,
+    /// Gets requests only while no other backend of its service accepts connections.
+    #[serde(default)]
+    pub fallback: bool,
+}
+
+/// A private key and its certificate chain.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pem(pub String);
+
+impl fmt::Debug for Pem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Pem(..)")
+    }
+}
