@@ -79,7 +79,7 @@ pub(crate) fn abandon(
     service: &ServiceId,
     refusals: &mut lease::Refusals,
 ) -> Option<Time> {
-    let mut wake_at = None;
+    let (mut wake_at, mut has_expired) = (None, false);
     let tasks = draft.state().tasks_of_service(service);
     let placed = tasks.filter(|task| !task.node_id.is_empty() && !is_over(task));
     for task in placed.cloned().collect::<Vec<_>>() {
@@ -95,6 +95,7 @@ pub(crate) fn abandon(
         let mut task = Task::clone(&task);
         task.status.timestamp = draft.wall;
         if lease.is_some() {
+            has_expired = true;
             task.status.state = TaskState::Failed;
             task.status.node_fault = true;
             let reason = match crate::standby::tasks::is_superseded(draft.state(), &task) {
@@ -107,6 +108,10 @@ pub(crate) fn abandon(
             task.status.message = "node is gone".into();
         }
         draft.update_task(task);
+    }
+    // The task may have written to a new volume without reporting it, and its replacement is placed in this step.
+    if has_expired {
+        crate::volumes::records::observe(draft, service);
     }
     wake_at
 }

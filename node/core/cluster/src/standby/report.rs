@@ -60,6 +60,8 @@ pub fn report(state: &State, node: &NodeId, report: &StandbyReport, now: Now) ->
             node: node_name(state, node).to_owned(),
             name: shortened(name),
         };
+        // The node lists those of earlier promotions too.
+        record.kept.retain(|old| old.node != node_name(state, node));
         record.kept.extend(report.kept.iter().map(kept));
         record.kept.drain(..record.kept.len().saturating_sub(LIST_MAX));
     }

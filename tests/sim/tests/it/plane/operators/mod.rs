@@ -318,3 +318,13 @@ fn tasks_that_only_waited_have_shared_nothing() {
     ];
     play(352, &File::default(), &steps).unwrap_or_else(|story| panic!("{story}"));
 }
+
+#[test]
+fn an_expired_task_that_never_reported_its_start_keeps_its_volume() {
+    let file = File {
+        failover: Some("auto"),
+        ..File::default()
+    };
+    let steps = [(Step::Deploy(Tool::Shoal), 0), (Step::Cut(1), 16_730)];
+    play(988, &file, &steps).unwrap_or_else(|story| panic!("{story}"));
+}
