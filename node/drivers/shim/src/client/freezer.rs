@@ -162,7 +162,9 @@ impl Shim {
         };
         // First, so that it cannot exit with another code when its children die.
         super::adopt::kill(&self.inner.running);
-        send(&mut stream, FreezerRequest::Kill).await.is_ok()
+        // Fails if that has already ended the container and its watchdog.
+        let _ = send(&mut stream, FreezerRequest::Kill).await;
+        true
     }
 
     /// Keeps [`Self::freeze_state`] current for a lease that freezes.

@@ -68,7 +68,7 @@ fn the_survivor_has_a_recent_prefix_after_each_fault() {
             DropOutput,
             KillDaemon,
             KillShims,
-            CutFrom(other),
+            CutFrom(if other == host { (host + 1) % 3 } else { other }),
         ];
         // With the last three the host still responds, and the cluster waits for it.
         let choice = if victim == OwnerWithStaleCopy {
