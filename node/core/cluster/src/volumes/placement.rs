@@ -145,6 +145,9 @@ impl Replica<'_> {
             || self.options.group.is_some()
             || self.spec.is_some_and(|spec| Policy::of(spec) == Policy::Wait);
         let mut names = self.names();
+        if let Some(binding) = self.locate_recovered(&names) {
+            return Some(binding);
+        }
         // Any other name only makes nodes preferred.
         names.retain(|name| waits || name.per_replica || self.last_node(name).is_some());
         let places: Vec<_> = names.iter().map(|name| (name, self.place(name))).collect();
@@ -152,6 +155,29 @@ impl Replica<'_> {
             true => self.locate_all(&places),
             false => self.locate_most(&places),
         }
+    }
+
+    /// A sticky replica leaves its data when an operator removes its node. A recovery removes all nodes without that decision,
+    /// so the replica is bound until it has run with its data again.
+    fn locate_recovered(&self, names: &[VolumeName]) -> Option<Binding> {
+        let state = self.state;
+        if self.is_strict() || state.backup_targets().is_empty() {
+            return None;
+        }
+        let created = state.cluster()?.meta.created_at;
+        let (name, nodes) = names.iter().find_map(|name| {
+            let inherited = records::named(state, name.fixed()?).filter(|copy| {
+                copy.state == CopyState::Current
+                    && copy.last_user.as_ref().is_some_and(|user| user.at < created)
+            });
+            let nodes: Vec<_> = inherited.map(|copy| copy.node.clone()).collect();
+            let has_run_here = || self.last_node(name).is_some_and(|node| !nodes.contains(node));
+            (!nodes.is_empty() && !has_run_here()).then_some((name, nodes))
+        })?;
+        let places: Vec<_> = names.iter().map(|name| (name, self.place(name))).collect();
+        // A copy names only one of the replicas that shared it.
+        self.locate_all(&places)
+            .or_else(|| Some(Binding::new(state, name, &nodes, Cause::Data)))
     }
 
     /// The nodes that have all of the data.

@@ -1,14 +1,16 @@
 //! The leader's step on three nodes whose agents obey at once.
 
+use super::restore::Restore;
 use super::survey::{self, Reports};
 use super::{plan, records};
 use crate::{Memory, is_desired, is_over, step};
 use serde_json::json;
+use shoal_api_types::backup::Subject;
 use shoal_api_types::swarm::{VolumePlan, VolumePlanRequest};
 use shoal_raft_objects::task::ContainerStatus;
 use shoal_raft_objects::{
-    Availability, Cluster, FeatureLevel, FoundVolume, IdSource, Kind, Node, NodeState, Proposal, Service,
-    ServiceSpec, TaskState, TaskStatus, Time, Write,
+    Availability, BackupTarget, Cluster, FeatureLevel, FoundVolume, IdSource, Kind, Node, NodeState,
+    Proposal, Service, ServiceSpec, TaskState, TaskStatus, Time, Write,
 };
 use shoal_raft_store::{Outcome, State};
 
@@ -486,4 +488,51 @@ fn system_paths_hold_no_data() {
     ] {
         assert!(!super::is_system_path(path), "{path}");
     }
+}
+
+#[test]
+fn sticky_replicas_wait_for_their_data_after_a_recovery() {
+    let mut world = World::new();
+    world.deploy(spec("db", "", "data", 1));
+    world.deploy(spec("web", "", "cache", 4));
+    let cluster = Cluster::clone(world.state.cluster().expect("a cluster"));
+    let target = BackupTarget {
+        id: "t".into(),
+        name: "t".into(),
+        ..BackupTarget::default()
+    };
+    let mut writes = vec![Write::Create(cluster.into()), Write::Create(target.into())];
+    writes.extend(world.state.nodes().iter().map(|node| {
+        let id = format!("new-{}", node.id).as_str().into();
+        Write::Create(
+            Node {
+                id,
+                ..Node::clone(node)
+            }
+            .into(),
+        )
+    }));
+    world.write(crate::recovery::left_behind(&world.state));
+    let later = Proposal {
+        at: Time(2),
+        writes,
+        ..Proposal::default()
+    };
+    world.state.apply(world.state.applied() + 1, &later);
+    world.settle();
+    assert!(world.places("db").contains("removed node"));
+    assert!(world.state.tasks().iter().all(|task| task.node_id.is_empty()));
+
+    let subject = Subject {
+        owner: "db".into(),
+        slot: 1,
+        members: vec!["db".into()],
+        ..Subject::default()
+    };
+    let restored = Restore::new(&world.state, &subject, &["data".into()]).writes(&"new-n3".into());
+    world.write(restored.expect("an idle service"));
+    world.write(records::release(&world.state, "cache", None).expect("an unused volume"));
+    world.settle();
+    assert_eq!(world.places("db"), "new-n3");
+    assert!(world.state.tasks().iter().all(|task| !task.node_id.is_empty()));
 }
