@@ -9,12 +9,12 @@ use shoal_api_http::escaped;
 use shoal_api_types::backup::{FailureKind, Source, StoredSnapshot};
 use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::image::ImageInspect;
-use shoal_node_core_cluster::images::id_digits;
+use shoal_node_core_cluster::images::{id_digits, is_exact, tasks_to_adopt};
 use shoal_node_core_host::project_files;
 use shoal_node_core_host::task::image_name;
 use shoal_node_drivers_images::Digest;
 use shoal_node_drivers_restic::{Description, Session};
-use shoal_raft_objects::{ServiceImage, image_of};
+use shoal_raft_objects::{Service, ServiceImage, image_of};
 use shoal_raft_store::State;
 
 const PROJECT_LABEL: &str = "com.docker.compose.project";
@@ -50,12 +50,71 @@ pub(super) fn of_services(state: &State) -> Vec<ImageUse> {
     all
 }
 
+/// The tag of a service that an earlier release has deployed, and that each node resolves for itself.
+fn unpinned_name(service: &Service) -> Option<&str> {
+    let name = image_name(image_of(&service.spec.task_template));
+    (service.image.is_none() && !name.is_empty() && !is_exact(name) && id_digits(name).is_none())
+        .then_some(name)
+}
+
 impl Jobs {
+    /// Adds to `skipped` those that a node should have, and that none returns.
+    pub(super) async fn unpinned_images(&self, state: &State, skipped: &mut Vec<String>) -> Vec<ImageUse> {
+        let mut all = Vec::new();
+        'services: for service in state.services().iter() {
+            let Some(name) = unpinned_name(service) else {
+                continue;
+            };
+            let image = ImageUse {
+                name: name.to_owned(),
+                user: service.spec.name.clone(),
+                ..ImageUse::default()
+            };
+            let running = tasks_to_adopt(state, service);
+            let mut nodes = self.likely_holders(name);
+            nodes.sort_by_key(|node| running.iter().all(|(_, own)| own.id.as_str() != node.id));
+            for node in nodes {
+                if let Ok(id) = self.unpublished_id(&node, name).await {
+                    all.extend(id.map(|id| ImageUse { id, ..image }));
+                    continue 'services;
+                }
+            }
+            if !running.is_empty() || state.nodes().iter().any(|node| node.holds_image(name)) {
+                skipped.push(image.describe());
+            }
+        }
+        all
+    }
+
+    /// The id of a node's image, or None if a registry has it.
+    async fn unpublished_id(&self, node: &ClusterNode, name: &str) -> Result<Option<String>> {
+        let is_local = self.other_node(&node.id)?.is_none();
+        // Unlike the API, the store can tell a pull from an archive that claims a digest.
+        let by_store = |id: &str| {
+            let digest = Digest::parse(id).ok().filter(|_| is_local)?;
+            Some(
+                self.engine
+                    .images
+                    .store()
+                    .provenance(&digest)
+                    .confirmed
+                    .is_empty()
+                    .then(|| id.to_owned()),
+            )
+        };
+        if let Some(known) = by_store(name) {
+            return Ok(known);
+        }
+        let image: ImageInspect =
+            json(self.get(node, &format!("/images/{}/json", escaped(name))).await?).await?;
+        Ok(by_store(&image.id).unwrap_or(image.repo_digests.is_empty().then_some(image.id)))
+    }
+
     /// The images of a source's plain containers, and of the rest of its Compose project. None if it has no container.
     pub(super) async fn images_of_containers(&self, source: &Source) -> Result<Option<Vec<ImageUse>>> {
         let subject = &source.subject;
         let other = self.other_node(&subject.node_id)?;
-        let node = other.clone().unwrap_or_else(|| self.swarm.known_nodes().0);
+        let node = other.unwrap_or_else(|| self.swarm.known_nodes().0);
         let mut containers: Vec<ContainerSummary> =
             json(self.get(&node, "/containers/json?all=1").await?).await?;
         containers.retain(|container| {
@@ -66,16 +125,7 @@ impl Jobs {
         let mut all = Vec::new();
         for container in &containers {
             let id = &container.image_id;
-            let is_in_registry = match (&other, Digest::parse(id)) {
-                // Unlike the API, the store can tell a pull from an archive that claims a digest.
-                (None, Ok(id)) => !self.engine.images.store().provenance(&id).confirmed.is_empty(),
-                _ => {
-                    let image: ImageInspect =
-                        json(self.get(&node, &format!("/images/{}/json", escaped(id))).await?).await?;
-                    !image.repo_digests.is_empty()
-                }
-            };
-            if !is_in_registry {
+            if self.unpublished_id(&node, id).await?.is_some() {
                 all.push(ImageUse {
                     id: id.clone(),
                     name: container.image.clone(),
@@ -129,5 +179,29 @@ impl Jobs {
         }
         nodes.insert(0, own);
         nodes
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unpinned_tag_is_looked_up() {
+        for (name, expected) in [
+            ("team/app:1", true),
+            ("app@sha256:ab", false),
+            ("0123456789ab", false),
+            ("", false),
+        ] {
+            let spec = serde_json::json!({"TaskTemplate": {"ContainerSpec": {"Image": name}}});
+            let mut service = Service {
+                spec: serde_json::from_value(spec).unwrap(),
+                ..Service::default()
+            };
+            assert_eq!(unpinned_name(&service), expected.then_some(name));
+            service.image = Some(ServiceImage::Resolved(Default::default()).into());
+            assert_eq!(unpinned_name(&service), None);
+        }
     }
 }

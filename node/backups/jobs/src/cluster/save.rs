@@ -45,17 +45,17 @@ impl Jobs {
         let scratch = self.restic.scratch()?;
         let mut images = self.container_images(&session, &stored, &sources).await;
         let has_swarm = !self.swarm.is_single_host();
+        let (mut skipped, mut added_bytes) = (Vec::new(), 0);
         if has_swarm {
             let written = self
                 .write_swarm(&swarm_key(repository)?, &scratch.path().join(SWARM_FILE))
                 .await;
             written.map_err(failed("save the cluster's state"))?;
             let replica = self.swarm.replica().ok_or("this node is no longer a manager");
-            images.extend(images::of_services(
-                &replica.map_err(failed("list the images"))?.state,
-            ));
+            let state = replica.map_err(failed("list the images"))?.state;
+            images.extend(images::of_services(&state));
+            images.extend(self.unpinned_images(&state, &mut skipped).await);
         }
-        let (mut skipped, mut added_bytes) = (Vec::new(), 0);
         for image in &images {
             if image.snapshot(&stored).is_some() {
                 continue;
