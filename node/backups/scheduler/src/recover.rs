@@ -2,7 +2,7 @@
 
 use crate::Scheduler;
 use shoal_api_backend::{Engines, Error, Result};
-use shoal_api_types::backup::{PauseReason, RecoverRequest, Recovered, SourceKind};
+use shoal_api_types::backup::{PauseReason, RecoverRequest, Recovered};
 use shoal_node_backups_jobs::api_error;
 use shoal_node_core_backup::target::{CLUSTER, check_key, credentials, parse_url, repository};
 use shoal_raft_objects::BackupTarget;
@@ -51,12 +51,12 @@ async fn run(scheduler: Scheduler, request: RecoverRequest) -> Result<Recovered>
     target.append_only = stored
         .iter()
         .any(|old| old.name == target.name && old.append_only);
-    scheduler.adopt_target(target, state.sources.clone()).await?;
-    let sources = state.sources.into_iter();
-    let sources =
-        sources.filter(|source| source.subject.kind != SourceKind::Cluster && source.last.is_some());
+    scheduler.adopt_target(target, state.sources).await?;
+    let sources = scheduler.stored_sources().await?.into_iter();
+    let sources = sources
+        .filter(|source| source.target == state.target && source.awaits_restore && source.last.is_some());
     Ok(Recovered {
-        target: state.target,
+        target: state.target.clone(),
         node_id: swarm.known_nodes().0.id,
         time: state.time,
         images,

@@ -38,19 +38,23 @@ impl Scheduler {
         }
         let node = self.find_node(&request.node).await?;
         self.discover().await?;
-        let sources = match request.all {
-            true => select(self.stored_sources().await?, &[])?
-                .into_iter()
-                .filter(|source| source.awaits_restore)
-                .collect(),
+        let mut meant = match request.all {
+            true => select(self.stored_sources().await?, &[])?,
             false => self.named(&request.name).await?,
         };
         let sources = match request.snapshot.is_empty() {
-            true => records::one_for_each_data_set(sources),
-            false => vec![self.holder(sources, &request.snapshot).await?],
+            true => records::to_restore(
+                meant
+                    .iter()
+                    .filter(|source| !request.all || source.awaits_restore)
+                    .cloned()
+                    .collect(),
+            ),
+            false => vec![self.holder(std::mem::take(&mut meant), &request.snapshot).await?],
         };
         let this = self.clone();
         Ok(Progress::spawn(move |progress| async move {
+            report_inactive(meant, &sources, &progress);
             this.restore_each(&sources, &request, node.as_ref(), &progress)
                 .await
         }))
@@ -121,12 +125,9 @@ impl Scheduler {
                 Err(error) => failed.push((name, Err(error))),
             }
         }
-        if request.all {
-            self.report_inactive(sources, progress).await?;
-        }
         if let Some(state) = self.state()?.filter(|_| request.all) {
             let has_failed = |source: &Source| failed.iter().any(|(name, _)| *name == source.name);
-            for (volume, user) in lost(&state) {
+            for (volume, user) in lost(&state).collect::<Vec<_>>() {
                 if !sources
                     .iter()
                     .any(|source| source.subject.members.contains(&user.service) && has_failed(source))
@@ -134,11 +135,13 @@ impl Scheduler {
                     let why = format!(
                         "no snapshot has {volume}: to start without that data, run `shoal volume release {volume}`"
                     );
+                    let why = self.former_backup_or(&[volume.to_owned()], why).await?;
                     unavailable.push((format!("{}.{}", user.service, user.slot), why));
                 }
             }
         }
         unavailable.sort_by(|a, b| a.0.cmp(&b.0));
+        unavailable.dedup();
         for (name, why) in &unavailable {
             progress.report(name, format!("not restored: {why}"));
         }
@@ -157,17 +160,15 @@ impl Scheduler {
         })
     }
 
-    /// `--all` leaves out what was removed before the state was saved.
-    async fn report_inactive(&self, handled: &[Source], progress: &Progress) -> Result<()> {
-        for source in records::one_for_each_data_set(self.stored_sources().await?) {
-            if !source.active && !handled.iter().any(|other| records::share_data(other, &source)) {
-                progress.report(
-                    &source.name,
-                    "skipped, because it does not exist: restore it by name if you need it",
-                );
-            }
-        }
-        Ok(())
+    /// Names the backup that `volumes` have under an earlier name, or else returns `why`.
+    async fn former_backup_or(&self, volumes: &[String], why: String) -> Result<String> {
+        let all = self.stored_sources().await?;
+        Ok(records::former_holder(&all, volumes).map_or(why, |old| {
+            format!(
+                "its data was backed up under another name: run `shoal backup restore {}/{}`",
+                old.target, old.name
+            )
+        }))
     }
 
     async fn restore_source(
@@ -192,6 +193,12 @@ impl Scheduler {
                 )));
             }
             Ok(snapshot) => snapshot,
+            Err(why) if source.last.is_none() => {
+                return self
+                    .former_backup_or(&subject.volumes, why)
+                    .await
+                    .map(Outcome::Unavailable);
+            }
             Err(why) => return Ok(Outcome::Unavailable(why)),
         };
         let destinations = self.destinations(&source, snapshot, node).await?;
@@ -347,5 +354,16 @@ impl Scheduler {
             }
         }
         Err(last_error)
+    }
+}
+
+fn report_inactive(meant: Vec<Source>, handled: &[Source], progress: &Progress) {
+    for source in records::one_for_each_data_set(meant) {
+        if !source.active && !handled.iter().any(|other| records::share_data(other, &source)) {
+            progress.report(
+                &source.name,
+                "skipped, because it is inactive: restore it by name if you need it",
+            );
+        }
     }
 }

@@ -101,11 +101,8 @@ impl Scheduler {
     async fn store_target(&self, target: &BackupTarget, catalog: Vec<Source>) -> Result<()> {
         // The sources come first: without their identities, empty volumes could supersede the backups.
         let import = |all: &mut Vec<BackupSource>| {
-            for source in &catalog {
-                let source = records::recovered(Source {
-                    target: target.name.clone(),
-                    ..source.clone()
-                });
+            for mut source in records::recovered_catalog(&catalog) {
+                source.target.clone_from(&target.name);
                 if !all.iter().any(|known| records::is_same(&known.source, &source)) {
                     all.push(source.into());
                 }

@@ -12,6 +12,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 const MESSAGE_CHARS_MAX: usize = 2_000;
+/// After this time without a backup, a removed container counts as given up.
+const DOWN_SECONDS_MAX: i64 = 30 * 24 * 3600;
 
 /// Brings the records in line with the labels. The containers of `silent` nodes are unknown, so their records stay as they are.
 pub fn reconcile(all: &mut Vec<BackupSource>, wanted: &[Wanted], silent: &BTreeSet<String>, now: Timestamp) {
@@ -93,6 +95,32 @@ pub fn recovered(source: Source) -> Source {
     }
 }
 
+/// A catalog as another host takes it over. `docker compose down` removes containers but not their data, so those with a recent
+/// backup await a restore too.
+pub fn recovered_catalog(catalog: &[Source]) -> Vec<Source> {
+    let time = |source: &Source| Some(source.last.as_ref()?.time.seconds);
+    let recent = catalog
+        .iter()
+        .filter_map(time)
+        .max()
+        .map(|newest| newest - DOWN_SECONDS_MAX);
+    let latest = one_for_each_data_set(catalog.to_vec());
+    let take = |source: &Source| {
+        let is_down = source.subject.kind == SourceKind::Container
+            && !source.subject.dump
+            && time(source) > recent
+            && latest.iter().any(|other| is_same(other, source))
+            && !catalog
+                .iter()
+                .any(|other| is_live(other) && share_data(other, source));
+        recovered(Source {
+            awaits_restore: source.awaits_restore || is_down,
+            ..source.clone()
+        })
+    };
+    catalog.iter().map(take).collect()
+}
+
 /// Whether another host may have backed up the source, and no volume's identity would show that this is other data. A catalog
 /// can be older than the repositories, and a dump may have no volume.
 pub fn is_unverifiable(source: &Source) -> bool {
@@ -120,27 +148,31 @@ pub fn share_repository(a: &Source, b: &Source) -> bool {
     a.target == b.target && a.repository == b.repository
 }
 
-/// Whether both back up the same data: to two targets, or by the labels of two members of a group.
+/// False for what is only the history of a service or container.
+pub fn is_live(source: &Source) -> bool {
+    source.active || source.awaits_restore
+}
+
+/// Whether both back up the same data: to two targets, by the labels of two members of a group, or before and after a rename.
 pub fn share_data(a: &Source, b: &Source) -> bool {
     let (x, y) = (&a.subject, &b.subject);
+    let is_group = x.node_id == y.node_id && x.members.contains(&y.owner) && y.members.contains(&x.owner);
+    let is_renamed = !(is_live(a) && is_live(b))
+        && (x.node_id == y.node_id || (x.kind == SourceKind::Service && x.stack == y.stack))
+        && x.volumes.iter().any(|name| y.volumes.contains(name));
     (a.name == b.name && a.repository == b.repository)
-        || (x.kind == y.kind
-            && x.node_id == y.node_id
-            && x.slot == y.slot
-            && x.members.contains(&y.owner)
-            && y.members.contains(&x.owner))
+        || (x.kind == y.kind && x.slot == y.slot && (is_group || is_renamed))
 }
 
 /// Of the sources that share their data, keeps the one with the newest backup of volumes.
 pub fn one_for_each_data_set(mut all: Vec<Source>) -> Vec<Source> {
     // A former target's volumes must not win over a newer dump.
     all.sort_by_key(|source| {
-        let is_live = source.active || source.awaits_restore;
         Reverse(
             source
                 .last
                 .as_ref()
-                .map(|last| (is_live, !source.subject.dump, last.time)),
+                .map(|last| (is_live(source), !source.subject.dump, last.time)),
         )
     });
     let mut kept: Vec<Source> = Vec::new();
@@ -154,6 +186,25 @@ pub fn one_for_each_data_set(mut all: Vec<Source>) -> Vec<Source> {
     }
     kept.sort_by(|a, b| a.name.cmp(&b.name));
     kept
+}
+
+/// Which of the sources that one name means are restored. While a stack exists, the old backups of its former members must not
+/// replace volumes that others now use.
+pub fn to_restore(mut all: Vec<Source>) -> Vec<Source> {
+    let live: Vec<_> = all.iter().filter(|source| is_live(source)).cloned().collect();
+    let is_needed = |old: &Source| live.iter().any(|new| new.last.is_none() && share_data(new, old));
+    all.retain(|source| live.is_empty() || is_live(source) || is_needed(source));
+    one_for_each_data_set(all)
+}
+
+/// The former source with the newest backup of one of `volumes`, as after a rename.
+pub fn former_holder<'a>(all: &'a [Source], volumes: &[String]) -> Option<&'a Source> {
+    let holders = all.iter().filter(|source| {
+        !is_live(source)
+            && !source.subject.dump
+            && source.subject.volumes.iter().any(|name| volumes.contains(name))
+    });
+    holders.max_by_key(|source| source.last.as_ref().map(|last| last.time))
 }
 
 pub fn backup_of(snapshot: &StoredSnapshot) -> GoodBackup {

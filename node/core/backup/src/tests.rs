@@ -289,3 +289,23 @@ fn a_new_host_supersedes_no_backup_that_it_cannot_verify() {
     known.identities.insert("a".into(), "id".into());
     assert!(accepts(&known, 5), "the node compares the identity");
 }
+
+#[test]
+fn a_restore_follows_renames_and_includes_projects_that_are_down() {
+    let of = |name: &str, volume: &str, day: i64| Source {
+        last: source(Some(day * DAY)).last,
+        ..wanted("n", &[&format!("{name} shoal.backup=t {volume}")])[0].source()
+    };
+    let names = |all: Vec<Source>| all.into_iter().map(|source| source.name).collect::<Vec<_>>();
+    let mut all = vec![of("gone", "b", 0), of("new", "a", 41), of("old", "a", 40)];
+    assert_eq!(names(records::to_restore(all.clone())), ["gone", "new"]);
+    let mut awaited = records::recovered_catalog(&all);
+    awaited.retain(|source| source.awaits_restore);
+    assert_eq!(names(awaited), ["new"]);
+
+    all[1].active = true;
+    assert_eq!(names(records::to_restore(all.clone())), ["new"]);
+    all[1].last = None;
+    assert_eq!(records::former_holder(&all, &["a".into()]), Some(&all[2]));
+    assert_eq!(names(records::to_restore(all)), ["old"]);
+}
