@@ -29,6 +29,9 @@ impl Scheduler {
             );
         }
         let (source, target) = self.reload(source).await?;
+        if is_damaged(&source) {
+            progress.report(&source.name, "WARNING: its repository is damaged, so this snapshot may be unreadable too: see `shoal backup check`");
+        }
         // In a damaged repository, an old snapshot may be the only readable one.
         let deletes = !target.append_only && !keep.keeps_all() && !is_damaged(&source);
         let prune = deletes && timing::is_prune_due(&source, now());
