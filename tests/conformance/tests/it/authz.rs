@@ -368,3 +368,30 @@ fn plugins_are_asked_in_order_and_one_that_is_gone_closes_the_door() {
         (create(&host) == 404).then_some(())
     });
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_plugin_decides_on_backups_without_their_keys() {
+    let mut world = World::new();
+    let plugin = Plugin::start(
+        "keys",
+        |_, asked| json!({"Allow": asked["RequestMethod"] != "POST"}),
+    );
+    let host = host(&mut world, &[&plugin]);
+    for route in [
+        "backups/targets",
+        "backups/targets/t/update",
+        "backups/recover",
+        "backup-jobs",
+    ] {
+        for version in ["", "/v1.44"] {
+            let path = format!("{version}/shoal/{route}");
+            assert_eq!(
+                host.api("POST", &path, Some(&json!({"Key": "secret"}))).status,
+                403
+            );
+            let (_, asked) = plugin.asked().pop().expect("a request");
+            assert!(decode(&asked["RequestBody"]).is_empty(), "{path}");
+        }
+    }
+}
