@@ -87,6 +87,11 @@ impl Session {
                 .collect();
             self.run_exclusive(&args).await?;
         }
+        // restic can exit with 0 although the target has refused a deletion.
+        if !ids.is_empty() && self.snapshots().await?.iter().any(|left| ids.contains(&left.id)) {
+            let why = "the target did not delete a snapshot: allow deletion, or run `shoal backup target update --append-only`";
+            return Err(JobError::new(FailureKind::Target, why));
+        }
         if !prune {
             return Ok(());
         }
