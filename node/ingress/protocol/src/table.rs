@@ -54,7 +54,7 @@ pub struct Limits {
     pub head_ms: u64,
     /// From the end of a connection's last request to the end of the next head.
     pub idle_ms: u64,
-    /// For a client that reads nothing of a response, or sends nothing of a body of known length.
+    /// For a client that reads nothing of a response, or sends nothing of a body other than gRPC's.
     pub stall_ms: u64,
     /// For a request or WebSocket with no data in either direction.
     pub silence_ms: u64,

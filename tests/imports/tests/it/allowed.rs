@@ -408,6 +408,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("node-core-schedule", &["api-types"]),
     ("node-core-plugin", &["api-types", "node-core-host"]),
     ("node-ingress-protocol", &[]),
+    ("node-ingress-proxy", &["node-ingress-protocol"]),
     (
         "node-plugins",
         &[

@@ -1,0 +1,181 @@
+//! A task's address, with its idle connections and its last failure.
+//!
+//! A connection carries one request at a time, also with HTTP/2, so that no client can use up a window or a stream limit
+//! that it shares with others.
+
+use crate::backend_stream::BackendStream;
+use crate::body::Upload;
+use crate::shared::now_ms;
+use crate::workers::PerWorker;
+use futures_util::future::Either;
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::client::conn::{TrySendError, http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use shoal_node_ingress_protocol::Limits;
+use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// For each worker and class.
+const IDLE_MAX: usize = 512;
+/// Also bounds a response's head.
+const BUFFER_BYTES_MAX: usize = 128 << 10;
+const WINDOW_BYTES: u32 = 256 << 10;
+/// A refusal costs the next request little, unlike a timeout.
+const AVOID_REFUSING_MS: u64 = 1_000;
+const AVOID_SILENT_MS: u64 = 10_000;
+
+pub struct Backend {
+    pub address: SocketAddr,
+    pub h2c: bool,
+    /// 0 after a successful connect.
+    avoided_until_ms: AtomicU64,
+    /// By class, the most recently used last.
+    idle: PerWorker<[Vec<Connection>; 3]>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Class {
+    /// HTTP/1.1 for requests that can be sent again.
+    Repeatable,
+    Http1,
+    Http2,
+}
+
+pub struct Connection {
+    pub class: Class,
+    sender: Sender,
+    expires_ms: u64,
+}
+
+enum Sender {
+    Http1(http1::SendRequest<Upload>),
+    Http2(http2::SendRequest<Upload>),
+}
+
+impl Class {
+    /// A request that cannot be repeated must not cross the task's close of an idle connection, so it takes only one that
+    /// is younger than any usual keep-alive timeout.
+    fn idle_ms(self) -> u64 {
+        if self == Self::Repeatable { 30_000 } else { 500 }
+    }
+
+    /// For data that the task's host does not acknowledge. That includes a body that the task is not reading yet.
+    fn patience(self) -> Duration {
+        Duration::from_secs(if self == Self::Repeatable { 5 } else { 60 })
+    }
+}
+
+impl Backend {
+    pub fn new(address: SocketAddr, h2c: bool) -> Self {
+        Self {
+            address,
+            h2c,
+            avoided_until_ms: 0.into(),
+            idle: PerWorker::default(),
+        }
+    }
+
+    pub fn avoided_until_ms(&self) -> u64 {
+        self.avoided_until_ms.load(Relaxed)
+    }
+
+    pub fn is_avoided(&self) -> bool {
+        let until = self.avoided_until_ms();
+        until != 0 && now_ms() < until
+    }
+
+    pub fn take(&self, class: Class) -> Option<Connection> {
+        let (mut idle, now) = (self.idle.own(), now_ms());
+        std::iter::from_fn(|| idle[class as usize].pop()).find(|connection| connection.is_usable(now))
+    }
+
+    pub fn keep(&self, mut connection: Connection) {
+        connection.expires_ms = now_ms() + connection.class.idle_ms();
+        let idle = &mut self.idle.own()[connection.class as usize];
+        if idle.len() < IDLE_MAX {
+            idle.push(connection);
+        }
+    }
+
+    pub fn close_expired(&self) {
+        let now = now_ms();
+        for mut idle in self.idle.all() {
+            idle.iter_mut()
+                .for_each(|list| list.retain(|connection| now < connection.expires_ms));
+        }
+    }
+
+    pub fn close_idle(&self) {
+        self.idle
+            .all()
+            .for_each(|mut idle| idle.iter_mut().for_each(Vec::clear));
+    }
+
+    pub async fn connect(&self, class: Class, limits: &Limits) -> io::Result<Connection> {
+        let stream = BackendStream::connect(
+            self.address,
+            Duration::from_millis(limits.connect_ms),
+            class.patience(),
+        )
+        .await;
+        let until = match &stream {
+            Ok(_) => 0,
+            Err(error) if error.kind() == ErrorKind::ConnectionRefused => now_ms() + AVOID_REFUSING_MS,
+            Err(_) => now_ms() + AVOID_SILENT_MS,
+        };
+        self.avoided_until_ms.store(until, Relaxed);
+        let sender = handshake(TokioIo::new(stream?), class)
+            .await
+            .map_err(io::Error::other)?;
+        Ok(Connection {
+            class,
+            sender,
+            expires_ms: 0,
+        })
+    }
+}
+
+async fn handshake(stream: TokioIo<BackendStream>, class: Class) -> hyper::Result<Sender> {
+    if class == Class::Http2 {
+        let (sender, connection) = http2::Builder::new(TokioExecutor::new())
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .max_send_buf_size(BUFFER_BYTES_MAX)
+            .max_header_list_size(BUFFER_BYTES_MAX as u32)
+            .handshake(stream)
+            .await?;
+        tokio::spawn(connection);
+        return Ok(Sender::Http2(sender));
+    }
+    let (sender, connection) = http1::Builder::new()
+        .max_buf_size(BUFFER_BYTES_MAX)
+        .handshake(stream)
+        .await?;
+    tokio::spawn(connection.with_upgrades());
+    Ok(Sender::Http1(sender))
+}
+
+impl Connection {
+    /// The error has the request if none of it was sent.
+    pub fn send(
+        &mut self,
+        request: Request<Upload>,
+    ) -> impl Future<Output = Result<Response<Incoming>, TrySendError<Request<Upload>>>> + use<> {
+        match &mut self.sender {
+            Sender::Http1(sender) => Either::Left(sender.try_send_request(request)),
+            Sender::Http2(sender) => Either::Right(sender.try_send_request(request)),
+        }
+    }
+
+    fn is_usable(&self, now_ms: u64) -> bool {
+        now_ms < self.expires_ms
+            && match &self.sender {
+                Sender::Http1(sender) => sender.is_ready(),
+                Sender::Http2(sender) => sender.is_ready(),
+            }
+    }
+}

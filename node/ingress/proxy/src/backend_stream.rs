@@ -1,0 +1,77 @@
+//! A TCP connection to a task.
+//!
+//! A task may refuse an upload by responding and closing at once. hyper would report the failed write and lose that response,
+//! so such writes are discarded here, and the next read tells what happened.
+
+use rustix::net::sockopt;
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+
+pub struct BackendStream(TcpStream);
+
+impl BackendStream {
+    /// The connection fails once data or keep-alive probes have gone unacknowledged for `patience`.
+    pub async fn connect(address: SocketAddr, timeout: Duration, patience: Duration) -> io::Result<Self> {
+        let stream = tokio::time::timeout(timeout, TcpStream::connect(address)).await??;
+        stream.set_nodelay(true)?;
+        sockopt::set_tcp_user_timeout(&stream, patience.as_millis() as u32)?;
+        // Early enough for several probes, so that one lost packet does not end a quiet stream.
+        sockopt::set_tcp_keepidle(&stream, patience * 2 / 5)?;
+        sockopt::set_tcp_keepintvl(&stream, patience / 5)?;
+        sockopt::set_socket_keepalive(&stream, true)?;
+        Ok(Self(stream))
+    }
+}
+
+impl AsyncRead for BackendStream {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl AsyncWrite for BackendStream {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = match slices {
+            // send(2) is cheaper than writev(2).
+            [only] => Pin::new(&mut self.0).poll_write(cx, only),
+            _ => Pin::new(&mut self.0).poll_write_vectored(cx, slices),
+        };
+        match written {
+            Poll::Ready(Err(error))
+                if matches!(error.kind(), ErrorKind::BrokenPipe | ErrorKind::ConnectionReset) =>
+            {
+                Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()))
+            }
+            other => other,
+        }
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,171 @@
+//! The daemon's entries, with the state that outlasts an update: parsed keys, pooled connections and counters.
+
+use crate::backend::Backend;
+use crate::service::Service;
+use crate::table::{Backends, Host, Route, Table};
+use crate::tls;
+use rustls::sign::CertifiedKey;
+use shoal_node_ingress_protocol::{self as protocol, Pem, ServiceCounters, Settings, Update};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Weak};
+
+#[derive(Default)]
+pub struct Entries {
+    files_max: usize,
+    settings: Settings,
+    hosts: BTreeMap<String, protocol::Host>,
+    certificates: BTreeMap<String, Certificate>,
+    backends: BTreeMap<String, (protocol::Backend, Arc<Backend>)>,
+    /// Each request holds its backend, so one that is still alive is busy.
+    removed: Vec<(String, Weak<Backend>)>,
+    services: BTreeMap<String, Arc<Service>>,
+}
+
+struct Certificate {
+    pem: Pem,
+    key: Option<Arc<CertifiedKey>>,
+    error: Option<String>,
+}
+
+impl Entries {
+    pub fn new(files_max: usize) -> Self {
+        Self {
+            files_max,
+            ..Self::default()
+        }
+    }
+
+    pub fn apply(&mut self, mut update: Update) -> Table {
+        if update.complete {
+            self.hosts.clear();
+            self.certificates
+                .retain(|id, _| update.certificates.contains_key(id));
+            for task in self.backends.keys() {
+                update.backends.entry(task.clone()).or_default();
+            }
+        }
+        if let Some(settings) = update.settings {
+            self.settings = settings;
+        }
+        for (name, host) in update.hosts {
+            match host {
+                Some(host) => self.hosts.insert(name, host),
+                None => self.hosts.remove(&name),
+            };
+        }
+        for (id, pem) in update.certificates {
+            self.set_certificate(id, pem);
+        }
+        for (task, entry) in update.backends {
+            self.set_backend(task, entry);
+        }
+        self.table()
+    }
+
+    pub fn busy(&mut self) -> BTreeSet<String> {
+        self.removed.retain(|(_, backend)| backend.strong_count() > 0);
+        let tasks = self.removed.iter().map(|(task, _)| task);
+        tasks
+            .filter(|task| !self.backends.contains_key(*task))
+            .cloned()
+            .collect()
+    }
+
+    pub fn refused(&self) -> BTreeMap<String, String> {
+        let refused = |(id, certificate): (&String, &Certificate)| {
+            certificate.error.clone().map(|why| (id.clone(), why))
+        };
+        self.certificates.iter().filter_map(refused).collect()
+    }
+
+    pub fn counters(&self) -> BTreeMap<String, ServiceCounters> {
+        self.services
+            .iter()
+            .map(|(name, service)| (name.clone(), service.total()))
+            .collect()
+    }
+
+    pub fn close_idle(&self) {
+        self.backends
+            .values()
+            .for_each(|(_, backend)| backend.close_expired());
+        self.removed
+            .iter()
+            .filter_map(|(_, backend)| backend.upgrade())
+            .for_each(|backend| backend.close_idle());
+    }
+
+    fn set_certificate(&mut self, id: String, pem: Option<Pem>) {
+        let certificate = match (self.certificates.remove(&id), pem) {
+            (_, None) => return,
+            (Some(old), Some(pem)) if old.pem == pem => old,
+            (old, Some(pem)) => match tls::parse(pem.0.as_bytes()) {
+                Ok(key) => Certificate {
+                    pem,
+                    key: Some(Arc::new(key)),
+                    error: None,
+                },
+                Err(why) => Certificate {
+                    pem,
+                    key: old.and_then(|old| old.key),
+                    error: Some(why),
+                },
+            },
+        };
+        self.certificates.insert(id, certificate);
+    }
+
+    fn set_backend(&mut self, task: String, entry: Option<protocol::Backend>) {
+        let mut kept = self.backends.remove(&task).map(|(_, backend)| backend);
+        let wanted = entry.as_ref().map(|entry| (entry.address, entry.h2c));
+        if let Some(old) = kept.take_if(|old| Some((old.address, old.h2c)) != wanted) {
+            self.removed.push((task.clone(), Arc::downgrade(&old)));
+        }
+        if let Some(entry) = entry {
+            let backend = kept.unwrap_or_else(|| Arc::new(Backend::new(entry.address, entry.h2c)));
+            self.backends.insert(task, (entry, backend));
+        }
+    }
+
+    fn table(&mut self) -> Table {
+        let mut backends = HashMap::<&str, Arc<Backends>>::new();
+        for (entry, backend) in self.backends.values() {
+            let of_service = Arc::make_mut(backends.entry(&entry.service).or_default());
+            match entry.fallback {
+                true => of_service.fallback.push(backend.clone()),
+                false => of_service.ready.push(backend.clone()),
+            }
+        }
+        let mut earlier = std::mem::take(&mut self.services);
+        let mut route = |route: &protocol::Route| {
+            let service = self.services.entry(route.service_name.clone());
+            let service =
+                service.or_insert_with_key(|name| earlier.remove(name).unwrap_or_else(|| Service::new(name)));
+            Route {
+                prefix: route.path.trim_end_matches('/').into(),
+                service: service.clone(),
+                backends: backends.get(&*route.service).cloned().unwrap_or_default(),
+            }
+        };
+        let mut table = Table::new(&self.settings, self.files_max);
+        for (name, host) in &self.hosts {
+            let mut routes: Vec<_> = host.routes.iter().map(&mut route).collect();
+            routes.sort_by_key(|route| Reverse(route.prefix.len()));
+            let key = host
+                .certificate
+                .as_ref()
+                .and_then(|id| self.certificates.get(id)?.key.clone());
+            table.insert(
+                name,
+                Host {
+                    https: host.certificate.is_some(),
+                    key,
+                    routes,
+                    challenges: host.challenges.clone(),
+                },
+            );
+        }
+        table
+    }
+}

@@ -1,0 +1,58 @@
+//! `shoal-proxy`: a node's HTTPS ingress. It gets its listeners and its table from the daemon, and serves on without it.
+//!
+//! The main thread accepts connections and serves the control socket. Each connection then stays on one worker thread, as do
+//! the connections to tasks that it uses, so that a request wakes no other thread.
+//!
+//! ```text
+//! control → entries → table
+//! accept → connection → request (target, headers) → forward → backend;  body and tunnel carry the data
+//! ```
+
+mod accept;
+mod admission;
+mod backend;
+mod backend_stream;
+mod body;
+mod client;
+mod connection;
+mod control;
+mod entries;
+mod exchange;
+mod forward;
+mod headers;
+mod log;
+mod refusal;
+mod request;
+mod service;
+mod shared;
+mod table;
+mod target;
+mod tls;
+mod tunnel;
+mod workers;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+fn main() -> ExitCode {
+    let arguments: Vec<_> = std::env::args_os().skip(1).collect();
+    match &arguments[..] {
+        [flag] if flag == "--version" => println!("shoal-proxy {}", env!("CARGO_PKG_VERSION")),
+        [socket] if !socket.as_encoded_bytes().starts_with(b"-") => {
+            let socket = Path::new(socket);
+            if let Err(error) = workers::runtime().and_then(|runtime| runtime.block_on(control::run(socket)))
+            {
+                eprintln!(
+                    "could not start the proxy with the control socket {}: {error}",
+                    socket.display()
+                );
+                return ExitCode::FAILURE;
+            }
+        }
+        _ => {
+            eprintln!("usage: shoal-proxy SOCKET\nshoald starts this program after `shoal ingress enable`.");
+            return ExitCode::from(2);
+        }
+    }
+    ExitCode::SUCCESS
+}

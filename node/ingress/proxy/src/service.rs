@@ -1,0 +1,72 @@
+//! A service's counters and held requests.
+
+use crate::shared::now_ms;
+use crate::workers::PerWorker;
+use shoal_node_ingress_protocol::{Limits, ServiceCounters};
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+const HOLD_STEP: Duration = Duration::from_millis(100);
+
+#[derive(Default)]
+pub struct Service {
+    pub name: String,
+    pub counters: PerWorker<ServiceCounters>,
+    pub turn: PerWorker<usize>,
+    /// Each held request has a clone.
+    held: Arc<()>,
+    /// When requests first and last found no task; the first is 0 once one has.
+    outage_began_ms: AtomicU64,
+    outage_seen_ms: AtomicU64,
+}
+
+impl Service {
+    pub fn new(name: &str) -> Arc<Self> {
+        Arc::new(Self {
+            name: name.into(),
+            ..Self::default()
+        })
+    }
+
+    /// Waits before a request's next attempt. Returns false at once if the service stays down, or holds too many already.
+    pub async fn hold(&self, limits: &Limits) -> bool {
+        let now = now_ms();
+        // Without requests, a recovery between two outages goes unnoticed.
+        let unobserved = now > self.outage_seen_ms.swap(now, Relaxed) + limits.hold_ms;
+        let mut began = self.outage_began_ms.load(Relaxed);
+        if began == 0 || unobserved {
+            began = now;
+            self.outage_began_ms.store(now, Relaxed);
+        }
+        if now >= began + limits.hold_ms || Arc::strong_count(&self.held) > limits.requests / 4 {
+            return false;
+        }
+        let _held = self.held.clone();
+        tokio::time::sleep(HOLD_STEP).await;
+        true
+    }
+
+    pub fn end_outage(&self) {
+        if self.outage_began_ms.load(Relaxed) != 0 {
+            self.outage_began_ms.store(0, Relaxed);
+        }
+    }
+
+    pub fn total(&self) -> ServiceCounters {
+        let add =
+            |sums: &mut [u64], parts: &[u64]| sums.iter_mut().zip(parts).for_each(|(sum, part)| *sum += part);
+        let mut total = ServiceCounters::default();
+        for part in self.counters.all() {
+            add(&mut total.responses, &part.responses);
+            add(&mut total.durations, &part.durations);
+            total.duration_us += part.duration_us;
+            total.received_bytes += part.received_bytes;
+            total.sent_bytes += part.sent_bytes;
+            total.retries += part.retries;
+            total.active += part.active;
+        }
+        total
+    }
+}

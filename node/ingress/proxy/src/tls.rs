@@ -1,0 +1,55 @@
+//! TLS settings, and the certificate for a name. A handshake without a known name fails.
+
+use crate::shared::Shared;
+use rustls::ServerConfig;
+use rustls::crypto::ring::{Ticketer, default_provider};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::{ClientHello, ResolvesServerCert};
+use rustls::sign::CertifiedKey;
+use std::fmt;
+use std::sync::Arc;
+use tokio_rustls::TlsAcceptor;
+
+pub fn acceptor(shared: &'static Shared) -> Result<TlsAcceptor, rustls::Error> {
+    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()?
+        .with_no_client_auth()
+        .with_cert_resolver(Arc::new(Resolver(shared)));
+    config.alpn_protocols = vec![b"h2".into(), b"http/1.1".into(), b"http/1.0".into()];
+    config.ticketer = Ticketer::new()?;
+    Ok(Arc::new(config).into())
+}
+
+/// Its errors omit the PEM parser's text, which can quote the input.
+pub fn parse(pem: &[u8]) -> Result<CertifiedKey, String> {
+    let key = PrivateKeyDer::from_pem_slice(pem).map_err(|_| "it has no unencrypted private key in PEM")?;
+    let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
+    let chain = chain
+        .ok()
+        .filter(|chain| !chain.is_empty())
+        .ok_or("it has no certificate in PEM")?;
+    CertifiedKey::from_der(chain, key, &default_provider()).map_err(|error| match error {
+        rustls::Error::InconsistentKeys(_) => "its key does not belong to its first certificate".into(),
+        other => other.to_string(),
+    })
+}
+
+struct Resolver(&'static Shared);
+
+impl ResolvesServerCert for Resolver {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        self.0
+            .table
+            .load()
+            .host(hello.server_name()?.trim_end_matches('.'))?
+            .key
+            .clone()
+    }
+}
+
+impl fmt::Debug for Resolver {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Resolver")
+    }
+}
