@@ -6,13 +6,12 @@ use crate::{connection, tls, workers};
 use rustix::net::sockopt;
 use shoal_node_ingress_protocol::Scheme;
 use std::io::{self, ErrorKind};
-use std::net::{IpAddr, TcpListener, TcpStream};
+use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsAcceptor;
@@ -29,7 +28,7 @@ pub struct Acceptor {
 
 pub struct Listener {
     pub scheme: Scheme,
-    pub socket: Arc<AsyncFd<TcpListener>>,
+    pub socket: Arc<TcpListener>,
     task: JoinHandle<()>,
 }
 
@@ -51,16 +50,16 @@ impl Acceptor {
         sockopt::set_socket_keepalive(&fd, true)?;
         sockopt::set_tcp_keepidle(&fd, Duration::from_secs(120))?;
         sockopt::set_tcp_keepintvl(&fd, Duration::from_secs(15))?;
-        let socket = TcpListener::from(fd);
+        let socket = std::net::TcpListener::from(fd);
         socket.set_nonblocking(true)?;
-        let socket = Arc::new(AsyncFd::with_interest(socket, Interest::READABLE)?);
+        let socket = Arc::new(TcpListener::from_std(socket)?);
         let task = tokio::spawn(self.clone().accept(scheme, socket.clone()));
         Ok(Listener { scheme, socket, task })
     }
 
-    async fn accept(self, scheme: Scheme, socket: Arc<AsyncFd<TcpListener>>) {
+    async fn accept(self, scheme: Scheme, socket: Arc<TcpListener>) {
         loop {
-            match socket.async_io(Interest::READABLE, TcpListener::accept).await {
+            match socket.accept().await {
                 Ok((stream, peer)) => self.hand_over(scheme, stream, peer.ip().to_canonical()),
                 Err(error) if error.kind() == ErrorKind::ConnectionAborted => {}
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
@@ -69,6 +68,8 @@ impl Acceptor {
     }
 
     fn hand_over(&self, scheme: Scheme, stream: TcpStream, address: IpAddr) {
+        // The worker registers it with its own event loop.
+        let Ok(stream) = stream.into_std() else { return };
         let table = self.shared.table.load();
         let Some(permit) =
             self.shared

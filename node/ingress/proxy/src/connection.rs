@@ -53,7 +53,6 @@ async fn open(
     tls: Option<TlsAcceptor>,
     client: &Client,
 ) -> io::Result<(Box<dyn Stream>, bool)> {
-    stream.set_nonblocking(true)?;
     let stream = TcpStream::from_std(stream)?;
     let Some(tls) = tls else {
         let is_http2 = has_http2_preface(&stream).await?;
