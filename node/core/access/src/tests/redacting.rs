@@ -70,6 +70,7 @@ fn has(list: &str, word: &str) -> bool {
 fn is_hidden(role: Role, kind: &str, pointer: &str, field: &str) -> bool {
     let is_option = has(OPTIONS, field) || has(UNTYPED, field);
     match (role, kind) {
+        _ if pointer.starts_with("/Backups/") => is_option,
         (Role::Deployer, "service" | "config") => false,
         (Role::Deployer, "task") if pointer.starts_with("/Spec/") => false,
         (Role::Deployer, "container" | "exec" | "task") => is_option,
