@@ -47,6 +47,10 @@ impl Inventory {
             })
             .collect();
         named.sort();
+        // The managers remind users of these for as long as they are listed.
+        let local = named.partition_point(|(storage, _)| *storage == VolumeStorage::External);
+        let retired = self.volumes.retired().into_iter();
+        named.splice(local..local, retired.map(|name| (VolumeStorage::Local, name)));
         named
             .iter()
             .take(HELD_VOLUMES_MAX)

@@ -45,6 +45,11 @@ impl Volumes {
         named.map(|volume| self.show(volume)).collect()
     }
 
+    /// The names of the locked volumes that promotions have set aside.
+    pub fn retired(&self) -> Vec<String> {
+        self.table.retired()
+    }
+
     /// Changes with [`Self::named`]: at once for a move or a restore, otherwise within a second.
     pub fn changes(&self) -> tokio::sync::watch::Receiver<()> {
         self.table.locks.changed.subscribe()

@@ -7,9 +7,9 @@ use shoal_api_types::durations;
 use shoal_api_types::event::STACK;
 use shoal_api_types::labels::BACKUP;
 use shoal_api_types::swarm::StandbyProblemKind::{self, *};
-use shoal_api_types::swarm::{StandbyPoint, StandbyProblem, StandbyState, StandbyStatus};
+use shoal_api_types::swarm::{KeptVolume, StandbyPoint, StandbyProblem, StandbyState, StandbyStatus};
 use shoal_raft_objects::standby::{Fence, Phase, Settings};
-use shoal_raft_objects::{Now, Service, ServiceId, Standby, Task, TaskState};
+use shoal_raft_objects::{Now, Service, ServiceId, Standby, Task, TaskState, VolumeStorage};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -163,13 +163,24 @@ pub(super) fn of(state: &State, record: &Standby, now: Now) -> StandbyStatus {
         point,
         problem: current_problem(state, record, &members),
         last_promotion: record.last_promotion.clone(),
-        kept: record.kept.clone(),
+        kept: record
+            .kept
+            .iter()
+            .filter(|kept| exists(state, kept))
+            .cloned()
+            .collect(),
         ..outline(
             state,
             record.members.first().cloned().unwrap_or_default(),
             record.settings,
         )
     }
+}
+
+/// False once a user has removed the volume or its node.
+fn exists(state: &State, kept: &KeptVolume) -> bool {
+    let mut nodes = state.nodes().iter();
+    nodes.any(|node| node.display_name() == kept.node && node.holds_volume(&kept.name, VolumeStorage::Local))
 }
 
 /// What a promotion waits for, or why there is none although the owner is lost.
@@ -185,6 +196,7 @@ fn progress(state: &State, record: &Standby) -> Option<String> {
                 "the copy on {standby} is promoted once the lease of {} has expired",
                 durations::short(lease)
             ),
+            None if is_lost => format!("the copy on {standby} is being promoted"),
             None => format!("the promotion waits for the tasks on {owner} to stop"),
         },
         Phase::Activating { .. } if is_lost => {
