@@ -88,7 +88,10 @@ pub fn promote(
 fn warnings(state: &State, record: &Standby, target: &NodeId) -> Vec<String> {
     let mut all = Vec::new();
     let (owner, target) = (node_name(state, &record.owner), node_or_removed(state, target));
-    if is_lost(state, &record.owner) && refusal::check_writers(state, record).is_err() {
+    // The tasks of a removed node count as ended, though it may never have learned of its removal.
+    let may_write = refusal::check_writers(state, record).is_err()
+        || (state.node(&record.owner).is_none() && record.settings.max_loss.is_none());
+    if is_lost(state, &record.owner) && may_write {
         all.push(format!("if {owner} is only cut off, its containers still accept writes, which will be lost: make sure that it is off"));
     }
     if let Some(why) = refusal::delay(state, record).filter(|_| is_lost(state, &record.owner)) {

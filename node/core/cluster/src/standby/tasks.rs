@@ -1,6 +1,6 @@
 //! The effects of the records on tasks: their leases, their end after a promotion, and the start of their successors.
 
-use super::{is_lost, owned_by, owner_has_data};
+use super::{is_lost, node_name, orders, owned_by, owner_has_data};
 use crate::task::occupies;
 use crate::volumes;
 use shoal_raft_objects::standby::{FenceCause, Phase};
@@ -81,8 +81,29 @@ pub(crate) fn hold(state: &State, task: &Task, node: &NodeId) -> Option<String> 
         .standbys_of_service(&task.service.name)
         .filter(|record| is_member(record, task));
     let mut all = own.chain(owned_by(state, node));
-    let record = all.find(|record| {
+    let promoted = all.find(|record| {
         matches!(record.phase, Phase::Fencing(_) | Phase::Activating { .. }) && involves(state, record, task)
-    })?;
-    Some(format!("the standby copy of {} is being promoted", record.name))
+    });
+    match promoted {
+        Some(record) => Some(format!("the standby copy of {} is being promoted", record.name)),
+        None => retiring_volume(state, task, node).map(|name| {
+            format!(
+                "{} is setting its outdated volume {name} aside",
+                node_name(state, node)
+            )
+        }),
+    }
+}
+
+/// A task that used such a volume would make it current again, and write to the data that has to be kept.
+fn retiring_volume(state: &State, task: &Task, node: &NodeId) -> Option<String> {
+    let retired = state.standbys_of_node(node).flat_map(|record| &record.retired);
+    retired
+        .filter(|retired| retired.node == *node)
+        .flat_map(|retired| orders::to_retire(state, retired))
+        .find(|name| {
+            volumes::names(state, task)
+                .iter()
+                .any(|own| own.at(state, node) == *name)
+        })
 }

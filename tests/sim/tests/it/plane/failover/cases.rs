@@ -4,6 +4,7 @@ use super::Step;
 use super::model::Model;
 use shoal_node_core_cluster::{explain, standby};
 use shoal_raft_objects::standby::Phase;
+use std::time::Duration;
 
 const MANUAL: &str = "replicas=1 volume=data shoal.volumes.standby=5s";
 const AUTO: &str = "replicas=1 volume=data shoal.volumes.standby=5s shoal.volumes.failover=auto";
@@ -74,6 +75,52 @@ fn a_waiting_task_names_the_command_which_takes_under_5_seconds() {
         model.promote("db").unwrap();
         model.expect(4, |model| model.writes_on(&standby));
     }
+}
+
+#[test]
+fn no_task_starts_on_the_data_of_a_returning_owner() {
+    let (mut model, owner, standby) = protected(MANUAL);
+    model.perform(&format!(
+        "create other replicas=1 volume=data constraint=node.hostname=={owner}"
+    ));
+    model.run(2);
+    model.world.kill(&owner);
+    model.run(10);
+    model.promote("db").unwrap();
+    model.expect(4, |model| model.writes_on(&standby));
+    model.step(Step::RepairAll, "");
+    // The nodes carry out their orders only in `tick`.
+    model.world.run(Duration::from_secs(20));
+    let explanation = explain(&model.world.state, &model.world.service("other").unwrap());
+    assert!(
+        format!("{explanation:?}").contains("outdated volume data aside"),
+        "{explanation:?}"
+    );
+    for _ in 0..10 {
+        model.standbys.tick(&mut model.world);
+        model.world.run(Duration::from_secs(1));
+    }
+    assert!(model.standbys.nodes.values().any(|node| !node.kept.is_empty()));
+    assert!(
+        model.disk(&owner)["data"].records.is_empty(),
+        "the task has a new volume"
+    );
+}
+
+#[test]
+fn a_promotion_warns_that_a_removed_owner_may_still_run() {
+    let (mut model, owner, _) = protected(MANUAL);
+    model.step(Step::Remove, &owner);
+    model.run(5);
+    let (world, request) = (&model.world, Default::default());
+    let promotion = standby::promote(
+        &world.state,
+        &world.service("db").unwrap(),
+        &request,
+        world.now.into(),
+    );
+    let warnings = promotion.unwrap().response.warnings;
+    assert!(warnings.concat().contains("only cut off"), "{warnings:?}");
 }
 
 #[test]
