@@ -3,6 +3,7 @@
 use super::explain::POLL_INTERVAL;
 use super::{moving, standby};
 use crate::commands::shared_args;
+use crate::commands::volume::records;
 use crate::format::created_at;
 use crate::leaf::{Leaf, Session};
 use crate::parse::*;
@@ -10,7 +11,7 @@ use crate::terminal::confirm;
 use anyhow::{Context, Result, bail, ensure};
 use clap::ArgMatches;
 use shoal_api_types::swarm::{
-    PromoteRequest, PromoteResponse, ServiceExplanation, StandbyState, StandbyStatus,
+    CopyState, PromoteRequest, PromoteResponse, ServiceExplanation, StandbyState, StandbyStatus,
 };
 use std::time::{Duration, Instant};
 
@@ -97,9 +98,7 @@ fn print_preview(preview: &PromoteResponse) {
     }
     match preview.lossless {
         true => println!("{owner} is healthy: the replica stops briefly and moves with all its writes."),
-        false => println!(
-            "The service will LOSE all later writes. Whatever {owner} still has is kept there, locked."
-        ),
+        false => println!("The service will LOSE all later writes. Nothing is deleted on {owner}."),
     }
     if !status.companions.is_empty() {
         println!("These switch with it: {}", status.companions.join(", "));
@@ -121,8 +120,10 @@ async fn follow(s: &Session, before: &StandbyStatus) -> Result<()> {
     loop {
         let found = poll(s, &before.service_id).await?;
         let now = found.standbys.iter().find(|status| status.id == before.id);
-        let now =
-            now.with_context(|| format!("could not promote {replica}: it no longer has a standby copy"))?;
+        let now = match now {
+            Some(now) => now.clone(),
+            None => final_status(s, before).await?,
+        };
         let waiting = found
             .waiting
             .iter()
@@ -161,6 +162,25 @@ async fn follow(s: &Session, before: &StandbyStatus) -> Result<()> {
             shown = step;
         }
     }
+}
+
+/// A service that has lost its label loses its status as soon as a node has the data. The volume's records tell which node.
+async fn final_status(s: &Session, before: &StandbyStatus) -> Result<StandbyStatus> {
+    let volume = before.volumes.first().context("the standby copy has no volume")?;
+    let copies = records::list(s, volume).await?;
+    let is_promoted = copies
+        .iter()
+        .any(|copy| copy.node == before.standby && copy.state == CopyState::Current);
+    Ok(StandbyStatus {
+        owner: if is_promoted {
+            &before.standby
+        } else {
+            &before.owner
+        }
+        .clone(),
+        state: StandbyState::Pending,
+        ..StandbyStatus::default()
+    })
 }
 
 async fn poll(s: &Session, service: &str) -> Result<ServiceExplanation> {

@@ -11,7 +11,7 @@ use serde_json::{Value as Json, json};
 use shoal_api_client::query;
 use shoal_api_types::durations;
 use shoal_api_types::labels::STANDBY;
-use shoal_api_types::swarm::{ServiceExplanation, StandbyStatus};
+use shoal_api_types::swarm::{ServiceExplanation, StandbyProblemKind, StandbyStatus};
 use std::time::Duration;
 
 pub const STANDBYS: &str = "/shoal/standbys";
@@ -75,6 +75,10 @@ pub fn last_good(status: &StandbyStatus) -> String {
 
 pub fn state(status: &StandbyStatus) -> String {
     match &status.problem {
+        // Without automatic failover, nothing was attempted that could have been refused.
+        Some(problem) if problem.kind == StandbyProblemKind::PromotionRefused && !status.automatic => {
+            format!("{} (owner-down)", status.state.name())
+        }
         Some(problem) => format!("{} ({})", status.state.name(), problem.kind.name()),
         None if !status.uncovered.is_empty() => format!("{} (partial)", status.state.name()),
         None => status.state.name().into(),

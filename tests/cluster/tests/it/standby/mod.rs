@@ -158,6 +158,10 @@ fn a_group_survives_its_host_and_the_old_data_is_kept() {
         b"late"
     );
     assert_eq!(ok(&c.hosts[owner], "ps -q"), "");
+    ok(&c.hosts[owner], &format!("volume rm --force {}", kept.name));
+    await_status(&c, "the removed volume is no longer listed", |status| {
+        status.kept.len() == 1 && !status.kept.contains(kept)
+    });
 
     // A standby that is gone is replaced, and a healthy owner hands over without loss.
     ok(&c.hosts[third], "swarm leave");
@@ -175,4 +179,12 @@ fn a_group_survives_its_host_and_the_old_data_is_kept() {
         "the move sends only the difference"
     );
     assert_eq!(await_point(&c), (owner, standby));
+
+    // Without the label, the status ends with the promotion, which still succeeds.
+    lose_host(&mut c, owner);
+    ok(
+        &c.hosts[0],
+        "service update -d --no-resolve-image --label-rm shoal.volumes.standby --label-rm shoal.volumes.max-freeze db",
+    );
+    promote_to(&c, standby);
 }
