@@ -3,5 +3,6 @@
 //! It does no I/O. The rules that the leader's step applies (who owns a host, when a task is drained) are in
 //! `core/cluster/http`.
 
+pub mod certificates;
 pub mod hosts;
 pub mod reports;
