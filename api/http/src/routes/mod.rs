@@ -13,6 +13,7 @@ mod execs;
 mod files;
 mod handler;
 mod images;
+mod ingress;
 mod monitor;
 mod moves;
 mod networks;
@@ -55,6 +56,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(volumes::routes())
         .merge(volume_data::routes())
         .merge(volume_records::routes())
+        .merge(ingress::routes())
         .merge(standbys::routes())
         .merge(project_files::routes())
         .merge(swarm::routes())

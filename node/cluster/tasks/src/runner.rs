@@ -144,7 +144,7 @@ fn status_of(task: &Task, container: &ContainerInspect) -> ContainerStatus {
             true => container.config.hostname.clone(),
             false => String::new(),
         },
-        http_port: None,
+        http_port: listening::http_port(task, container),
         writes_volume: container
             .mounts
             .iter()
@@ -354,6 +354,9 @@ impl Executor for TaskRunner {
             };
         }
         listening::await_listening(task, container.state.pid).await;
+        if let Some(port) = listening::http_port(task, &container) {
+            listening::await_http(port, container.state.pid).await;
+        }
         Ok(())
     }
 

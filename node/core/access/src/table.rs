@@ -199,6 +199,19 @@ pub static RULES: &[Rule] = &[
     post("/shoal/services/{id}/reset-standby", "service", "reset-standby", Admin).served(Leader)
         .doc("slot", "lets recreated volumes replace their standby copy"),
 
+    get("/shoal/ingress", "ingress", "inspect", Viewer).reply(ListIn("Routes")).served(Leader).shows(&shapes::INGRESS)
+        .doc("", "the settings, proxies and routes of the [HTTPS ingress](../operate/https.md); `explain` has a service's under `Routes`"),
+    get("/shoal/ingress/ca", "ingress", "read-ca", Viewer).reply(Document).served(Leader).shows(&shapes::INTERNAL_ROOT)
+        .doc("", "the root certificate for private host names"),
+    post("/shoal/ingress/enable", "ingress", "enable", Admin).served(Leader)
+        .doc("", "starts the ingress or changes its settings; absent fields keep their values"),
+    post("/shoal/ingress/disable", "ingress", "disable", Admin).served(Leader)
+        .doc("", "stops the proxies, and keeps the settings and certificates"),
+    post("/shoal/ingress/resume", "ingress", "resume", Admin).served(Leader)
+        .doc("", "lets a restored cluster order certificates"),
+    post("/shoal/ingress/retry", "ingress", "retry", Admin).served(Leader)
+        .doc("host", "ends the back-off after a failed order"),
+
     get("/tasks", "task", "list", Discovery).reply(List).served(Leader).shows(&shapes::TASK),
     get("/tasks/{id}", "task", "inspect", Discovery).check(Visible).reply(Document).served(Leader).shows(&shapes::TASK),
     get("/tasks/{id}/logs", "task", "logs", Viewer).check(Owned).served(Manager),

@@ -1,5 +1,6 @@
 //! Whose assignments a change may touch, so that a manager looks again for those nodes only.
 
+use crate::http;
 use crate::network_entries::{endpoint, health};
 use crate::task::{is_desired, is_over, occupies};
 use shoal_raft_objects::{Event, NetworkId, Node, NodeId, Object, ServiceId, Task, TaskId};
@@ -15,6 +16,8 @@ pub enum Topic {
     Network(NetworkId),
     /// How any node is reached.
     AnyNode,
+    /// What the proxies of the HTTPS ingress serve.
+    Ingress,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -29,6 +32,8 @@ pub enum Subject {
     Task(TaskId),
     Service(ServiceId),
     Node(NodeId),
+    /// The id of a certificate of the ingress.
+    Certificate(String),
     /// Nothing but standby orders, which are compared after every change.
     Orders,
     Anything,
@@ -42,6 +47,7 @@ pub struct Touched {
     pub tasks: BTreeSet<TaskId>,
     pub services: BTreeSet<ServiceId>,
     pub nodes: BTreeSet<NodeId>,
+    pub certificates: BTreeSet<String>,
 }
 
 impl Touched {
@@ -59,6 +65,7 @@ impl Touched {
                 Subject::Task(id) => drop(self.tasks.insert(id.clone())),
                 Subject::Service(id) => drop(self.services.insert(id.clone())),
                 Subject::Node(id) => drop(self.nodes.insert(id.clone())),
+                Subject::Certificate(id) => drop(self.certificates.insert(id.clone())),
                 Subject::Orders => {}
                 Subject::Anything => self.whole = true,
             },
@@ -106,13 +113,16 @@ pub fn of(view: &State, event: &Event) -> Concern {
                 Some(Object::Task(old)) => topics.extend(networks(old).chain(networks(task))),
                 _ => topics.extend(networks(task)),
             }
+            topics.extend(http::port(task).map(|_| Topic::Ingress));
             Subject::Task(task.id.clone())
         }
         (old, Object::Service(service)) => {
             if let Some(Object::Service(old)) = old {
                 topics.extend(old.networks().map(Topic::Network));
+                topics.extend(old.http.as_ref().map(|_| Topic::Ingress));
             }
             topics.extend(service.networks().map(Topic::Network));
+            topics.extend(service.http.as_ref().map(|_| Topic::Ingress));
             Subject::Service(service.id.clone())
         }
         (_, Object::Network(network)) => {
@@ -126,14 +136,22 @@ pub fn of(view: &State, event: &Event) -> Concern {
             | Object::Webhook(_)
             | Object::BackupTarget(_)
             | Object::BackupSource(_)
-            | Object::Ingress(_)
-            | Object::Certificate(_)
             | Object::Proxy(_),
         ) => Subject::Orders,
         _ if crate::moves::is_progress(event) => Subject::Orders,
+        (_, Object::Certificate(record)) => {
+            topics.push(Topic::Ingress);
+            Subject::Certificate(record.id.to_string())
+        }
+        (_, Object::Secret(secret)) if matches!(event, Event::Created(_)) => {
+            topics.push(Topic::Ingress);
+            Subject::Certificate(http::secret_certificate_id(&secret.spec.annotations.name))
+        }
         // No task can name it yet.
-        (_, Object::Secret(_) | Object::Config(_)) if matches!(event, Event::Created(_)) => Subject::Anything,
-        (_, Object::Cluster(_) | Object::Secret(_) | Object::Config(_)) => return Concern::All,
+        (_, Object::Config(_)) if matches!(event, Event::Created(_)) => Subject::Anything,
+        (_, Object::Cluster(_) | Object::Ingress(_) | Object::Secret(_) | Object::Config(_)) => {
+            return Concern::All;
+        }
     };
     topics.sort();
     topics.dedup();

@@ -48,6 +48,8 @@ pub struct Memory {
     pub(crate) quarantine: Quarantine,
     /// Services that lack an address. They are looked at again when the quarantine frees one.
     pub(crate) unallocated: BTreeSet<ServiceId>,
+    /// Services that wait for a host name. They are looked at again when the routes of any service change.
+    pub(crate) unrouted: BTreeSet<ServiceId>,
     /// The last service of a step that left others waiting.
     pub(crate) resume_after: Option<ServiceId>,
     pub(crate) acknowledgements: Acknowledgements,
@@ -80,6 +82,7 @@ impl Memory {
             draining: BTreeSet::new(),
             quarantine: Quarantine::default(),
             unallocated: BTreeSet::new(),
+            unrouted: BTreeSet::new(),
             resume_after: None,
             acknowledgements: Acknowledgements::default(),
             depends: depends::Memory::default(),
@@ -101,6 +104,9 @@ impl Memory {
                 // Another service's task may wait for this one to share a volume, or to give it up.
                 self.room_changed |= matches!(event.old(), Some(Object::Service(old)) if old.spec.labels != service.spec.labels);
                 self.unallocated.remove(&service.id);
+                if !matches!(event.old(), Some(Object::Service(old)) if old.http == service.http) {
+                    self.services.append(&mut self.unrouted);
+                }
                 self.balanced.remove(&service.id);
             }
             Object::Node(node) => {

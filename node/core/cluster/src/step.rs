@@ -47,6 +47,9 @@ pub fn step(view: &State, now: impl Into<Now>, memory: &mut Memory, ids: &mut dy
         if !allocator::allocate(&mut draft, &mut pools, &id) {
             memory.unallocated.insert(id.clone());
         }
+        if !crate::http::grant(view, &mut draft, &id) {
+            memory.unrouted.insert(id.clone());
+        }
         match orchestrator::reconcile(&mut draft, &id, memory, ids) {
             Some(at) => memory.timers.insert(id.clone(), at),
             None => memory.timers.remove(&id),

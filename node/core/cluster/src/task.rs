@@ -180,7 +180,12 @@ pub fn waits_for(state: &State, task: &Task) -> String {
         _ if !task.status.err.is_empty() => task.status.err.clone(),
         TaskState::New | TaskState::Pending => "it waits for the scheduler".into(),
         TaskState::Preparing => format!("{node} is fetching the image or creating the container"),
-        TaskState::Starting => format!("the container on {node} is not healthy yet"),
+        TaskState::Starting => match crate::http::port(task) {
+            Some(port) => format!(
+                "the container on {node} is not healthy yet, or does not listen on 0.0.0.0:{port} (see the label shoal.http.port)"
+            ),
+            None => format!("the container on {node} is not healthy yet"),
+        },
         _ if task.desired > TaskState::Ready => format!("{node} has not started it yet"),
         _ if task.start_after.is_some() => "it waits for the restart delay".into(),
         _ => "it waits for the task before it to stop".into(),

@@ -4,5 +4,9 @@
 //! `core/cluster/http`.
 
 pub mod certificates;
+pub mod check;
+pub mod feed;
 pub mod hosts;
 pub mod reports;
+pub mod settings;
+pub mod status;

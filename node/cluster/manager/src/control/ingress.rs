@@ -1,9 +1,64 @@
 //! `/shoal/ingress`, and the nodes' reports on their proxies.
 
 use super::Control;
-use shoal_api_backend::Result;
-use shoal_node_core_ingress::reports;
-use shoal_raft_objects::{NodeId, ProxyReport};
+use crate::feature_level::{self, Scope};
+use async_trait::async_trait;
+use shoal_api_backend::{Error, Ingress, Result};
+use shoal_api_types::ingress::{EnableIngress, IngressStatus, InternalRoot};
+use shoal_node_core_ingress::{certificates, reports, settings, status};
+use shoal_raft_consensus::State;
+use shoal_raft_objects::{FeatureLevel, NodeId, ProxyReport, labels};
+
+#[async_trait]
+impl Ingress for Control {
+    async fn ingress_status(&self) -> Result<IngressStatus> {
+        let ledger = &self.manager.ledger;
+        Ok(status::of(&ledger.current().await?, ledger.now().wall))
+    }
+
+    async fn enable_ingress(&self, request: EnableIngress) -> Result<()> {
+        let ledger = &self.manager.ledger;
+        let decide = |state: &State| match settings::enable(state, request.clone()) {
+            Ok(write) => Ok((vec![write], ())),
+            Err(why) => Err(Error::invalid(format!("could not enable the ingress: {why}"))),
+        };
+        // A refused request must not raise the cluster's level.
+        decide(&ledger.current().await?)?;
+        feature_level::require(ledger, Scope::Nodes, FeatureLevel::V7, "the HTTPS ingress").await?;
+        ledger.change(decide).await
+    }
+
+    async fn disable_ingress(&self) -> Result<()> {
+        self.change_ingress(|ingress| ingress.enabled = false).await
+    }
+
+    async fn resume_ingress(&self) -> Result<()> {
+        self.change_ingress(|ingress| ingress.paused = false).await
+    }
+
+    async fn retry_certificates(&self, host: Option<&str>) -> Result<()> {
+        let host = host.map(labels::http_host).transpose().map_err(Error::invalid)?;
+        let decide = |state: &State| match host.as_deref() {
+            Some(host) if state.services_of_host(host).next().is_none() => Err(Error::not_found(format!(
+                "no service has the host name {host}: see `shoal ingress status`"
+            ))),
+            host => Ok((certificates::retry(state, host), ())),
+        };
+        self.manager.ledger.change(decide).await
+    }
+
+    async fn internal_root(&self) -> Result<InternalRoot> {
+        let state = self.manager.ledger.current().await?;
+        match state.ingress().and_then(|ingress| ingress.internal_ca.as_ref()) {
+            Some(ca) => Ok(InternalRoot {
+                certificate: ca.chain.clone(),
+            }),
+            None => Err(Error::conflict(
+                "there is no internal CA yet: it is created after `shoal ingress enable`",
+            )),
+        }
+    }
+}
 
 impl Control {
     pub(crate) async fn store_proxy_report(&self, node: &NodeId, report: &ProxyReport) -> Result<()> {
@@ -11,5 +66,10 @@ impl Control {
         ledger
             .change(|state| Ok((reports::store(state, node, report.clone()), ())))
             .await
+    }
+
+    async fn change_ingress(&self, edit: fn(&mut shoal_raft_objects::Ingress)) -> Result<()> {
+        let decide = |state: &State| Ok((Vec::from_iter(settings::change(state, edit)), ()));
+        self.manager.ledger.change(decide).await
     }
 }

@@ -13,10 +13,11 @@ use shoal_api_types::Filters;
 use shoal_api_types::swarm as api;
 use shoal_node_core_cluster::secret_versions::{self, Versioned};
 use shoal_node_core_cluster::validate;
+use shoal_node_core_ingress::check;
 use shoal_node_drivers_plugins::kind;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{
-    Annotations, Config, ConfigId, FeatureLevel, Object, Refusal, Secret, SecretId, Write,
+    Annotations, Config, ConfigId, FeatureLevel, Kind, Object, Refusal, Secret, SecretId, Write,
 };
 
 macro_rules! secrets_and_configs {
@@ -120,10 +121,14 @@ secrets_and_configs!(
 );
 
 impl Control {
-    /// Checks the driver of a new secret before it writes.
+    /// Checks the driver of a new secret, and a certificate that the ingress serves, before it writes.
     async fn write_checked(&self, writes: Vec<Write>) -> Result<()> {
         let ledger = &self.manager.ledger;
         for write in &writes {
+            if let Write::Create(Object::Secret(secret)) = write {
+                check::secret(&ledger.state(), secret, ledger.now().wall)
+                    .map_err(|why| invalid_argument(&why))?;
+            }
             if let Write::Create(Object::Secret(secret)) = write
                 && let Some(driver) = &secret.spec.driver
             {
@@ -175,7 +180,10 @@ fn removal<T: Versioned>(state: &State, known: &T) -> Result<Vec<Write>> {
     let versions = secret_versions::earlier_versions(state, known).chain([known]);
     let ids: Vec<&str> = versions.map(|version| T::id_str(version.id())).collect();
     let specs = state.services().iter().map(|service| &service.spec);
-    let users = specs.filter(|spec| T::references(&spec.task_template).any(|(id, _)| ids.contains(&id)));
+    let users = specs.filter(|spec| {
+        T::references(&spec.task_template).any(|(id, _)| ids.contains(&id))
+            || (T::KIND == Kind::Secret && check::uses_secret(spec, known.name()))
+    });
     let users: Vec<&str> = users.map(|spec| spec.name.as_str()).collect();
     if !users.is_empty() {
         let services = if users.len() > 1 { "services" } else { "service" };

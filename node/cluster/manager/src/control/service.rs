@@ -12,6 +12,7 @@ use shoal_api_backend::{Error, ReplicaMoves, Result, Services, UpdateService};
 use shoal_api_types::swarm as api;
 use shoal_api_types::{Filters, Slice};
 use shoal_node_core_cluster::{allocator, defaults, explain, node_loss, secret_versions, validate, volumes};
+use shoal_node_core_ingress as ingress;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::service::UpdateState;
 use shoal_raft_objects::{
@@ -58,12 +59,13 @@ impl Services for Control {
             spec.name = self.free_name().await?;
         }
         let id = ServiceId::draw(&mut Ids);
-        let about_data = crate::volumes::before_write(&self.manager, &spec).await?;
+        let mut notes = crate::volumes::before_write(&self.manager, &spec).await?;
         let decide = |state| self.creation(state, &id, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
+        notes.extend(ingress::check::warning(&self.manager.ledger.state(), &id));
         Ok(api::ServiceCreateResponse {
             id: id.to_string(),
-            warnings: with_warnings(labels::service_warnings(&spec, None), warning, about_data),
+            warnings: with_warnings(labels::service_warnings(&spec, None), warning, notes),
         })
     }
 
@@ -87,6 +89,9 @@ impl Services for Control {
         }
         let decide = |state| self.change(state, id, &options, spec.clone());
         let warning = deploy::write_service(&self.manager.images, decide).await?;
+        if let Some(old) = &old {
+            notes.extend(ingress::check::warning(&self.manager.ledger.state(), &old.id));
+        }
         Ok(api::ServiceUpdateResponse {
             warnings: with_warnings(
                 match options.rollback.as_str() {
@@ -106,11 +111,16 @@ impl Services for Control {
             moves: self.manager.moves.statuses(&state, Some(&service.id), now.clock),
             backups: super::backups::of_service(&state, &service.spec.name, now.wall),
             standbys: shoal_node_core_cluster::standby::statuses(&state, Some(&service.id), now),
+            routes: ingress::status::routes(&state, &service, now.wall),
             ..explain(&state, &service)
         })
     }
 
     fn project_files(&self) -> Result<&dyn shoal_api_backend::ProjectFiles> {
+        Ok(self)
+    }
+
+    fn ingress(&self) -> Result<&dyn shoal_api_backend::Ingress> {
         Ok(self)
     }
 
@@ -317,6 +327,7 @@ fn within_limits(spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
 }
 
 fn require_ingress(state: &State, spec: &ServiceSpec, old: Option<&ServiceSpec>) -> Result<()> {
+    ingress::check::service(state, spec, old, crate::ids::now()).map_err(|why| invalid_argument(&why))?;
     validate::ingress(state, spec, old).map_err(|e| {
         error::rpc(
             shoal_api_backend::Class::InvalidParameter,

@@ -1,13 +1,16 @@
 //! One agent's session: sends its node's assignments from this manager's replica, and forwards its reports to the leader.
 
+mod barrier;
 mod description;
+mod feeds;
 mod messages;
-mod standby_orders;
 
 use crate::authority::rotation;
 use crate::dispatch::sessions::{Entry, Out};
 use crate::manager::Manager;
+use barrier::Barrier;
 use description::Described;
+use feeds::Feeds;
 use shoal_api_wire::dispatcher::{
     Acked, Alive, Assignments, FromAgent, FromManager, Managers, Peers, Renew, Welcome, from_agent,
     from_manager,
@@ -20,7 +23,6 @@ use shoal_node_core_session::relay::Signal;
 use shoal_node_drivers_certs::Identity;
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{TaskId, TaskStatus, codec};
-use standby_orders::OrderFeed;
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,7 +77,8 @@ pub(crate) async fn run(
         sent: Set::default(),
         managers: Managers::default(),
         peers: None,
-        standby_orders: OrderFeed::default(),
+        barrier: Barrier::default(),
+        feeds: Feeds::default(),
         topics: BTreeSet::new(),
         overview_index: None,
         grace: Duration::ZERO,
@@ -108,7 +111,8 @@ struct Session {
     sent: Set,
     managers: Managers,
     peers: Option<Peers>,
-    standby_orders: OrderFeed,
+    barrier: Barrier,
+    feeds: Feeds,
     topics: BTreeSet<Topic>,
     /// As of which log index the welcome, the managers and the peers are.
     overview_index: Option<u64>,
@@ -232,25 +236,25 @@ impl Session {
         if self.overview_index.replace(overview_index) != Some(overview_index) {
             self.send_overview(&state).await?;
         }
-        if let Some(orders) = self
-            .standby_orders
-            .next(&self.manager, entry, &state, &self.caller.node)?
-        {
-            self.send(from_manager::Message::StandbyOrders(orders)).await?;
+        let touched = touched.unwrap_or_default();
+        if self.barrier.is_passed(&self.manager, entry, &state) {
+            for message in self.feeds.next(&state, &self.caller.node, &touched)? {
+                self.send(message).await?;
+            }
         }
         if !self.complete {
             self.sent = assignments::of_node(&state, &self.caller.node);
             self.assign(self.sent.complete(), self.sent.index, true).await?;
             self.complete = true;
         } else {
-            let touched = touched.unwrap_or_default();
             let changes = assignments::renew(&state, &self.caller.node, &mut self.sent, &touched, seen);
             if !changes.is_empty() {
                 self.assign(changes, self.sent.index, false).await?;
             }
         }
         self.report_acknowledged();
-        let topics = self.sent.topics();
+        let mut topics = self.sent.topics();
+        topics.extend(self.feeds.topic());
         if topics != self.topics {
             self.manager.sessions.subscribe(entry, &self.topics, &topics);
             self.topics = topics;

@@ -43,7 +43,34 @@ pub(crate) static EXPLANATION: Shape = Fields(&[
     ),
     ("Standbys", &STANDBY),
     ("Backups", &BACKUP),
+    ("Routes", &ROUTE),
     ("Nodes", &Fields(&[("ID Name Reasons", &Text)])),
+]);
+
+/// Without the ACME account's address and directory, whose URL may hold a token.
+pub(crate) static INGRESS: Shape = Fields(&[
+    (
+        "Settings",
+        &Fields(&[("ACMECA Constraints Nodes TrustedProxies AccessLog", &Text)]),
+    ),
+    (
+        "Nodes",
+        &Fields(&[("NodeID Node Address State", &Text), ("Error", &Message)]),
+    ),
+    ("Routes", &ROUTE),
+]);
+
+pub(crate) static INTERNAL_ROOT: Shape = Fields(&[("Certificate", &Text)]);
+
+static ROUTE: Shape = Fields(&[
+    ("Host Path URL ServiceID Service Stack TLS Error", &Text),
+    (
+        "Certificate",
+        &Fields(&[
+            ("State Issuer NotBefore NotAfter NextAttempt", &Text),
+            ("Failure", &Fields(&[("Reason At", &Text), ("Message", &Message)])),
+        ]),
+    ),
 ]);
 
 pub(crate) static STANDBY: Shape = Fields(&[

@@ -27,6 +27,8 @@ const RESPONSES: &[(&str, &str, &str)] = &[
     ("/services /services/{id}", "swarm/service.rs", "Service"),
     ("/services/{id}/explain", "swarm/explanation.rs", "ServiceExplanation"),
     ("/shoal/backups", "backup/source.rs", "SourceStatus"),
+    ("/shoal/ingress", "ingress.rs", "IngressStatus"),
+    ("/shoal/ingress/ca", "ingress.rs", "InternalRoot"),
     ("/shoal/standbys", "swarm/standby.rs", "StandbyStatus"),
     ("/tasks /tasks/{id} /containers/{id}/json", "swarm/task.rs", "Task"),
     ("/secrets /secrets/{id}", "swarm/secret.rs", "Secret"),
@@ -48,7 +50,8 @@ const UNFILTERED: &str = "/_ping /version /distribution/{*name}/json /containers
 const OPTIONS: &str = "Driver.options LogConfig.config DeviceRequest.options EndpointSettings.driver_opts
     NetworkAttachmentConfig.driver_opts Network.options Ipam.options Volume.options Volume.status ExternalCa.options
     ContainerSpec.pull_auth PluginSpec.pull_auth CaConfig.signing_ca_key Descriptor.urls Descriptor.data
-    ServiceSpec.unknown TaskSpec.unknown ContainerSpec.unknown Problem.detail Failure.message";
+    ServiceSpec.unknown TaskSpec.unknown ContainerSpec.unknown Problem.detail Failure.message
+    IngressSettings.email IngressSettings.acme_directory";
 /// Objects without a type, in whose place a string is not expected.
 const UNTYPED: &str =
     "Storage.root_fs ImageInspect.container_config SwarmNetwork.spec SwarmNetwork.ipam_options";

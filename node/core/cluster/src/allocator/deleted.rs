@@ -1,5 +1,6 @@
 //! Networks that a user deletes. What is wanted on a network keeps it; tasks that are stopping do not, but they end on it.
 
+use super::services::joins_ingress;
 use crate::draft::Draft;
 use crate::task::{is_desired, is_lost, is_over, occupies};
 use shoal_raft_objects::{Network, NetworkId};
@@ -11,12 +12,7 @@ pub fn holder(state: &State, network: &Network) -> Option<String> {
     let id = network.id.as_str();
     let service = state.services().iter().find(|service| {
         let named = service.spec.task_template.networks.iter().any(|n| n.target == id);
-        let published = service
-            .spec
-            .endpoint_spec
-            .as_ref()
-            .is_some_and(|e| e.has_ingress());
-        named || (network.spec.ingress && published)
+        named || (network.spec.ingress && joins_ingress(&service.spec))
     });
     if let Some(service) = service {
         return Some(format!("service {}", service.id));

@@ -1,10 +1,13 @@
-//! Before a task is stopped, it leaves every node's tables, and every node has said so.
+//! Before a task is stopped, it leaves every node's tables, and every node has said so. The ingress proxies also finish
+//! their requests to it.
 
 use crate::draft::Draft;
+use crate::http;
 use crate::memory::Memory;
 use crate::step::earliest;
 use crate::task::{is_desired, is_over};
 use shoal_raft_objects::{Task, TaskId, Time};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Docker's, for a task that says nothing of its stop.
@@ -32,11 +35,16 @@ pub(crate) fn drain(draft: &mut Draft<'_>, memory: &Memory) -> Option<Time> {
             continue;
         }
         let until = task.meta.changed.after(patience(&task));
-        if acknowledged >= task.meta.touched {
+        if acknowledged >= task.meta.touched && http::still_using(draft.state(), &task).next().is_none() {
             draft.drained(&task, Vec::new());
         } else if until <= draft.now {
             let unheard = memory.acknowledgements.behind(task.meta.touched);
-            draft.drained(&task, unheard.take(UNHEARD_MAX).cloned().collect());
+            let unheard: BTreeSet<_> = unheard
+                .chain(http::still_using(draft.state(), &task))
+                .take(UNHEARD_MAX)
+                .cloned()
+                .collect();
+            draft.drained(&task, unheard.into_iter().collect());
         } else {
             wake_at = earliest(wake_at, Some(until));
         }

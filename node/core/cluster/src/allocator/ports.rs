@@ -58,6 +58,9 @@ pub fn endpoint(
         .iter()
         .map(|p| (protocol(p), p.published_port))
         .collect();
+    if let Some(ingress) = crate::http::enabled(state) {
+        given.extend([ingress.settings.http_port, ingress.settings.https_port].map(|port| ("tcp", port)));
+    }
     let mut untried: BTreeMap<&str, RangeInclusive<u16>> = BTreeMap::new();
     for asked in &spec.ports {
         let (mut port, protocol) = (normal(asked), protocol(asked));

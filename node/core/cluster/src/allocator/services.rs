@@ -26,12 +26,7 @@ pub(super) fn networks(state: &State, service: &Service) -> Result<Vec<(Arc<Netw
             found.push((network.clone(), wanted.aliases.clone()));
         }
     }
-    let published = service
-        .spec
-        .endpoint_spec
-        .as_ref()
-        .is_some_and(|e| e.has_ingress());
-    if published {
+    if joins_ingress(&service.spec) {
         let ingress = ingress(state).ok_or("the cluster has no ingress network to publish ports on")?;
         found.push((ingress.clone(), Vec::new()));
     }
@@ -58,6 +53,10 @@ pub(crate) fn of_nodes(state: &State, service: &Service) -> Vec<NodeNetwork> {
 pub(super) fn named(spec: &ServiceSpec) -> impl Iterator<Item = &NetworkAttachmentConfig> {
     let networks = spec.task_template.networks.iter();
     networks.filter(|n| !PREDEFINED.contains(&n.target.as_str()))
+}
+
+pub(super) fn joins_ingress(spec: &ServiceSpec) -> bool {
+    spec.endpoint_spec.as_ref().is_some_and(|e| e.has_ingress()) || crate::http::is_routed(spec)
 }
 
 pub(super) fn ingress(state: &State) -> Option<&Arc<Network>> {
@@ -95,7 +94,9 @@ fn endpoint(state: &State, pools: &mut Pools<'_>, service: &Service) -> Endpoint
         return endpoint;
     }
     match networks(state, service) {
-        Ok(networks) => {
+        Ok(mut networks) => {
+            // The proxies connect to tasks, not to a virtual address.
+            networks.retain(|(network, _)| !network.spec.ingress || wanted.has_ingress());
             let has = |id: &NetworkId| networks.iter().any(|(n, _)| n.id == *id);
             endpoint.virtual_ips.retain(|vip| has(&vip.network));
             for (network, _) in &networks {

@@ -1,7 +1,7 @@
 //! Places of tasks on networks, given before a task gets its node.
 
 use super::addresses::Pools;
-use super::services::{named, networks, of_nodes};
+use super::services::{joins_ingress, named, networks, of_nodes};
 use crate::draft::Draft;
 use crate::step::earliest;
 use crate::task::{PENDING, is_wanted};
@@ -15,12 +15,7 @@ const FIRST_REPORTS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A task of this service waits for its attachments on networks before it is scheduled.
 pub(crate) fn needs_addresses(service: &Service) -> bool {
-    let published = service
-        .spec
-        .endpoint_spec
-        .as_ref()
-        .is_some_and(|e| e.has_ingress());
-    published || named(&service.spec).next().is_some()
+    joins_ingress(&service.spec) || named(&service.spec).next().is_some()
 }
 
 /// Gives attachments to every task that waits for them; the others learn why not. Tried again whenever something changes:

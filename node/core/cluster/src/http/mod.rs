@@ -1,5 +1,11 @@
 //! The rules of the HTTPS ingress that the leader's step applies. The others are in `core/ingress`.
 
+mod backends;
+mod claims;
 mod proxies;
 
-pub use proxies::{enabled, proxy_nodes, runs_proxy};
+pub use backends::{backend, port};
+pub(crate) use backends::{is_outdated, still_using};
+pub use claims::{Conflict, conflict, conflict_with, grantable, requested, stack};
+pub(crate) use claims::{grant, is_routed};
+pub use proxies::{enabled, is_named, proxy_nodes, runs_proxy, secret_certificate_id};

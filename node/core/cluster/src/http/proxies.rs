@@ -12,10 +12,8 @@ pub fn enabled(state: &State) -> Option<&Arc<Ingress>> {
 
 /// A drained node keeps its proxy, as it keeps published ports: DNS still points to it.
 pub fn runs_proxy(settings: &IngressSettings, node: &Node) -> bool {
-    let names =
-        |name: &String| name == node.id.as_str() || name.eq_ignore_ascii_case(&node.description.hostname);
     node.membership == Membership::Accepted
-        && (settings.nodes.is_empty() || settings.nodes.iter().any(names))
+        && (settings.nodes.is_empty() || settings.nodes.iter().any(|name| is_named(node, name)))
         && constraint::parse_all(&settings.constraints).is_ok_and(|all| all.iter().all(|c| c.matches(node)))
 }
 
@@ -27,4 +25,13 @@ pub fn proxy_nodes(state: &State) -> impl Iterator<Item = &Arc<Node>> {
             .iter()
             .filter(|node| runs_proxy(&ingress.settings, node))
     })
+}
+
+pub fn is_named(node: &Node, name: &str) -> bool {
+    name == node.id.as_str() || name.eq_ignore_ascii_case(&node.description.hostname)
+}
+
+/// The id by which proxies know the certificate in a secret.
+pub fn secret_certificate_id(secret: &str) -> String {
+    format!("secret:{}", secret.to_ascii_lowercase())
 }

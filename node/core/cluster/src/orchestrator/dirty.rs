@@ -16,7 +16,7 @@ pub fn is_dirty(service: &Service, task: &Task, node: Option<&Node>) -> bool {
     if task.spec_version == service.spec_version {
         return false;
     }
-    if task.ports != allocator::ports_of(service) {
+    if task.ports != allocator::ports_of(service) || crate::http::is_outdated(service, task) {
         return true;
     }
     if crate::images::differs(service.image.as_deref(), task.image.as_deref()) {

@@ -1,0 +1,67 @@
+//! Tasks as the proxies see them.
+
+use super::claims::is_routed;
+use super::proxies::proxy_nodes;
+use crate::network_entries::health;
+use crate::task::is_desired;
+use shoal_raft_objects::ingress_entry::{BackendEntry, BackendState};
+use shoal_raft_objects::labels::{self, HTTP_HOST, HTTP_PORT, HTTP_PROTOCOL};
+use shoal_raft_objects::{NodeId, NodeState, Service, Task, TaskState};
+use shoal_raft_store::State;
+use std::net::SocketAddrV4;
+
+pub fn backend(state: &State, task: &Task) -> Option<BackendEntry> {
+    let port = port(task).filter(|_| task.status.state == TaskState::Running && !task.drained)?;
+    let node = state.node(&task.node_id)?;
+    let mut attachments = task.networks.iter();
+    let attachment = attachments.find(|on| {
+        state
+            .network(&on.network)
+            .is_some_and(|network| network.spec.ingress)
+    })?;
+    if node
+        .fenced
+        .iter()
+        .any(|on| (&on.network, on.address) == (&attachment.network, attachment.address))
+    {
+        return None;
+    }
+    let health = health(node);
+    Some(BackendEntry {
+        task: task.id.clone(),
+        service: task.service_id.clone(),
+        node: task.node_id.clone(),
+        address: SocketAddrV4::new(attachment.address, port),
+        protocol: labels::http_protocol(&task.service.labels).ok()?,
+        state: match is_desired(task) {
+            false => BackendState::Draining,
+            true if health.lost || health.isolated || health.degraded => BackendState::Fallback,
+            true => BackendState::Ready,
+        },
+    })
+}
+
+/// As the task's node has reported it.
+pub fn port(task: &Task) -> Option<u16> {
+    task.status.container.as_ref()?.http_port
+}
+
+/// The nodes that are up and may still have requests to a draining task.
+pub(crate) fn still_using<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a NodeId> {
+    let nodes = backend(state, task).into_iter().flat_map(|_| proxy_nodes(state));
+    nodes
+        .filter(|node| node.status.state == NodeState::Ready)
+        .map(|node| &node.id)
+        .filter(|node| {
+            state
+                .proxy(node)
+                .is_none_or(|proxy| !proxy.report.drained.contains(&task.id))
+        })
+}
+
+/// A task's attachment, port and protocol are fixed at its creation. Other changes of a route, and its removal, replace no task.
+pub(crate) fn is_outdated(service: &Service, task: &Task) -> bool {
+    let (wanted, own) = (&service.spec.labels, &task.service.labels);
+    let differs = |key: &str| wanted.get(key) != own.get(key);
+    is_routed(&service.spec) && (!own.contains_key(HTTP_HOST) || differs(HTTP_PORT) || differs(HTTP_PROTOCOL))
+}

@@ -1,0 +1,157 @@
+//! Which service has which host name.
+//!
+//! Labels only ask for routes. The leader's step grants them one service at a time (`Service::http`), so a host keeps its
+//! stack through concurrent deploys and automatic rollbacks. A refused host is granted when its holder gives it up.
+
+use crate::draft::Draft;
+use crate::secret_versions::STACK_LABEL;
+use shoal_node_core_host::task::shared_network;
+use shoal_raft_objects::labels::{HTTP_HOST, HttpOptions};
+use shoal_raft_objects::network::PREDEFINED;
+use shoal_raft_objects::{FeatureLevel, HttpRoutes, Service, ServiceId, ServiceSpec};
+use shoal_raft_store::State;
+use std::sync::Arc;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum Conflict {
+    #[error("host name {host} belongs to {owner}: choose another name, or remove it there first")]
+    OtherStack { host: String, owner: String },
+    #[error("{route} is routed to service {service}: remove it there, or set another shoal.http.path")]
+    SamePath { route: String, service: String },
+}
+
+/// Whether the service's new tasks join the ingress network for the proxies.
+pub(crate) fn is_routed(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(HTTP_HOST) && unreachable(spec).is_none()
+}
+
+/// The routes that the labels ask for.
+pub fn requested(spec: &ServiceSpec) -> Result<Option<HttpRoutes>, String> {
+    let Some(options) = HttpOptions::of(&spec.labels)? else {
+        return Ok(None);
+    };
+    if let Some(why) = unreachable(spec) {
+        return Err(format!("label {HTTP_HOST} cannot be used {why}"));
+    }
+    Ok(Some(HttpRoutes {
+        stack: stack(spec).to_owned(),
+        hosts: options.hosts.into_iter().collect(),
+        path: options.path,
+        tls: options.tls,
+    }))
+}
+
+/// Empty outside of stacks.
+pub fn stack(spec: &ServiceSpec) -> &str {
+    spec.labels.get(STACK_LABEL).map_or("", String::as_str)
+}
+
+/// The granted route that keeps `host`, one of `routes`, from the service `id`.
+pub fn conflict(state: &State, id: &ServiceId, routes: &HttpRoutes, host: &str) -> Option<Conflict> {
+    let wildcard = wildcard_of(host);
+    let names = [host, &wildcard]
+        .into_iter()
+        .chain(covered(host, state.http_hosts()));
+    let mut others = names
+        .flat_map(|name| state.services_of_host(name))
+        .filter(|other| other.id != *id);
+    others.find_map(|other| conflict_with(routes, host, &other.spec.name, other.http.as_ref()?))
+}
+
+/// A wildcard and the names that it covers belong to one stack.
+pub fn conflict_with(
+    routes: &HttpRoutes,
+    host: &str,
+    service: &str,
+    theirs: &HttpRoutes,
+) -> Option<Conflict> {
+    if routes.stack == theirs.stack {
+        return (routes.path == theirs.path && theirs.hosts.contains(host)).then(|| Conflict::SamePath {
+            route: format!("{host}{}", routes.path),
+            service: service.to_owned(),
+        });
+    }
+    let held = theirs
+        .hosts
+        .get(host)
+        .or_else(|| theirs.hosts.get(&wildcard_of(host)));
+    let held = held
+        .map(String::as_str)
+        .or_else(|| covered(host, theirs.hosts.iter()).next())?;
+    Some(Conflict::OtherStack {
+        host: held.to_owned(),
+        owner: match theirs.stack.as_str() {
+            "" => format!("service {service}"),
+            stack => format!("stack {stack} (service {service})"),
+        },
+    })
+}
+
+/// The requested routes that conflict in none of `states`, and whether those are all.
+pub fn grantable(states: &[&State], service: &Service) -> (Option<HttpRoutes>, bool) {
+    let Ok(Some(mut routes)) = requested(&service.spec) else {
+        return (None, true);
+    };
+    let count = routes.hosts.len();
+    if service.http.as_deref() != Some(&routes) {
+        let mut hosts = std::mem::take(&mut routes.hosts);
+        hosts.retain(|host| {
+            states
+                .iter()
+                .all(|state| conflict(state, &service.id, &routes, host).is_none())
+        });
+        routes.hosts = hosts;
+    }
+    let complete = routes.hosts.len() == count;
+    (Some(routes), complete)
+}
+
+/// Returns whether the service has all its routes.
+pub(crate) fn grant(view: &State, draft: &mut Draft<'_>, id: &ServiceId) -> bool {
+    // Releases that did not check labels may have stored these, and their managers would drop the grant.
+    let is_known = view
+        .cluster()
+        .is_some_and(|cluster| cluster.required_levels.nodes >= FeatureLevel::V7);
+    let Some(service) = draft.state().service(id).filter(|_| is_known).cloned() else {
+        return true;
+    };
+    // A host that this step releases is not free yet: that proposal may be refused.
+    let (routes, complete) = grantable(&[view, draft.state()], &service);
+    if routes.as_ref() != service.http.as_deref() {
+        let mut service = Service::clone(&service);
+        service.http = routes.map(Arc::new);
+        draft.update_service(service);
+    }
+    complete
+}
+
+fn unreachable(spec: &ServiceSpec) -> Option<String> {
+    let template = &spec.task_template;
+    if let Some(owner) = shared_network::owner(template) {
+        return Some(format!(
+            "on a service that uses the network of {owner}: set the shoal.http labels on {owner}"
+        ));
+    }
+    if spec.mode.is_job() || template.plugin_spec.is_some() {
+        return Some("on a job or a plugin service".into());
+    }
+    let mut networks = template.networks.iter().map(|network| network.target.as_str());
+    let network = networks.find(|name| PREDEFINED.contains(name))?;
+    Some(format!(
+        "with the network {network}, because the proxy reaches tasks over the ingress network: use an overlay network"
+    ))
+}
+
+fn wildcard_of(host: &str) -> String {
+    format!("*.{}", parent(host))
+}
+
+fn parent(host: &str) -> &str {
+    host.split_once('.').map_or("", |(_, parent)| parent)
+}
+
+/// Those of `names` that `host` matches, if it is a wildcard.
+fn covered<'a>(host: &'a str, names: impl Iterator<Item = &'a String>) -> impl Iterator<Item = &'a str> {
+    let names = names.take_while(|_| host.starts_with('*')).map(String::as_str);
+    names.filter(|name| parent(name) == parent(host))
+}

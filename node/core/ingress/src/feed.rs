@@ -1,0 +1,193 @@
+//! The entries of one node's proxy. After the first update, the work depends on what has changed and not on what exists.
+
+use crate::hosts;
+use shoal_api_types::backup::Secret;
+use shoal_node_core_cluster::concern::Touched;
+use shoal_node_core_cluster::http;
+use shoal_raft_objects::ingress_entry::{
+    CertificateEntry, HostEntry, IngressChanges, IngressEntry, IngressKey, RouteEntry, SettingsEntry,
+};
+use shoal_raft_objects::labels::HttpTls;
+use shoal_raft_objects::{HttpRoutes, NodeId, ServiceId};
+use shoal_raft_store::State;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// What a session has sent.
+#[derive(Default, PartialEq, Eq, Debug)]
+pub struct Feed {
+    entries: BTreeMap<IngressKey, IngressEntry>,
+    routes: BTreeMap<ServiceId, Arc<HttpRoutes>>,
+    /// The number of hosts that name each certificate.
+    users: BTreeMap<String, usize>,
+}
+
+impl Feed {
+    /// Whether the node runs a proxy.
+    pub fn is_active(&self) -> bool {
+        !self.entries.is_empty()
+    }
+
+    /// `touched` is all that may have changed since the last call.
+    pub fn renew(&mut self, state: &State, node: &NodeId, touched: &Touched) -> IngressChanges {
+        let mut changes = IngressChanges::default();
+        let Some(settings) = settings(state, node) else {
+            changes.removed.extend(std::mem::take(self).entries.into_keys());
+            return changes;
+        };
+        let everything = (touched.whole || !self.is_active()).then(|| self.everything(state));
+        let touched = everything.as_ref().unwrap_or(touched);
+        self.put(
+            IngressKey::Settings,
+            Some(IngressEntry::Settings(settings)),
+            &mut changes,
+        );
+
+        // A host's record also holds its challenges.
+        let mut hosts = touched.certificates.clone();
+        for id in &touched.services {
+            self.renew_routes(state, id, &mut hosts);
+        }
+        let mut certificates = touched.certificates.clone();
+        for name in hosts {
+            let entry = host(state, &name);
+            if let Some(id) = entry.as_ref().and_then(|host| host.certificate.clone()) {
+                *self.users.entry(id.clone()).or_default() += 1;
+                certificates.insert(id);
+            }
+            let old = self.put(
+                IngressKey::Host(name),
+                entry.map(IngressEntry::Host),
+                &mut changes,
+            );
+            if let Some(IngressEntry::Host(old)) = old
+                && let Some(id) = old.certificate
+            {
+                if let Some(count @ 2..) = self.users.remove(&id) {
+                    self.users.insert(id.clone(), count - 1);
+                }
+                certificates.insert(id);
+            }
+        }
+        for id in certificates {
+            let entry = self.users.get(&id).and_then(|_| certificate(state, &id));
+            self.put(IngressKey::Certificate(id), entry, &mut changes);
+        }
+
+        let on_nodes = touched.nodes.iter().flat_map(|id| state.tasks_of_node(id));
+        for id in touched.tasks.iter().chain(on_nodes.map(|task| &task.id)) {
+            let entry = state.task(id).and_then(|task| http::backend(state, task));
+            self.put(
+                IngressKey::Backend(id.clone()),
+                entry.map(IngressEntry::Backend),
+                &mut changes,
+            );
+        }
+        changes
+    }
+
+    /// Adds the hosts whose routes may differ.
+    fn renew_routes(&mut self, state: &State, id: &ServiceId, hosts: &mut BTreeSet<String>) {
+        let new = state.service(id).and_then(|service| service.http.as_ref());
+        let old = match new {
+            Some(new) => self.routes.insert(id.clone(), new.clone()),
+            None => self.routes.remove(id),
+        };
+        match (old.as_ref(), new) {
+            (Some(old), Some(new)) if (&old.path, &old.tls) == (&new.path, &new.tls) => {
+                hosts.extend(old.hosts.symmetric_difference(&new.hosts).cloned());
+            }
+            (old, new) => hosts.extend(old.into_iter().chain(new).flat_map(|http| &http.hosts).cloned()),
+        }
+    }
+
+    fn everything(&self, state: &State) -> Touched {
+        let mut all = Touched::default();
+        let routed = state.services().iter().filter(|service| service.http.is_some());
+        all.services.extend(
+            routed
+                .map(|service| &service.id)
+                .chain(self.routes.keys())
+                .cloned(),
+        );
+        for network in state.networks().iter().filter(|network| network.spec.ingress) {
+            all.tasks
+                .extend(state.tasks_of_network(&network.id).map(|task| task.id.clone()));
+        }
+        for key in self.entries.keys() {
+            match key {
+                IngressKey::Host(name) => drop(all.certificates.insert(name.clone())),
+                IngressKey::Backend(task) => drop(all.tasks.insert(task.clone())),
+                IngressKey::Settings | IngressKey::Certificate(_) => {}
+            }
+        }
+        all
+    }
+
+    /// Returns the previous entry.
+    fn put(
+        &mut self,
+        key: IngressKey,
+        entry: Option<IngressEntry>,
+        changes: &mut IngressChanges,
+    ) -> Option<IngressEntry> {
+        let Some(entry) = entry else {
+            return self.entries.remove(&key).inspect(|_| changes.removed.push(key));
+        };
+        if self.entries.get(&key) != Some(&entry) {
+            changes.set.push(entry.clone());
+        }
+        self.entries.insert(key, entry)
+    }
+}
+
+fn settings(state: &State, node: &NodeId) -> Option<SettingsEntry> {
+    let ingress = http::enabled(state)?;
+    let settings = &ingress.settings;
+    http::runs_proxy(settings, state.node(node)?).then(|| SettingsEntry {
+        revision: ingress.revision,
+        http_port: settings.http_port,
+        https_port: settings.https_port,
+        trusted_proxies: settings.trusted_proxies.clone(),
+        access_log: settings.access_log,
+    })
+}
+
+fn host(state: &State, name: &str) -> Option<HostEntry> {
+    let routes = hosts::routes(state, name)
+        .into_iter()
+        .map(|(service, http)| RouteEntry {
+            path: http.path.clone(),
+            service: service.id.clone(),
+            service_name: service.spec.name.clone(),
+        });
+    let order = state
+        .certificate(&name.into())
+        .and_then(|record| record.order.as_ref());
+    (routes.len() > 0).then(|| HostEntry {
+        name: name.to_owned(),
+        certificate: match hosts::tls(state, name) {
+            HttpTls::Off => None,
+            HttpTls::Acme | HttpTls::Internal => Some(name.to_owned()),
+            HttpTls::Secret(secret) => Some(http::secret_certificate_id(&secret)),
+        },
+        routes: routes.collect(),
+        challenges: order.map(|order| order.challenges.clone()).unwrap_or_default(),
+    })
+}
+
+fn certificate(state: &State, id: &str) -> Option<IngressEntry> {
+    let pem = match id.split_once(':') {
+        Some((_, name)) => {
+            String::from_utf8_lossy(&state.secrets().named(name).next()?.spec.data).into_owned()
+        }
+        None => {
+            let pem = &state.certificate(&id.into())?.issued.as_ref()?.pem;
+            format!("{}\n{}", pem.key.0, pem.chain)
+        }
+    };
+    Some(IngressEntry::Certificate(CertificateEntry {
+        id: id.to_owned(),
+        pem: Secret(pem),
+    }))
+}
