@@ -69,6 +69,20 @@ impl Expressions {
             })
     }
 
+    /// Sets the frame's destination. It is compared first, because a write may copy the packet.
+    pub fn readdress_frame(self, mac: [u8; 6]) -> Self {
+        const SOURCE_REGISTER: u16 = 5;
+        self.payload(BASE_LINK, 0, 6, REGISTER)
+            .compare(NOT_EQUAL, &mac)
+            .load(REGISTER, &mac)
+            .add("payload", |data| {
+                data.put_u32_be(SOURCE_REGISTER, REGISTER)
+                    .put_u32_be(2, BASE_LINK)
+                    .put_u32_be(3, 0)
+                    .put_u32_be(4, 6);
+            })
+    }
+
     pub fn masquerade(self) -> Self {
         self.add("masq", |_| {})
     }

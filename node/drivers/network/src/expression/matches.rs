@@ -160,6 +160,19 @@ impl Expressions {
             .compare(EQUAL, &octets(source))
     }
 
+    pub fn sender_is_not(self, mac: [u8; 6]) -> Self {
+        self.payload(BASE_LINK, 6, 6, REGISTER).compare(NOT_EQUAL, &mac)
+    }
+
+    pub fn arp_from(self, address: std::net::Ipv4Addr) -> Self {
+        const ARP: u16 = 0x0806;
+        const SENDER_ADDRESS: u32 = 14;
+        self.payload(BASE_LINK, 12, 2, REGISTER)
+            .compare(EQUAL, &ARP.to_be_bytes())
+            .payload(BASE_NETWORK, SENDER_ADDRESS, 4, REGISTER)
+            .compare(EQUAL, &address.octets())
+    }
+
     pub fn protocol(self, number: u8) -> Self {
         self.meta(META_L4PROTO, REGISTER).compare(EQUAL, &[number])
     }

@@ -4,9 +4,11 @@
 //! A bridge on the host shows every frame to the host's rules (`bridge-nf-call-iptables`), ours and everybody else's, which
 //! tells a third more than it costs to carry it. These rules are not about frames of an overlay, which begin and end in
 //! containers. What this table does not name goes by the bridge as it would without it: broadcasts, and everything where the
-//! kernel cannot do this. The ingress network has no bridge bypass, since its frames begin or end on the host.
+//! kernel cannot do this. The ingress network has no bridge bypass, since its frames begin or end on the host: its veths get
+//! rules that keep tasks apart instead.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use shoal_node_core_network::overlay::{Changes, OverlayPlan, Segment};
 
@@ -15,7 +17,7 @@ use super::ruleset::{Chain, Ruleset, Set, TYPE_ETHER, TYPE_INTERFACE};
 use super::table::{FAMILY_NETDEV, Tables};
 use super::{Differences, Overlays};
 use crate::error::Result;
-use crate::expression::Expressions;
+use crate::expression::{Expressions, Verdict};
 use crate::links::{LINK_HEAD_BYTES, parse};
 use crate::netlink::{Family, Socket};
 
@@ -30,6 +32,7 @@ pub struct Port {
     pub bridge: String,
     pub host_link: String,
     pub mac: Mac,
+    pub addresses: Vec<IpAddr>,
 }
 
 #[derive(Debug)]
@@ -174,9 +177,17 @@ fn ruleset(
     let ingress = plan.ingress.as_ref().map(|ingress| ingress.bridge.as_str());
     for segment in plan.segments.values() {
         let bridge = segment.bridge.as_str();
-        let Some(on) = links.get(bridge).filter(|_| ingress != Some(bridge)) else {
+        let Some(on) = links.get(bridge) else {
             continue;
         };
+        if ingress == Some(bridge) {
+            rules.chains.extend(
+                ports
+                    .iter()
+                    .filter_map(|port| Some(to_host_only(port, *on.get(&port.host_link)?, segment.mac))),
+            );
+            continue;
+        }
         let here: BTreeMap<&str, (Mac, u32)> = ports
             .iter()
             .filter(|port| port.bridge == bridge)
@@ -194,12 +205,33 @@ fn ruleset(
             .insert(bridge.to_owned(), map(segment, vxlan.map(|v| v.1), &here));
         rules.chains.extend(veths.chain(vxlan).map(|(name, index)| {
             let rule = Expressions::new().leave_by_target(bridge).finish();
-            let mut chain = Chain::new(name.to_owned(), "filter", (INGRESS, PRIORITY), vec![rule]);
-            chain.devices = [(name.to_owned(), index)].into();
-            chain
+            chain(name, index, vec![rule])
         }));
     }
     (!rules.chains.is_empty()).then_some(rules)
+}
+
+/// Tasks of all stacks share the ingress network. Whatever one sends goes to the host, whose rules forward only responses.
+fn to_host_only(port: &Port, index: u32, host: Mac) -> Chain {
+    let new = Expressions::new;
+    let mut rules = vec![new().sender_is_not(port.mac).verdict(Verdict::Drop)];
+    // SCTP looks up the other nodes on the link.
+    rules.extend(port.addresses.iter().filter_map(|address| match address {
+        IpAddr::V4(own) => Some(new().arp_from(*own).verdict(Verdict::Accept)),
+        IpAddr::V6(_) => None,
+    }));
+    rules.push(new().readdress_frame(host));
+    chain(
+        &port.host_link,
+        index,
+        rules.into_iter().map(Expressions::finish).collect(),
+    )
+}
+
+fn chain(link: &str, index: u32, rules: Vec<Vec<u8>>) -> Chain {
+    let mut chain = Chain::new(link.to_owned(), "filter", (INGRESS, PRIORITY), rules);
+    chain.devices = [(link.to_owned(), index)].into();
+    chain
 }
 
 fn map(segment: &Segment, vxlan: Option<u32>, here: &BTreeMap<&str, (Mac, u32)>) -> Set {
@@ -305,6 +337,7 @@ mod tests {
             bridge: plan.segments[network].bridge.clone(),
             host_link: host_link.into(),
             mac: [2, 0, 0, 0, 0, last],
+            addresses: Vec::new(),
         }
     }
 
@@ -323,7 +356,7 @@ mod tests {
         let rules = ruleset(&plan, &links, &ports).expect("somebody is there");
         let bridge = plan.segments["mesh"].bridge.as_str();
         let vxlan = plan.segments["mesh"].vxlan.as_str();
-        let veths = [("a", 7), ("b", 8), (vxlan, 101)];
+        let veths = [("c", 9), ("a", 7), ("b", 8), (vxlan, 101)];
         let names: Vec<&str> = rules.chains.iter().map(|chain| chain.name.as_ref()).collect();
         assert_eq!(
             names,

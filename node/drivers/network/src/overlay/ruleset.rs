@@ -199,6 +199,19 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts) -> 
                     .direction(Direction::Original)
                     .verdict(Verdict::Drop)
                     .finish(),
+                // Other nodes may open connections to tasks, and tasks may not.
+                new()
+                    .arrives_by(bridge)
+                    .direction(Direction::Original)
+                    .mark_connection_by_sender("peers")
+                    .verdict(Verdict::Accept)
+                    .finish(),
+                new()
+                    .arrives_by(bridge)
+                    .direction(Direction::Original)
+                    .not_redirected()
+                    .verdict(Verdict::Drop)
+                    .finish(),
             ],
         ),
         Chain::new("input", "filter", (INPUT, BEFORE_FILTER), input(bridge, families)),

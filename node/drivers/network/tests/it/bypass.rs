@@ -121,6 +121,7 @@ impl World {
             bridge,
             host_link: host_link.into(),
             mac: veth.mac,
+            addresses: Vec::new(),
         });
         netns
     }
@@ -285,6 +286,7 @@ fn hundreds_on_one_network_have_it_and_who_comes_or_goes_is_written_alone() {
                 bridge: bridge.clone(),
                 host_link: format!("svmany{n}"),
                 mac: mac(n),
+                addresses: Vec::new(),
             })
             .collect();
         let last = w.ports.pop().expect("one");

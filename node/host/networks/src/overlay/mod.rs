@@ -267,7 +267,7 @@ impl NetworkTable {
             self.repair()?;
             self.bypass(plan, false);
         } else if let Err(error) = state.driver.change_bypass(plan, changes) {
-            tracing::debug!(%error, "could not update the overlay fast path; using bridges until the next check");
+            tracing::debug!(%error, "could not update the overlay fast path; using bridges, and tasks on the ingress network are not isolated until the next check");
         }
         self.forward_for_overlays()?;
         done.map_err(Error::internal)
@@ -326,6 +326,7 @@ impl NetworkTable {
                     bridge: endpoint.bridge()?.to_owned(),
                     host_link: endpoint.host_link()?.to_owned(),
                     mac: endpoint.mac,
+                    addresses: endpoint.addresses(),
                 })
             })
             .collect()
