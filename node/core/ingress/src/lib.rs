@@ -10,3 +10,5 @@ pub mod hosts;
 pub mod reports;
 pub mod settings;
 pub mod status;
+#[cfg(test)]
+mod tests;

@@ -24,6 +24,7 @@ mod foreground;
 mod form;
 mod host_network;
 mod host_shutdown;
+mod http_routes;
 mod image_access;
 mod image_policy;
 mod image_rounds;
