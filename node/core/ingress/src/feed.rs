@@ -1,5 +1,6 @@
 //! The entries of one node's proxy. After the first update, the work depends on what has changed and not on what exists.
 
+use crate::certificates::Bundle;
 use crate::hosts;
 use shoal_api_types::backup::Secret;
 use shoal_node_core_cluster::concern::Touched;
@@ -179,15 +180,14 @@ fn host(state: &State, name: &str) -> Option<HostEntry> {
 fn certificate(state: &State, id: &str) -> Option<IngressEntry> {
     let pem = match id.split_once(':') {
         Some((_, name)) => {
-            String::from_utf8_lossy(&state.secrets().named(name).next()?.spec.data).into_owned()
+            Bundle::parse(&state.secrets().named(name).next()?.spec.data)
+                .ok()?
+                .pem
         }
-        None => {
-            let pem = &state.certificate(&id.into())?.issued.as_ref()?.pem;
-            format!("{}\n{}", pem.key.0, pem.chain)
-        }
+        None => state.certificate(&id.into())?.issued.as_ref()?.pem.clone(),
     };
     Some(IngressEntry::Certificate(CertificateEntry {
         id: id.to_owned(),
-        pem: Secret(pem),
+        pem: Secret(format!("{}\n{}", pem.key.0, pem.chain)),
     }))
 }

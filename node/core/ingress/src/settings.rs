@@ -12,7 +12,7 @@ const ITEMS_MAX: usize = 256;
 const TEXT_BYTES_MAX: usize = 512;
 const CA_BYTES_MAX: usize = 64 << 10;
 
-pub fn enable(state: &State, request: EnableIngress) -> Result<Write, String> {
+pub fn enable(state: &State, request: EnableIngress) -> Result<Vec<Write>, String> {
     let old = state
         .ingress()
         .map(|old| old.settings.clone())
@@ -58,7 +58,12 @@ pub fn enable(state: &State, request: EnableIngress) -> Result<Write, String> {
         ingress.settings.clone_from(&settings);
         ingress.revision += 1;
     };
-    Ok(change(state, enable).unwrap_or_else(|| {
+    // A corrected account takes effect at once, while a script that repeats its settings ends no back-off.
+    let mut writes = match state.ingress().is_some_and(|old| old.settings != settings) {
+        true => crate::certificates::retry(state, None),
+        false => Vec::new(),
+    };
+    writes.push(change(state, enable).unwrap_or_else(|| {
         let mut ingress = Ingress {
             id: ID.into(),
             name: ID.into(),
@@ -66,7 +71,8 @@ pub fn enable(state: &State, request: EnableIngress) -> Result<Write, String> {
         };
         enable(&mut ingress);
         Write::Create(ingress.into())
-    }))
+    }));
+    Ok(writes)
 }
 
 /// `None` if the ingress was never enabled.

@@ -74,9 +74,7 @@ impl World {
             writes.push(Write::Create(node.into()));
         }
         world.write(writes);
-        world.write(vec![
-            settings::enable(&world.state, request(json!({"Nodes": ["a"]}))).unwrap(),
-        ]);
+        world.write(settings::enable(&world.state, request(json!({"Nodes": ["a"]}))).unwrap());
         world
     }
 
@@ -198,14 +196,14 @@ fn a_host_keeps_its_stack_until_it_is_given_up() {
 }
 
 #[test]
-fn refusals_name_the_other_party() {
+fn conflicts_and_wrong_settings_are_refused() {
     let mut w = World::new();
     w.deploy(&[spec("m_web", "host=x.m.lan,*.w.lan"), spec("plain", "host=p.lan")]);
     for (name, labels, expected) in [
-        ("n_web", "host=X.M.lan. path=/a", "x.m.lan belongs to stack m"),
-        ("n_web", "host=*.m.lan", "x.m.lan belongs to stack m"),
-        ("n_web", "host=x.w.lan", "*.w.lan belongs to stack m"),
-        ("n_web", "host=p.lan", "belongs to service plain"),
+        ("n_web", "host=X.M.lan. path=/a", "another stack"),
+        ("n_web", "host=*.m.lan", "another stack"),
+        ("n_web", "host=x.w.lan", "another stack"),
+        ("n_web", "host=p.lan", "another stack"),
         ("other", "host=p.lan", "is routed to service plain"),
         ("other", "host=q.lan tls=secret:none", "secret none not found"),
     ] {
@@ -245,11 +243,13 @@ fn refusals_name_the_other_party() {
 fn one_changed_host_or_secret_is_one_entry() {
     let mut w = World::new();
     let secret = |id: &str| {
+        let own = rcgen::generate_simple_self_signed([id.to_owned()]).unwrap();
+        let pem = own.cert.pem() + &own.signing_key.serialize_pem();
         let mut secret = Secret {
             id: id.into(),
             ..Secret::default()
         };
-        (secret.spec.annotations.name, secret.spec.data) = ("Pem".into(), id.into());
+        (secret.spec.annotations.name, secret.spec.data) = ("Pem".into(), pem.into());
         secret
     };
     let many: String = (1..1000).map(|n| format!(",{n}.example")).collect();
@@ -270,8 +270,10 @@ fn one_changed_host_or_secret_is_one_entry() {
         current.meta.version,
         secret("two"),
     ));
-    assert!(matches!(&changes.set[..], [IngressEntry::Certificate(new)] if new.pem.0 == "two"));
-    assert!(check::secret(&w.state, &secret("three"), Time::ZERO).is_err());
+    assert!(matches!(&changes.set[..], [IngressEntry::Certificate(_)]));
+    let mut cut = secret("three");
+    cut.spec.data.truncate(100);
+    assert!(check::secret(&w.state, &cut, Time::ZERO).is_err());
     assert_eq!(w.deploy(&[spec("web", "")]).removed.len(), 1001);
 }
 

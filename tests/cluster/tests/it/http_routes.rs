@@ -214,10 +214,13 @@ fn a_route_reaches_no_other_task_and_takes_no_other_name() {
     docker("service update -d --label-add shoal.http.host=late.lan a_web");
     let create = |options: &str| format!("service create -d --no-resolve-image {options} {IMAGE}");
     for (line, expected) in [
-        ("service rollback -d late".into(), "late.lan belongs to stack a"),
+        (
+            "service rollback -d late".into(),
+            "late.lan belongs to another stack",
+        ),
         (
             create("-l shoal.http.host=LATE.lan"),
-            "late.lan belongs to stack a",
+            "late.lan belongs to another stack",
         ),
         (
             create("-l shoal.http.host=b.lan --network host"),

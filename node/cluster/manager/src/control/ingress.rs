@@ -19,7 +19,7 @@ impl Ingress for Control {
     async fn enable_ingress(&self, request: EnableIngress) -> Result<()> {
         let ledger = &self.manager.ledger;
         let decide = |state: &State| match settings::enable(state, request.clone()) {
-            Ok(write) => Ok((vec![write], ())),
+            Ok(writes) => Ok((writes, ())),
             Err(why) => Err(Error::invalid(format!("could not enable the ingress: {why}"))),
         };
         // A refused request must not raise the cluster's level.

@@ -14,8 +14,11 @@ use std::sync::Arc;
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Conflict {
-    #[error("host name {host} belongs to {owner}: choose another name, or remove it there first")]
-    OtherStack { host: String, owner: String },
+    /// Names nothing of the other stack, which a deployer's role may hide.
+    #[error(
+        "host name {host} belongs to another stack or service: choose another name, or remove it there first (see `shoal ingress status`)"
+    )]
+    OtherStack { host: String },
     #[error("{route} is routed to service {service}: remove it there, or set another shoal.http.path")]
     SamePath { route: String, service: String },
 }
@@ -71,19 +74,11 @@ pub fn conflict_with(
             service: service.to_owned(),
         });
     }
-    let held = theirs
-        .hosts
-        .get(host)
-        .or_else(|| theirs.hosts.get(&wildcard_of(host)));
-    let held = held
-        .map(String::as_str)
-        .or_else(|| covered(host, theirs.hosts.iter()).next())?;
-    Some(Conflict::OtherStack {
-        host: held.to_owned(),
-        owner: match theirs.stack.as_str() {
-            "" => format!("service {service}"),
-            stack => format!("stack {stack} (service {service})"),
-        },
+    let is_held = theirs.hosts.contains(host)
+        || theirs.hosts.contains(&wildcard_of(host))
+        || covered(host, theirs.hosts.iter()).next().is_some();
+    is_held.then(|| Conflict::OtherStack {
+        host: host.to_owned(),
     })
 }
 
