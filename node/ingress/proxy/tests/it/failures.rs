@@ -1,0 +1,90 @@
+//! Tasks that fail or are missing.
+
+use crate::clients::*;
+use crate::proxy::*;
+use crate::tasks::{bound, scripted, task, task_on};
+use shoal_node_ingress_protocol::Backend;
+
+fn post() -> String {
+    head("POST", "/", "Content-Length: 2\n") + "hi"
+}
+
+#[tokio::test]
+async fn a_failed_connect_moves_on_to_another_task() {
+    let ((_socket, refusing), (socket, silent)) = (bound(), bound());
+    // The kernel ignores further connects while the backlog is full.
+    let _full = (socket.listen(0).unwrap(), open(silent, "").await);
+    let mut proxy = Proxy::start(&[refusing, silent, task("web")]).await;
+    proxy.limits(|limits| limits.connect_ms = 300).await;
+    let mut stream = open(proxy.http, "").await;
+    for _ in 0..6 {
+        has(&ask(&mut stream, &post()).await, &["task web", "b\"hi\""]);
+    }
+    assert!(proxy.counters().await.services["web"].retries >= 2);
+}
+
+#[tokio::test]
+async fn tasks_take_turns_and_a_fallback_comes_last() {
+    let mut proxy = Proxy::start(&[task("a"), task("b")]).await;
+    proxy
+        .set_backend(
+            "2",
+            backend("web", task("c")).map(|backend| Backend {
+                fallback: true,
+                ..backend
+            }),
+        )
+        .await;
+    let (mut sender, mut seen) = (proxy.http2().await, String::new());
+    for _ in 0..6 {
+        seen.push_str(&fetch(&mut sender, request("/")).await);
+    }
+    assert_eq!(
+        ["task a", "task b"].map(|name| seen.matches(name).count()),
+        [3, 3]
+    );
+    proxy.set_backend("0", None).await;
+    proxy.set_backend("1", None).await;
+    has(&proxy.get("/").await, &["task c"]);
+}
+
+#[tokio::test]
+async fn only_a_repeatable_request_is_sent_again() {
+    let stale = scripted(&["HTTP/1.1 204 No Content\n\n", ""]);
+    let mut proxy = Proxy::start(&[stale]).await;
+    let mut stream = open(proxy.http, "").await;
+    for _ in 0..3 {
+        has(&ask(&mut stream, &head("GET", "/", "")).await, &[" 204 "]);
+    }
+    proxy.set_backend("0", backend("web", scripted(&[""]))).await;
+    has(&ask(&mut stream, &head("POST", "/", "")).await, &[" 502 "]);
+    proxy.until_active(0).await;
+    assert_eq!(proxy.counters().await.services["web"].retries, 2);
+    has(&proxy.get("/").await, &[" 502 "]);
+}
+
+#[tokio::test]
+async fn a_request_is_held_until_a_task_listens() {
+    let mut proxy = Proxy::start(&[]).await;
+    let mut stream = open(proxy.http, &post()).await;
+    proxy.until_active(1).await;
+    let (socket, address) = bound();
+    proxy.set_backend("0", backend("web", address)).await;
+    tokio::time::sleep(std::time::Duration::from_millis(300)).await;
+    task_on(socket, "late");
+    has(&response(&mut stream).await, &["task late", "b\"hi\""]);
+}
+
+#[tokio::test]
+async fn a_hold_ends_with_the_reason() {
+    let mut proxy = Proxy::start(&[]).await;
+    proxy.limits(|limits| limits.hold_ms = 200).await;
+    has(&proxy.get("/").await, &[" 503 ", "no ready task"]);
+    let (_socket, refusing) = bound();
+    proxy.set_backend("0", backend("web", refusing)).await;
+    has(&proxy.get("/").await, &[" 502 ", "accepts connections"]);
+    has(
+        &read_until(proxy.child.stdout.as_mut().unwrap(), "refused").await,
+        &[&refusing.to_string()],
+    );
+}
