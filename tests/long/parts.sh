@@ -204,6 +204,22 @@ part_traefik() {
   SHOAL_TEST_TRAEFIK=$tools/traefik/bin/traefik cargo_test tests/cluster --ignored roles::traefik
 }
 
+# Runs curl, h2load, Chromium and a gRPC client through the ingress proxy, and transfers 2 GiB each way with flat memory.
+part_proxy() {
+  packages nghttp2-client chromium
+  run_proxy_script clients
+}
+
+# Compares the ingress proxy's CPU time and memory with nginx, Caddy and Traefik. Needs micromamba and two cores.
+part_proxy-perf() {
+  packages nghttp2-client
+  # Unpacked, because installing them would start services.
+  unpacked nginx bookworm nginx usr/sbin/nginx -v
+  unpacked caddy sid caddy usr/bin/caddy version
+  install_from_conda traefik
+  run_proxy_script benchmark
+}
+
 # Discovers and scrapes three nodes with Prometheus, using the rules and the dashboard of deploy/monitoring.
 part_monitoring() {
   # Unpacked, because installing it would start a service.

@@ -89,3 +89,11 @@ run_differential() { env -C tests/differential "$SHOAL_TEST_PYTHON" -m "$@"; }
 with_reference() {
   python3 tests/differential/with_reference.py bash -euo pipefail -c '. tests/long/cargo.sh; "$@"' with_reference "$@"
 }
+
+# run_proxy_script NAME: runs tests/proxy/NAME.py in its own namespaces, with a release build of the proxy alone.
+run_proxy_script() {
+  local test_host product=(-p shoal-node-ingress-proxy)
+  test_host=$(tests/harness/program)
+  use_release_build
+  "$test_host" isolate -- "$SHOAL_TEST_PYTHON" "$PWD/tests/proxy/$1.py"
+}
