@@ -16,6 +16,7 @@ mod host;
 mod host_shutdown;
 mod listen;
 mod logging;
+mod memory;
 mod networks;
 mod options;
 mod pidfile;
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
+    memory::return_large_blocks();
     logging::start(&loaded.config);
     match start(loaded) {
         Ok(()) => ExitCode::SUCCESS,

@@ -34,9 +34,10 @@ use walk::{Visitor, walk};
 
 /// A database's page. Blocks are larger in a volume that would have more than `BLOCKS` of them.
 const BLOCK_MIN: u64 = 8 << 10;
+const BLOCK_MAX: u64 = 4 << 20;
 const BLOCKS: u64 = 4 << 20;
 /// A file's changes are sent in members with about so much data, and at most so many extents and holes.
-const PATCH_BYTES: usize = 4 << 20;
+const PATCH_BYTES: usize = 1 << 20;
 const PATCH_RANGES: usize = 4096;
 /// For the list of what was sent.
 const MEMORY_MAX: usize = 1 << 30;
@@ -67,9 +68,7 @@ impl Mirror {
     pub fn new(bytes: u64) -> Self {
         Self {
             paths: BTreeMap::new(),
-            block_bytes: (bytes / BLOCKS)
-                .next_power_of_two()
-                .clamp(BLOCK_MIN, PATCH_BYTES as u64),
+            block_bytes: (bytes / BLOCKS).next_power_of_two().clamp(BLOCK_MIN, BLOCK_MAX),
             seed: RandomState::new().hash_one(0),
             version: 0,
         }

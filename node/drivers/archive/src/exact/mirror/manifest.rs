@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::io::{self, BufReader, BufWriter, ErrorKind, Read, Write};
 use std::os::fd::BorrowedFd;
 
-use super::{BLOCK_MIN, Block, MEMORY_MAX, Mirror, PATCH_BYTES, SentFile};
+use super::{BLOCK_MAX, BLOCK_MIN, Block, MEMORY_MAX, Mirror, SentFile};
 use crate::error::{Error, Result};
 use crate::exact::{checksum, data_bytes};
 
@@ -83,7 +83,7 @@ fn decode(source: impl Read) -> io::Result<Mirror> {
     };
     let step = mirror.block_bytes;
     require(
-        step.is_power_of_two() && (BLOCK_MIN..=PATCH_BYTES as u64).contains(&step),
+        step.is_power_of_two() && (BLOCK_MIN..=BLOCK_MAX).contains(&step),
         "invalid block size",
     )?;
     for _ in 0..input.number()? {
