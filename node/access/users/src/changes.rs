@@ -57,6 +57,9 @@ pub fn update(users: &mut Users, name: &str, request: &UpdateUser) -> Result<()>
     let position = position(users, name)?;
     let grant = &mut users.list[position].grant;
     grant.build = request.build.unwrap_or(grant.build);
+    if let Some(domains) = &request.domains {
+        grant.domains.clone_from(domains);
+    }
     check_grant(grant).map_err(|reason| Error::invalid(format!("could not update user {name}: {reason}")))
 }
 

@@ -2,6 +2,7 @@
 
 use crate::admit::{Denied, Verdict, refuse_if};
 use crate::confine::{host_access, is_reserved_label};
+use crate::http::new_certificate;
 use crate::stacks::{STACK_LABEL, covers, may_deploy, possible_stacks, stack_of};
 use shoal_api_types::access::Grant;
 use shoal_api_types::labels::IPAM_CAPACITY;
@@ -153,19 +154,22 @@ impl Deployer<'_> {
         same_place((&new.name, stack), (&stored.name, stored.labels.get(STACK_LABEL)))?;
         // New content is rolled out to every service that uses this version or an earlier one, which has the same name.
         let uses_it = |spec: &ServiceSpec| {
-            spec.task_template.container_spec.iter().any(|container| {
-                let secrets = container
-                    .secrets
-                    .iter()
-                    .map(|it| (&it.secret_id, &it.secret_name));
-                let configs = container
-                    .configs
-                    .iter()
-                    .map(|it| (&it.config_id, &it.config_name));
-                secrets
-                    .chain(configs)
-                    .any(|(used, name)| used == id || *name == stored.name)
-            })
+            let is_certificate =
+                new_certificate(spec, None).is_some_and(|name| name.eq_ignore_ascii_case(&stored.name));
+            is_certificate
+                || spec.task_template.container_spec.iter().any(|container| {
+                    let secrets = container
+                        .secrets
+                        .iter()
+                        .map(|it| (&it.secret_id, &it.secret_name));
+                    let configs = container
+                        .configs
+                        .iter()
+                        .map(|it| (&it.config_id, &it.config_name));
+                    secrets
+                        .chain(configs)
+                        .any(|(used, name)| used == id || *name == stored.name)
+                })
         };
         refuse_if(
             self.protected_where(uses_it),

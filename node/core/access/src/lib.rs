@@ -12,6 +12,7 @@ pub mod build;
 mod changes;
 pub mod confine;
 pub mod deploy;
+pub mod http;
 pub mod operate;
 pub mod plan;
 mod redact;

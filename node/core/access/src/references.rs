@@ -1,9 +1,9 @@
-//! The networks, secrets, configs, volumes and ports that a service of a limited user may use.
+//! The networks, secrets, configs, volumes, host names and ports that a service of a limited user may use.
 
 use crate::admit::{Denied, Verdict, refuse_if};
 use crate::deploy::{Deployer, network_of, service_stack};
 use crate::stacks::{SHARED_LABEL, covers, is_shared, stack_of};
-use crate::volumes;
+use crate::{http, volumes};
 use shoal_api_types::Dict;
 use shoal_api_types::container::ContainerSummary;
 use shoal_api_types::labels::ADDRESSES;
@@ -87,6 +87,8 @@ pub fn check(
     judge.networks(spec)?;
     judge.namespace(spec)?;
     judge.files(spec)?;
+    http::check_domains(deployer.grant, spec, stored)?;
+    judge.certificate(spec, stored)?;
     volumes::check(deployer, spec, stored, around)?;
     new_ports(spec, stored)
         .into_iter()
@@ -198,6 +200,17 @@ impl Judge<'_> {
             }
         }
         Ok(())
+    }
+
+    fn certificate(&self, spec: &ServiceSpec, stored: Option<&ServiceSpec>) -> Verdict {
+        let Some(name) = http::new_certificate(spec, stored) else {
+            return Ok(());
+        };
+        let mut all = self.around.secrets.iter().map(|secret| &secret.spec.annotations);
+        match all.any(|it| it.name == name && self.may_use(&it.labels)) {
+            true => Ok(()),
+            false => Err(self.unusable("secret", &name)),
+        }
     }
 
     /// A published port takes the traffic of whatever listens on that port of a node.

@@ -17,6 +17,7 @@ use shoal_api_types::go::percent_encode;
 use shoal_api_types::swarm::{Config, Secret, Service, ServiceSpec};
 use shoal_api_types::volume::VolumeListResponse;
 use shoal_node_core_access::deploy::{Deployer, check_verify};
+use shoal_node_core_access::http::new_certificate;
 use shoal_node_core_access::references::{self, Surroundings};
 use shoal_node_core_access::{Denied, Subject, Verdict, changed_fields, confine, has_data, operate, plan};
 use std::collections::BTreeSet;
@@ -179,7 +180,9 @@ impl Judge<'_> {
         stored: Option<&ServiceSpec>,
     ) -> Result<Surroundings, Error> {
         let task = &spec.task_template;
-        let (secrets, configs) = (task.secret_ids().collect(), task.config_ids().collect());
+        let certificate = new_certificate(spec, stored);
+        let secrets = task.secret_ids().chain(certificate.as_deref()).collect();
+        let configs = task.config_ids().collect();
         let mut around = Surroundings {
             networks: lookup::fetch(self.next, "/swarm/networks").await?,
             secrets: self.find_all(Subject::Secret, secrets).await?,
