@@ -6,6 +6,7 @@ mod cluster_list;
 mod container;
 mod doctor;
 mod image;
+mod ingress;
 mod key_file;
 mod kubernetes;
 mod login;
@@ -50,6 +51,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(node::leaves());
         all.extend(service::leaves());
         all.extend(stack::leaves());
+        all.extend(ingress::leaves());
         all.extend(secret::leaves());
         all.extend(trust::leaves());
         all.extend(user::leaves());
@@ -79,6 +81,7 @@ pub fn noun(name: &str) -> &'static str {
         "node" => "Manage cluster nodes",
         "service" => "Manage services",
         "stack" => "Deploy Compose projects to the cluster",
+        "ingress" => "Serve services by host name over HTTPS, with automatic certificates",
         "trust" => "Control which images may run",
         "policy" => "Manage the trust policy",
         "user" => "Manage users who connect over TLS",

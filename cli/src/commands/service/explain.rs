@@ -2,6 +2,7 @@
 
 use super::standby;
 use crate::commands::backup::ls as backup;
+use crate::commands::ingress::routes;
 use crate::format::{ago, align_to, binary_size, created_at, render, unix_now};
 use crate::leaf::{Leaf, Session};
 use crate::parse::{name, required, switch};
@@ -23,7 +24,7 @@ const HELP: &str = "\
 One table lists the replicas that are not running, and what each is waiting for.
 Another shows whether one more task would fit on each node and, if not, why.
 FREE means not reserved by any task (--reserve-cpu, --reserve-memory); it does not mean idle.
-The service's dependencies, next scheduled run, rebalance status, last backup and standby copy are also shown, if any.
+The service's URLs, dependencies, next scheduled run, rebalance status, last backup and standby copy are also shown, if any.
 
 Examples:
   shoal service explain web
@@ -135,6 +136,7 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
         out += &format!("{}\n", found.update);
     }
     let sections: [(&str, Vec<String>); _] = [
+        (routes::HEADER, found.routes.iter().map(routes::row).collect()),
         (
             "DEPENDS ON\tCONDITION\tSTATE",
             found.dependencies.iter().map(dependency_row).collect(),
@@ -152,7 +154,10 @@ fn text(found: &ServiceExplanation, rows_max: usize) -> String {
             "NODE\tTASKS\tFREE CPUS\tFREE MEMORY\tONE MORE FITS",
             found.nodes.iter().map(node_row).collect(),
         ),
-        ("NOTES", found.notes.clone()),
+        (
+            "NOTES",
+            [routes::notes(&found.routes), found.notes.clone()].concat(),
+        ),
     ];
     for (header, mut rows) in sections.into_iter().filter(|(_, rows)| !rows.is_empty()) {
         let more = rows.len().saturating_sub(rows_max);

@@ -4,14 +4,17 @@ use super::lock::Lock;
 use super::project::Project;
 use super::{api, changes, files, images, manage, volumes, watch};
 use crate::commands::image::args::auth;
+use crate::commands::ingress::routes;
 use crate::commands::service::stopping;
 use crate::leaf::Session;
 use crate::parse::{filtered, on, text};
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
+use shoal_api_types::labels::HTTP_HOST;
 use shoal_api_types::swarm::{PlannedVolume, Service, ServiceCommand, Task};
 use shoal_node_core_access::confine::host_access;
+use shoal_node_core_access::http::check_domains;
 use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::{
     Action, Cluster, Finding, Findings, Plan, Stack, Step, fit, jobs, plan, translate, undo,
@@ -47,6 +50,7 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
     let applied = api::retry(async || write_services(s, m, &stack, &mut written).await);
     let watched = applied.await.context(incomplete)?;
     if on(m, "detach") {
+        print_urls(s, m, &stack).await;
         return Ok(0);
     }
     let ready = watch::until_ready(s, m, &stack.name, watched, on(m, "quiet")).await;
@@ -55,6 +59,7 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
     if !on(m, "quiet") {
         volumes::print_generated(s, &stack, &planned).await;
     }
+    print_urls(s, m, &stack).await;
     match written.len() {
         0 => say(m, format!("Stack {} is up to date", stack.name)),
         count => say(
@@ -67,6 +72,19 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
         ),
     }
     Ok(0)
+}
+
+fn has_routes(stack: &Stack) -> bool {
+    stack
+        .services
+        .iter()
+        .any(|service| service.spec.labels.contains_key(HTTP_HOST))
+}
+
+async fn print_urls(s: &Session, m: &ArgMatches, stack: &Stack) {
+    if has_routes(stack) {
+        routes::print_of_stack(s, &stack.name, on(m, "quiet")).await;
+    }
 }
 
 pub async fn load(s: &Session, m: &ArgMatches, project: &Project) -> Result<(Stack, Cluster, files::Outbox)> {
@@ -124,6 +142,9 @@ pub async fn check<'a>(
         }
     }
     api::retry(async || refuse_admins_services(s, &mut plan).await).await?;
+    if has_routes(stack) {
+        api::retry(async || refuse_foreign_domains(s, &mut plan).await).await?;
+    }
     let planned = api::retry(async || volumes::ask(s, stack, &mut plan, cluster, false).await).await?;
     Ok((plan, planned))
 }
@@ -146,6 +167,19 @@ async fn refuse_admins_services(s: &Session, plan: &mut Plan<'_>) -> Result<()> 
             plan.findings.refusals.insert(Finding {
                 key: format!("services.{}", step.service.key),
                 message: format!("changing a service with {setting} needs the admin role"),
+            });
+        }
+    }
+    Ok(())
+}
+
+async fn refuse_foreign_domains(s: &Session, plan: &mut Plan<'_>) -> Result<()> {
+    let grant = s.client.whoami().await?.grant;
+    for step in &plan.steps {
+        if let Err(denied) = check_domains(&grant, &step.spec, step.deployed.map(|old| &old.spec)) {
+            plan.findings.refusals.insert(Finding {
+                key: format!("services.{}", step.service.key),
+                message: denied.0,
             });
         }
     }

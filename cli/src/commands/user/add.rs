@@ -34,6 +34,10 @@ pub fn args(command: Command) -> Command {
             "stack",
             "Limit the user to the stacks and Compose projects that match this pattern (shop, team-*)",
         ))
+        .arg(many(
+            "domain",
+            "Limit a deployer's host names to this domain and the names below it (default: any)",
+        ))
         .arg(switch(
             "exec",
             "Allow exec and attach for an operator or deployer; this exposes container secrets",
@@ -71,7 +75,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
             stacks: list(m, "stack"),
             exec: on(m, "exec"),
             build: on(m, "allow-build"),
-            domains: Vec::new(),
+            domains: list(m, "domain"),
         },
         ttl: text(m, "expires").map(nanoseconds).transpose()?,
         ..AddUser::default()
@@ -102,6 +106,7 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         if on(m, "allow-build") && !s.client.users().await?.iter().any(builds) {
             bail!("--allow-build needs a newer version of Shoal on this node and on every manager");
         }
+        confirm_domains(s, &name, &list(m, "domain")).await?;
         write_output(output, &context_tar(&name, &description, &target, &credentials)?)
     };
     if let Err(error) = delivered.await {
@@ -115,6 +120,15 @@ pub async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
     warn(&added.warnings);
     eprintln!("Added user {description} at {target}. The context holds the only copy of the user's key.");
     Ok(0)
+}
+
+/// An older daemon ignores the field, which would leave the user without the limit.
+pub async fn confirm_domains(s: &Session, name: &str, domains: &[String]) -> Result<()> {
+    let is_limited = |user: &User| user.name == name && user.grant.domains == domains;
+    if !domains.is_empty() && !s.client.users().await?.iter().any(is_limited) {
+        bail!("--domain needs a newer version of Shoal on every node");
+    }
+    Ok(())
 }
 
 /// `HOST`, `HOST:PORT` or `[IPV6]:PORT`.

@@ -5,9 +5,9 @@ mod output;
 
 use crate::format::{Column, Listing, ago, render, unix_now};
 use crate::leaf::{Leaf, Session};
-use crate::parse::{each, list, names, on, switch};
+use crate::parse::{each, given, list, many, names, on, switch};
 use anyhow::Result;
-use clap::ArgMatches;
+use clap::{ArgGroup, ArgMatches};
 use output::{describe, warn};
 use serde_json::json;
 use shoal_api_client::Error;
@@ -34,13 +34,20 @@ pub fn leaves() -> Vec<Leaf> {
         Leaf {
             path: &["user", "update"],
             also: &[],
-            about: "Allow or forbid builds for deployers, and end their connections",
+            about: "Change the domains of deployers or their right to build, and end their connections",
             args: |c| {
                 let build = switch(
                     "allow-build",
                     "Allow builds of the user's stacks; =false forbids them",
                 );
-                names(c, "USER").arg(build.default_value(None).required(true))
+                let domain = many(
+                    "domain",
+                    "Replace the domains of the user's host names; '*' allows any",
+                );
+                let changes = ArgGroup::new("changes").args(["allow-build", "domain"]);
+                names(c, "USER")
+                    .args([build.default_value(None), domain])
+                    .group(changes.multiple(true).required(true))
             },
             run: |s, m| Box::pin(update(s, m)),
         },
@@ -70,6 +77,7 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
         Column("BUILD", "Build"),
         Column("CREATED", "CreatedAt"),
         Column("EXPIRES", "ExpiresAt"),
+        Column("DOMAINS", "Domains"),
     ];
     let rows = s.client.users().await?.into_iter().map(|user| {
         let Grant {
@@ -77,10 +85,10 @@ async fn ls(s: &Session, m: &ArgMatches) -> Result<u8> {
             stacks,
             exec,
             build,
-            ..
+            domains,
         } = user.grant;
         json!({
-            "Name": user.name, "Role": role, "Stacks": stacks.join(","),
+            "Name": user.name, "Role": role, "Stacks": stacks.join(","), "Domains": domains.join(","),
             "Exec": if exec { "yes" } else { "" }, "Build": if build { "yes" } else { "" },
             "CreatedAt": ago(user.created_at.seconds), "ExpiresAt": expiry(user.expires_at),
         })
@@ -97,15 +105,23 @@ fn expiry(at: Option<Timestamp>) -> String {
 }
 
 async fn update(s: &Session, m: &ArgMatches) -> Result<u8> {
+    let domains = Some(list(m, "domain"))
+        .filter(|given| *given != ["*"])
+        .unwrap_or_default();
     let request = UpdateUser {
-        build: Some(on(m, "allow-build")),
-        domains: None,
+        build: given(m, "allow-build").then(|| on(m, "allow-build")),
+        domains: given(m, "domain").then(|| domains.clone()),
     };
     let update = async |name: &str| {
         let updated = s.client.update_user(name, &request).await;
         updated.map(|updated| warn(&updated.warnings))
     };
-    each(&list(m, "names"), update).await
+    let names = list(m, "names");
+    let code = each(&names, update).await?;
+    if let (0, Some(name)) = (code, names.first()) {
+        add::confirm_domains(s, name, &domains).await?;
+    }
+    Ok(code)
 }
 
 async fn rm(s: &Session, m: &ArgMatches) -> Result<u8> {

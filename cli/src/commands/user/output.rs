@@ -13,5 +13,13 @@ pub fn describe(grant: &Grant) -> String {
     let of = if grant.stacks.is_empty() { "" } else { " of " };
     let exec = if grant.exec { ", with exec" } else { "" };
     let build = if grant.build { ", with builds" } else { "" };
-    format!("{}{of}{}{exec}{build}", grant.role, grant.stacks.join(", "))
+    let domains = match grant.domains.as_slice() {
+        [] => String::new(),
+        all => format!(", for {}", all.join(", ")),
+    };
+    format!(
+        "{}{of}{}{exec}{build}{domains}",
+        grant.role,
+        grant.stacks.join(", ")
+    )
 }

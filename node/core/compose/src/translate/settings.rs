@@ -6,6 +6,7 @@ use shoal_api_types::labels::{self, Label, Place, Values};
 use shoal_api_types::swarm::run_options::{self, RunOption};
 
 const KEY: &str = "x-shoal";
+const HTTP_PREFIX: &str = "shoal.http.";
 /// The names of these labels' own values in the mapping that holds their options.
 const OWN_VALUES: &[(&str, &str)] = &[
     (labels::CRON, "schedule"),
@@ -36,11 +37,11 @@ pub(super) fn expand(root: &Entry<'_>) -> Json {
 }
 
 /// Compose needs the backup labels on the container, and a stack on the service. Moving them lets one file serve both.
+/// The ingress's labels are accepted there too, because that is where users of other proxies put theirs.
 fn move_to_service(entry: &Entry<'_>, service: &mut Json) {
-    for label in labels::ALL
-        .iter()
-        .filter(|label| label.places == [Place::Service, Place::Container])
-    {
+    for label in labels::ALL.iter().filter(|label| {
+        label.places == [Place::Service, Place::Container] || label.key.starts_with(HTTP_PREFIX)
+    }) {
         let given = service.get_mut("labels").and_then(Json::as_object_mut);
         if given.and_then(|given| given.shift_remove(label.key)).is_some() {
             let entry = entry.get("labels").get(label.key);

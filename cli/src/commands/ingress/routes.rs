@@ -1,0 +1,107 @@
+//! The description of routes that `ingress status`, `service explain` and `stack deploy` share.
+
+use crate::format::{ago, unix_now};
+use crate::leaf::Session;
+use anyhow::{Result, bail};
+use shoal_api_types::ingress::{CertificateState, IngressStatus, ProxyState, RouteStatus};
+use shoal_api_types::{Timestamp, durations};
+
+pub const HEADER: &str = "URL\tSERVICE\tPORT\tREADY\tTLS\tCERTIFICATE";
+
+pub(super) async fn fetch(s: &Session) -> Result<IngressStatus> {
+    match s.client.get("/shoal/ingress").await {
+        Err(error) if error.status() == Some(404) => {
+            bail!("this cluster has no HTTPS ingress: the daemon is not Shoal, or a node is an older version")
+        }
+        status => Ok(status?),
+    }
+}
+
+pub fn row(route: &RouteStatus) -> String {
+    let port = match route.port {
+        0 => "-".into(),
+        port => port.to_string(),
+    };
+    let ready = route.ready.to_string();
+    [
+        route.url.as_str(),
+        &route.service,
+        &port,
+        &ready,
+        &route.tls,
+        &certificate(route),
+    ]
+    .join("\t")
+}
+
+fn certificate(route: &RouteStatus) -> String {
+    let Some(certificate) = &route.certificate else {
+        return if route.error.is_empty() { "-" } else { "not served" }.into();
+    };
+    let end = certificate.not_after.map(relative).unwrap_or_default();
+    match certificate.state {
+        CertificateState::Pending => "pending".into(),
+        CertificateState::Valid => format!("valid, expires {end}"),
+        CertificateState::Expiring => format!("not renewed, expires {end}"),
+        CertificateState::Expired => format!("expired {end}"),
+        CertificateState::Failed => "failed".into(),
+    }
+}
+
+fn relative(time: Timestamp) -> String {
+    match time.seconds - unix_now() {
+        left @ 0.. => format!("in {}", durations::human(left)),
+        _ => ago(time.seconds),
+    }
+    .to_lowercase()
+}
+
+/// Why routes are not served, or have no current certificate.
+pub fn notes(routes: &[RouteStatus]) -> Vec<String> {
+    let note = |route: &RouteStatus| {
+        if !route.error.is_empty() {
+            return Some(format!("{}: {}", route.service, route.error));
+        }
+        let certificate = route.certificate.as_ref()?;
+        let next = certificate.next_attempt.filter(|next| next.seconds > unix_now());
+        let next = next.map(|next| format!(" (next attempt {})", relative(next)));
+        let message = &certificate.failure.as_ref()?.message;
+        Some(format!("{}: {message}{}", route.host, next.unwrap_or_default()))
+    };
+    let mut notes: Vec<_> = routes.iter().filter_map(note).collect();
+    notes.dedup();
+    notes
+}
+
+/// Prints a deployed stack's URLs. The deploy has succeeded, so any fault is only a warning.
+pub async fn print_of_stack(s: &Session, stack: &str, quiet: bool) {
+    let mut status = match fetch(s).await {
+        Ok(status) => status,
+        Err(error) => return eprintln!("WARNING: could not list the stack's URLs: {error}"),
+    };
+    status.routes.retain(|route| route.stack == stack);
+    for route in status
+        .routes
+        .iter()
+        .filter(|route| route.error.is_empty() && !quiet)
+    {
+        let remark = match route.certificate.as_ref().map(|certificate| certificate.state) {
+            Some(CertificateState::Pending) => " (certificate pending: see `shoal ingress status`)",
+            _ => "",
+        };
+        println!("{} is at {}{remark}", route.service, route.url);
+    }
+    for note in notes(&status.routes) {
+        eprintln!("WARNING: {note}");
+    }
+    for node in status
+        .nodes
+        .iter()
+        .filter(|node| node.state == ProxyState::Failed)
+    {
+        eprintln!(
+            "WARNING: the proxy of {} is not serving: {}",
+            node.node, node.error
+        );
+    }
+}
