@@ -43,6 +43,10 @@ services:
     build: {context: ., target: web, args: {BASE: *postgres}}
     restart: unless-stopped
     ports: ["8080:8080"]
+    # Served over HTTPS after `shoal ingress enable`, which makes the published port unnecessary.
+    labels:
+      shoal.http.host: ${SHOP_HOST:-shop.localhost}
+      shoal.http.port: 8080
     healthcheck:
       test: wget -qO- http://127.0.0.1:8080/
       interval: 2s
