@@ -8,6 +8,7 @@ mod marked;
 mod operating;
 mod reading;
 mod redacting;
+mod routing;
 
 use serde_json::Value;
 use shoal_api_types::access::{Grant, Role};
