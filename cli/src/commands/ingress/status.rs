@@ -83,6 +83,7 @@ fn settings(settings: &IngressSettings) -> String {
 fn node_row(node: &ProxyStatus) -> String {
     let state = match node.state {
         ProxyState::Starting => "starting".into(),
+        ProxyState::Serving if !node.error.is_empty() => format!("serving, but: {}", node.error),
         ProxyState::Serving => "serving".into(),
         ProxyState::Failed => format!("failed: {}", node.error),
         ProxyState::Unknown => "unknown: the node is down".into(),

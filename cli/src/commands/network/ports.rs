@@ -4,6 +4,7 @@ use crate::format::{Column, Listing};
 use crate::json::JsonExt;
 use crate::leaf::Leaf;
 use serde_json::{Value as Json, json};
+use shoal_api_types::ingress::IngressStatus;
 use std::collections::BTreeMap;
 
 const MODE: &str = "com.docker.network.bridge.gateway_mode_ipv";
@@ -29,6 +30,10 @@ pub fn leaf() -> Leaf {
                         Ok(services) => rows.extend(services.iter().flat_map(service_rows)),
                         Err(error) => eprintln!("WARNING: could not list the ports of services: {error}"),
                     }
+                    // An older cluster has no ingress.
+                    rows.extend(route_rows(
+                        &s.client.get("/shoal/ingress").await.unwrap_or_default(),
+                    ));
                 }
                 rows.sort_by_key(|row| (row["Container"].to_string(), row["Port"].to_string()));
                 let columns = &[
@@ -67,6 +72,19 @@ fn service_rows(service: &Json) -> impl Iterator<Item = Json> {
             "At": format!("*:{}", port["PublishedPort"]),
             "By": "whoever reaches any node",
             "Why": "published by a service on the ingress network",
+        })
+    })
+}
+
+fn route_rows(ingress: &IngressStatus) -> impl Iterator<Item = Json> {
+    let served = ingress.routes.iter().filter(|route| route.error.is_empty());
+    served.map(|route| {
+        json!({
+            "Container": route.service,
+            "Port": format!("{}/tcp", route.port),
+            "At": route.url,
+            "By": "whoever reaches a node with a proxy",
+            "Why": "routed by the HTTPS ingress",
         })
     })
 }

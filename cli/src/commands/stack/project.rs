@@ -67,7 +67,7 @@ impl Project {
         }
         let (document, relative) = match Document::parse(&compose.input) {
             Ok(document) if files.len() == 1 && document.is_resolved() => (document, OnceCell::from(None)),
-            _ => (compose.resolve(&[], true)?, OnceCell::new()),
+            _ => (compose.load()?, OnceCell::new()),
         };
         Ok(Project {
             name: text(m, "name")
@@ -84,9 +84,11 @@ impl Project {
 
     /// The source of a bind as the file has it, if that is not absolute.
     pub fn written(&self, path: &str) -> Option<&str> {
-        let written = self
-            .relative
-            .get_or_init(|| self.compose.resolve(&["--no-path-resolution"], false).ok());
+        let written = self.relative.get_or_init(|| {
+            self.compose
+                .resolve(&["config", "--no-path-resolution"], false)
+                .ok()
+        });
         let mut relative = written
             .iter()
             .flat_map(Document::binds)
@@ -103,7 +105,7 @@ pub fn stack_name(m: &ArgMatches) -> Result<String> {
         return Ok(name.into());
     }
     let document = Compose::default()
-        .resolve(&[], false)
+        .resolve(&["config"], false)
         .context("name a stack, or run this in its project's directory")?;
     Ok(document.text("name").unwrap_or_default().into())
 }
@@ -181,8 +183,17 @@ impl Sources for Project {
 }
 
 impl Compose {
-    fn resolve(&self, flags: &[&str], warn: bool) -> Result<Document> {
-        let output = self.run(&[], &[&["config"], flags].concat(), Stdio::piped)?;
+    /// Compose omits a secret that no service mounts, such as a certificate for the ingress.
+    fn load(&self) -> Result<Document> {
+        let mut document = self.resolve(&["config"], true)?;
+        if !document.missing_certificates().is_empty() {
+            document.add_certificates(&self.resolve(&["--all-resources", "config"], false)?);
+        }
+        Ok(document)
+    }
+
+    fn resolve(&self, args: &[&str], warn: bool) -> Result<Document> {
+        let output = self.run(&[], args, Stdio::piped)?;
         let errors = String::from_utf8_lossy(&output.stderr);
         let lines = errors
             .lines()

@@ -6,6 +6,7 @@
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value as Json};
 use serde_saphyr::NonFiniteFloatPolicy;
+use shoal_api_types::labels::HTTP_TLS;
 
 pub const DOCUMENT_BYTES_MAX: usize = 16 << 20;
 
@@ -84,6 +85,30 @@ impl Document {
                     ))
                 })
         })
+    }
+
+    /// The secrets that services name as their certificates, and that the document does not define.
+    pub fn missing_certificates(&self) -> Vec<String> {
+        let values = self.section("services").flat_map(|(_, service)| {
+            [
+                &service["x-shoal"]["http"]["tls"],
+                &service["labels"][HTTP_TLS],
+                &service["deploy"]["labels"][HTTP_TLS],
+            ]
+        });
+        let keys = values.filter_map(|value| value.as_str()?.strip_prefix("secret:"));
+        keys.filter(|key| self.root["secrets"].get(key).is_none())
+            .map(Into::into)
+            .collect()
+    }
+
+    /// Copies their definitions from `whole`.
+    pub fn add_certificates(&mut self, whole: &Document) {
+        for key in self.missing_certificates() {
+            if let Some(secret) = whole.root["secrets"].get(&key) {
+                self.root["secrets"][key] = secret.clone();
+            }
+        }
     }
 
     fn section(&self, key: &str) -> impl Iterator<Item = (&String, &Json)> {
