@@ -1,8 +1,8 @@
 //! The implementations behind the API.
 
 use shoal_api_backend::{
-    Audit, BackupJobs, Backups, BuildKit, Builds, Containers, Dashboard, Execs, Forwarding, Images, Monitor,
-    Networks, Plugins, Problems, Remote, Swarm, System, Trust, Users, Volumes,
+    Audit, BackupJobs, Backups, BuildKit, Builds, Containers, Dashboard, Execs, Forwarding, Images,
+    IngressLog, Monitor, Networks, Plugins, Problems, Remote, Swarm, System, Trust, Users, Volumes,
 };
 use std::sync::Arc;
 
@@ -27,6 +27,7 @@ pub struct Backends {
     pub backups: Option<Arc<dyn Backups>>,
     /// Without it the leader cannot back up this node's volumes.
     pub backup_jobs: Option<Arc<dyn BackupJobs>>,
+    pub ingress_log: Option<Arc<dyn IngressLog>>,
     /// Without it there are no links to the dashboard.
     pub dashboard: Option<Arc<dyn Dashboard>>,
     /// Without it there is no status, history or list of targets.

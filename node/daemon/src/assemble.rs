@@ -20,6 +20,7 @@ use shoal_node_core_host::task::generic;
 use shoal_node_cri::Endpoint;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_engine::Engine;
+use shoal_node_ingress_keeper::{Config as KeeperConfig, Keeper};
 use shoal_node_membership::{Config as SwarmConfig, Swarm};
 use shoal_node_monitor::{Config as MonitorConfig, Monitor};
 use shoal_node_peers::{OfferedImages, PeerCaches};
@@ -28,7 +29,7 @@ use shoal_node_remote::RemoteContainers;
 use shoal_node_standby::{Config as StandbyConfig, StandbyService};
 use shoal_node_tasks::{Attachments, Inventory, TaskRunner};
 use shoal_node_users::{Config as UsersConfig, UserService};
-use std::path::Path;
+use std::path::{Path, absolute};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
@@ -62,18 +63,26 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
     let attachments = Attachments::new(is_member);
     engine.cluster = Some(attachments.as_cluster());
     let registry = engine.plugins.clone();
+    let program = engine.shim_bin.with_file_name("shoal-proxy");
     let engine = Engine::open(engine).await.map_err(|e| anyhow!("{e}"))?;
     host_shutdown::save_data_root(config);
     engine
         .images
         .trust()
         .set_host_policy(config.trust_policy().as_deref());
+    let ingress = Keeper::new(KeeperConfig {
+        engine: engine.clone(),
+        program,
+        data_root: absolute(&config.data_root)?,
+        exec_root: absolute(&config.exec_root)?,
+    });
     if !is_member {
         // The daemon may have been killed while it left its swarm.
         engine.images.trust().set_cluster_policy("");
+        ingress.remove().await;
     }
     let discovery = crate::discovery::bind(config, &sockets)?;
-    let monitor = Monitor::new(&engine, monitor_config(config));
+    let monitor = Monitor::new(&engine, monitor_config(config, ingress.clone()));
     let managed = crate::plugins::open(&engine, &monitor, registry.clone(), config, &sockets).await?;
     let engine = engine.recover().await.map_err(|e| anyhow!("{e}"))?;
     let ended = serve_with(
@@ -81,6 +90,7 @@ pub async fn run(loaded: Loaded, sockets: Sockets) -> Result<()> {
         registry,
         managed,
         monitor,
+        ingress,
         attachments,
         signals,
         &loaded,
@@ -99,6 +109,7 @@ async fn serve_with(
     plugins: Plugins,
     managed: shoal_node_plugins::Manager,
     monitor: Monitor,
+    ingress: Keeper,
     attachments: Attachments,
     signals: Signals,
     loaded: &Loaded,
@@ -139,6 +150,7 @@ async fn serve_with(
         users_file: config.data_root.join("users.json"),
         executor: runner,
         standby: Some(Arc::new(standby)),
+        ingress: Some(Arc::new(ingress.clone())),
         events: Arc::new(SwarmEvents(engine.events.clone())),
         images: Arc::new(offered.with_build_cache(&builder, trust)),
         default_advertise_addr: config.swarm_default_advertise_addr.clone().unwrap_or_default(),
@@ -169,6 +181,7 @@ async fn serve_with(
     let web = dashboard::open(config, &audit, &shutdown)?;
     backends.dashboard = Some(Arc::new(web.clone()));
     backends.monitor = Some(Arc::new(monitor.clone()));
+    backends.ingress_log = Some(Arc::new(ingress.clone()));
     let proxies = proxies(config);
     let backup_jobs = shoal_node_backups_jobs::Jobs::new(
         &engine,
@@ -231,12 +244,15 @@ async fn serve_with(
     tracing::info!("shutting down");
     shutdown.cancel();
     match host_stops {
-        true => host_shutdown::stop_node(&swarm, &engine).await,
+        true => host_shutdown::stop_node(&swarm, &engine, &ingress).await,
         false => {
             if engine.system.live().live_restore {
                 swarm.announce_restart().await;
             }
             swarm.shutdown().await;
+            if !engine.system.live().live_restore {
+                ingress.stop().await;
+            }
         }
     }
     engine.shutdown().await;
@@ -264,11 +280,12 @@ fn audit_log(config: &Config) -> Result<Option<Arc<dyn Audit>>> {
     Ok(config.audit.then(open))
 }
 
-fn monitor_config(config: &Config) -> MonitorConfig {
+fn monitor_config(config: &Config, ingress: Keeper) -> MonitorConfig {
     MonitorConfig {
         address: config.metrics_addr.clone().filter(|address| !address.is_empty()),
         container_labels: config.metrics_container_labels.clone(),
         history: config.metrics_history,
+        ingress,
         data_root: config.data_root.clone(),
     }
 }
@@ -358,6 +375,7 @@ fn backends(
         problems: None,
         backups: None,
         backup_jobs: None,
+        ingress_log: None,
         remote: Some(remote.clone()),
     })
 }

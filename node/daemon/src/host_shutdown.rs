@@ -8,6 +8,7 @@ use crate::config::{self, Config};
 use crate::{logging, systemd_notify};
 use anyhow::{Context, Result, anyhow};
 use shoal_node_engine::{Engine, stop_without_daemon};
+use shoal_node_ingress_keeper::Keeper;
 use shoal_node_membership::Swarm;
 use shoal_node_os::file;
 use std::ffi::OsString;
@@ -43,7 +44,7 @@ pub async fn is_in_progress() -> bool {
 }
 
 /// Hands this node's tasks and leadership to other nodes, and stops every container.
-pub async fn stop_node(swarm: &Swarm, engine: &Engine) {
+pub async fn stop_node(swarm: &Swarm, engine: &Engine, ingress: &Keeper) {
     tracing::info!("the host is shutting down: stopping all containers");
     systemd_notify::extend_timeout(
         engine
@@ -52,7 +53,11 @@ pub async fn stop_node(swarm: &Swarm, engine: &Engine) {
             .saturating_add(STOP_MARGIN),
     );
     swarm.announce_host_shutdown().await;
-    tokio::join!(swarm.shutdown(), engine.containers.stop_for_host_shutdown());
+    tokio::join!(
+        swarm.shutdown(),
+        ingress.stop(),
+        engine.containers.stop_for_host_shutdown()
+    );
     tracing::info!("stopped all containers");
 }
 
@@ -98,6 +103,7 @@ pub fn stop_containers(args: &Args) -> Result<()> {
         .build()?;
     let stopped = runtime.block_on(stop_without_daemon(&data_root, &config.exec_root));
     stopped.map_err(|error| anyhow!("{error}"))?;
+    runtime.block_on(shoal_node_ingress_keeper::stop_without_daemon(&config.exec_root));
     runtime.block_on(shoal_node_plugins::stop_without_daemon(&config.exec_root));
     Ok(())
 }

@@ -9,7 +9,7 @@ use shoal_api_types::auth::AuthConfig;
 use shoal_node_core_image::{Digest, Reference};
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_drivers_registry::RegistryConfig;
-use shoal_node_drivers_shim::Shim;
+use shoal_node_drivers_shim::{LogTarget, Shim};
 use shoal_node_engine::{Engine, NewProcess};
 use shoal_node_monitor::Monitor;
 use shoal_node_plugins::{Host, Manager, Start};
@@ -69,6 +69,8 @@ impl Host for EngineHost {
             devices: start.devices,
             run_dir: start.run_dir,
             exit_file: start.exit_file,
+            log: LogTarget::None,
+            seccomp: false,
         };
         self.engine.processes.launch(process).await
     }

@@ -14,6 +14,7 @@ mod files;
 mod handler;
 mod images;
 mod ingress;
+mod ingress_log;
 mod monitor;
 mod moves;
 mod networks;
@@ -66,6 +67,7 @@ pub(crate) fn all(backends: Arc<Backends>) -> Router {
         .merge(problems::routes())
         .merge(backups::routes())
         .merge(backup_jobs::routes())
+        .merge(ingress_log::routes())
         .merge(cluster_networks::routes())
         .merge(nodes::routes())
         .merge(services::routes())

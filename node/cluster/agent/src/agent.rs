@@ -2,6 +2,7 @@
 
 use crate::attachments::Attachments;
 use crate::executor::Executor;
+use crate::ingress::{IngressFeed, IngressHost, IngressLink, send_reports};
 use crate::leases::{LeaseRenewal, Leases};
 use crate::managers::{ClusterView, ManagerPeer, Managers};
 use crate::network_state::NetworkState;
@@ -59,6 +60,7 @@ pub struct Config {
     pub data_path_addr: watch::Receiver<String>,
     pub executor: Arc<dyn Executor>,
     pub standby: Option<Arc<dyn StandbyHost>>,
+    pub ingress: Option<Arc<dyn IngressHost>>,
     pub dial_back: OnDialBack,
     pub on_cluster: OnCluster,
 }
@@ -119,7 +121,7 @@ impl Agent {
         let loops = TaskTracker::new();
         let renewal = Renewal {
             credentials: config.credentials.clone(),
-            files: config.files,
+            files: config.files.clone(),
             managers: managers.clone(),
             own: config.own_manager.clone(),
             asked: renew.clone(),
@@ -154,7 +156,20 @@ impl Agent {
             };
             loops.spawn(async move { standby.run(link).await });
         }
+        let ingress = IngressFeed::default();
+        if let Some(host) = config.ingress {
+            let link = IngressLink {
+                table: ingress.table.subscribe(),
+                report: ingress.report.clone(),
+                files: config.files,
+                stop: stop.clone(),
+            };
+            let reports = send_reports(ingress.report.subscribe(), open_channel.clone());
+            loops.spawn(stop.clone().run_until_cancelled_owned(reports));
+            loops.spawn(async move { host.run(link).await });
+        }
         let session = Session {
+            ingress,
             standby_orders,
             credentials: config.credentials,
             managers: managers.clone(),

@@ -17,6 +17,7 @@ mod attachments;
 mod data_path;
 mod executor;
 mod image_source;
+mod ingress;
 mod leases;
 pub mod link;
 mod logs;
@@ -39,6 +40,7 @@ pub use executor::{
     Executor, Exit, LogLine, LogOptions, LogStream, SecretsAndConfigs, ServiceFilter, Started, TaskError,
 };
 pub use image_source::{BlobPieces, BuildCache, ImageAccess, ImageCaller, ImageSource};
+pub use ingress::{IngressHost, IngressLink, IngressTable};
 pub use leases::{Leases, boot_time, renewal_interval};
 pub use managers::{ClusterView, ManagerPeer};
 pub use peers::Peers;

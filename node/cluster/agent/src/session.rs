@@ -5,6 +5,7 @@ mod image_query;
 
 use crate::agent::OnDialBack;
 use crate::executor::Executor;
+use crate::ingress::IngressFeed;
 use crate::link::{Dialer, Link, SessionError, wrap};
 use crate::managers::{ClusterView, Managers};
 use crate::peers::Peers;
@@ -58,6 +59,7 @@ pub(crate) struct Session {
     pub channel: watch::Sender<Option<Channel>>,
     pub dial_back: OnDialBack,
     pub standby_orders: watch::Sender<Bytes>,
+    pub ingress: IngressFeed,
     /// Set when the managers say that this node is not part of the cluster any more.
     pub removed: watch::Sender<Option<String>>,
     /// Set before `stop` when the node leaves its cluster.

@@ -293,6 +293,8 @@ pub static RULES: &[Rule] = &[
         .doc("", "removes a user"),
     get("/shoal/users/-/endpoint", "user", "endpoint", Admin).for_nodes()
         .doc("revision", "returns the address at which the node serves users"),
+    get("/shoal/ingress/logs", "ingress", "logs", Admin).for_nodes()
+        .doc("node tail follow", "streams the log of one node's ingress proxy"),
     // A node that may run containers here can read the log's files anyway.
     get("/shoal/audit", "audit", "read", Admin).for_nodes()
         .doc("node since until user object stack outcome limit", "returns the [audit log](../security/audit.md#api)"),

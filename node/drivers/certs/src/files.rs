@@ -142,6 +142,20 @@ impl Files {
         Ok(())
     }
 
+    /// Durably writes another file with keys, sealed if the node's own is. The caller writes it again when the lock changes.
+    pub fn write_protected(&self, path: &Path, bytes: &[u8]) -> Result<(), Error> {
+        let stored = seal(bytes, self.current_lock().as_ref())?;
+        file::overwrite_after(path, || file::replace(path, &stored, 0o600)).map_err(failed(path))
+    }
+
+    pub fn read_protected(&self, path: &Path, bytes_max: u64) -> Result<Option<Zeroizing<Vec<u8>>>, Error> {
+        let key = self.current_lock().map(|lock| lock.unlock_key);
+        let stored = file::read(path, bytes_max).map_err(failed(path))?;
+        stored
+            .map(|stored| Ok(unseal(stored, key.as_ref())?.0))
+            .transpose()
+    }
+
     fn read(&self, name: &str) -> Result<Option<Vec<u8>>, Error> {
         let path = self.dir.join(name);
         file::read(&path, FILE_BYTES_MAX).map_err(failed(&path))
@@ -161,6 +175,15 @@ impl Files {
         let sealed = [SEALED, &lock.unlock_key.seal(&plain)?].concat();
         file::overwrite_after(&path, || file::replace(&path, &sealed, 0o600)).map_err(failed(&path))
     }
+}
+
+/// The place of the log's key stays empty: a stale file must not give it to a former unlock key.
+fn seal(text: &[u8], lock: Option<&Lock>) -> Result<Vec<u8>, Error> {
+    let Some(lock) = lock else {
+        return Ok(text.to_vec());
+    };
+    let plain = Zeroizing::new([&[0; 32], text].concat());
+    Ok([SEALED, &lock.unlock_key.seal(&plain)?].concat())
 }
 
 /// The text of a node file, and its lock if it is sealed.

@@ -76,6 +76,14 @@ fn is_never_pruned(record: &NetworkRecord) -> bool {
 }
 
 impl Networks {
+    /// Keeps exactly these TCP ports of the ingress open in firewalld and ufw. A failure is retried within a minute.
+    pub async fn open_in_firewall(&self, ports: Vec<u16>) {
+        let table = self.table.clone();
+        if let Err(error) = blocking(move || table.open_in_firewall(ports)).await {
+            tracing::warn!(%error, "could not change the ingress's ports in the host's firewall");
+        }
+    }
+
     pub(crate) fn new(table: NetworkTable, registry: Registry, events: Events) -> Self {
         Networks {
             table,

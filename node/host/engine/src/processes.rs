@@ -1,4 +1,4 @@
-//! Long-lived processes without a container, for managed plugins. The caller owns their state and supervises them.
+//! Long-lived processes without a container, for managed plugins and the ingress proxy. The caller owns their state and supervises them.
 
 use crate::blocking::blocking;
 use crate::control_groups::ControlGroups;
@@ -31,6 +31,9 @@ pub struct NewProcess {
     pub devices: Vec<String>,
     pub run_dir: PathBuf,
     pub exit_file: PathBuf,
+    pub log: LogTarget,
+    /// Applies the built-in profile, if the kernel can.
+    pub seccomp: bool,
 }
 
 impl Processes {
@@ -60,6 +63,8 @@ impl Processes {
         let known = caps::resolve(&[], &[], true, host.last_cap).map_err(invalid)?;
         rights.caps.retain(|cap| known.contains(cap));
         rights.oom_score_adj = i32::try_from(host.oom_score_adj_min.max(0)).unwrap_or(0);
+        let seccomp =
+            (process.seccomp && host.seccomp).then(|| self.confinement.profiles.builtin(&rights.caps));
         for path_on_host in process.devices {
             let mapping = DeviceMapping {
                 path_on_host,
@@ -90,14 +95,14 @@ impl Processes {
                 name: process.name.clone(),
             },
             id: process.name,
-            log: LogTarget::None,
+            log: process.log,
             tty: false,
             open_stdin: false,
             stdin_once: false,
             init: None,
             run_dir: process.run_dir,
             exit_file: process.exit_file,
-            seccomp: None,
+            seccomp: seccomp.transpose()?,
             gate: true,
             runtime: None,
             tied: false,

@@ -14,6 +14,10 @@ impl NetworkTable {
             .map_err(Error::internal)
     }
 
+    pub fn open_in_firewall(&self, ports: Vec<u16>) -> Result<()> {
+        self.inner.firewall.set_ports(ports).map_err(Error::internal)
+    }
+
     /// Lists the daemon's bridges, those of cluster networks as one wildcard. A bridge of the user may be the host's uplink, and
     /// stays under the firewall's rules.
     pub(crate) fn firewall_interfaces(&self) -> Vec<String> {

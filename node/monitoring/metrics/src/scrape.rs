@@ -63,6 +63,27 @@ impl Scrape {
         self.add("counter", &format!("{name}_total"), help, series);
     }
 
+    /// Adds histograms that something else keeps. Each has a count for every bucket, one more for larger values, and a sum.
+    pub fn histograms<'a>(
+        &mut self,
+        name: &str,
+        help: &str,
+        bounds: &[f64],
+        series: impl IntoIterator<Item = (&'a Labels, &'a [u64], f64)>,
+    ) {
+        let _ = writeln!(self.outline, "# HELP {name} {help}.\n# TYPE {name} histogram");
+        let bounds: Vec<String> = bounds.iter().map(f64::to_string).chain(["+Inf".into()]).collect();
+        for (labels, counts, sum) in series {
+            let mut total = 0.0;
+            for (bound, count) in bounds.iter().zip(counts) {
+                total += *count as f64;
+                self.add_sample(&format!("{name}_bucket"), &labels.with("le", bound), total);
+            }
+            self.add_sample(&format!("{name}_sum"), labels, sum);
+            self.add_sample(&format!("{name}_count"), labels, total);
+        }
+    }
+
     /// Prometheus' text format.
     pub fn encode(mut self) -> Text {
         let _ = prometheus_text::encode(&mut self.outline, &REGISTRY.lock());

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use shoal_api_backend::{self as api, Error, ReadHistory, Result, Swarm as _, System};
 use shoal_api_types::monitor::{HistoryResponse, NOT_CONNECTED, NodeStatus, TargetGroup};
 use shoal_node_engine::Engine;
+use shoal_node_ingress_keeper::Keeper;
 use shoal_node_membership::Swarm;
 use shoal_node_metrics::{Scrape, Text};
 use std::io;
@@ -27,6 +28,7 @@ pub struct Config {
     pub container_labels: Vec<String>,
     pub history: bool,
     pub data_root: PathBuf,
+    pub ingress: Keeper,
 }
 
 /// Cheap to clone.
@@ -125,11 +127,12 @@ impl Inner {
 #[async_trait]
 impl Pages for Inner {
     async fn metrics(self: Arc<Self>) -> Result<Text> {
-        let this = self.clone();
+        let (this, ingress) = (self.clone(), self.config.ingress.clone());
         let of_containers = tokio::task::spawn_blocking(move || this.container_metrics());
         let of_node = tokio::task::spawn_blocking(move || self.node_metrics());
         let mut out = of_containers.await.map_err(Error::internal)?;
         out.append(of_node.await.map_err(Error::internal)?);
+        ingress.add_metrics(&mut out).await;
         Ok(out.encode())
     }
 

@@ -75,6 +75,7 @@ impl Fake {
             problems: None,
             backups: None,
             backup_jobs: None,
+            ingress_log: None,
             users: None,
             remote: None,
         }

@@ -6,6 +6,7 @@ use crate::managers::ManagerPeer;
 use crate::network_state::Changed;
 use crate::worker::Change;
 use shoal_api_wire::dispatcher::{self, Findings, FromManager, change, from_manager};
+use shoal_raft_objects::ingress_entry::IngressChanges;
 use shoal_raft_objects::{NetworkEntry, TaskId, codec};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,6 +34,7 @@ pub(super) struct Conversation<'a> {
     gathered: Vec<Change>,
     waiting: Option<Waiting>,
     entries: Changed,
+    ingress: Vec<IngressChanges>,
     findings: mpsc::Sender<Findings>,
     /// Weak, so that a response that is under way does not keep the session open.
     out: mpsc::WeakSender<dispatcher::FromAgent>,
@@ -60,6 +62,7 @@ impl<'a> Conversation<'a> {
             gathered: Vec::new(),
             waiting: None,
             entries: Changed::new(),
+            ingress: Vec::new(),
             findings,
             out: out.downgrade(),
         }
@@ -122,7 +125,15 @@ impl<'a> Conversation<'a> {
             Some(from_manager::Message::StandbyOrders(list)) => {
                 drop(session.standby_orders.send_replace(list.orders))
             }
-            Some(from_manager::Message::Alive(_) | from_manager::Message::IngressUpdate(_)) | None => {}
+            Some(from_manager::Message::IngressUpdate(update)) => {
+                self.ingress.push(codec::decode(&update.changes)?);
+                if update.last {
+                    session
+                        .ingress
+                        .apply(update.complete, std::mem::take(&mut self.ingress));
+                }
+            }
+            Some(from_manager::Message::Alive(_)) | None => {}
         }
         Ok(())
     }

@@ -181,6 +181,9 @@ impl Swarm {
 
     /// After a failed init or join, and after leaving.
     pub(super) async fn remove_files(&self) {
+        if let Some(ingress) = &self.inner.ingress {
+            ingress.leave().await;
+        }
         let home = self.inner.home.clone();
         if let Err(error) = blocking(move || home.clear()).await {
             tracing::error!(%error, "could not remove the files of a failed swarm init or join");

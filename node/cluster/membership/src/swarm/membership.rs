@@ -209,6 +209,7 @@ impl Membership {
         let config = shoal_node_agent::Config {
             executor: parts.executor.clone(),
             standby: parts.standby.clone(),
+            ingress: parts.ingress.clone(),
             credentials: self.credentials.clone(),
             files: self.files.clone(),
             state_dir: parts.home.agent(),

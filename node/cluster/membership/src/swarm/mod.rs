@@ -36,7 +36,7 @@ use membership::Membership;
 use parking_lot::{Mutex, RwLock};
 use shoal_api_backend::{BoxStream, ControlPlane, Error, Forwarding, RestoreSwarm, Restored, Result, Route};
 use shoal_api_types::swarm::{Info, InitRequest, JoinRequest, UnlockRequest};
-use shoal_node_agent::{Executor, ImageSource, StandbyHost};
+use shoal_node_agent::{Executor, ImageSource, IngressHost, StandbyHost};
 use shoal_node_drivers_certs::UnlockKey;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_manager::Control;
@@ -63,6 +63,7 @@ pub struct Config {
     /// This node's images, as served to other nodes.
     pub images: Arc<dyn ImageSource>,
     pub standby: Option<Arc<dyn StandbyHost>>,
+    pub ingress: Option<Arc<dyn IngressHost>>,
     /// The address or interface that this host is known by in a cluster, if `init` or `join` names none; may be empty.
     pub default_advertise_addr: String,
     /// A manager calls secret providers, and checks network drivers.
@@ -78,6 +79,7 @@ pub(crate) struct Inner {
     events: Arc<dyn Events>,
     images: Arc<dyn ImageSource>,
     standby: Option<Arc<dyn StandbyHost>>,
+    ingress: Option<Arc<dyn IngressHost>>,
     default_advertise_addr: String,
     plugins: Plugins,
     timing: Timing,
@@ -117,6 +119,7 @@ impl Swarm {
             events: config.events,
             images: config.images,
             standby: config.standby,
+            ingress: config.ingress,
             default_advertise_addr: config.default_advertise_addr,
             plugins: config.plugins,
             timing: config.timing,

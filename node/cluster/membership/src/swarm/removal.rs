@@ -23,6 +23,9 @@ impl Inner {
         *self.failure.lock() = Some(SwarmError::Removed(why.clone()));
         self.membership.write().take();
         membership.leave().await;
+        if let Some(ingress) = &self.ingress {
+            ingress.leave().await;
+        }
         // Last: a daemon that is killed before asks the managers again, and ends the rest of its tasks.
         if let Err(error) = membership.save(|saved| saved.removed = Some(why)).await {
             tracing::warn!(%error, "could not record this node's removal from the swarm");

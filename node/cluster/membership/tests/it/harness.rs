@@ -149,6 +149,7 @@ async fn open(name: &str, host: &Arc<FakeHost>, dir: &std::path::Path) -> Swarm 
         events: Arc::new(Quiet),
         images: host.clone(),
         standby: None,
+        ingress: None,
         default_advertise_addr: String::new(),
         plugins: Plugins::new(Directories {
             sockets: vec![dir.to_owned()],

@@ -8,6 +8,7 @@ use shoal_node_core_network::netplan::Protocol;
 use super::*;
 
 pub(crate) const GROUP_MATCH: &str = "devgroup";
+pub(crate) const COMMENT_MATCH: &str = "comment";
 /// Flags of a NAT range.
 const MAP_ADDRESS: u32 = 1;
 const MAP_PORT: u32 = 2;
@@ -43,15 +44,32 @@ impl Expressions {
     /// `-p PROTOCOL --sport` or `--dport`, for TCP and UDP. The rule has to name the protocol too.
     pub fn iptables_port(self, protocol: Protocol, side: Side, port: u16) -> Self {
         const IP_PROTOCOL: u32 = 9;
+        self.payload(BASE_NETWORK, IP_PROTOCOL, 1, REGISTER)
+            .compare(EQUAL, &[protocol.number()])
+            .port_match(protocol, side, port)
+    }
+
+    /// `-p tcp --dport`, in either family.
+    pub fn iptables_tcp_port(self, port: u16) -> Self {
+        self.protocol(Protocol::Tcp.number())
+            .port_match(Protocol::Tcp, Side::Destination, port)
+    }
+
+    /// `-m comment --comment`
+    pub fn iptables_comment(self, text: &str) -> Self {
+        let mut info = text.as_bytes().to_vec();
+        info.resize(256, 0);
+        self.extension("match", COMMENT_MATCH, 0, info)
+    }
+
+    fn port_match(self, protocol: Protocol, side: Side, port: u16) -> Self {
         // `struct xt_tcp` and `struct xt_udp`: two port ranges, then flags.
         let fields = match side {
             Side::Source => [port, port, 0, u16::MAX, 0],
             Side::Destination => [0, u16::MAX, port, port, 0],
         };
         let info = fields.into_iter().flat_map(u16::to_ne_bytes).collect();
-        self.payload(BASE_NETWORK, IP_PROTOCOL, 1, REGISTER)
-            .compare(EQUAL, &[protocol.number()])
-            .extension("match", &protocol.to_string(), 0, info)
+        self.extension("match", &protocol.to_string(), 0, info)
     }
 
     /// `-j DNAT --to-destination ADDRESS:PORT`

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use crate::netlink::{Attributes, Message, Request};
 
 pub(crate) use actions::Verdict;
-pub(crate) use iptables::{GROUP_MATCH, Side, group_match};
+pub(crate) use iptables::{COMMENT_MATCH, GROUP_MATCH, Side, group_match};
 pub(crate) use matches::Direction;
 
 const LIST_ELEMENT: u16 = 1;

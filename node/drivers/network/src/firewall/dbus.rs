@@ -65,18 +65,18 @@ impl Bus {
             interface: "org.freedesktop.DBus",
             name: "Hello",
         };
-        match bus.call(&hello, &[])? {
+        match bus.call(&hello, &[], None)? {
             Reply::Strings(_) => Ok(bus),
             Reply::Error(text) => Err(io::Error::other(text)),
         }
     }
 
     /// One call is pending at a time, so the next reply is its own. Drop the connection after an error.
-    pub fn call(&mut self, method: &Method<'_>, arguments: &[&str]) -> io::Result<Reply> {
+    pub fn call(&mut self, method: &Method<'_>, arguments: &[&str], last: Option<i32>) -> io::Result<Reply> {
         self.serial += 1;
         self.stream
             .get_mut()
-            .write_all(&encode(method, arguments, self.serial))?;
+            .write_all(&encode(method, arguments, last, self.serial))?;
         let malformed = || io::Error::new(io::ErrorKind::InvalidData, "malformed D-Bus reply");
         for _ in 0..SKIPPED_MAX {
             let mut message = vec![0; HEADER_BYTES];
@@ -92,7 +92,7 @@ impl Bus {
     }
 }
 
-fn encode(method: &Method<'_>, arguments: &[&str], serial: u32) -> Vec<u8> {
+fn encode(method: &Method<'_>, arguments: &[&str], last: Option<i32>, serial: u32) -> Vec<u8> {
     let align = |bytes: &mut Vec<u8>, to: usize| bytes.resize(bytes.len().next_multiple_of(to), 0);
     let put_string = |bytes: &mut Vec<u8>, text: &str| {
         align(bytes, 4);
@@ -110,11 +110,27 @@ fn encode(method: &Method<'_>, arguments: &[&str], serial: u32) -> Vec<u8> {
         put_string(&mut fields, value);
         align(&mut fields, 8);
     }
-    fields.extend([FIELD_SIGNATURE, 1, b'g', 0, arguments.len() as u8]);
-    fields.extend(arguments.iter().map(|_| b's').chain([0]));
+    fields.extend([
+        FIELD_SIGNATURE,
+        1,
+        b'g',
+        0,
+        arguments.len() as u8 + u8::from(last.is_some()),
+    ]);
+    fields.extend(
+        arguments
+            .iter()
+            .map(|_| b's')
+            .chain(last.map(|_| b'i'))
+            .chain([0]),
+    );
     arguments
         .iter()
         .for_each(|argument| put_string(&mut body, argument));
+    if let Some(number) = last {
+        align(&mut body, 4);
+        body.extend(number.to_le_bytes());
+    }
     let mut message = vec![b'l', METHOD_CALL, NO_AUTO_START, 1];
     message.extend(
         [body.len() as u32, serial, fields.len() as u32]
@@ -175,7 +191,7 @@ mod tests {
             interface: "a.b",
             name: "c",
         };
-        let message = encode(&method, &["trusted", "br-1"], 7);
+        let message = encode(&method, &["trusted", "br-1"], None, 7);
         let (body, length) = lengths(&message).unwrap();
         assert_eq!(length, message.len());
         assert_eq!(

@@ -13,6 +13,9 @@ pub(super) const CHAIN: ChainName<'static> = ChainName {
     chain: "filter_FORWARD",
 };
 const ZONE: &str = "trusted";
+const DEFAULT_ZONE: &str = "";
+/// The priority identifies our rules, and puts them after the administrator's.
+const PORT_RULE: &str = r#"rule priority="23130" port "#;
 
 pub(super) struct Firewalld(Bus);
 
@@ -51,8 +54,41 @@ impl Firewalld {
             .map(drop)
     }
 
+    /// Leaves our rules for exactly these TCP ports in the default zone.
+    pub fn open_ports(&mut self, ports: &[u16]) -> Result<()> {
+        let rule = |port| format!(r#"{PORT_RULE}port="{port}" protocol="tcp" accept"#);
+        let wanted: Vec<String> = ports.iter().map(rule).collect();
+        let present = self.call("getRichRules", &[DEFAULT_ZONE], &[])?;
+        for rule in present
+            .iter()
+            .filter(|rule| rule.starts_with(PORT_RULE) && !wanted.contains(rule))
+        {
+            self.call("removeRichRule", &[DEFAULT_ZONE, rule], &["NOT_ENABLED"])?;
+        }
+        for rule in wanted.iter().filter(|rule| !present.contains(rule)) {
+            let no_timeout = Some(0);
+            self.call_with(
+                "addRichRule",
+                &[DEFAULT_ZONE, rule],
+                no_timeout,
+                &["ALREADY_ENABLED"],
+            )?;
+        }
+        Ok(())
+    }
+
     /// `harmless` lists the error codes of firewalld that count as success.
     fn call(&mut self, name: &str, arguments: &[&str], harmless: &[&str]) -> Result<Vec<String>> {
+        self.call_with(name, arguments, None, harmless)
+    }
+
+    fn call_with(
+        &mut self,
+        name: &str,
+        arguments: &[&str],
+        last: Option<i32>,
+        harmless: &[&str],
+    ) -> Result<Vec<String>> {
         let method = Method {
             destination: "org.fedoraproject.FirewallD1",
             path: "/org/fedoraproject/FirewallD1",
@@ -62,7 +98,7 @@ impl Firewalld {
         let what = || format!("call {name}({}) of firewalld", arguments.join(", "));
         match self
             .0
-            .call(&method, arguments)
+            .call(&method, arguments, last)
             .map_err(|e| Error::io(what(), e))?
         {
             Reply::Strings(strings) => Ok(strings),

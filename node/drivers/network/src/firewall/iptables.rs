@@ -103,11 +103,11 @@ fn drops(rule: &Message) -> bool {
 }
 
 /// Whether the rule jumps to the chain in which ufw logs a packet as blocked, before it applies its default.
-fn starts_default_of_ufw(rule: &Message) -> bool {
+pub(super) fn starts_default_of_ufw(rule: &Message) -> bool {
     let jumps = expression::of_rule(rule).filter(|(name, _)| *name == "immediate");
     jumps
         .filter_map(|(_, data)| verdict(data)?.text(2))
-        .any(|target| matches!(target, "ufw-after-logging-forward" | "ufw6-after-logging-forward"))
+        .any(|target| target.starts_with("ufw-after-logging-") || target.starts_with("ufw6-after-logging-"))
 }
 
 /// Recognizes our rules by their content, which `iptables-save` and `iptables-restore` preserve.

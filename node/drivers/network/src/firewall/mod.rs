@@ -6,6 +6,7 @@
 mod dbus;
 mod firewalld;
 mod iptables;
+mod ufw;
 
 use parking_lot::Mutex;
 
@@ -26,6 +27,8 @@ pub struct HostFirewall {
     socket: Mutex<Socket>,
     /// Chains that drop by default and pass containers' traffic.
     opened: Mutex<Vec<String>>,
+    /// The ingress's TCP ports. While it is `None`, an earlier daemon's rules stay.
+    ports: Mutex<Option<Vec<u16>>>,
 }
 
 impl HostFirewall {
@@ -34,6 +37,7 @@ impl HostFirewall {
             enabled: [iptables, iptables && ip6tables],
             socket: Mutex::new(Socket::open(Family::Netfilter)?),
             opened: Mutex::default(),
+            ports: Mutex::default(),
         })
     }
 
@@ -66,7 +70,13 @@ impl HostFirewall {
         });
         record(firewalld::CHAIN.to_string(), trusted);
         *self.opened.lock() = opened;
-        result.and(docker)
+        result.and(docker).and(self.open_ports(&mut socket))
+    }
+
+    /// Opens these TCP ports of the host, now and in each [`HostFirewall::allow`], and closes those that were opened before.
+    pub fn set_ports(&self, ports: Vec<u16>) -> Result<()> {
+        *self.ports.lock() = Some(ports);
+        self.open_ports(&mut self.socket.lock())
     }
 
     /// Does for one new bridge what [`HostFirewall::allow`] does for all.
@@ -88,6 +98,21 @@ impl HostFirewall {
     pub fn dropping_chain(&self, own: &str) -> Result<Option<String>> {
         let opened = self.opened.lock().clone();
         crate::forwarding::foreign_drop(own, &opened)
+    }
+
+    fn open_ports(&self, socket: &mut Socket) -> Result<()> {
+        let mut wanted = self.ports.lock();
+        let Some(ports) = &*wanted else { return Ok(()) };
+        for (family, enabled) in [FAMILY_IP, FAMILY_IP6].into_iter().zip(self.enabled) {
+            if enabled {
+                ufw::open_ports(socket, family, ports)?;
+            }
+        }
+        if let Some(mut firewalld) = self.firewalld(socket)? {
+            firewalld.open_ports(ports)?;
+        }
+        wanted.take_if(|ports| ports.is_empty());
+        Ok(())
     }
 
     fn firewalld(&self, socket: &mut Socket) -> Result<Option<Firewalld>> {

@@ -74,10 +74,18 @@ impl Profiles {
         let Some(profile) = self.profile(record) else {
             return Ok(Filter::None);
         };
+        self.compile(profile, caps).map(Filter::Compiled)
+    }
+
+    pub fn builtin(&self, caps: &[Capability]) -> Result<PathBuf> {
+        self.compile(seccomp::DEFAULT, caps)
+    }
+
+    fn compile(&self, profile: &str, caps: &[Capability]) -> Result<PathBuf> {
         let host = self.host(caps);
         let key = seccomp::key(profile, host);
         if let Some(path) = self.known.lock().get(&key) {
-            return Ok(Filter::Compiled(path.clone()));
+            return Ok(path.clone());
         }
         let filter = seccomp::resolve(profile, host).map_err(rejected)?;
         let path = shoal_node_drivers_runtime::seccomp::cached(&self.dir, &filter)
@@ -87,7 +95,7 @@ impl Profiles {
             known.clear();
         }
         known.insert(key, path.clone());
-        Ok(Filter::Compiled(path))
+        Ok(path)
     }
 }
 

@@ -1,0 +1,76 @@
+//! The handle for the agent, the API and the daemon.
+
+use crate::process::{self, Config, Run, blocking};
+use crate::saved::Saved;
+use crate::supervisor::Supervisor;
+use crate::{log, metrics};
+use async_trait::async_trait;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use shoal_api_backend::{BoxStream, IngressLog, Result};
+use shoal_node_agent::{IngressHost, IngressLink};
+use shoal_node_metrics::Scrape;
+use std::sync::Arc;
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Keeper {
+    config: Arc<Config>,
+    /// The process that accepts connections.
+    serving: Arc<Mutex<Option<Run>>>,
+}
+
+impl Keeper {
+    /// Does no I/O.
+    pub fn new(config: Config) -> Self {
+        Self {
+            config: Arc::new(config),
+            serving: Arc::default(),
+        }
+    }
+
+    /// Stops the proxy until the next start of the agent, which must have stopped.
+    pub async fn stop(&self) {
+        self.serving.lock().take();
+        process::stop_all(&self.config).await;
+    }
+
+    /// Also deletes the saved table and the log.
+    pub async fn remove(&self) {
+        self.stop().await;
+        let dir = self.config.data_dir();
+        if dir.exists()
+            && let Err(error) = blocking(move || shoal_node_os::file::remove_directory(&dir)).await
+        {
+            tracing::warn!(%error, "could not remove the ingress's certificates and log");
+        }
+    }
+
+    pub async fn add_metrics(&self, out: &mut Scrape) {
+        let serving = self.serving.lock().clone();
+        if let Some(run) = serving {
+            metrics::add(out, &run).await;
+        }
+    }
+}
+
+#[async_trait]
+impl IngressHost for Keeper {
+    async fn run(&self, link: IngressLink) {
+        let saved = Saved::new(self.config.data_dir(), link.files.clone());
+        let last = saved.load().await;
+        let supervisor = Supervisor::recover(self.config.clone()).await;
+        tokio::join!(supervisor.run(&link, last, &self.serving), saved.follow(&link));
+    }
+
+    async fn leave(&self) {
+        self.remove().await;
+    }
+}
+
+#[async_trait]
+impl IngressLog for Keeper {
+    async fn ingress_log(&self, tail: Option<usize>, follow: bool) -> Result<BoxStream<Result<Bytes>>> {
+        log::read(self.config.log(), tail, follow).await
+    }
+}
