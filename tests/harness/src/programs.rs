@@ -7,7 +7,7 @@ use std::sync::LazyLock;
 
 type Build = LazyLock<Result<PathBuf, String>>;
 
-/// Returns the path of `shoald`, `shoal` or `shoal-shim`: in `SHOAL_TEST_BIN` if that is set, otherwise built from the
+/// Returns the path of a program such as `shoald`: in `SHOAL_TEST_BIN` if that is set, otherwise built from the
 /// current sources, once per process.
 pub fn binary(name: &str) -> PathBuf {
     static ALL: Build = LazyLock::new(|| {
@@ -15,6 +15,7 @@ pub fn binary(name: &str) -> PathBuf {
             "--bin=shoald",
             "--bin=shoal",
             "--bin=shoal-shim",
+            "--bin=shoal-proxy",
             "--bin=shoal-test-host",
         ])
     });
