@@ -26,7 +26,7 @@ use_fresh_seed() {
 }
 
 use_release_build() {
-  [ -n "${SHOAL_RELEASE:-}" ] || cargo build --release --quiet "${product[@]}"
+  [ -n "${SHOAL_RELEASE:-}" ] || cargo build --release --quiet "${product[@]}" -p shoal-node-ingress-proxy
   export SHOAL_TEST_BIN=${SHOAL_RELEASE:-$CARGO_TARGET_DIR/release}
 }
 

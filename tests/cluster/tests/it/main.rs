@@ -30,6 +30,7 @@ mod image_policy;
 mod image_rounds;
 mod image_versions;
 mod images;
+mod ingress_process;
 mod jobs;
 mod labels;
 mod large_state;
