@@ -2,7 +2,8 @@
 
 use crate::stack::dependencies;
 use crate::{Action, Cluster, Finding, Network, Plan, STACK_LABEL, Stack, Step};
-use shoal_node_core_cluster::validate;
+use shoal_api_types::swarm::ServiceSpec;
+use shoal_node_core_cluster::{http, validate};
 use shoal_node_core_host::volume_options;
 use shoal_node_core_network::ipam;
 use shoal_node_core_schedule::cron;
@@ -20,6 +21,7 @@ pub(crate) fn find(stack: &Stack, plan: &Plan<'_>, cluster: &Cluster) -> Vec<Fin
             why,
         ))
     }));
+    refusals.extend(route_conflicts(plan, cluster));
     refusals.extend(subnet_conflicts(stack, cluster));
     refusals.extend(
         stack
@@ -182,6 +184,38 @@ fn subnet_conflicts(stack: &Stack, cluster: &Cluster) -> Vec<Finding> {
         }
     }
     conflicts
+}
+
+/// Compares new routes with all that exist after the deploy, so a route may move between the stack's services.
+fn route_conflicts(plan: &Plan<'_>, cluster: &Cluster) -> Vec<Finding> {
+    let routes = |spec: &ServiceSpec| http::requested(spec).ok().flatten();
+    let kept = cluster
+        .services
+        .iter()
+        .filter(|service| !plan.pruned.iter().any(|pruned| pruned.id == service.id));
+    let specs = kept
+        .map(|service| &service.spec)
+        .chain(plan.steps.iter().map(|step| &step.spec));
+    let all: BTreeMap<_, _> = specs.map(|spec| (&spec.name, routes(spec))).collect();
+    let conflict = |step: &Step<'_>| {
+        let mut new = routes(&step.spec)?;
+        if let Some(old) = step.deployed.and_then(|old| routes(&old.spec)) {
+            new.hosts
+                .retain(|host| old.path != new.path || !old.hosts.contains(host));
+        }
+        let mut others = all.iter().filter(|(name, _)| ***name != step.spec.name);
+        let found = others.find_map(|(name, theirs)| {
+            let theirs = theirs.as_ref()?;
+            new.hosts
+                .iter()
+                .find_map(|host| http::conflict_with(&new, host, name, theirs))
+        })?;
+        Some(Finding::new(
+            format!("services.{}", step.service.key),
+            found.to_string(),
+        ))
+    };
+    plan.steps.iter().filter_map(conflict).collect()
 }
 
 /// Follows the order of the writes. Only ports in host mode can have several owners.

@@ -103,3 +103,21 @@ fn protection_that_could_not_work_is_refused() {
         assert!(refusals.contains(expected), "{keys}: {refusals}");
     }
 }
+
+#[test]
+fn http_labels_reach_the_service_from_every_place() {
+    let labels = "{shoal.http.host: 'a.example,b.example', shoal.http.port: 81}";
+    let specs = [
+        format!("labels: {labels}"),
+        format!("deploy: {{labels: {labels}}}"),
+        "x-shoal: {http: {host: [a.example, b.example], port: 81}}".into(),
+    ]
+    .map(|keys| stack(&format!("a: {{image: i, {keys}}}")).services.remove(0).spec);
+    assert_eq!([&specs[0], &specs[2]], [&specs[1]; 2]);
+    let refusals = text(
+        &translated("a: {image: i, x-shoal: {http: {host: 'https://a'}}}")
+            .1
+            .refusals,
+    );
+    assert!(refusals.contains("without a scheme"), "{refusals}");
+}
