@@ -123,6 +123,20 @@ groups:
         annotations:
           summary: "The update of {{ $labels.service }} is {{ $labels.state }}"
           description: "Run: shoal service ps --no-trunc {{ $labels.service }}"
+      - alert: ShoalIngressCertificate
+        expr: max by (host, stack) (shoal_ingress_certificate_healthy) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate of {{ $labels.host }} is missing or about to expire"
+          description: "Run: shoal ingress status"
+      - alert: ShoalIngressProxyDown
+        expr: max by (name) (shoal_ingress_proxy_serving) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The HTTPS proxy of node {{ $labels.name }} is not serving"
+          description: "Run: shoal ingress status"
 
   - name: shoal-data
     rules:

@@ -58,6 +58,14 @@ pub const FAILED_OVER: Code = Code("failed-over", "Failed over", Warning);
 pub const OLD_DATA_KEPT: Code = Code("old-data-kept", "Old data kept", Warning);
 pub const LEASE_EXPIRED: Code = Code("lease-expired", "Frozen", Error);
 
+pub const NO_CERTIFICATE: Code = Code("no-certificate", "No certificate", Error);
+pub const CERTIFICATE_EXPIRING: Code = Code("certificate-expiring", "Certificate expiring", Warning);
+pub const CERTIFICATE_EXPIRED: Code = Code("certificate-expired", "Certificate expired", Error);
+pub const ROUTE_REFUSED: Code = Code("route-refused", "Route refused", Error);
+pub const PROXY_FAILED: Code = Code("proxy-failed", "Proxy failed", Error);
+pub const NO_PROXY: Code = Code("no-proxy", "No proxy", Error);
+pub const INGRESS_PAUSED: Code = Code("ingress-paused", "Ingress paused", Warning);
+
 pub const PLUGIN_FAILED: Code = Code("plugin-failed", "Plugin failed", Error);
 pub const WEBHOOK_FAILING: Code = Code("webhook-failing", "Delivery fails", Warning);
 

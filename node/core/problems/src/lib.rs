@@ -3,7 +3,7 @@
 //! ```text
 //! on each node     containers, host ─▶ NodeReport ─┐
 //! on the leader    nodes, services ─▶ replicas ────┴▶ list ─▶ tracker (one per webhook) ─▶ message
-//!                  backups, standbys ────────────────▲
+//!                  backups, standbys, ingress ───────▲
 //! ```
 //! A problem's reason is built from fixed words, names and numbers. An error's own text may quote a command or a password,
 //! so it goes into the detail. No clock and no I/O. Called by `node/monitoring/problems`.
@@ -12,6 +12,7 @@ mod backups;
 mod codes;
 pub mod containers;
 pub mod host;
+mod ingress;
 mod list;
 pub mod message;
 mod nodes;

@@ -4,9 +4,9 @@ use crate::backups::Backups;
 use crate::codes::{BACKUP_TARGET_UNKNOWN, WEBHOOK_FAILING};
 use crate::replicas::Context;
 use crate::unsaved::FAILURES_MAX;
-use crate::{host, nodes, standbys};
+use crate::{host, ingress, nodes, standbys};
 use shoal_api_types::problems::{CLUSTER_SOURCE, NodeReport, Problem, ProblemKind, ProblemList, Unchecked};
-use shoal_node_core_cluster::standby;
+use shoal_node_core_cluster::{http, standby};
 use shoal_raft_objects::{NodeId, Now, Webhook};
 use shoal_raft_store::State;
 use std::collections::BTreeSet;
@@ -198,6 +198,10 @@ fn of_state(input: &Input<'_>) -> Vec<Problem> {
     );
     for status in standby::statuses(state, None, input.now) {
         found.extend(standbys::problems(state, &status, input.now.wall));
+    }
+    if http::enabled(state).is_some() {
+        let status = shoal_node_core_ingress::status::of(state, input.now.wall);
+        found.extend(ingress::problems(&status, input.now.wall));
     }
     found
 }

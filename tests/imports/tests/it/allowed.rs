@@ -109,6 +109,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
             "node-core-backup",
             "node-core-cluster",
             "node-core-host",
+            "node-core-ingress",
             "raft-objects",
             "raft-store",
         ],

@@ -2,6 +2,7 @@
 
 mod cluster;
 pub(crate) mod health;
+mod ingress;
 mod orchestration;
 mod standbys;
 
@@ -82,6 +83,7 @@ impl Manager {
         self.moves.add_metrics(out, &state, self.ledger.now().clock);
         health::add(out, &state);
         standbys::add(out, &state, self.ledger.now());
+        ingress::add(out, &state, self.ledger.now().wall);
         cluster::add(out, &state, &self.tally);
     }
 }

@@ -9,14 +9,14 @@ const SECOND: i64 = 1_000_000_000;
 /// Noon of 3 January 1970.
 const NOW: Time = Time(60 * 3600 * SECOND);
 
-fn patched<T: serde::de::DeserializeOwned>(mut base: Value, patch: Value) -> T {
+pub(super) fn patched<T: serde::de::DeserializeOwned>(mut base: Value, patch: Value) -> T {
     base.as_object_mut()
         .unwrap()
         .extend(patch.as_object().unwrap().clone());
     serde_json::from_value(base).unwrap()
 }
 
-fn summary(found: Vec<Problem>) -> String {
+pub(super) fn summary(found: Vec<Problem>) -> String {
     assert!(
         found
             .iter()

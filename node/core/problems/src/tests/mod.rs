@@ -1,4 +1,5 @@
 mod cluster;
 mod containers;
 mod copies;
+mod ingress;
 mod notifications;

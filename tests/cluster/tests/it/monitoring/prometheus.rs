@@ -150,11 +150,16 @@ fn prometheus_discovers_a_cluster_and_fills_the_dashboard() {
 
     let rules = shipped("alerts.yml");
     let words = rules.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
-    // There are no conditions, backups or standbys here. Their own tests scrape those metrics.
+    // There are no conditions, backups, standbys or routes here. Their own tests scrape those metrics.
     let is_absent = |word: &str| {
-        ["shoal_node_condition", "shoal_backup_", "shoal_standby_"]
-            .iter()
-            .any(|start| word.starts_with(start))
+        [
+            "shoal_node_condition",
+            "shoal_backup_",
+            "shoal_standby_",
+            "shoal_ingress_",
+        ]
+        .iter()
+        .any(|start| word.starts_with(start))
     };
     for metric in words.filter(|word| word.starts_with("shoal_") && !is_absent(word)) {
         number(worker, metric);
