@@ -13,6 +13,7 @@ mod recovery;
 mod stopping;
 mod takeover;
 mod unchanged;
+mod urls;
 
 use shoal_tests_cluster::{Cluster, IMAGE};
 use shoal_tests_harness::{Host, Tool, require, run, run_ok};
