@@ -1,4 +1,4 @@
-// A service's dependencies, backups and standby copies, and a job's runs.
+// A service's dependencies, URLs, backups and standby copies, and a job's runs.
 import assert from "node:assert/strict";
 import { mkdir } from "node:fs/promises";
 import { describe, it } from "node:test";
@@ -26,6 +26,25 @@ describe("orchestration", () => {
     await go(page, "#/services/seed");
     await see(page, "Scheduled");
     assert.deepEqual(await findFlaws(page), []);
+  });
+
+  it("shows each URL, and why one has no certificate", async (t) => {
+    // Nothing listens there, in the leader's own namespace.
+    await shoal("ingress enable --acme-directory https://127.0.0.1:14000/dir");
+    await shoal("service create --name site --label shoal.http.host=site.internal,site.example tools:1 sleep 1000");
+    const page = await signIn(t);
+    await problem(page, "site.example has no certificate").waitFor();
+    const url = (hasText) => region(page, "URLs").getByRole("listitem").filter({ hasText });
+    for (const [name, address] of [
+      ["overview-urls", "#/"],
+      ["service-urls", "#/services/site"],
+    ]) {
+      await go(page, address);
+      await see(url("https://site.internal"), "Certificate valid until");
+      await see(url("https://site.example"), "Could not reach the CA");
+      await review(page, name);
+    }
+    await shoal("service rm site");
   });
 
   it("shows the age of a backup and of a standby copy", async (t) => {

@@ -126,6 +126,15 @@ export interface Explanation {
   Moves?: ReplicaMove[];
   Backups?: BackupStatus[];
   Standbys?: StandbyStatus[];
+  Routes?: RouteStatus[];
+}
+
+export interface RouteStatus {
+  URL: string;
+  Service: string;
+  Ready: number;
+  Error: string;
+  Certificate: Maybe<{ State: string; NotAfter: Maybe<string>; Failure: Maybe<{ Message?: string }> }>;
 }
 
 export interface BackupStatus {

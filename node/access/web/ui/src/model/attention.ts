@@ -7,7 +7,7 @@ import { href, to } from "./routes";
 
 export function problemLink({ ID, Kind, Name, ObjectID }: Problem): string | undefined {
   // No screen lists these, so the Overview shows their hint.
-  if (/^(backup|standby)\//.test(ID) && !ObjectID) return undefined;
+  if (/^(backup|standby|ingress)\//.test(ID) && !ObjectID) return undefined;
   if (Kind === "service") return to.service(Name);
   if (Kind === "container") return to.container(ObjectID);
   if (Kind === "node") return to.node(Name);

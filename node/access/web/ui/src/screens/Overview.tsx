@@ -6,6 +6,7 @@ import { AllCopies } from "../components/Copies";
 import { Replicas } from "../components/cells";
 import { Icon, ToneIcon } from "../components/Icon";
 import { Card, isUnavailable, useTitle } from "../components/layout";
+import { AllUrls } from "../components/Urls";
 import { problemLink, summarize } from "../model/attention";
 import { linkTo } from "../model/cluster";
 import { bytes, capitalize, count, cpuPercent, rate } from "../model/format";
@@ -203,6 +204,7 @@ export function Overview() {
           <div class="column">
             {changing.length > 0 && <Changing services={changing} />}
             <StackList />
+            <AllUrls />
             <AllCopies />
           </div>
         )}

@@ -10,6 +10,7 @@ import { ActionButtons } from "../components/Dialog";
 import { LabelCard, Problems } from "../components/details";
 import { Card, Loaded, NotFound, Page } from "../components/layout";
 import { type Column, Table } from "../components/Table";
+import { Urls } from "../components/Urls";
 import { bytes, capitalize, count, cpus, shortId } from "../model/format";
 import { to } from "../model/routes";
 import { deployTimes, isRollingOut, type ServiceView } from "../model/services";
@@ -109,11 +110,15 @@ function ServicePage({ view }: { view: ServiceView }) {
     on: ({ Type, Actor }) => Type === "node" || Actor.ID === id || Actor.Attributes?.["service.id"] === id,
     everyMs,
   });
-  // No event of this service reports copied bytes, a skipped run, a backup or the state of a dependency.
-  const { Held, Moves, Rebalance, Schedule, Backups, Standbys } = explanation.data ?? {};
+  // No event of this service reports copied bytes, a skipped run, a backup, a certificate or the state of a dependency.
+  const { Held, Moves, Rebalance, Schedule, Backups, Standbys, Routes } = explanation.data ?? {};
   const isChanging =
     Held || Rebalance?.State === "running" || Moves?.some(({ Phase }) => Phase !== "done" && Phase !== "failed");
-  const interval = isChanging ? 1000 : Schedule || Backups?.length || Standbys?.length ? 10_000 : undefined;
+  const interval = isChanging
+    ? 1000
+    : Schedule || Backups?.length || Standbys?.length || Routes?.length
+      ? 10_000
+      : undefined;
   useEffect(() => setEveryMs(interval), [interval]);
   const history = useHistory(
     { service: id, points: view.desired > 100 ? 60 : 360 },
@@ -150,6 +155,7 @@ function ServicePage({ view }: { view: ServiceView }) {
       {isRollingOut(view) && !explanation.data?.Held && <Rollout view={view} />}
       {isWaiting && <Placement query={explanation} />}
       <Slots view={view} />
+      <Urls routes={Routes} />
       <Copies backups={Backups} standbys={Standbys} />
       <Charts
         query={history}
