@@ -115,7 +115,7 @@ def cpu_seconds(process: Process) -> float:
 
 def efficiency(name: str, process: Process, protocol: str) -> float:
     before = cpu_seconds(process)
-    requests = lab.h2load(PORTS[name], f"{LOADS[protocol]} -D2 --tls13-ciphers=TLS_AES_128_GCM_SHA256")
+    requests = lab.h2load(PORTS[name], f"{LOADS[protocol]} -D1 --tls13-ciphers=TLS_AES_128_GCM_SHA256")
     return requests / (cpu_seconds(process) - before)
 
 
@@ -136,11 +136,14 @@ def compare(protocol: str) -> bool:
     rate, mib = {}, {}
     for name, process in processes.items():
         rates = [each[name] for each in rounds]
-        rate[name], mib[name] = median(rates), memory(name, process, context)
+        rate[name] = median(rates)
+        print(f"{protocol:8} {name:8} {rate[name]:6.0f} requests per CPU-second ({min(rates):.0f} to {max(rates):.0f})")
+        # Handshakes take most of the run, and no goal depends on Traefik's memory.
+        if name != "traefik":
+            mib[name] = memory(name, process, context)
+            print(f"{protocol:8} {name:8} {mib[name]:6.0f} MiB with {CONNECTIONS} connections", flush=True)
         process.kill()
         process.wait()
-        spread = f"{min(rates):.0f} to {max(rates):.0f}"
-        print(f"{protocol:8} {name:8} {rate[name]:6.0f} requests per CPU-second ({spread}), {mib[name]:.0f} MiB", flush=True)
     goals = [(f"requests of {name}", rate["shoal"] / rate[name], 0.8 if name == "nginx" else 1.5) for name in list(PORTS)[1:]]
     goals.append(("connections per MiB of caddy", mib["caddy"] / mib["shoal"], 2))
     for what, ratio, least in goals:

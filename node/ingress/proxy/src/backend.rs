@@ -24,6 +24,8 @@ const IDLE_MAX: usize = 512;
 /// Also bounds a response's head.
 const BUFFER_BYTES_MAX: usize = 128 << 10;
 const WINDOW_BYTES: u32 = 256 << 10;
+/// The only stream never fills it, but h2 derives from it how many small frames may be unread.
+const CONNECTION_WINDOW_BYTES: u32 = 512 * WINDOW_BYTES;
 /// A refusal costs the next request little, unlike a timeout.
 const AVOID_REFUSING_MS: u64 = 1_000;
 const AVOID_SILENT_MS: u64 = 10_000;
@@ -143,7 +145,7 @@ async fn handshake(stream: TokioIo<BackendStream>, class: Class) -> hyper::Resul
     if class == Class::Http2 {
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(WINDOW_BYTES)
-            .initial_connection_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .max_send_buf_size(BUFFER_BYTES_MAX)
             .max_header_list_size(BUFFER_BYTES_MAX as u32)
             .handshake(stream)

@@ -1,5 +1,6 @@
 //! A client's connection, from the handshake to its close.
 
+use crate::batch::Batch;
 use crate::client::Client;
 use crate::request;
 use hyper::server::conn::{http1, http2};
@@ -10,6 +11,7 @@ use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -19,8 +21,9 @@ use tokio_rustls::TlsAcceptor;
 const HEAD_BYTES_MAX: usize = 64 << 10;
 const BUFFER_BYTES_MAX: usize = 64 << 10;
 const STREAMS_MAX: u32 = 128;
-const STREAM_WINDOW_BYTES: u32 = 512 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
+const STREAM_WINDOW_BYTES: u32 = 256 << 10;
+/// h2 ends a connection whose unread frames, counted as 256 bytes each, exceed half of this. gRPC sends many small ones.
+const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 /// Streams that the client reset before they were read. A browser may cancel all of its streams at once.
 const EARLY_RESETS_MAX: usize = STREAMS_MAX as usize;
 const STREAM_ERRORS_MAX: usize = 1024;
@@ -32,7 +35,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// Each stage is boxed, so that a connection has only the memory of its current one.
 pub async fn serve(stream: std::net::TcpStream, tls: Option<TlsAcceptor>, client: Arc<Client>) {
-    let Some(Ok((mut stream, is_http2))) = in_time(&client, Box::pin(open(stream, tls, &client))).await
+    let Some(Ok((mut stream, is_http2))) = Box::pin(in_time(&client, open(stream, tls, &client))).await
     else {
         return;
     };
@@ -45,7 +48,7 @@ pub async fn serve(stream: std::net::TcpStream, tls: Option<TlsAcceptor>, client
         stream.shutdown().await?;
         tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
     };
-    let _ = timeout(LINGER, linger).await;
+    let _ = Box::pin(timeout(LINGER, linger)).await;
 }
 
 async fn open(
@@ -102,6 +105,7 @@ async fn serve_http1(stream: &mut dyn Stream, client: &Arc<Client>) {
 async fn serve_http2(stream: &mut dyn Stream, client: &Arc<Client>) {
     let owned = client.clone();
     let service = service_fn(move |request| request::serve(&owned, request));
+    let batch = Batch::new(stream);
     let mut connection = http2::Builder::new(TokioExecutor::new())
         .max_header_list_size(HEAD_BYTES_MAX as u32)
         .max_send_buf_size(BUFFER_BYTES_MAX)
@@ -110,22 +114,26 @@ async fn serve_http2(stream: &mut dyn Stream, client: &Arc<Client>) {
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_pending_accept_reset_streams(EARLY_RESETS_MAX)
         .max_local_error_reset_streams(STREAM_ERRORS_MAX)
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(TokioIo::new(&batch), service);
     let mut leaving = false;
-    let serving = poll_fn(|cx| {
-        if !leaving && client.should_leave() {
-            leaving = true;
+    let mut turn = |cx: &mut Context<'_>, leave: bool| {
+        if leave && !std::mem::replace(&mut leaving, true) {
             // Still serves the streams that the client opens before it sees the GOAWAY.
             Pin::new(&mut connection).graceful_shutdown();
         }
-        Pin::new(&mut connection).poll(cx)
-    });
-    if in_time(client, serving).await.is_none() {
-        Pin::new(&mut connection).graceful_shutdown();
-        if timeout(LINGER, &mut connection).await.is_err() {
-            // Continues only if a request crossed the GOAWAY.
-            in_time(client, &mut connection).await;
+        let polled = Pin::new(&mut connection).poll(cx);
+        match batch.poll_send(cx) {
+            Poll::Ready(Err(_)) => Poll::Ready(()),
+            _ => polled.map(drop),
         }
+    };
+    if in_time(client, poll_fn(|cx| turn(cx, client.should_leave())))
+        .await
+        .is_none()
+        && timeout(LINGER, poll_fn(|cx| turn(cx, true))).await.is_err()
+    {
+        // Continues only if a request crossed the GOAWAY.
+        in_time(client, poll_fn(|cx| turn(cx, true))).await;
     }
 }
 

@@ -149,6 +149,13 @@ pub fn prepare_response(headers: &mut HeaderMap) {
     strip(headers, |_| false);
 }
 
+/// Copies the values out of the task's read buffer, which HTTP/2's compression table would otherwise keep alive.
+pub fn detach(headers: &mut HeaderMap) {
+    for value in headers.values_mut().filter(|value| !value.is_sensitive()) {
+        *value = HeaderValue::from_bytes(value.as_bytes()).expect("it is a valid value");
+    }
+}
+
 pub fn address_value(address: IpAddr) -> HeaderValue {
     address
         .to_string()

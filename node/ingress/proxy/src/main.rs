@@ -12,6 +12,7 @@ mod accept;
 mod admission;
 mod backend;
 mod backend_stream;
+mod batch;
 mod body;
 mod client;
 mod connection;

@@ -158,6 +158,9 @@ fn relay(mut exchange: Box<Exchange>, mut response: Response<Incoming>, kind: Ki
     exchange.set_status(response.status());
     *response.version_mut() = Version::HTTP_11;
     headers::prepare_response(response.headers_mut());
+    if exchange.version == Version::HTTP_2 {
+        headers::detach(response.headers_mut());
+    }
     if !switches {
         return response.map(|body| Download::new(body, exchange));
     }

@@ -125,6 +125,28 @@ async fn grpc_streams_in_both_directions_with_trailers() {
 }
 
 #[tokio::test]
+async fn bursts_of_small_messages_and_large_ones_pass() {
+    let mut proxy = Proxy::start(&[]).await;
+    proxy
+        .set_backend(
+            "0",
+            backend("web", task("web")).map(|backend| Backend { h2c: true, ..backend }),
+        )
+        .await;
+    let mut sender = proxy.http2().await;
+    assert_eq!(
+        fetch(&mut sender, request("/burst"))
+            .await
+            .matches("message")
+            .count(),
+        3000
+    );
+    let large: String = (0..500_000).map(|number| number.to_string()).collect();
+    let response = sender.send_request(request("/echo").method("PUT").body(full(large.clone())).unwrap());
+    assert!(text(soon(response).await.unwrap()).await.ends_with(&large));
+}
+
+#[tokio::test]
 async fn events_are_passed_on_one_by_one() {
     let proxy = Proxy::start(&[task("web")]).await;
     let mut stream = proxy.begin("POST", "/echo", "Transfer-Encoding: chunked\n").await;

@@ -62,6 +62,10 @@ async fn respond(name: &str, peer: SocketAddr, request: Request<Incoming>) -> hy
         "/echo" => request.into_body().boxed_unsync(),
         "/peer" => full(peer.to_string()),
         "/never" => std::future::pending().await,
+        "/burst" => {
+            let frames = (0..3000).map(|_| Ok(Frame::data(Bytes::from("message"))));
+            StreamBody::new(futures_util::stream::iter(frames)).boxed_unsync()
+        }
         "/endless" => {
             let frames =
                 futures_util::stream::repeat_with(|| Ok(Frame::data(Bytes::from_static(&[0; 1 << 14]))));
