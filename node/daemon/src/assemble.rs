@@ -145,6 +145,8 @@ async fn serve_with(
         points: points.clone(),
         cluster_access: config.cluster_access,
     });
+    let proxies = proxies(config);
+    let outbound = Proxies::new(&proxies.http, &proxies.https, &proxies.no)?;
     let swarm = Swarm::open(SwarmConfig {
         dir: config.data_root.join("swarm"),
         users_file: config.data_root.join("users.json"),
@@ -155,6 +157,9 @@ async fn serve_with(
         images: Arc::new(offered.with_build_cache(&builder, trust)),
         default_advertise_addr: config.swarm_default_advertise_addr.clone().unwrap_or_default(),
         plugins: plugins.clone(),
+        certificates: Some(Arc::new(shoal_node_ingress_certificates::Certificates {
+            proxies: outbound.clone(),
+        })),
         timing: Default::default(),
     })
     .await;
@@ -182,7 +187,6 @@ async fn serve_with(
     backends.dashboard = Some(Arc::new(web.clone()));
     backends.monitor = Some(Arc::new(monitor.clone()));
     backends.ingress_log = Some(Arc::new(ingress.clone()));
-    let proxies = proxies(config);
     let backup_jobs = shoal_node_backups_jobs::Jobs::new(
         &engine,
         points.clone(),
@@ -199,7 +203,7 @@ async fn serve_with(
         plugins: managed.clone(),
         conditions,
         monitor: Arc::new(monitor.clone()),
-        proxies: Proxies::new(&proxies.http, &proxies.https, &proxies.no)?,
+        proxies: outbound,
         swarm_dir: config.data_root.join("swarm"),
     });
     backends.problems = Some(problems.clone());

@@ -1,5 +1,6 @@
 //! What the control plane needs of the daemon around it.
 
+use crate::ledger::Ledger;
 use async_trait::async_trait;
 use shoal_api_backend::{BoxStream, Bytes, Duplex, Error, LogStream, Logs};
 use shoal_api_wire::pipe::Pipe;
@@ -36,6 +37,13 @@ pub trait Http: Send + Sync + 'static {
         container: &str,
         options: &Logs,
     ) -> Result<LogStream, Error>;
+}
+
+/// Work of the leader that another crate implements.
+#[async_trait]
+pub trait LeaderTask: Send + Sync + 'static {
+    /// Called for each term that this manager leads, and dropped at its end.
+    async fn run(&self, ledger: Ledger);
 }
 
 /// Docker's events of scope `swarm`.

@@ -2,7 +2,7 @@
 
 use crate::autolock::Autolock;
 use crate::dispatch::{Heartbeats, Sessions, Witnesses, notifier};
-use crate::host::{Events, Http};
+use crate::host::{Events, Http, LeaderTask};
 use crate::images::Resolver;
 use crate::leader;
 use crate::ledger::Ledger;
@@ -19,6 +19,7 @@ impl Manager {
         http: Arc<OnceLock<Arc<dyn Http>>>,
         events: Arc<dyn Events>,
         plugins: Plugins,
+        certificates: Option<Arc<dyn LeaderTask>>,
     ) -> Arc<Self> {
         LazyLock::force(&ELECTIONS_WON);
         crate::metrics::health::register();
@@ -52,7 +53,7 @@ impl Manager {
             manager.autolock.cluster_changed.clone(),
             manager.stop.clone(),
         ));
-        loops.spawn(leader::run(manager.clone()));
+        loops.spawn(leader::run(manager.clone(), certificates));
         let m = manager.clone();
         loops.spawn(async move { m.autolock.run(&m.ledger, &m.stop).await });
         let m = manager.clone();

@@ -195,6 +195,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-membership",
         &[
+            "node-core-ingress",
             "node-core-backup",
             "node-os",
             "api-types",
@@ -426,6 +427,20 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("node-core-schedule", &["api-types"]),
     ("node-core-plugin", &["api-types", "node-core-host"]),
+    (
+        "node-ingress-certificates",
+        &[
+            "api-backend",
+            "api-outbound",
+            "api-tls",
+            "api-types",
+            "raft-consensus",
+            "raft-objects",
+            "node-core-cluster",
+            "node-core-ingress",
+            "node-manager",
+        ],
+    ),
     ("node-ingress-protocol", &[]),
     ("node-ingress-proxy", &["node-ingress-protocol"]),
     (

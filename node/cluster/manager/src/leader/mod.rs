@@ -8,11 +8,12 @@ mod probes;
 mod reverted_logs;
 mod roles;
 
+use crate::host::LeaderTask;
 use crate::manager::Manager;
 use std::sync::Arc;
 
 /// Runs the leader's loops whenever this manager leads, until it stops.
-pub(crate) async fn run(manager: Arc<Manager>) {
+pub(crate) async fn run(manager: Arc<Manager>, certificates: Option<Arc<dyn LeaderTask>>) {
     let mut leadership = manager.ledger.leadership();
     loop {
         // A manager that stops while it leads must not begin once more.
@@ -26,12 +27,18 @@ pub(crate) async fn run(manager: Arc<Manager>) {
         crate::metrics::ELECTIONS_WON.inc();
         let over = manager.stop.child_token();
         let probes = probes::Probes::default();
+        let certificates = async {
+            if let Some(task) = &certificates {
+                task.run(manager.ledger.clone()).await;
+            }
+        };
         let loops = async {
             tokio::join!(
                 // First, so that it watches before anything is decided.
                 decision_log::run(&manager, over.clone()),
                 decide::run(&manager, &probes, over.clone()),
                 over.run_until_cancelled(probes.run(&manager)),
+                over.run_until_cancelled(certificates),
                 addresses::run(&manager, over.clone()),
                 crate::images::background::run(&manager.images, over.clone()),
                 crate::moves::run(&manager),

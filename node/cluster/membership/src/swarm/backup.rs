@@ -69,6 +69,9 @@ impl Swarm {
                 "backups are paused: run `shoal backup resume` if this swarm replaces the original".into(),
             );
         }
+        if state.ingress().is_some() {
+            warnings.push("certificate orders are paused: run `shoal ingress resume` if this swarm replaces the original".into());
+        }
         let node_id = self.start_cluster(request.init, Some(state)).await?;
         Ok(Restored { node_id, warnings })
     }

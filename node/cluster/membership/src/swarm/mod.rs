@@ -40,7 +40,7 @@ use shoal_node_agent::{Executor, ImageSource, IngressHost, StandbyHost};
 use shoal_node_drivers_certs::UnlockKey;
 use shoal_node_drivers_plugins::Plugins;
 use shoal_node_manager::Control;
-use shoal_node_manager::host::{Events, Http};
+use shoal_node_manager::host::{Events, Http, LeaderTask};
 use shoal_raft_consensus::Timing;
 use shoal_raft_objects::{FeatureLevel, NodeDescription};
 use std::path::PathBuf;
@@ -68,6 +68,8 @@ pub struct Config {
     pub default_advertise_addr: String,
     /// A manager calls secret providers, and checks network drivers.
     pub plugins: Plugins,
+    /// Obtains the certificates of the HTTPS ingress.
+    pub certificates: Option<Arc<dyn LeaderTask>>,
     pub timing: Timing,
 }
 
@@ -82,6 +84,7 @@ pub(crate) struct Inner {
     ingress: Option<Arc<dyn IngressHost>>,
     default_advertise_addr: String,
     plugins: Plugins,
+    certificates: Option<Arc<dyn LeaderTask>>,
     timing: Timing,
     http: Arc<OnceLock<Arc<dyn Http>>>,
     membership: RwLock<Option<Arc<Membership>>>,
@@ -122,6 +125,7 @@ impl Swarm {
             ingress: config.ingress,
             default_advertise_addr: config.default_advertise_addr,
             plugins: config.plugins,
+            certificates: config.certificates,
             timing: config.timing,
             http: Arc::default(),
             membership: RwLock::new(None),

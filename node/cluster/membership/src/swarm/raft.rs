@@ -88,6 +88,7 @@ impl RunningManager {
             parts.http.clone(),
             parts.events.clone(),
             parts.plugins.clone(),
+            parts.certificates.clone(),
         );
         server.state.open(manager.clone());
         Self {
@@ -124,7 +125,8 @@ pub(super) async fn create(
         consensus.bootstrap().await?;
         return Ok(consensus);
     };
-    let writes = recovery::left_behind(&state);
+    let mut writes = recovery::left_behind(&state);
+    writes.extend(shoal_node_core_ingress::certificates::pause(&state));
     begin_epoch(config(membership, parts, id), state, writes).await?;
     let consensus = open(membership, parts, id).await?;
     // If Raft stops instead, the first proposal says why.

@@ -148,6 +148,7 @@ async fn open(name: &str, host: &Arc<FakeHost>, dir: &std::path::Path) -> Swarm 
         executor: host.clone(),
         events: Arc::new(Quiet),
         images: host.clone(),
+        certificates: None,
         standby: None,
         ingress: None,
         default_advertise_addr: String::new(),

@@ -8,10 +8,12 @@ mod pem;
 mod plan;
 mod record;
 mod status;
+#[cfg(test)]
+mod tests;
 
 pub use challenge::check_served;
 pub use failure::Failure;
 pub use pem::{Bundle, check_pem};
-pub use plan::{Plan, is_ordered, plan};
+pub use plan::{Plan, is_ordered, pause, plan};
 pub use record::{change, fail, follow_window, install, open_order, retry};
 pub use status::status;

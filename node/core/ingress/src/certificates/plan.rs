@@ -1,7 +1,7 @@
 //! Chooses the leader's next work. Only routes cause orders: a name from a client's handshake never gets here.
 
 use super::record::{DAY, change, due};
-use crate::hosts;
+use crate::{hosts, settings};
 use shoal_node_core_cluster::http;
 use shoal_raft_objects::labels::HttpTls;
 use shoal_raft_objects::{Certificate, Kind, Time, Write};
@@ -79,6 +79,11 @@ pub fn plan(state: &State, running: &BTreeSet<&str>, now: Time) -> Plan {
 /// Whether a route has this host, with a certificate by ACME.
 pub fn is_ordered(state: &State, host: &str) -> bool {
     state.services_of_host(host).next().is_some() && hosts::tls(state, host) == HttpTls::Acme
+}
+
+/// Stops the orders of a restored cluster: DNS may still point to the original, and both share the CA's limits.
+pub fn pause(state: &State) -> Option<Write> {
+    settings::change(state, |ingress| ingress.paused = true)
 }
 
 fn clean_up(state: &State, record: &Certificate, is_used: bool, now: Time) -> Option<Write> {
