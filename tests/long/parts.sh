@@ -151,13 +151,24 @@ part_stacks() {
   install_sshd
   use_postgres_image
   SHOAL_ROUNDS=${SHOAL_DEPLOYS:-12} SHOAL_TEST_BIN=${SHOAL_RELEASE:-$SHOAL_TEST_BIN} \
-    cargo_test tests/cluster --ignored --test-threads=1 --skip=takeover --skip=recovery:: compose::
+    cargo_test tests/cluster --ignored --test-threads=1 --skip=takeover --skip=recovery:: --skip=https:: compose::
   fetch_clients "$tools/clients"
   for age in oldest newest; do
     export SHOAL_TEST_COMPOSE=$tools/clients/$age/docker-compose
     cargo_test cli
     cargo_test tests/cluster compose::
   done
+}
+
+# Orders certificates from Pebble: for deploy/examples/shop, with killed leaders, after a restore, in renewals and for 1,000 names.
+part_certificates() {
+  use_postgres_image
+  cargo_test tests/cluster --ignored --test-threads=1 --skip=suggested_window certificates:: compose::https::
+  local newer
+  newer=$(unpacked pebble sid newer-pebble usr/bin/pebble -h)
+  # The newer DNS server has other options.
+  cp "$SHOAL_TEST_PEBBLE-challtestsrv" "$newer-challtestsrv"
+  SHOAL_TEST_PEBBLE=$newer cargo_test tests/cluster --ignored suggested_window
 }
 
 # Recovers deploy/examples/shop from an S3 server after all nodes are lost, and runs backups against failing targets.

@@ -12,6 +12,8 @@ pub enum Tool {
     Docker,
     /// The library to preload, not the program.
     Faketime,
+    /// An ACME server. `pebble-challtestsrv` is in the same directory.
+    Pebble,
     /// An interpreter with docker-py, Testcontainers and gRPC.
     Python,
     Registry,
@@ -42,6 +44,7 @@ impl Tool {
             Tool::Crun => ("crun", "SHOAL_TEST_CRUN"),
             Tool::Docker => ("docker", "DOCKER"),
             Tool::Faketime => ("libfaketimeMT.so.1", "SHOAL_TEST_FAKETIME"),
+            Tool::Pebble => ("pebble", "SHOAL_TEST_PEBBLE"),
             Tool::Python => ("python3", "SHOAL_TEST_PYTHON"),
             Tool::Registry => ("docker-registry", "SHOAL_TEST_REGISTRY"),
             Tool::Restic => ("restic", "SHOAL_TEST_RESTIC"),
@@ -86,6 +89,7 @@ impl Tool {
             Tool::Compose => plugin_directories("compose"),
             Tool::Docker => vec![tools.join("cli/usr/bin")],
             Tool::Faketime => vec![format!("/usr/lib/{}-linux-gnu/faketime", env::consts::ARCH).into()],
+            Tool::Pebble => vec![tools.join("pebble/usr/bin")],
             Tool::Python => vec![tools.join("venv/bin")],
             Tool::Registry => vec![tools.join("registry/usr/bin")],
             Tool::Restic => vec![tools.join("restic/usr/bin")],

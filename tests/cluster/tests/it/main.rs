@@ -7,6 +7,7 @@ mod audit;
 mod backup;
 mod backup_jobs;
 mod build_cache;
+mod certificates;
 mod chaos;
 mod churn;
 mod clocks;

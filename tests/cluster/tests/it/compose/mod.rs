@@ -6,6 +6,7 @@ mod deployer;
 mod example;
 mod faults;
 mod group_move;
+mod https;
 mod networking;
 mod node_volumes;
 mod project_files;
