@@ -4,9 +4,11 @@ import base64
 import hashlib
 import os
 import queue
+import ssl
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from http.client import HTTPConnection
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from typing import Any
@@ -39,6 +41,8 @@ class Task(BaseHTTPRequestHandler):
             self.respond(PAGE)
         elif self.path == "/large":
             self.respond(BLOCK, LARGE // len(BLOCK))
+        elif self.path == "/port":
+            self.respond(b"%d" % self.client_address[1])
         elif self.path == "/events":
             self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\ndata: event\n\n")
         elif self.path == "/socket":
@@ -95,6 +99,21 @@ def check_h2load() -> None:
         assert lab.h2load(443, f"{options} -n10000") == 10000
 
 
+def check_silent_connection() -> None:
+    """A request on a pooled connection whose packets are lost is sent again."""
+    client = HTTPConnection(NAME)
+    client.sock = ssl.create_default_context(cafile=CERTIFICATE).wrap_socket(
+        lab.connect(("127.0.0.1", 443)), server_hostname=NAME
+    )
+    client.sock.settimeout(15)
+    client.request("GET", "/port")
+    port = int(client.getresponse().read())
+    lab.output("nft", f"table ip loss {{ chain in {{ type filter hook input priority 0; tcp sport {port} drop; }}; }}")
+    client.request("GET", "/port")
+    assert int(client.getresponse().read()) != port
+    lab.output("nft", "delete table ip loss")
+
+
 def check_grpc() -> None:
     def once(message: bytes, context: Any) -> bytes:
         context.set_trailing_metadata([("length", str(len(message)))])
@@ -145,7 +164,7 @@ def main() -> None:
     ThreadingHTTPServer.request_queue_size = 1024
     threading.Thread(target=ThreadingHTTPServer(("127.0.0.1", lab.TASK_PORT), Task).serve_forever, daemon=True).start()
     check_transfers(lab.start_proxy(443))
-    for check in (check_curl, check_h2load, check_chromium, check_grpc):
+    for check in (check_curl, check_silent_connection, check_h2load, check_chromium, check_grpc):
         check()
         print(f"{check.__name__}: passed", flush=True)
 

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, Interest};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
@@ -43,12 +43,13 @@ pub async fn serve(stream: std::net::TcpStream, tls: Option<TlsAcceptor>, client
         true => Box::pin(serve_http2(&mut *stream, &client)).await,
         false => Box::pin(serve_http1(&mut *stream, &client)).await,
     }
-    // Closing with unread data sends a reset, which can destroy a response that the client has not read yet.
-    let linger = async {
-        stream.shutdown().await?;
-        tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
-    };
-    let _ = Box::pin(timeout(LINGER, linger)).await;
+    let _ = Box::pin(timeout(LINGER, linger(stream))).await;
+}
+
+/// Closing with unread data sends a reset, which can destroy a response that the client has not read yet.
+async fn linger(mut stream: Box<dyn Stream>) -> io::Result<u64> {
+    stream.shutdown().await?;
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
 }
 
 async fn open(
@@ -79,7 +80,9 @@ async fn open(
 async fn has_http2_preface(stream: &TcpStream) -> io::Result<bool> {
     let mut start = [0; 4];
     // A peek cannot wait for more than has arrived.
-    while let 1..4 = stream.peek(&mut start).await? {
+    while let 1..4 = stream.peek(&mut start).await?
+        && !stream.ready(Interest::READABLE).await?.is_read_closed()
+    {
         sleep(Duration::from_millis(200)).await;
     }
     Ok(&start == b"PRI ")
