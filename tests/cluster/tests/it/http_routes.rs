@@ -11,10 +11,11 @@ use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(60);
 /// Listens late, and responds with the request's body after the seconds in the query.
+/// httpd closes each connection, and does not announce that for a script.
 const SERVER: &str = r#"mkdir -p /www/cgi-bin; cat >/www/cgi-bin/echo <<'END'
 #!/bin/sh
 sleep $QUERY_STRING
-printf 'Content-Type: text/plain\r\nContent-Length: %d\r\n\r\n' ${CONTENT_LENGTH:-0}
+printf 'Content-Type: text/plain\r\nConnection: close\r\nContent-Length: %d\r\n\r\n' ${CONTENT_LENGTH:-0}
 head -c ${CONTENT_LENGTH:-0}
 END
 chmod +x /www/cgi-bin/echo; sleep 0.5; exec httpd -f -p 8000 -h /www"#;
