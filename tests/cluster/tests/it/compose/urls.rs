@@ -64,6 +64,7 @@ fn a_deployer_gets_urls_within_its_domains() {
     admin(enable, 0, &["is on", "terms of service"]);
     admin("ingress enable --access-log all", 0, &["127.0.0.1:14000"]);
     assert!(shop.ok(DEPLOY).contains("shop_web is at https://shop.example"));
+    await_stdout(shoal("ingress status"), "valid, expires in");
     std::fs::write(project.dir.join("root.pem"), shop.ok("ingress ca")).unwrap();
     await_page("root.pem");
     assert!(shop.ok("service explain shop_web").contains("valid, expires in"));
