@@ -59,9 +59,8 @@ async fn keep_planning(acme: &Arc<Acme>) {
     }
     let (mut orders, mut hosts) = (JoinSet::new(), HashMap::<_, String>::new());
     loop {
-        sleep(PLAN_INTERVAL_MIN).await;
         let (state, changed) = store.watch(&[Kind::Ingress, Kind::Service, Kind::Certificate]);
-        let plan = certificates::plan(&state, &hosts.values().map(String::as_str).collect(), store.now());
+        let mut plan = certificates::plan(&state, &hosts.values().map(String::as_str).collect(), store.now());
         drop(state);
         for host in &plan.orders {
             hosts.insert(
@@ -71,8 +70,7 @@ async fn keep_planning(acme: &Arc<Acme>) {
         }
         if let Err(error) = update_records(store, &plan).await {
             tracing::warn!(%error, "could not update the ingress's certificates");
-            sleep(UNRECORDED_DELAY).await;
-            continue;
+            plan.wait = UNRECORDED_DELAY;
         }
         let mut ended = tokio::select! {
             biased;
@@ -80,6 +78,7 @@ async fn keep_planning(acme: &Arc<Acme>) {
             () = changed => None,
             () = sleep(plan.wait) => None,
         };
+        sleep(PLAN_INTERVAL_MIN).await;
         while let Some(ended) = ended.take().or_else(|| orders.try_join_next_with_id()) {
             hosts.remove(&ended.map_or_else(|error| error.id(), |(id, ())| id));
         }
