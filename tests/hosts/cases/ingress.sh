@@ -30,7 +30,7 @@ case $boot in
   pid=$(pgrep -x shoal-proxy)
   has "the proxy is in the containers' scope" /system.slice/shoal- "$(cat "/proc/$pid/cgroup")"
 
-  until [ -e /run/enough ]; do get; sleep 0.5; done >/run/responses 2>&1 &
+  until [ -e /run/enough ]; do get 198.51.100.1; sleep 0.5; done >/run/responses 2>&1 &
   load=$!
   restart_daemon
   is "it outlives the daemon" "$pid" "$(pgrep -x shoal-proxy)"
@@ -42,7 +42,7 @@ case $boot in
 
   succeeds "the ingress is disabled" shoal ingress disable
   await "the proxy stops" has_stopped
-  is "only the administrator's rule is left" 'rule port port="81" protocol="tcp" accept' "$(firewall-cmd --list-rich-rules)"
+  is "only the administrator's rule is left" 'rule port port="81" protocol="tcp" accept' "$(firewall-cmd --zone=public --list-rich-rules)"
   succeeds "the ingress is enabled again" enable_ingress
   await "and serves" get
   reboot_host
