@@ -328,3 +328,39 @@ fn a_lost_nodes_task_is_a_fallback_unless_it_is_fenced() {
         assert_eq!(backend.map(|backend| backend.state), expected);
     }
 }
+
+#[test]
+fn an_address_that_a_down_nodes_proxy_knows_is_reused_last() {
+    let mut w = World::new();
+    let scaled = |name: &str, replicas: u64| {
+        [ServiceSpec {
+            mode: serde_json::from_value(json!({"Replicated": {"Replicas": replicas}})).unwrap(),
+            ..spec(name, &format!("host={name}"))
+        }]
+    };
+    w.deploy(&scaled("old", 1));
+    let task = w.start("old");
+    let address = w.state.task(&task).unwrap().networks[0].address;
+    let mut node = Node::clone(w.state.node(&"a".into()).unwrap());
+    node.status.state = NodeState::Down;
+    w.write(vec![Write::Update {
+        touched: node.meta.touched,
+        object: node.into(),
+    }]);
+    w.deploy(&scaled("old", 0));
+    let status = TaskStatus {
+        state: TaskState::Shutdown,
+        ..TaskStatus::default()
+    };
+    w.write(vec![Write::Status { task, status }]);
+
+    // A new leader does not know which address was given last.
+    w.memory = Memory::new(Time::ZERO);
+    w.memory.networks_applied(&"b".into(), u64::MAX - 1);
+    for (replicas, reused) in [(10, false), (254, true)] {
+        w.deploy(&scaled("new", replicas));
+        let id = "new".into();
+        let mut attachments = w.state.tasks_of_service(&id).flat_map(|task| &task.networks);
+        assert_eq!(attachments.any(|on| on.address == address), reused);
+    }
+}

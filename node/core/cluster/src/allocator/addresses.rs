@@ -58,6 +58,8 @@ struct Pool {
     used: BTreeSet<Ipv4Addr>,
     /// Fixed addresses of services, and the IPv4 addresses that go with them. They are given only by request.
     reserved: BTreeSet<IpAddr>,
+    /// Counted as used until no other address is free, and then given from the end.
+    last_resort: Vec<Ipv4Addr>,
     ipv6: Ipv6Addresses,
     last: Option<Ipv4Addr>,
 }
@@ -158,7 +160,12 @@ impl<'m> Pools<'m> {
     }
 
     fn pool(&mut self, network: &Network) -> &mut Pool {
-        let survey = || survey(self.quarantine, self.acknowledged, self.view, network);
+        let survey = || {
+            let mut pool = survey(self.quarantine, self.acknowledged, self.view, network);
+            pool.last_resort = crate::http::stale_addresses(self.view, network);
+            pool.last_resort.retain(|address| pool.used.insert(*address));
+            pool
+        };
         self.pools.entry(network.id.clone()).or_insert_with(survey)
     }
 }
@@ -276,6 +283,7 @@ fn survey(quarantine: &Quarantine, acknowledged: u64, state: &State, network: &N
         ranges,
         used,
         reserved,
+        last_resort: Vec::new(),
         ipv6,
     }
 }
@@ -317,7 +325,11 @@ impl Pool {
                     .iter()
                     .filter_map(|(net, range)| self.free(net, range, u32::from(range.network()))),
             )
-            .next()?;
+            .next();
+        let found = found.or_else(|| {
+            let address = self.last_resort.pop()?;
+            Some((address, self.prefix_len(address).ok()?))
+        })?;
         self.used.insert(found.0);
         self.last = Some(found.0);
         Some(found)
@@ -363,6 +375,7 @@ mod tests {
             ranges: vec![(net, net)],
             used: used.iter().map(|a| a.parse().unwrap()).collect(),
             reserved: BTreeSet::new(),
+            last_resort: Vec::new(),
             last: None,
             ipv6: Ipv6Addresses::of(&Network::default()),
         }
