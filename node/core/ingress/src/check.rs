@@ -71,17 +71,25 @@ pub fn service(
     }
 }
 
-/// Checks the content that a secret is about to get. It need not cover the current hosts, which the same deploy may change.
+/// Checks the content that a secret is about to get. It must still cover the hosts that the secret serves.
 pub fn secret(state: &State, secret: &Secret, now: Time) -> Result<(), String> {
     let name = &secret.spec.annotations.name;
-    match state
-        .services()
-        .iter()
-        .any(|service| uses_secret(&service.spec, name))
-    {
-        true => serves(secret, Vec::new(), now),
-        false => Ok(()),
+    let specs = state.services().iter().map(|service| &service.spec);
+    let users: Vec<_> = specs.filter(|spec| uses_secret(spec, name)).collect();
+    if users.is_empty() {
+        return Ok(());
     }
+    serves(secret, Vec::new(), now)?;
+    let current = state.secrets().named(name).next();
+    let Some(Ok(current)) = current.map(|current| certificates::Bundle::parse(&current.spec.data)) else {
+        return Ok(());
+    };
+    let routes = users.into_iter().filter_map(|spec| http::requested(spec).ok()?);
+    let served = routes
+        .flat_map(|routes| routes.hosts)
+        .filter(|host| current.check_name(host).is_ok());
+    serves(secret, served.collect(), now)
+        .map_err(|why| format!("{why}; to change the host names too, use a secret with another name"))
 }
 
 pub fn uses_secret(spec: &ServiceSpec, name: &str) -> bool {

@@ -8,7 +8,7 @@ use shoal_node_core_cluster::http;
 use shoal_raft_objects::ingress_entry::{
     CertificateEntry, HostEntry, IngressChanges, IngressEntry, IngressKey, RouteEntry, SettingsEntry,
 };
-use shoal_raft_objects::labels::HttpTls;
+use shoal_raft_objects::labels::{HTTP_HOST, HTTP_TLS, HttpTls};
 use shoal_raft_objects::{HttpRoutes, NodeId, ServiceId};
 use shoal_raft_store::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -169,11 +169,31 @@ fn host(state: &State, name: &str) -> Option<HostEntry> {
         name: name.to_owned(),
         certificate: match hosts::tls(state, name) {
             HttpTls::Off => None,
-            HttpTls::Acme | HttpTls::Internal => Some(name.to_owned()),
+            HttpTls::Acme | HttpTls::Internal => {
+                interim_certificate(state, name).or_else(|| Some(name.to_owned()))
+            }
             HttpTls::Secret(secret) => Some(http::secret_certificate_id(&secret)),
         },
         routes: routes.collect(),
         challenges: order.map(|order| order.challenges.clone()).unwrap_or_default(),
+    })
+}
+
+/// The secret that a host had before its service's last update serves until the first certificate is issued.
+fn interim_certificate(state: &State, host: &str) -> Option<String> {
+    if state
+        .certificate(&host.into())
+        .is_some_and(|record| record.issued.is_some())
+    {
+        return None;
+    }
+    state.services_of_host(host).find_map(|service| {
+        let labels = &service.previous_spec.as_ref()?.labels;
+        let secret = labels.get(HTTP_TLS)?.strip_prefix("secret:")?;
+        let mut hosts = labels.get(HTTP_HOST)?.split(',');
+        hosts
+            .any(|old| old.trim().trim_end_matches('.').eq_ignore_ascii_case(host))
+            .then(|| http::secret_certificate_id(secret))
     })
 }
 

@@ -40,6 +40,18 @@ fn spec(name: &str, labels: &str) -> ServiceSpec {
     spec
 }
 
+/// A version of the secret `Pem`, with a certificate for the name `id`.
+fn secret(id: &str) -> Secret {
+    let own = rcgen::generate_simple_self_signed([id.to_owned()]).unwrap();
+    let pem = own.cert.pem() + &own.signing_key.serialize_pem();
+    let mut secret = Secret {
+        id: id.into(),
+        ..Secret::default()
+    };
+    (secret.spec.annotations.name, secret.spec.data) = ("Pem".into(), pem.into());
+    secret
+}
+
 fn request(fields: Value) -> EnableIngress {
     serde_json::from_value(fields).unwrap()
 }
@@ -246,16 +258,6 @@ fn conflicts_and_wrong_settings_are_refused() {
 #[test]
 fn one_changed_host_or_secret_is_one_entry() {
     let mut w = World::new();
-    let secret = |id: &str| {
-        let own = rcgen::generate_simple_self_signed([id.to_owned()]).unwrap();
-        let pem = own.cert.pem() + &own.signing_key.serialize_pem();
-        let mut secret = Secret {
-            id: id.into(),
-            ..Secret::default()
-        };
-        (secret.spec.annotations.name, secret.spec.data) = ("Pem".into(), pem.into());
-        secret
-    };
     let many: String = (1..1000).map(|n| format!(",{n}.example")).collect();
     let with = |first: &str| [spec("web", &format!("host={first}{many} tls=secret:Pem"))];
     assert_eq!(w.deploy(&with("old")).set.len(), 1000);
@@ -363,4 +365,19 @@ fn an_address_that_a_down_nodes_proxy_knows_is_reused_last() {
         let mut attachments = w.state.tasks_of_service(&id).flat_map(|task| &task.networks);
         assert_eq!(attachments.any(|on| on.address == address), reused);
     }
+}
+
+#[test]
+fn a_host_keeps_its_own_certificate_until_another_covers_it() {
+    let mut w = World::new();
+    w.write(vec![Write::Create(secret("a.example").into())]);
+    w.deploy(&[spec("web", "host=a.example tls=secret:Pem")]);
+    let now = Time(1_800_000_000_000_000_000);
+    assert_eq!(check::secret(&w.state, &secret("*.example"), now), Ok(()));
+    let refusal = check::secret(&w.state, &secret("b.example"), now).unwrap_err();
+    assert!(refusal.contains("not for a.example"), "{refusal}");
+    assert_eq!(
+        w.deploy(&[spec("web", "host=a.example")]),
+        IngressChanges::default()
+    );
 }
