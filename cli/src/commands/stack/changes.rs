@@ -12,6 +12,10 @@ pub fn created(kind: impl Display, name: &str) -> String {
     paint(Colour::Green, &format!("+ {kind} {name}"))
 }
 
+pub fn renewed(secret: &str) -> String {
+    paint(Colour::Yellow, &format!("~ secret {secret}: new certificate"))
+}
+
 pub fn removed(kind: &str, name: &str) -> String {
     paint(Colour::Red, &format!("- {kind} {name}"))
 }

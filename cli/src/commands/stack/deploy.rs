@@ -11,13 +11,13 @@ use crate::parse::{filtered, on, text};
 use anyhow::{Context, Result, ensure};
 use clap::ArgMatches;
 use http::HeaderMap;
-use shoal_api_types::labels::HTTP_HOST;
+use shoal_api_types::labels::{HTTP_HOST, HTTP_TLS};
 use shoal_api_types::swarm::{PlannedVolume, Service, ServiceCommand, Task};
 use shoal_node_core_access::confine::host_access;
 use shoal_node_core_access::http::check_domains;
 use shoal_node_core_compose::progress::Watched;
 use shoal_node_core_compose::{
-    Action, Cluster, Finding, Findings, Plan, Stack, Step, fit, jobs, plan, translate, undo,
+    Action, Cluster, ContentKind, Finding, Findings, Plan, Stack, Step, fit, jobs, plan, translate, undo,
 };
 use std::collections::BTreeSet;
 
@@ -41,8 +41,13 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
     api::retry(async || write_resources(s, m, &stack).await)
         .await
         .context(incomplete)?;
+    let before = cluster;
     // Only now is it known whose secrets have changed.
     let (cluster, tasks) = api::retry(async || read(s, &stack).await).await?;
+    let renewed = renewed_certificates(&stack, &before, &cluster);
+    for name in &renewed {
+        say(m, changes::renewed(name));
+    }
     let stopped = jobs::stopped_by(&plan(&stack, &cluster, &tasks, on(m, "prune")));
     watch::until_jobs_end(s, m, &stack.name, &stopped).await?;
     lock.confirm().await?;
@@ -61,7 +66,7 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
     }
     print_urls(s, m, &stack).await;
     match written.len() {
-        0 => say(m, format!("Stack {} is up to date", stack.name)),
+        0 if renewed.is_empty() => say(m, format!("Stack {} is up to date", stack.name)),
         count => say(
             m,
             format!(
@@ -72,6 +77,21 @@ async fn deploy(s: &Session, m: &ArgMatches, project: &Project, lock: &Lock) -> 
         ),
     }
     Ok(0)
+}
+
+/// The replaced secrets that the ingress serves. They change no service.
+fn renewed_certificates<'a>(stack: &'a Stack, before: &Cluster, after: &Cluster) -> BTreeSet<&'a str> {
+    let id = |cluster: &Cluster, name: &str| {
+        cluster
+            .content(ContentKind::Secret, name)
+            .map(|secret| secret.id.clone())
+    };
+    stack
+        .services
+        .iter()
+        .filter_map(|service| service.spec.labels.get(HTTP_TLS)?.strip_prefix("secret:"))
+        .filter(|name| id(before, name).is_some_and(|old| Some(old) != id(after, name)))
+        .collect()
 }
 
 fn has_routes(stack: &Stack) -> bool {

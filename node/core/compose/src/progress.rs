@@ -4,6 +4,7 @@ use crate::replicas::{Replicas, has_attempt_limit, is_paused, replica_of, update
 use crate::revision;
 use crate::stack::dependencies;
 use shoal_api_types::Timestamp;
+use shoal_api_types::labels::HTTP_HOST;
 use shoal_api_types::swarm::{DependencyState, Service, ServiceExplanation, ServiceSpec, Task};
 use shoal_node_core_host::task::{shared_network, start};
 use shoal_node_core_schedule::cron;
@@ -244,7 +245,7 @@ impl Watched {
             (Some(task), _) => (State::Starting, format!("{count}: {}", why_pending(task))),
             (_, Some(why)) => (State::Crashing, format!("{count}: {why}")),
             _ => match replicas.starting.first() {
-                Some(task) => (State::Starting, format!("{count}, {}", activity(task))),
+                Some(task) => (State::Starting, format!("{count}, {}", activity(service, task))),
                 None => (State::Starting, count),
             },
         }
@@ -367,7 +368,7 @@ fn why_pending(task: &Task) -> String {
     }
 }
 
-fn activity(task: &Task) -> &str {
+fn activity<'a>(service: &Service, task: &'a Task) -> &'a str {
     let check = task
         .spec
         .container_spec
@@ -377,6 +378,9 @@ fn activity(task: &Task) -> &str {
         _ if !task.status.err.is_empty() => &task.status.err,
         "ready" if task.desired_state == "ready" => "waiting for its predecessor to stop",
         "starting" if check.is_some() => "starting, not healthy yet",
+        "starting" if service.spec.labels.contains_key(HTTP_HOST) => {
+            "starting, not ready on its HTTP port (shoal.http.port) yet"
+        }
         "preparing" => "preparing",
         "running" => "running",
         _ => "starting",

@@ -85,6 +85,9 @@ fn a_deployer_gets_urls_within_its_domains() {
     project.edit("compose.yaml", "internal", "'secret:site'");
     shop.ok(DEPLOY);
     await_page("own.pem");
+    run_ok(Command::new("sh").args(["-c", CERTIFY]).current_dir(&project.dir));
+    assert!(shop.ok(DEPLOY).contains("~ secret shop_site: new certificate"));
+    await_page("own.pem");
 
     let blog = Project::new(host, "blog", APP);
     blog.expect("deploy", 1, &["nothing was changed", "shop.example belongs to"]);
