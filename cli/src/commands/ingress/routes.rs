@@ -3,18 +3,26 @@
 use crate::format::{ago, unix_now};
 use crate::leaf::Session;
 use anyhow::{Result, bail};
+use serde_json::Value;
 use shoal_api_types::ingress::{CertificateState, IngressStatus, ProxyState, RouteStatus};
 use shoal_api_types::{Timestamp, durations};
 
 pub const HEADER: &str = "URL\tSERVICE\tPORT\tREADY\tTLS\tCERTIFICATE";
 
 pub(super) async fn fetch(s: &Session) -> Result<IngressStatus> {
-    match s.client.get("/shoal/ingress").await {
+    let shown: Value = match s.client.get("/shoal/ingress").await {
         Err(error) if error.status() == Some(404) => {
             bail!("this cluster has no HTTPS ingress: the daemon is not Shoal, or a node is an older version")
         }
-        status => Ok(status?),
+        shown => shown?,
+    };
+    // Only admins see the directory, and its default would name the wrong CA.
+    let is_hidden = shown["Settings"]["ACMEDirectory"].is_null();
+    let mut status: IngressStatus = serde_json::from_value(shown)?;
+    if is_hidden {
+        status.settings.acme_directory.clear();
     }
+    Ok(status)
 }
 
 pub fn row(route: &RouteStatus) -> String {

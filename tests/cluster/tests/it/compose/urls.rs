@@ -69,6 +69,7 @@ fn a_deployer_gets_urls_within_its_domains() {
     await_page("root.pem");
     assert!(shop.ok("service explain shop_web").contains("valid, expires in"));
     await_stdout(shoal("ingress logs --tail 50"), "shop.example");
+    assert!(!shop.ok("ingress status").contains("CA:"));
     shop.refused("ingress logs", "not allowed");
 
     run_ok(Command::new("sh").args(["-c", CERTIFY]).current_dir(&project.dir));
