@@ -36,6 +36,8 @@ use std::path::Path;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    // Huge pages would make the untouched parts of idle connections' buffers resident.
+    let _ = rustix::thread::disable_transparent_huge_pages(true);
     let arguments: Vec<_> = std::env::args_os().skip(1).collect();
     match &arguments[..] {
         [flag] if flag == "--version" => println!("shoal-proxy {}", env!("CARGO_PKG_VERSION")),
