@@ -5,9 +5,15 @@ use crate::feature_level::{self, Scope};
 use async_trait::async_trait;
 use shoal_api_backend::{Error, Ingress, Result};
 use shoal_api_types::ingress::{EnableIngress, IngressStatus, InternalRoot};
+use shoal_node_core_cluster::http;
 use shoal_node_core_ingress::{certificates, reports, settings, status};
 use shoal_raft_consensus::State;
 use shoal_raft_objects::{FeatureLevel, NodeId, ProxyReport, labels};
+use std::time::Duration;
+use tokio::time::Instant;
+
+const CA_TIMEOUT: Duration = Duration::from_secs(10);
+const CA_POLL: Duration = Duration::from_millis(50);
 
 #[async_trait]
 impl Ingress for Control {
@@ -48,7 +54,15 @@ impl Ingress for Control {
     }
 
     async fn internal_root(&self) -> Result<InternalRoot> {
-        let state = self.manager.ledger.current().await?;
+        let mut state = self.manager.ledger.current().await?;
+        // The leader creates it just after the first `enable`.
+        let deadline = Instant::now() + CA_TIMEOUT;
+        while http::enabled(&state).is_some_and(|ingress| ingress.internal_ca.is_none())
+            && Instant::now() < deadline
+        {
+            tokio::time::sleep(CA_POLL).await;
+            state = self.manager.ledger.state();
+        }
         match state.ingress().and_then(|ingress| ingress.internal_ca.as_ref()) {
             Some(ca) => Ok(InternalRoot {
                 certificate: ca.chain.clone(),
