@@ -314,6 +314,10 @@ fn a_rebooted_node_serves_without_a_quorum_and_a_locked_one_seals_its_keys() {
 fn a_taken_port_is_reported_with_its_owner_and_retried() {
     let c = Cluster::form(1, 0);
     let host = &c.hosts[0];
+    // ufw is detected by this jump. `tests/hosts` has the real one.
+    let iptables = |line: &str| run_ok(host.command("iptables-nft").args(line.split(' ')));
+    iptables("-N ufw-after-logging-input");
+    iptables("-A INPUT -j ufw-after-logging-input");
     let own = host.within(|| TcpListener::bind("127.0.0.1:80")).unwrap();
     docker(host, &format!("run -d --name old -p 443:80 {IMAGE} sleep 1000"));
     docker(
@@ -326,6 +330,7 @@ fn a_taken_port_is_reported_with_its_owner_and_retried() {
     create(host, "web", "off", WEB);
     await_status(host, "failed", "port 80 is in use by process ");
     await_status(host, "failed", "port 443 is in use by container old");
+    assert!(!iptables("-S INPUT").contains("shoal"));
     drop(own);
     docker(host, "rm -f old");
     await_status(host, "serving", "");
@@ -339,4 +344,15 @@ fn a_taken_port_is_reported_with_its_owner_and_retried() {
     await_page(host, "http://web.lan:82/");
     await_status(host, "serving", "");
     assert_eq!(curl(host, "127.0.0.1", "http://web.lan/"), None);
+    let rule = |port| {
+        format!("-A INPUT -p tcp -m tcp --dport {port} -m comment --comment shoal-ingress-{port} -j ACCEPT")
+    };
+    let expected = format!(
+        "-P INPUT ACCEPT\n{}\n{}\n-A INPUT -j ufw-after-logging-input",
+        rule(82),
+        rule(443)
+    );
+    eventually(&expected, LIMIT, || {
+        (iptables("-S INPUT") == expected).then_some(())
+    });
 }

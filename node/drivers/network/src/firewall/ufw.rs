@@ -8,7 +8,8 @@ use super::iptables::{TABLE, starts_default_of_ufw};
 use crate::error::Result;
 use crate::expression::{self, COMMENT_MATCH, Expressions, Verdict};
 use crate::netlink::{Message, Request, Socket};
-use crate::nft::{ChainName, begin_batch, end_batch, rule_handle};
+use crate::nft::{ChainName, begin_batch, end_batch, rule_handle, set_rule_protocol};
+use shoal_node_core_network::netplan::Protocol;
 
 const COMMENT: &str = "shoal-ingress-";
 
@@ -52,6 +53,7 @@ pub(super) fn open_ports(socket: &mut Socket, family: u8, ports: &[u16]) -> Resu
             default,
             &rule.count().verdict(Verdict::Accept).finish(),
         );
+        set_rule_protocol(&mut request, Protocol::Tcp.number());
     }
     end_batch(&mut request);
     socket.transact(&mut request, |_| {

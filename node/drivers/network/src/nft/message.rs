@@ -235,6 +235,14 @@ pub(super) fn add_rule(request: &mut Request, table: &str, rule: &Rule) {
     add_rule_with(request, table, rule, APPEND);
 }
 
+/// Completes the last rule. A port match of iptables is refused without the rule's protocol and inversion flags.
+pub(crate) fn set_rule_protocol(request: &mut Request, protocol: u8) {
+    const RULE_COMPAT: u16 = 5;
+    request.nest(RULE_COMPAT, |compat| {
+        compat.put_u32_be(1, protocol.into()).put_u32_be(2, 0);
+    });
+}
+
 pub(super) fn add_rule_with(request: &mut Request, table: &str, rule: &Rule, flags: u16) {
     let chain = ChainName {
         family: FAMILY_INET,

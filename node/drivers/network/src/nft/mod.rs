@@ -22,7 +22,7 @@ use crate::netlink::{Family, Request, Socket};
 use handles::Handles;
 pub(crate) use message::{
     APPEND, CHAIN_POLICY, ChainName, FAMILY_INET, FAMILY_IP, FAMILY_IP6, HEAD_BYTES, Kind, RULE_EXPRESSIONS,
-    begin_batch, dump_request, end_batch, rule_handle,
+    begin_batch, dump_request, end_batch, rule_handle, set_rule_protocol,
 };
 pub use orphans::delete_orphans;
 pub(crate) use resolver::{add_docker_resolver_rules, lead_to_resolver};

@@ -54,7 +54,6 @@ pub(crate) fn add_docker_resolver_rules(
     tcp: u16,
 ) -> Result<()> {
     const NAT: &str = "nat";
-    const RULE_COMPAT: u16 = 5;
     const CREATE: u16 = libc::NLM_F_CREATE as u16;
     let chain = |chain| ChainName {
         family: FAMILY_IP,
@@ -99,10 +98,7 @@ pub(crate) fn add_docker_resolver_rules(
             (postrouting, reply.count().iptables_snat_port(PORT)),
         ] {
             chain.add_rule(&mut request, APPEND, &rule.finish());
-            // The port match is refused without the rule's protocol and inversion flags.
-            request.nest(RULE_COMPAT, |compat| {
-                compat.put_u32_be(1, protocol.number().into()).put_u32_be(2, 0);
-            });
+            message::set_rule_protocol(&mut request, protocol.number());
         }
     }
     message::end_batch(&mut request);
