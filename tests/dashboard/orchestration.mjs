@@ -31,7 +31,7 @@ describe("orchestration", () => {
   it("shows each URL, and why one has no certificate", async (t) => {
     // Nothing listens there, in the leader's own namespace.
     await shoal("ingress enable --acme-directory https://127.0.0.1:14000/dir");
-    await shoal("service create --name site --label shoal.http.host=site.internal,site.example tools:1 sleep 1000");
+    await shoal("service create --name site --label shoal.http.host=site.internal,site.example tools:1 httpd -f");
     const page = await signIn(t);
     await problem(page, "site.example has no certificate").waitFor();
     const url = (hasText) => region(page, "URLs").getByRole("listitem").filter({ hasText });
