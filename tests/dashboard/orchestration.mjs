@@ -44,7 +44,6 @@ describe("orchestration", () => {
       await see(url("https://site.example"), "Could not reach the CA");
       await review(page, name);
     }
-    await shoal("service rm site");
   });
 
   it("shows the age of a backup and of a standby copy", async (t) => {
