@@ -158,7 +158,7 @@ impl Sources for Project {
                 options,
                 input: input.to_string(),
             }
-            .resolve(&[], false)
+            .resolve(&["config"], false)
             .ok()?;
             document.text("x-value").map(str::to_owned)
         };
