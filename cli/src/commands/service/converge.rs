@@ -7,11 +7,13 @@ use crate::leaf::Session;
 use anyhow::{Result, anyhow, bail};
 use serde_json::{Value as Json, json};
 use shoal_api_client::query;
+use shoal_api_types::labels::{HTTP_HOST, HTTP_PORT};
 use shoal_node_core_schedule::{cron, depends};
 use std::io::{IsTerminal, Write};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
+const PORT_HINT_DELAY: Duration = Duration::from_secs(15);
 
 #[derive(Debug, PartialEq, Eq)]
 enum Verdict {
@@ -32,6 +34,8 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
     let tasks = query("/tasks", &[("filters", &filters)]);
     let mut failed_before = false;
     let mut held = String::new();
+    let mut hint_at = (!quiet).then(|| Instant::now() + PORT_HINT_DELAY);
+    let clear = if terminal { "\r\x1b[2K" } else { "" };
     loop {
         let found: Vec<Json> = s.client.get(&services).await?;
         let service = found.first().ok_or_else(|| anyhow!("service {id} was removed"))?;
@@ -51,7 +55,6 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
         let tasks: Vec<Json> = s.client.get(&tasks).await?;
         if has_label(depends::LABEL) {
             let found = explain::fetch(s, id).await?;
-            let clear = if terminal { "\r\x1b[2K" } else { "" };
             if let Some(why) = explain::dependency_failure(&found) {
                 print!("{clear}");
                 std::io::stdout().flush()?;
@@ -61,6 +64,14 @@ pub async fn converge(s: &Session, id: &str, quiet: bool, rollback: bool) -> Res
                 println!("{clear}{}", found.held);
             }
             held = found.held;
+        }
+        if has_label(HTTP_HOST)
+            && tasks.iter().any(|task| task["Status"]["State"] == "starting")
+            && hint_at.take_if(|at| *at <= Instant::now()).is_some()
+        {
+            println!(
+                "{clear}waiting for a task to be ready on its HTTP port ({HTTP_PORT}): see `shoal service explain {id}`"
+            );
         }
         let (done, wanted) = count(service, &tasks);
         if terminal {
