@@ -47,7 +47,7 @@ pub async fn run(socket: &Path) -> io::Result<()> {
                 Ok((stream, _)) => drop(tokio::spawn(converse(stream.into(), control.clone()))),
                 Err(_) => tokio::time::sleep(ACCEPT_PAUSE).await,
             },
-            _ = ticks.tick() => control.lock().await.entries.close_idle(),
+            _ = ticks.tick() => control.lock().await.tick(),
             _ = terminate.recv() => break,
         }
     }
@@ -101,6 +101,13 @@ async fn converse(mut channel: Channel, control: Arc<Mutex<Control>>) -> io::Res
 }
 
 impl Control {
+    fn tick(&mut self) {
+        self.entries.close_idle();
+        if let Some(table) = self.entries.expire() {
+            self.shared.table.store(Arc::new(table));
+        }
+    }
+
     async fn execute(&mut self, request: Request, fds: Vec<OwnedFd>) -> io::Result<(Response, Vec<OwnedFd>)> {
         let (mut counters, mut copies) = (None, Vec::new());
         match request {

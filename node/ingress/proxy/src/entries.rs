@@ -1,7 +1,9 @@
 //! The daemon's entries, with the state that outlasts an update: parsed keys, pooled connections and counters.
 
 use crate::backend::Backend;
+use crate::departed::{self, Departed};
 use crate::service::Service;
+use crate::shared::now_ms;
 use crate::table::{Backends, Host, Route, Table};
 use crate::tls;
 use rustls::sign::CertifiedKey;
@@ -15,6 +17,7 @@ pub struct Entries {
     files_max: usize,
     settings: Settings,
     hosts: BTreeMap<String, protocol::Host>,
+    departed: Vec<Departed>,
     certificates: BTreeMap<String, Certificate>,
     backends: BTreeMap<String, (protocol::Backend, Arc<Backend>)>,
     /// Each request holds its backend, so one that is still alive is busy.
@@ -49,10 +52,7 @@ impl Entries {
             self.settings = settings;
         }
         for (name, host) in update.hosts {
-            match host {
-                Some(host) => self.hosts.insert(name, host),
-                None => self.hosts.remove(&name),
-            };
+            self.set_host(name, host);
         }
         for (id, pem) in update.certificates {
             self.set_certificate(id, pem);
@@ -61,6 +61,14 @@ impl Entries {
             self.set_backend(task, entry);
         }
         self.table()
+    }
+
+    /// Returns a new table if a departed route has expired.
+    pub fn expire(&mut self) -> Option<Table> {
+        self.departed
+            .iter()
+            .any(Departed::has_expired)
+            .then(|| self.table())
     }
 
     pub fn busy(&mut self) -> BTreeSet<String> {
@@ -94,6 +102,20 @@ impl Entries {
             .iter()
             .filter_map(|(_, backend)| backend.upgrade())
             .for_each(|backend| backend.close_idle());
+    }
+
+    fn set_host(&mut self, name: String, host: Option<protocol::Host>) {
+        if let Some(old) = self.hosts.remove(&name) {
+            let key = key_of(&old, &self.certificates);
+            self.departed.extend(old.routes.into_iter().map(|route| Departed {
+                host: name.clone(),
+                route,
+                https: old.certificate.is_some(),
+                key: key.clone(),
+                since_ms: now_ms(),
+            }));
+        }
+        self.hosts.extend(host.map(|host| (name, host)));
     }
 
     fn set_certificate(&mut self, id: String, pem: Option<Pem>) {
@@ -148,24 +170,38 @@ impl Entries {
                 backends: backends.get(&*route.service).cloned().unwrap_or_default(),
             }
         };
-        let mut table = Table::new(&self.settings, self.files_max);
+        let mut hosts = HashMap::new();
         for (name, host) in &self.hosts {
-            let mut routes: Vec<_> = host.routes.iter().map(&mut route).collect();
-            routes.sort_by_key(|route| Reverse(route.prefix.len()));
-            let key = host
-                .certificate
-                .as_ref()
-                .and_then(|id| self.certificates.get(id)?.key.clone());
-            table.insert(
-                name,
-                Host {
-                    https: host.certificate.is_some(),
-                    key,
-                    routes,
-                    challenges: host.challenges.clone(),
-                },
-            );
+            let host = Host {
+                https: host.certificate.is_some(),
+                key: key_of(host, &self.certificates),
+                routes: host.routes.iter().map(&mut route).collect(),
+                challenges: host.challenges.clone(),
+            };
+            hosts.insert(name, host);
+        }
+        departed::prune(&mut self.departed, &self.hosts);
+        for old in &self.departed {
+            let host = hosts.entry(&old.host).or_insert_with(|| Host {
+                https: old.https,
+                key: old.key.clone(),
+                routes: Vec::new(),
+                challenges: BTreeMap::new(),
+            });
+            host.routes.push(Route {
+                backends: Arc::default(),
+                ..route(&old.route)
+            });
+        }
+        let mut table = Table::new(&self.settings, self.files_max);
+        for (name, mut host) in hosts {
+            host.routes.sort_by_key(|route| Reverse(route.prefix.len()));
+            table.insert(name, host);
         }
         table
     }
+}
+
+fn key_of(host: &protocol::Host, certificates: &BTreeMap<String, Certificate>) -> Option<Arc<CertifiedKey>> {
+    certificates.get(host.certificate.as_ref()?)?.key.clone()
 }

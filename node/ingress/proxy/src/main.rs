@@ -17,6 +17,7 @@ mod body;
 mod client;
 mod connection;
 mod control;
+mod departed;
 mod entries;
 mod exchange;
 mod forward;

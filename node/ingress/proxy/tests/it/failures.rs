@@ -88,3 +88,22 @@ async fn a_hold_ends_with_the_reason() {
         &[&refusing.to_string()],
     );
 }
+
+#[tokio::test]
+async fn a_removed_service_holds_requests_briefly_for_a_successor() {
+    let mut proxy = Proxy::start(&[]).await;
+    let (name, get) = ("a.shop.test", "GET / HTTP/1.1\r\nHost: a.shop.test\r\n\r\n");
+    proxy.set_backend("0", backend("old", task("old"))).await;
+    proxy.set_backend("1", backend("new", task("new"))).await;
+    proxy.set_host(name, host(true, &[("/", "old")])).await;
+    proxy.set_host(name, None).await;
+    let mut stream = proxy.tls(name, "http/1.1").await.unwrap();
+    send(&mut stream, get).await;
+    until(async || proxy.counters().await.services["old"].active == 1).await;
+    proxy.set_host(name, host(true, &[("/", "new")])).await;
+    has(&response(&mut stream).await, &["task new"]);
+
+    proxy.set_host(name, None).await;
+    has(&ask(&mut stream, get).await, &[" 404 "]);
+    assert!(proxy.tls(name, "http/1.1").await.is_err());
+}
