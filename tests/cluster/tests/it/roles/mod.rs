@@ -42,6 +42,17 @@ fn each_role_gets_what_it_allows_and_no_more() {
     for service in ["shop_web", "blog_web"] {
         c.await_running(0, service, 1, SOON);
     }
+    // The internal CA can be read only once the ingress was enabled.
+    let settings = serde_json::json!({"AcmeDirectory": "https://127.0.0.1:1/dir"});
+    assert!(
+        manager
+            .api("POST", "/shoal/ingress/enable", Some(&settings))
+            .status
+            < 300
+    );
+    shoal_tests_harness::eventually("the internal CA", SOON, || {
+        (manager.api("GET", "/shoal/ingress/ca", None).status == 200).then_some(())
+    });
     for host in &c.hosts {
         routes::check(host, manager, &users);
     }
