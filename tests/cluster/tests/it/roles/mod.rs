@@ -43,7 +43,7 @@ fn each_role_gets_what_it_allows_and_no_more() {
         c.await_running(0, service, 1, SOON);
     }
     // The internal CA can be read only once the ingress was enabled.
-    let settings = serde_json::json!({"AcmeDirectory": "https://127.0.0.1:1/dir"});
+    let settings = serde_json::json!({"ACMEDirectory": "https://127.0.0.1:1/dir"});
     assert!(
         manager
             .api("POST", "/shoal/ingress/enable", Some(&settings))
