@@ -105,10 +105,11 @@ fn a_full_standby_and_a_recreated_source_are_named() {
     recreate(owner);
     promote_to(&c, standby);
     assert!(fs::read(files(&c.hosts[standby], "data").join("ballast")).unwrap() == ballast(1));
-    has(
-        &ok(&c.hosts[0], "events --since 1h --until 0s -f type=service"),
-        "service promote",
-    );
+    // `--until` has whole seconds.
+    eventually("the event", LIMIT, || {
+        let events = ok(&c.hosts[0], "events --since 1h --until 0s -f type=service");
+        events.contains("service promote").then_some(())
+    });
     assert_eq!(await_point(&c), (standby, owner));
     recreate(standby);
     run_ok(&mut shoal(&c.hosts[0], "service standby --reset db"));
