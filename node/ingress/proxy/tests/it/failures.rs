@@ -92,7 +92,7 @@ async fn a_hold_ends_with_the_reason() {
 #[tokio::test]
 async fn a_removed_service_holds_requests_briefly_for_a_successor() {
     let mut proxy = Proxy::start(&[]).await;
-    let (name, get) = ("a.shop.test", "GET / HTTP/1.1\r\nHost: a.shop.test\r\n\r\n");
+    let (name, get) = ("a.shop.test", "GET / HTTP/1.1\nHost: a.shop.test\n\n");
     proxy.set_backend("0", backend("old", task("old"))).await;
     proxy.set_backend("1", backend("new", task("new"))).await;
     proxy.set_host(name, host(true, &[("/", "old")])).await;
