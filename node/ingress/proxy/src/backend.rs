@@ -66,7 +66,7 @@ impl Class {
     }
 
     /// For data that the task's host does not acknowledge. That includes a body that the task is not reading yet.
-    fn patience(self) -> Duration {
+    fn ack_timeout(self) -> Duration {
         Duration::from_secs(if self == Self::Repeatable { 5 } else { 60 })
     }
 }
@@ -121,7 +121,7 @@ impl Backend {
         let stream = BackendStream::connect(
             self.address,
             Duration::from_millis(limits.connect_ms),
-            class.patience(),
+            class.ack_timeout(),
         )
         .await;
         let until = match &stream {

@@ -15,14 +15,14 @@ use tokio::net::TcpStream;
 pub struct BackendStream(TcpStream);
 
 impl BackendStream {
-    /// The connection fails once data or keep-alive probes have gone unacknowledged for `patience`.
-    pub async fn connect(address: SocketAddr, timeout: Duration, patience: Duration) -> io::Result<Self> {
+    /// The connection fails once data or keep-alive probes have gone unacknowledged for `ack_timeout`.
+    pub async fn connect(address: SocketAddr, timeout: Duration, ack_timeout: Duration) -> io::Result<Self> {
         let stream = tokio::time::timeout(timeout, TcpStream::connect(address)).await??;
         stream.set_nodelay(true)?;
-        sockopt::set_tcp_user_timeout(&stream, patience.as_millis() as u32)?;
+        sockopt::set_tcp_user_timeout(&stream, ack_timeout.as_millis() as u32)?;
         // Early enough for several probes, so that one lost packet does not end a quiet stream.
-        sockopt::set_tcp_keepidle(&stream, patience * 2 / 5)?;
-        sockopt::set_tcp_keepintvl(&stream, patience / 5)?;
+        sockopt::set_tcp_keepidle(&stream, ack_timeout * 2 / 5)?;
+        sockopt::set_tcp_keepintvl(&stream, ack_timeout / 5)?;
         sockopt::set_socket_keepalive(&stream, true)?;
         Ok(Self(stream))
     }
