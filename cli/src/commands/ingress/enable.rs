@@ -80,13 +80,15 @@ async fn run(s: &Session, m: &ArgMatches) -> Result<u8> {
         };
         println!("\nOrdering a certificate accepts the terms of service of {terms}");
     }
+    let mut code = 0;
     for node in after.nodes.iter().filter(|node| node.state == ProxyState::Failed) {
+        code = u8::from(!on(m, "detach"));
         eprintln!(
             "WARNING: the proxy of {} is not serving; the node keeps trying to start it",
             node.node
         );
     }
-    Ok(0)
+    Ok(code)
 }
 
 fn request(m: &ArgMatches) -> Result<EnableIngress> {

@@ -1,4 +1,4 @@
-//! Retention, pruning and checks. On a schedule they follow a good backup, and never make it fail.
+//! Retention, pruning and checks. On a schedule they follow a good backup, and fail its command only if the repository is damaged.
 
 use crate::progress::{Messages, Progress};
 use crate::store::select;
@@ -29,11 +29,12 @@ impl Scheduler {
             );
         }
         let (source, target) = self.reload(source).await?;
+        // An old snapshot may then be the only readable one, so none is deleted.
         if is_damaged(&source) {
-            progress.report(&source.name, "WARNING: its repository is damaged, so this snapshot may be unreadable too: see `shoal backup check`");
+            let why = "its repository is damaged, so the new snapshot may be unreadable too: see `shoal backup check`";
+            return Err(Error::system(why));
         }
-        // In a damaged repository, an old snapshot may be the only readable one.
-        let deletes = !target.append_only && !keep.keeps_all() && !is_damaged(&source);
+        let deletes = !target.append_only && !keep.keeps_all();
         let prune = deletes && timing::is_prune_due(&source, now());
         let error = match deletes {
             true => self.expire(&target, &source, keep, prune).await.err(),
