@@ -139,7 +139,7 @@ impl Scheduler {
             progress.report(&source.name, format!("WARNING: not backed up: {skipped}"));
         }
         match source.last {
-            Some(_) => self.maintain(&source, wanted.keep, progress).await,
+            Some(_) => self.maintain(&source, wanted.keep, reset, progress).await,
             None => Ok(()),
         }
     }

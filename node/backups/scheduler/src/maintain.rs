@@ -18,9 +18,16 @@ use shoal_raft_objects::BackupTarget;
 const FORGOTTEN_MAX: usize = 1_000;
 
 impl Scheduler {
-    pub(crate) async fn maintain(&self, source: &Source, keep: Retention, progress: &Progress) -> Result<()> {
+    pub(crate) async fn maintain(
+        &self,
+        source: &Source,
+        keep: Retention,
+        reset: bool,
+        progress: &Progress,
+    ) -> Result<()> {
         let (stored, _) = self.reload(source).await?;
-        if timing::is_check_due(&stored, now())
+        // A reset may have replaced a damaged repository.
+        if (timing::is_check_due(&stored, now()) || (reset && is_damaged(&stored)))
             && let Err(error) = self.check_repository(source, false, progress).await
         {
             progress.report(

@@ -246,3 +246,29 @@ fn a_backup_outlives_its_client_and_is_void_without_its_daemon() {
     shoal(&host, &format!("backup restore db -o {}", file.display()));
     assert_eq!(std::fs::read_to_string(file).unwrap(), "beginend");
 }
+
+#[test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "needs root")]
+fn a_run_fails_until_a_damaged_repository_is_replaced() {
+    let mut world = World::new();
+    let host = single_host(&mut world);
+    add_target(&host, world.dir());
+    ok(
+        &host,
+        &format!("run --name db -v data:/data {ON_REQUEST} {IMAGE} cp /bin/sh /data/file"),
+    );
+    shoal(&host, "backup run db");
+    let repository = world
+        .dir()
+        .join("store")
+        .join(await_source(&host, "db", |_| true).repository);
+    run_ok(
+        Command::new("find")
+            .arg(repository.join("data"))
+            .args(["-type", "f", "-delete"]),
+    );
+    refused(&host, "backup check db", "damaged");
+    refused(&host, "backup run db", "may be unreadable");
+    std::fs::remove_dir_all(repository).unwrap();
+    shoal(&host, "backup run --reset db");
+}

@@ -62,6 +62,9 @@ fn a_deployer_gets_urls_within_its_domains() {
     let enable = "ingress enable --acme-directory https://127.0.0.1:14000/dir";
     shop.refused(enable, "not allowed");
     admin(enable, 0, &["is on", "terms of service"]);
+    let _taken = host.within(|| std::net::TcpListener::bind("0.0.0.0:8443").unwrap());
+    admin("ingress enable --https-port 8443", 1, &["port 8443 is in use"]);
+    admin("ingress enable --https-port 443", 0, &["serving"]);
     admin("ingress enable --access-log all", 0, &["127.0.0.1:14000"]);
     assert!(shop.ok(DEPLOY).contains("shop_web is at https://shop.example"));
     await_stdout(shoal("ingress status"), "valid, expires in");
