@@ -52,6 +52,7 @@ class Machine:
         links: Sequence[socket.socket] = (),
         slowdown: int = 1,
         memory: int = MEMORY_MIB,
+        wrapper: Sequence[str] = (),
     ) -> None:
         self.name = name
         self.slowdown = slowdown
@@ -75,7 +76,7 @@ class Machine:
             descriptors = [end.fileno() for end in (theirs, *links)]
             # setpriv ends qemu with this process, however that ends.
             self.qemu = subprocess.Popen(
-                ["setpriv", "--pdeathsig", "KILL", *command], stdin=subprocess.DEVNULL, pass_fds=descriptors
+                [*wrapper, "setpriv", "--pdeathsig", "KILL", *command], stdin=subprocess.DEVNULL, pass_fds=descriptors
             )
 
     def close(self) -> None:

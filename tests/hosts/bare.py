@@ -1,0 +1,90 @@
+"""Three virtual machines with sshd and without Shoal, and a laptop: a network namespace that reaches only them.
+
+Node N is nodeN at 192.0.2.N. Each has the users root and admin, who may use sudo.
+"""
+
+import subprocess
+import tempfile
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import replace
+from pathlib import Path
+
+from cluster import SLOWDOWN
+from machine import Files, Machine, MachineError, Result
+
+HERE = Path(__file__).resolve().parent
+HOSTS = "root@node1 root@node2 admin@node3"
+
+
+class Laptop:
+    """Its clock is not slowed. Its home is empty but for ./release, which has this build, and ./busybox.tar."""
+
+    def __init__(self, tools: Path, stack: ExitStack) -> None:
+        self.tools = tools
+        folder = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="shoal-laptop-")))
+        self.home, self.world = folder / "home", folder / "world"
+        self.home.mkdir()
+        for name in ("release", "busybox.tar"):
+            (self.home / name).symlink_to(tools / name)
+        self.switch = output(self.test_host("switch"))
+        stack.callback(output, self.test_host("down"))
+        output(self.test_host("up", "laptop", "192.0.2.100"))
+
+    def test_host(self, verb: str, *arguments: str) -> list[str]:
+        return [str(self.tools / "bin/shoal-test-host"), verb, str(self.world), *arguments]
+
+    def run(self, command: str, timeout: float = 600, echo: bool = True) -> Result:
+        """Runs bash in the home, with the checks of guest/lib.sh, $HOSTS and $REPOSITORY. All its processes end with it."""
+        environment = {
+            "HOME": str(self.home),
+            "PATH": f"{self.tools}/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+            "HOSTS": HOSTS,
+            "REPOSITORY": str(HERE.parents[1]),
+            "await_seconds": str(120 * SLOWDOWN),
+        }
+        contained = ("timeout", "--foreground", "-sKILL", str(timeout * SLOWDOWN), "unshare", "--pid", "--kill-child", "--mount-proc")
+        script = f'. "$REPOSITORY/tests/hosts/guest/lib.sh"; {command}\nexit'
+        lines = []
+        with subprocess.Popen(
+            self.test_host("exec", "laptop", *contained, "bash", "-c", script),
+            cwd=self.home,
+            env=environment,
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            errors="replace",
+        ) as shell:
+            for line in shell.stdout or ():
+                lines.append(line.rstrip("\n"))
+                if echo:
+                    print(f"  {lines[-1]}", flush=True)
+        return Result(shell.returncode, lines)
+
+
+def output(command: Sequence[str | Path]) -> str:
+    return subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout.strip()
+
+
+def start(files: Files, stack: ExitStack) -> tuple[Laptop, list[Machine]]:
+    scratch = files.disk.parent
+    files = replace(files, disk=scratch / "bare.img")
+    if not files.disk.exists():
+        output(["unshare", "--mount", "--propagation", "private", HERE / "bare-disk", scratch])
+    laptop = Laptop(scratch / "laptop", stack)
+    in_switch = ["nsenter", f"--net={laptop.switch}"]
+    nodes = []
+    for number in (1, 2, 3):
+        tap = f"tap{number}"
+        output([*in_switch, "ip", "tuntap", "add", tap, "mode", "tap"])
+        output([*in_switch, "ip", "link", "set", tap, "up", "master", "br0"])
+        card = ["-netdev", f"tap,id=lan,ifname={tap},script=no,downscript=no"]
+        card += ["-device", f"virtio-net-pci,netdev=lan,mac=52:54:00:00:00:0{number},romfile="]
+        address = f"hosts.address=192.0.2.{number}/24"
+        nodes.append(Machine(files, f"node{number}", address, card, slowdown=SLOWDOWN, wrapper=in_switch))
+        stack.callback(nodes[-1].close)
+    for node in nodes:
+        node.await_boot()
+        if not node.run("systemctl start ssh && ! command -v shoal shoald docker").passed:
+            raise MachineError(f"{node.name} is not a bare server with sshd")
+    return laptop, nodes
