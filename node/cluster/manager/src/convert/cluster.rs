@@ -113,7 +113,12 @@ pub fn spec_from(given: &api::Spec, base: &ClusterSpec) -> Result<ClusterSpec> {
         // Docker's clients send the whole spec back: the grace follows a changed period at swarmkit's three periods.
         if given.dispatcher.heartbeat_period != base.heartbeat_period {
             spec.heartbeat_period = given.dispatcher.heartbeat_period;
-            spec.heartbeat_grace = given.dispatcher.heartbeat_period.saturating_mul(3);
+            // The API does not show the grace, so only the default period can bring back the default grace.
+            let default = ClusterSpec::default();
+            spec.heartbeat_grace = match spec.heartbeat_period == default.heartbeat_period {
+                true => default.heartbeat_grace,
+                false => spec.heartbeat_period.saturating_mul(3),
+            };
         }
     }
     if given.ca_config.node_cert_expiry != 0 {
