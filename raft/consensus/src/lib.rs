@@ -10,7 +10,6 @@
 //! openraft's types stay inside, except in [`engine`], which simulations use to run the same code on another runtime,
 //! network and disk. Nothing here decides what to write. Called by `node/cluster/manager` (and `tests/sim`).
 
-pub mod backup;
 mod config;
 mod consensus;
 mod election;

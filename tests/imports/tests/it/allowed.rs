@@ -195,6 +195,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "node-membership",
         &[
+            "raft-backup",
             "node-core-ingress",
             "node-core-backup",
             "node-os",
@@ -524,6 +525,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
         "raft-consensus",
         &["raft-log", "raft-store", "raft-objects", "api-wire"],
     ),
+    ("raft-backup", &["raft-store"]),
     ("raft-log", &["node-os", "raft-objects"]),
     ("api-wire", &["raft-objects"]),
     ("api-buildkit", &[]),

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures_util::TryStreamExt;
 use shoal_api_backend::{BoxStream, Error, RestoreSwarm, Restored, Result};
 use shoal_node_core_cluster::recovery;
-use shoal_raft_consensus::backup;
+use shoal_raft_backup as backup;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;

@@ -7,11 +7,9 @@
 //! ```
 //! The empty record tells a wrong key from damage further on. The snapshot's last chunk seals it, so a cut is noticed.
 
-use crate::machine::CHUNK_BYTES;
 use chacha20poly1305::aead::rand_core::RngCore;
 use chacha20poly1305::aead::{Aead, KeyInit, OsRng, Payload};
 use chacha20poly1305::{XChaCha20Poly1305, XNonce};
-use shoal_api_wire::channel::MESSAGE_BYTES_MAX;
 use shoal_raft_store::{State, snapshot};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -22,6 +20,8 @@ const NAME: &[u8] = b"shoal-backup ";
 const VERSION: &[u8] = b"1\n";
 const RANDOM_AT: usize = NAME.len() + VERSION.len();
 const RANDOM_BYTES: usize = 16;
+const CHUNK_BYTES: usize = 256 << 10;
+const RECORD_BYTES_MAX: usize = 16 << 20;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -84,7 +84,7 @@ async fn next_record(input: &mut (impl AsyncRead + Unpin), number: u64) -> Resul
         [a, b, c, d] => u32::from_be_bytes([a, b, c, d]) as usize,
         _ => return Err(Error::Truncated),
     };
-    if length > MESSAGE_BYTES_MAX {
+    if length > RECORD_BYTES_MAX {
         return Err(Error::Damaged(number));
     }
     let record = up_to(input, length).await?;
@@ -121,7 +121,7 @@ impl Cipher {
     fn record(&self, number: u64, msg: &[u8]) -> Result<Vec<u8>, Error> {
         let aad = &self.header;
         match self.aead.encrypt(&self.nonce(number), Payload { msg, aad }) {
-            Ok(sealed) if sealed.len() <= MESSAGE_BYTES_MAX => {
+            Ok(sealed) if sealed.len() <= RECORD_BYTES_MAX => {
                 Ok([&(sealed.len() as u32).to_be_bytes()[..], &sealed].concat())
             }
             _ => Err(Error::TooLarge(number)),
