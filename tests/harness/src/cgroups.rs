@@ -103,14 +103,16 @@ fn remove_tree(dir: &Path) -> bool {
         remove_tree(&child);
     }
     // `Host::crash` misses a shim while it is in its container's network namespace. It exits with the container.
-    let members = std::fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
-    let pids: Vec<u32> = members
-        .lines()
-        .flat_map(str::parse)
-        .filter(|&pid| pid > 1)
-        .collect();
-    kill_family(&pids);
+    kill_family(&members(dir));
     std::fs::remove_dir(dir).is_ok() || !dir.exists()
+}
+
+/// The processes of a tree.
+pub(crate) fn members(dir: &Path) -> Vec<u32> {
+    let listed = std::fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
+    let own = listed.lines().flat_map(str::parse).filter(|&pid| pid > 1);
+    own.chain(children(dir).flat_map(|child| members(&child)))
+        .collect()
 }
 
 fn children(dir: &Path) -> impl Iterator<Item = PathBuf> {

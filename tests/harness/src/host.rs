@@ -25,6 +25,8 @@ pub struct Host {
     pub vars: Vec<(String, String)>,
     /// The folder of its daemon, where that is of another build.
     pub programs: Option<PathBuf>,
+    /// Directories that the user of a rootless host can reach even below `/root`, besides that of the daemon.
+    pub exposed: Vec<PathBuf>,
 }
 
 impl Host {
@@ -41,6 +43,7 @@ impl Host {
             ids: BTreeSet::new(),
             vars: Vec::new(),
             programs: None,
+            exposed: Vec::new(),
         }
     }
 
@@ -96,6 +99,14 @@ impl Host {
         let directory = program.parent().expect("a tool's directory").display();
         let path = std::env::var("PATH").unwrap_or_default();
         self.vars.push(("PATH".into(), format!("{directory}:{path}")));
+        self.exposed.extend(program.parent().map(Path::to_owned));
+    }
+
+    pub(crate) fn daemon_program(&self) -> PathBuf {
+        match &self.programs {
+            Some(folder) => std::path::absolute(folder.join("shoald")).expect("the daemon's path"),
+            None => binary("shoald"),
+        }
     }
 
     /// Starts the daemon without waiting for it.
@@ -110,10 +121,6 @@ impl Host {
         if !config.exists() {
             std::fs::write(&config, "{}").expect("a configuration file");
         }
-        let daemon = match &self.programs {
-            Some(folder) => folder.join("shoald"),
-            None => binary("shoald"),
-        };
         let mut command = Command::new("nsenter");
         command
             .arg(format!("--net=/run/netns/{}", self.netns))
@@ -121,7 +128,8 @@ impl Host {
             // With the descriptors of a program started by hand.
             .arg("ulimit -Sn 1024; echo \"$0\" > /proc/sys/kernel/hostname; exec \"$@\"")
             .arg(&self.name)
-            .arg(daemon)
+            .args(self.login())
+            .arg(self.daemon_program())
             .arg("--data-root")
             .arg(self.data_root())
             .arg("--exec-root")
@@ -204,6 +212,7 @@ impl Host {
                 break;
             }
             kill_family(&pids);
+            self.user_cgroups().iter().for_each(|group| cgroups::thaw(group));
             if let Some(mut daemon) = self.daemon.take() {
                 let _ = daemon.wait();
             }
@@ -212,12 +221,19 @@ impl Host {
     }
 
     /// Everything that lives in the host's network namespace (daemon and shims; containers are their children).
+    /// A rootless daemon leaves that namespace, and is found by its user's cgroup.
     pub fn processes(&self) -> Vec<u32> {
         let out = run(Command::new("ip").args(["netns", "pids", &self.netns]));
-        String::from_utf8_lossy(&out.stdout)
+        let mut pids: BTreeSet<u32> = String::from_utf8_lossy(&out.stdout)
             .split_whitespace()
             .filter_map(|p| p.parse().ok())
-            .collect()
+            .collect();
+        pids.extend(
+            self.user_cgroups()
+                .iter()
+                .flat_map(|group| cgroups::members(group)),
+        );
+        pids.into_iter().collect()
     }
 
     /// Freezes (SIGSTOP) or thaws the daemon, its shims and containers.
@@ -301,6 +317,7 @@ impl Drop for Host {
         for id in &self.ids {
             cgroups::remove(&cgroups::top_level(&format!("shoal-{id}")));
         }
+        cgroups::remove(&self.user_cgroups());
         run(Command::new("ip").args(["netns", "del", &self.netns]));
     }
 }

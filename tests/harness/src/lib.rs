@@ -13,6 +13,7 @@ mod pebble;
 mod process;
 mod programs;
 mod registry;
+mod rootless;
 mod s3;
 pub mod script;
 mod switch;

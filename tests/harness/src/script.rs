@@ -13,8 +13,10 @@ WORLD is a directory that names a switch with its hosts. Addresses are in a /24 
   switch WORLD [ADDRESS]                create the switch if it is missing; print the path of its namespace
   uplink WORLD ADDRESS                  connect this machine to the switch
   up WORLD HOST ADDRESS                 add a host: a network namespace and the directory WORLD/HOST
+  rootless WORLD HOST NUMBER            make its daemon run as user 20000+NUMBER, whose home is WORLD/HOST
   start WORLD HOST PROGRAMS [ARG...]    start PROGRAMS/shoald; shoal.sock, shoald.pid and log are in WORLD/HOST
   exec WORLD HOST COMMAND...            run a command in the host's network
+  user WORLD HOST PROGRAMS COMMAND...   run a command as the user of a rootless host, who can reach PROGRAMS
   kill WORLD HOST                       kill the host's daemon, shims and containers
   plug WORLD HOST PID ADDRESS GATEWAY   connect an isolated host, whose first process is PID
   link WORLD HOST up|down               connect or disconnect a host
@@ -87,6 +89,17 @@ fn run_in_world(command: &str, dir: &Path, args: &[&str]) {
         }
         ("exec", [name, program, args @ ..]) => {
             let error = host(name).command(program).args(args).exec();
+            panic!("could not run {program} on {name}: {error}");
+        }
+        ("rootless", [name, number]) => {
+            let mut host = host(name);
+            host.number = number.parse().unwrap_or_else(|_| exit_with_usage());
+            host.make_rootless();
+        }
+        ("user", [name, programs, program, args @ ..]) => {
+            let mut host = host(name);
+            host.programs = Some(programs.into());
+            let error = host.user_command(program).args(args).exec();
             panic!("could not run {program} on {name}: {error}");
         }
         ("kill", [name]) => host(name).crash(),

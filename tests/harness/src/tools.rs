@@ -12,6 +12,8 @@ pub enum Tool {
     Docker,
     /// The library to preload, not the program.
     Faketime,
+    Newuidmap,
+    Pasta,
     /// An ACME server. `pebble-challtestsrv` is in the same directory.
     Pebble,
     /// An interpreter with docker-py, Testcontainers and gRPC.
@@ -44,6 +46,8 @@ impl Tool {
             Tool::Crun => ("crun", "SHOAL_TEST_CRUN"),
             Tool::Docker => ("docker", "DOCKER"),
             Tool::Faketime => ("libfaketimeMT.so.1", "SHOAL_TEST_FAKETIME"),
+            Tool::Newuidmap => ("newuidmap", "SHOAL_TEST_NEWUIDMAP"),
+            Tool::Pasta => ("pasta", "SHOAL_TEST_PASTA"),
             Tool::Pebble => ("pebble", "SHOAL_TEST_PEBBLE"),
             Tool::Python => ("python3", "SHOAL_TEST_PYTHON"),
             Tool::Registry => ("docker-registry", "SHOAL_TEST_REGISTRY"),
@@ -94,7 +98,9 @@ impl Tool {
             Tool::Registry => vec![tools.join("registry/usr/bin")],
             Tool::Restic => vec![tools.join("restic/usr/bin")],
             Tool::SeaweedFs => vec![tools.join("seaweedfs/bin")],
-            Tool::Crun | Tool::Runc | Tool::Skopeo => vec!["/usr/sbin".into(), "/usr/bin".into()],
+            Tool::Crun | Tool::Newuidmap | Tool::Pasta | Tool::Runc | Tool::Skopeo => {
+                vec!["/usr/sbin".into(), "/usr/bin".into()]
+            }
         };
         directories.extend(search_path());
         directories

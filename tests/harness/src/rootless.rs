@@ -1,0 +1,72 @@
+//! Hosts whose daemon runs as an ordinary user. The script `as-user` stands in for the login.
+
+use crate::{Host, Tool, cgroups, require};
+use std::ffi::{OsStr, OsString};
+use std::os::unix::fs::{DirBuilderExt, chown};
+use std::process::Command;
+
+const AS_USER: &str = include_str!("../as-user");
+
+impl Host {
+    /// Makes the daemon run as the user `tester`, with 65,536 subordinate ids and a delegated cgroup. Call it before the first start.
+    ///
+    /// The user's home is [`Host::dir`]. Files in its `etc` cover those in `/etc`, and `xdg` is the runtime directory.
+    pub fn make_rootless(&mut self) {
+        require(Tool::Pasta);
+        require(Tool::Newuidmap);
+        // Ids differ between hosts, so that a test notices one that is copied without translation.
+        let number = u32::from(self.number);
+        let (id, first) = (20_000 + number, 1_000_000 + 100_000 * number);
+        let home = self.dir();
+        let user = format!("tester:x:{id}:{id}::{}:/bin/sh", home.display());
+        let files = [
+            ("passwd", format!("root:x:0:0::/root:/bin/sh\n{user}\n")),
+            ("group", format!("root:x:0:\ntester:x:{id}:\n")),
+            ("subuid", format!("tester:{first}:65536\n")),
+            ("subgid", format!("tester:{first}:65536\n")),
+        ];
+        let create = || {
+            std::fs::create_dir_all(home.join("etc"))?;
+            for (name, text) in files {
+                std::fs::write(home.join("etc").join(name), text)?;
+            }
+            std::fs::DirBuilder::new().mode(0o700).create(home.join("xdg"))?;
+            chown(home.join("xdg"), Some(id), Some(id))?;
+            chown(home, Some(id), Some(id))
+        };
+        create().unwrap_or_else(|e| panic!("could not create the home {}: {e}", home.display()));
+    }
+
+    pub fn is_rootless(&self) -> bool {
+        self.dir().join("etc/subuid").exists()
+    }
+
+    /// A command that the user of a rootless host runs.
+    pub fn user_command(&self, program: impl AsRef<OsStr>) -> Command {
+        assert!(self.is_rootless(), "{} is not rootless", self.name);
+        let mut command = self.command("env");
+        command.args(self.login()).arg(program);
+        command
+    }
+
+    /// The prefix that runs a command as the daemon's user. It is empty for root.
+    pub(crate) fn login(&self) -> Vec<OsString> {
+        if !self.is_rootless() {
+            return Vec::new();
+        }
+        let daemon = self.daemon_program();
+        let exposed = self.exposed.iter().map(AsRef::as_ref).chain(daemon.parent());
+        let mut words: Vec<OsString> = ["bash", "-c", AS_USER, "as-user"].map(Into::into).into();
+        words.push(self.dir().into());
+        words.push((&self.netns).into());
+        words.push(std::env::join_paths(exposed).expect("directories without colons"));
+        words
+    }
+
+    /// The cgroup that is delegated to the user, in each hierarchy.
+    pub fn user_cgroups(&self) -> Vec<std::path::PathBuf> {
+        let mut groups = cgroups::top_level(&self.netns);
+        groups.retain(|group| group.is_dir());
+        groups
+    }
+}
