@@ -11,7 +11,7 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 /// Both directions of a byte stream.
@@ -45,7 +45,22 @@ impl Connector {
             source,
         };
         match &self.target {
-            Target::Unix(path) => Ok(Box::new(UnixStream::connect(path).await.map_err(failed)?)),
+            #[cfg(unix)]
+            Target::Unix(path) => Ok(Box::new(
+                tokio::net::UnixStream::connect(path).await.map_err(failed)?,
+            )),
+            #[cfg(unix)]
+            Target::Pipe(_) => Err(failed(io::Error::other(
+                "named pipes exist only on Windows: use unix://, tcp:// or ssh://",
+            ))),
+            #[cfg(windows)]
+            Target::Unix(_) => Err(failed(io::Error::other(
+                "Unix sockets are not supported on Windows: use npipe://, tcp:// or ssh://",
+            ))),
+            #[cfg(windows)]
+            Target::Pipe(name) => Ok(Box::new(
+                shoal_cli_platform::pipe::connect(name).await.map_err(failed)?,
+            )),
             Target::Tcp { host, port, .. } => {
                 let stream = TcpStream::connect((host.as_str(), *port)).await.map_err(failed)?;
                 stream.set_nodelay(true).map_err(failed)?;

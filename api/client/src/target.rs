@@ -30,6 +30,8 @@ impl TlsFiles {
 pub enum Target {
     /// `unix:///path`
     Unix(PathBuf),
+    /// `npipe:////./pipe/NAME`, on Windows. It holds `//./pipe/NAME`.
+    Pipe(String),
     /// `tcp://host:port`
     Tcp {
         host: String,
@@ -44,7 +46,12 @@ pub enum Target {
     },
 }
 
-pub const DEFAULT: &str = "unix:///var/run/docker.sock";
+pub const DEFAULT: &str = if cfg!(windows) {
+    DEFAULT_PIPE
+} else {
+    "unix:///var/run/docker.sock"
+};
+const DEFAULT_PIPE: &str = "npipe:////./pipe/docker_engine";
 
 impl Target {
     /// The same address with TLS, where that makes sense.
@@ -69,6 +76,20 @@ impl FromStr for Target {
         match scheme {
             "unix" if rest.is_empty() => Ok(Target::Unix("/var/run/docker.sock".into())),
             "unix" => Ok(Target::Unix(rest.into())),
+            "npipe" if rest.is_empty() => DEFAULT_PIPE.parse(),
+            "npipe" => {
+                // Any other path would open a file, and the request would overwrite it.
+                let path = rest.replace('\\', "/");
+                match path.trim_start_matches('/').split('/').collect::<Vec<_>>()[..] {
+                    [host, "pipe", name] if !matches!(name, "" | "." | "..") => {
+                        Ok(Target::Pipe(format!("//{host}/pipe/{name}")))
+                    }
+                    _ => Err(Error::Target(format!(
+                        "{}: expected npipe:////./pipe/NAME",
+                        bad()
+                    ))),
+                }
+            }
             "tcp" | "http" | "https" => {
                 let rest = rest.split('/').next().unwrap_or_default();
                 let (host, port) = match rest.rsplit_once(':') {
@@ -115,6 +136,7 @@ impl std::fmt::Display for Target {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Target::Unix(path) => write!(f, "unix://{}", path.display()),
+            Target::Pipe(name) => write!(f, "npipe://{name}"),
             Target::Tcp { host, port, .. } if host.contains(':') => write!(f, "tcp://[{host}]:{port}"),
             Target::Tcp { host, port, .. } => write!(f, "tcp://{host}:{port}"),
             Target::Ssh {
@@ -143,6 +165,8 @@ mod tests {
             ("unix:///a/b.sock", "unix:///a/b.sock"),
             ("unix://", "unix:///var/run/docker.sock"),
             ("tcp://1.2.3.4:2376", "tcp://1.2.3.4:2376"),
+            ("npipe://", DEFAULT_PIPE),
+            (r"npipe://\\.\pipe\a", "npipe:////./pipe/a"),
             ("tcp://:2375", "tcp://127.0.0.1:2375"),
             ("tcp://host", "tcp://host:2375"),
             ("tcp://[::1]:99", "tcp://[::1]:99"),
@@ -156,6 +180,8 @@ mod tests {
             "",
             "nonsense",
             "ftp://x",
+            "npipe://C:/file",
+            "npipe:////./pipe/../C:/file",
             "tcp://h:port",
             "ssh://",
             "ssh://-oProxyCommand=x",

@@ -163,7 +163,7 @@ fn nanoseconds(given: &str) -> Result<u64> {
 /// The host of this connection, unless it is loopback or only an alias in the SSH configuration.
 async fn remote_host(target: &Target) -> Option<String> {
     let host = canonical_host(match target {
-        Target::Unix(_) => return None,
+        Target::Unix(_) | Target::Pipe(_) => return None,
         Target::Tcp { host, .. } => host,
         Target::Ssh { destination, .. } => destination.rsplit('@').next()?,
     })?;

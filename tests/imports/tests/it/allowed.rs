@@ -6,6 +6,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
+            "cli-platform",
             "api-client",
             "api-types",
             "api-buildkit",
@@ -519,7 +520,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("node-core-session", &["raft-objects", "raft-store"]),
     ("node-core-access", &["api-types", "node-core-host"]),
-    ("api-client", &["api-tls", "api-types"]),
+    ("api-client", &["cli-platform", "api-tls", "api-types"]),
     ("api-backend", &["api-types"]),
     (
         "raft-consensus",
@@ -573,4 +574,5 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("tests-interfaces", &["api-types", "cli", "node-core-access"]),
     ("tests-imports", &[]),
+    ("cli-platform", &[]),
 ];

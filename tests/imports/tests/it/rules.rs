@@ -101,11 +101,7 @@ pub const MUST_NOT_SEE: &[(&str, &[&str], &str)] = &[
         &["tokio", "openraft", "rocksdb"],
         "one small process per container",
     ),
-    (
-        "node-os",
-        &["tokio", "nix", "libc"],
-        "the shim and the CLI link it",
-    ),
+    ("node-os", &["tokio", "nix", "libc"], "the shim links it"),
     ("node-drivers-runtime", &["tokio"], "the shim links it"),
     ("node-drivers-cgroup", &["tokio"], "the shim links it"),
     ("node-drivers-logs", &["tokio"], "the shim links it"),
@@ -136,6 +132,7 @@ pub const ONLY_IN_NODE_OS: &[(&str, &[&str], &[(&str, &str)])] = &[
             "renameat_with(",
         ],
         &[
+            ("cli/platform/src/", "the client also runs on macOS and Windows"),
             (
                 "cli/src/commands/image/archive.rs",
                 "a large archive that a user may look for: FILE.part until it is whole",

@@ -1,0 +1,5 @@
+//! Linux and macOS.
+
+pub mod file;
+pub mod process;
+pub mod terminal;

@@ -1,0 +1,8 @@
+//! Windows 10 and later. The functions' contracts are documented in `unix/`.
+
+mod ffi;
+pub mod file;
+pub mod pipe;
+pub mod process;
+mod security;
+pub mod terminal;
