@@ -12,6 +12,7 @@
 //! xattrs      extended attributes, and which of them may travel
 //! overlay     the marks that overlayfs leaves in a layer
 //! userns      whether this process runs in a user namespace
+//! netns       the network namespace of an engine without root
 //! decompress  gzip, bzip2, xz and zstd, told by the first bytes (feature `decompress`)
 //! ```
 //!
@@ -27,6 +28,7 @@ pub mod errno;
 pub mod file;
 pub mod layers;
 pub mod listing;
+pub mod netns;
 pub mod overlay;
 pub mod root;
 pub mod tree;
