@@ -1,5 +1,7 @@
 //! Finding and starting other programs.
 
+#[cfg(windows)]
+pub use crate::system::process::detach;
 pub use crate::system::process::own_process_group;
 use std::env;
 use std::path::{Path, PathBuf};

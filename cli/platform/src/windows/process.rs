@@ -1,10 +1,12 @@
 //! This process: its start, identity and console events.
 
 use std::io;
+use std::os::windows::io::AsRawHandle;
 use std::os::windows::process::CommandExt;
 use std::process::{Command, ExitCode};
 use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
-use windows_sys::Win32::System::Threading::CREATE_NEW_PROCESS_GROUP;
+use windows_sys::Win32::Foundation::{HANDLE_FLAG_INHERIT, SetHandleInformation};
+use windows_sys::Win32::System::Threading::{CREATE_NEW_PROCESS_GROUP, CREATE_NO_WINDOW};
 
 pub const HOME_VARIABLE: &str = "USERPROFILE";
 /// As on Unix. Windows gives the main thread 1 MiB.
@@ -56,5 +58,19 @@ impl Signals {
             _ = self.1.recv() => "INT",
             _ = self.2.recv() => "TERM",
         }
+    }
+}
+
+/// Lets the child outlive this process and its console.
+pub fn detach(command: &mut Command) {
+    command.creation_flags(CREATE_NO_WINDOW | CREATE_NEW_PROCESS_GROUP);
+    // A child inherits these even if it has other streams, and the reader of our output would wait for it.
+    for handle in [
+        io::stdin().as_raw_handle(),
+        io::stdout().as_raw_handle(),
+        io::stderr().as_raw_handle(),
+    ] {
+        // SAFETY: this only changes a flag, and fails for a missing stream.
+        unsafe { SetHandleInformation(handle, HANDLE_FLAG_INHERIT, 0) };
     }
 }
