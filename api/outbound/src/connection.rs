@@ -1,7 +1,6 @@
 //! A connection, and the one request that it carries.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +13,7 @@ use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
@@ -46,8 +45,9 @@ impl Connection {
         }
     }
 
-    pub async fn unix(path: &Path) -> Result<Connection> {
-        Ok(Connection::over(UnixStream::connect(path).await?))
+    #[cfg(unix)]
+    pub async fn unix(path: &std::path::Path) -> Result<Connection> {
+        Ok(Connection::over(tokio::net::UnixStream::connect(path).await?))
     }
 
     /// Connects to the host of `uri`, with TLS if `tls` is given.
