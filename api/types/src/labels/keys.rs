@@ -67,6 +67,8 @@ pub const PRIVATE_TO: &str = "shoal.private-to";
 pub const ADDRESSES: &str = "shoal.addresses";
 /// Service: addresses on its networks that only a service with them in [`ADDRESSES`] gets.
 pub const RESERVED_ADDRESSES: &str = "shoal.addresses.reserved";
+/// Container label of a service: the binds that SELinux nodes relabel, as `TARGET:z` or `TARGET:Z` with commas between them.
+pub const SELINUX_RELABEL: &str = "shoal.selinux.relabel";
 /// Service: the exposed ports of its containers. It replaces no running task.
 pub const EXPOSE: &str = "shoal.expose";
 /// Container of a task: its service's name, which resolves to the task itself there, as do its aliases.

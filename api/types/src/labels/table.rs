@@ -128,6 +128,8 @@ pub const ALL: &[Label] = &[
         "[fixed addresses](../deploy/networks.md#fixed-addresses) of its one task: `NETWORK=ADDRESS`, with commas between them"),
     row(RESERVED_ADDRESSES, SERVICE, Parsed, Deployer, MANAGERS_5,
         "[keeps these addresses free](../deploy/networks.md#fixed-addresses) for the services that will have them"),
+    row(SELINUX_RELABEL, &[Place::ContainerSpec], Parsed, Admin, ANY_BUILD,
+        "[relabels the host paths of these binds](../security/selinux.md#services-and-stacks): `TARGET:z` or `TARGET:Z`, with commas between them"),
     row(EXPOSE, SERVICE, Parsed, Deployer, ANY_BUILD,
         "the `ExposedPorts` of new containers, such as `80,53/udp,8000-8010`"),
     row(RESTART_UNHEALTHY, &[Place::ContainerSpec, Place::Container], OneOf(&["true", "false", "1", "0"]), Deployer, ANY_BUILD,

@@ -77,7 +77,7 @@ pub const ALL: &[RunOption] = &[
     option(Kind::Uts, "uts", Takes::One, "UTS namespace: 'host' shares the host's hostname"),
     option(Kind::Userns, "userns", Takes::One, "User namespace: 'host' turns off the daemon's remapping"),
     option(Kind::Cgroupns, "cgroupns", Takes::One, "Cgroup namespace (host, private)"),
-    option(Kind::SecurityOpt, "security-opt", Takes::List, "Security options (seccomp=unconfined, apparmor=PROFILE, systempaths=unconfined)"),
+    option(Kind::SecurityOpt, "security-opt", Takes::List, "Security options (seccomp=unconfined, apparmor=PROFILE, label=OPTION, systempaths=unconfined)"),
     option(Kind::Runtime, "runtime", Takes::One, "OCI runtime, by its name on the node"),
     option(Kind::CgroupParent, "cgroup-parent", Takes::One, "Parent cgroup"),
     option(Kind::OomKillDisable, "oom-kill-disable", Takes::Switch, "Disable the OOM killer"),

@@ -1,5 +1,5 @@
 //! What one host decides: how a container lives (`lifecycle`, `health`), what its first process gets (`ocispec`,
-//! `caps`, `seccomp`, `users`, `subids`, `env`), how Docker's little languages read (`binds`, `ports`, `devices`, `cpuset`, `cdi`, `signals`), how it is
+//! `caps`, `seccomp`, `selinux`, `users`, `subids`, `env`), how Docker's little languages read (`binds`, `ports`, `devices`, `cpuset`, `cdi`, `signals`), how it is
 //! named and described (`names`, `status`, `ps`), the variables of legacy links (`links`), what a cluster's task
 //! needs next (`taskstep`) and which container it becomes (`task`), where its image is taken from (`imagesource`), which images may go (`image_gc`), what an archive
 //! holds (`tarball`), what of a setting may be shown (`masked`), which labels are Shoal's own (`labels`), how a volume's options differ
@@ -36,6 +36,7 @@ pub mod ports;
 pub mod project_files;
 pub mod ps;
 pub mod seccomp;
+pub mod selinux;
 pub mod signals;
 pub mod status;
 pub mod subids;

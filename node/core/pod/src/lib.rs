@@ -7,6 +7,7 @@ pub use user::{RunAs, User};
 
 use serde::{Deserialize, Serialize};
 use shoal_node_core_host::ocispec::{Namespaces, Ns};
+use shoal_node_core_host::selinux::Labels;
 use shoal_node_core_host::subids::{Extent, IdMap};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -29,6 +30,8 @@ pub struct Sandbox {
     /// Both empty without a user namespace.
     pub uids: Vec<IdRange>,
     pub gids: Vec<IdRange>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub selinux: Option<Labels>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,6 +119,9 @@ pub struct Member {
     pub limits: ExtraLimits,
     /// Destinations of the bind mounts that get the ID mapping of the pod.
     pub mapped_mounts: BTreeSet<String>,
+    /// Destinations of the bind mounts that get the container's SELinux label.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub relabelled_mounts: BTreeSet<String>,
     /// Stored for the CRI endpoint. The engine does not read it.
     pub description: String,
 }

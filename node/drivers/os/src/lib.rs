@@ -11,6 +11,7 @@
 //! copy, tree  copying, removing and measuring a directory with all that is in it
 //! xattrs      extended attributes, and which of them may travel
 //! overlay     the marks that overlayfs leaves in a layer
+//! selinux     the labels of files, trees and new sockets
 //! userns      whether this process runs in a user namespace
 //! netns       the network namespace of an engine without root
 //! decompress  gzip, bzip2, xz and zstd, told by the first bytes (feature `decompress`)
@@ -31,6 +32,7 @@ pub mod listing;
 pub mod netns;
 pub mod overlay;
 pub mod root;
+pub mod selinux;
 pub mod tree;
 pub mod userns;
 pub mod xattrs;

@@ -2,6 +2,7 @@
 //!
 //! overlayfs keeps its own in them ([`crate::overlay`]): taken from an archive or a tree, they could point a directory
 //! elsewhere. No function here writes those.
+//! SELinux labels are neither read nor written here: a copy gets the label of its new place.
 
 use std::os::fd::AsFd;
 
@@ -9,6 +10,7 @@ use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fsetxattr, getxattr, listxat
 use rustix::io::Errno;
 
 use crate::descriptor::proc_path;
+use crate::selinux;
 
 /// Name and value.
 pub type Xattr = (Vec<u8>, Vec<u8>);
@@ -25,7 +27,7 @@ pub fn is_overlay(name: &[u8]) -> bool {
 
 /// All that a file has, overlayfs' own too, by name. A file system without attributes has none.
 pub fn all(fd: impl AsFd) -> Result<Vec<Xattr>, Errno> {
-    chosen(fd, |_| true)
+    chosen(fd, |name| name != selinux::XATTR)
 }
 
 /// What an archive of a container's files carries: capabilities and what users set.
@@ -45,7 +47,10 @@ pub fn archived(fd: impl AsFd) -> Result<Vec<Xattr>, Errno> {
 
 /// Sets what is not overlayfs' own. What the file system does not have or does not allow is left out, as in Docker.
 pub fn set<'a>(fd: impl AsFd, xattrs: impl IntoIterator<Item = &'a Xattr>) -> Result<(), Errno> {
-    for (name, value) in xattrs.into_iter().filter(|(name, _)| !is_overlay(name)) {
+    for (name, value) in xattrs
+        .into_iter()
+        .filter(|(name, _)| !is_overlay(name) && name != selinux::XATTR)
+    {
         let set = match fsetxattr(&fd, &name[..], value, XattrFlags::empty()) {
             // An `O_PATH` descriptor.
             Err(Errno::BADF) => setxattr(proc_path(&fd), &name[..], value, XattrFlags::empty()),

@@ -73,6 +73,11 @@ pub fn build(input: &Input) -> Result<Spec, Error> {
             .uid_mappings(mounts::mappings(&ids.uids)?)
             .gid_mappings(mounts::mappings(&ids.gids)?);
     }
+    let mut first = process(&first)?;
+    if let Some(labels) = &input.selinux {
+        first.set_selinux_label(Some(labels.process.clone()));
+        linux = linux.mount_label(labels.mount.clone());
+    }
     let mut spec = SpecBuilder::default()
         .version("1.0.2")
         .root(
@@ -81,7 +86,7 @@ pub fn build(input: &Input) -> Result<Spec, Error> {
                 .readonly(input.readonly_rootfs)
                 .build()?,
         )
-        .process(process(&first)?)
+        .process(first)
         .mounts(mounts::all(input)?)
         .linux(linux.build()?);
     if input.namespaces.uts == Ns::Own {

@@ -52,6 +52,7 @@ pub struct Input {
     pub annotations: BTreeMap<String, String>,
     /// Of the user namespace that it is in, if that is not the host's.
     pub ids: Option<IdMap>,
+    pub selinux: Option<crate::selinux::Labels>,
 }
 
 /// One namespace: its own, the host's, or another container's.

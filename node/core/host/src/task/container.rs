@@ -122,6 +122,7 @@ fn without_networks(task: &Task, context: &Context) -> Result<CreateRequest, Str
     }
     publish(task, &mut request);
     run_options::apply(task, &mut request)?;
+    crate::selinux::relabelled_binds(&request.config)?;
     Ok(request)
 }
 

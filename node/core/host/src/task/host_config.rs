@@ -1,7 +1,7 @@
 //! The host's half of a task's container: mounts, limits, rights and name resolution.
 
 use super::container::or_nil;
-use crate::project_files;
+use crate::{project_files, selinux};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use shoal_api_types::container::{HostConfig, LogConfig, Resources};
@@ -85,6 +85,12 @@ fn security(privileges: Privileges) -> Result<Vec<String>, String> {
     {
         options.push("apparmor=unconfined".into());
     }
+    options.extend(
+        privileges
+            .selinux_context
+            .iter()
+            .flat_map(selinux::security_options),
+    );
     let seccomp = privileges.seccomp.unwrap_or_default();
     match seccomp.mode.as_str() {
         "" | "default" => {}

@@ -1,6 +1,6 @@
 //! The effect of `shoal.run.*` labels on a task's container, and whether this node allows it.
 
-use crate::{binds, cpuset, devices, sizes};
+use crate::{binds, cpuset, devices, selinux, sizes};
 use shoal_api_types::container::{
     CreateRequest, DeviceMapping, DeviceRequest, PortBinding, PortMap, ThrottleDevice,
 };
@@ -75,6 +75,10 @@ fn set(kind: Kind, value: &str, task: &Task, request: &mut CreateRequest) -> Res
             host.readonly_paths = Vec::new().into();
         }
         Kind::SecurityOpt if value.starts_with("apparmor=") => host.security_opt.push(value.into()),
+        Kind::SecurityOpt if value.starts_with("label=") => {
+            host.security_opt.push(value.into());
+            selinux::Options::parse(&host.security_opt)?;
+        }
         Kind::SecurityOpt => host.security_opt.push(one_of(value, SECURITY_OPTIONS)?),
         Kind::Runtime => host.runtime = value.into(),
         Kind::CgroupParent => limits.cgroup_parent = value.into(),
@@ -96,6 +100,7 @@ fn set(kind: Kind, value: &str, task: &Task, request: &mut CreateRequest) -> Res
 const SECURITY_OPTIONS: &[&str] = &[
     "seccomp=unconfined",
     "apparmor=PROFILE",
+    "label=OPTION",
     "systempaths=unconfined",
     "writable-cgroups=true",
     "no-new-privileges",
