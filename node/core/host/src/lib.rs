@@ -35,6 +35,7 @@ pub mod patterns;
 pub mod ports;
 pub mod project_files;
 pub mod ps;
+pub mod restrictions;
 pub mod seccomp;
 pub mod selinux;
 pub mod signals;

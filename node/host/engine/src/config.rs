@@ -25,6 +25,8 @@ pub struct Config {
     pub defaults: Defaults,
     /// Whose subordinate ids containers get: `default`, a user, a user and a group; empty for the host's own ids.
     pub userns_remap: String,
+    /// The daemon was started by an ordinary user.
+    pub rootless: bool,
     pub proxies: Proxies,
     /// Folders in which each registry may have one: authorities' certificates, and ours (`certs.d`).
     pub registry_certificates: Vec<PathBuf>,
@@ -204,6 +206,7 @@ impl Config {
             live: Live::default(),
             defaults: Defaults::default(),
             userns_remap: String::new(),
+            rootless: false,
             proxies: Proxies::default(),
             registry_certificates: ["/etc/docker/certs.d", "/etc/shoal/certs.d"]
                 .map(PathBuf::from)

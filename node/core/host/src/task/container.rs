@@ -3,7 +3,7 @@
 use super::template::Context;
 use super::{addresses, container_spec, generic, host_config::host_config, run_options, shared_network};
 use crate::ports;
-use shoal_api_types::container::{Config, CreateRequest, PortBinding};
+use shoal_api_types::container::{Config, CreateRequest, HostConfig, PortBinding};
 use shoal_api_types::labels::{EXPOSE, OWN_NAME, ServiceOptions};
 use shoal_api_types::limits::EXPOSED_PORTS;
 use shoal_api_types::network::{EndpointIpamConfig, EndpointSettings};
@@ -64,6 +64,20 @@ pub fn check(service: &ServiceSpec) -> Result<(), String> {
         ..Task::default()
     };
     without_networks(&task, &Context::of(&task, &id)?).map(drop)
+}
+
+/// The options that a task has on any node, with templates unexpanded. Invalid ones are left to [`request`] to report.
+pub(crate) fn requested_host_config(task: &Task) -> HostConfig {
+    let spec = task.spec.container_spec.clone().unwrap_or_default();
+    let mut request = CreateRequest {
+        host_config: host_config(&task.spec, spec).unwrap_or_default(),
+        ..CreateRequest::default()
+    };
+    let _ = run_options::apply(task, &mut request);
+    HostConfig {
+        network_mode: network_mode(task, &TaskNetworks::default()).unwrap_or_default(),
+        ..request.host_config
+    }
 }
 
 pub fn grace_seconds(task: &Task) -> i64 {

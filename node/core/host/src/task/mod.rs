@@ -14,6 +14,7 @@ pub mod storage_error;
 mod template;
 pub mod volumes;
 
+pub(crate) use container::requested_host_config;
 pub use container::{
     OWN_NETWORKS, TASK_ID, TaskNetworks, check, exposed_ports, grace_seconds, image_name, request,
 };
