@@ -1,5 +1,6 @@
 //! The implementations behind the API.
 
+use crate::windows_paths::WindowsDrives;
 use shoal_api_backend::{
     Audit, BackupJobs, Backups, BuildKit, Builds, Containers, Dashboard, Execs, Forwarding, Images,
     IngressLog, Monitor, Networks, Plugins, Problems, Remote, Swarm, System, Trust, Users, Volumes,
@@ -38,4 +39,5 @@ pub struct Backends {
     pub users: Option<Arc<dyn Users>>,
     /// Without it only this node's containers are served.
     pub remote: Option<Arc<dyn Remote>>,
+    pub windows_drives: WindowsDrives,
 }

@@ -32,6 +32,7 @@ mod routes;
 mod server;
 mod tunnel;
 mod websocket;
+mod windows_paths;
 
 pub use access::Access;
 pub use axum::body::Body;
@@ -43,3 +44,4 @@ pub use router::{Router, router};
 pub use server::Limits;
 pub use shoal_api_types::go::percent_encode as escaped;
 pub use tunnel::{serve_as, serve_duplex};
+pub use windows_paths::WindowsDrives;

@@ -372,6 +372,7 @@ fn backends(
         swarm: Arc::new(swarm.clone()),
         trust: Arc::new(engine.images.trust().clone()),
         forwarding: Arc::new(swarm.clone()),
+        windows_drives: shoal_api_http::WindowsDrives(config.guest.windows_drives().map(str::to_owned)),
         audit: audit.clone(),
         users: None,
         dashboard: None,

@@ -48,10 +48,16 @@ pub fn engine_config(config: &Config) -> Result<EngineConfig> {
         gateway: network("default-gateway", &config.default_gateway)?,
         gateway_v6: network("default-gateway-v6", &config.default_gateway_v6)?,
         host_gateways: host_gateways(&config.host_gateway_ips)?,
+        host_gateway_names: config.guest.host_gateway_names.clone(),
         network_options: config.default_network_opts.clone(),
         userland_proxy: config.userland_proxy,
         pools: config.address_pools().map_err(anyhow::Error::msg)?,
     };
+    engine
+        .shared_folders
+        .folders
+        .clone_from(&config.guest.shared_folders);
+    engine.shared_folders.drives = config.guest.windows_drives().map(PathBuf::from);
     engine.init_bin.clone_from(&config.init_path);
     engine.cgroup_parent = config.cgroup_parent.clone().unwrap_or_default();
     if config.features.get("cdi") == Some(&false.into()) {

@@ -95,6 +95,7 @@ async fn create(
         return Err(Error::invalid("config cannot be empty in order to create a container").into());
     }
     let warnings = gates::create(&mut request, version)?;
+    api.windows_drives.map_container(&mut request.host_config);
     if api.containers.uses_cgroup_v1() {
         gates::old_cgroupns_mode(&mut request, version);
     }

@@ -76,6 +76,7 @@ async fn explain(State(api): Api, Path(id): Path<String>) -> Answer {
 async fn create(State(api): Api, Version(version): Version, headers: HeaderMap, body: Body) -> Answer {
     let mut spec: ServiceSpec = body::json(&headers, body).await?;
     gates::service(&mut spec, version);
+    api.windows_drives.map_service(&mut spec);
     let auth = body::registry_auth_raw(&headers);
     let created = api.swarm.control()?.create_service(spec, auth).await?;
     Ok(reply::json_with(StatusCode::CREATED, &created))
@@ -91,6 +92,7 @@ async fn update(
 ) -> Answer {
     let mut spec: ServiceSpec = body::json_update(&headers, body).await?;
     gates::service(&mut spec, version);
+    api.windows_drives.map_service(&mut spec);
     let options = UpdateService {
         version: params.version("service")?,
         registry_auth: body::registry_auth_raw(&headers),

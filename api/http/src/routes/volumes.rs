@@ -71,7 +71,8 @@ async fn inspect(State(api): Api, Path(name): Path<String>) -> Answer {
 }
 
 async fn create(State(api): Api, headers: HeaderMap, body: Body) -> Answer {
-    let request: VolumeCreateRequest = body::json_or_default(&headers, body).await?;
+    let mut request: VolumeCreateRequest = body::json_or_default(&headers, body).await?;
+    api.windows_drives.map_volume(&mut request.driver_opts);
     if request.cluster_volume_spec.is_some() {
         refuse_cluster_volumes(&api.swarm.info().await)?;
         // Outside a swarm, Docker's text.

@@ -30,6 +30,7 @@ pub fn check(config: &Config) -> Result<(), String> {
         return Err(format!("invalid oom-score-adjust: {}", config.oom_score_adjust));
     }
     labels(&config.labels)?;
+    config.guest.check()?;
     for address in &config.dns {
         if address.parse::<std::net::IpAddr>().is_err() {
             return Err(format!("IP address is not correctly formatted: {address}"));

@@ -5,6 +5,7 @@ mod builder;
 mod check;
 #[cfg(test)]
 mod docker_example;
+mod guest;
 mod merge;
 #[cfg(test)]
 mod tests;
@@ -64,6 +65,8 @@ pub struct Config {
     pub default_gateway: Option<String>,
     pub default_gateway_v6: Option<String>,
     pub host_gateway_ips: Vec<String>,
+    #[serde(flatten)]
+    pub guest: guest::Guest,
     /// By driver.
     pub default_network_opts: BTreeMap<String, BTreeMap<String, String>>,
     pub userland_proxy: bool,
@@ -177,6 +180,7 @@ impl Default for Config {
             default_gateway: None,
             default_gateway_v6: None,
             host_gateway_ips: Vec::new(),
+            guest: guest::Guest::default(),
             default_network_opts: BTreeMap::new(),
             userland_proxy: true,
             log_driver: "json-file".into(),

@@ -28,6 +28,7 @@ mod ports;
 mod prepared;
 mod resolver;
 mod userland_proxy;
+mod wsl;
 
 pub use error::{Error, Result};
 pub use firewall::HostFirewall;

@@ -218,9 +218,9 @@ impl PortGuard {
     }
 
     /// From now on what the nftables rules lead nowhere is passed on to this port of a container, or ended at once where
-    /// there is none. Only IPv6 needs it, and SCTP cannot have it. Within a runtime of tokio.
+    /// there is none. Only IPv6 and WSL need it, and SCTP cannot have it. Within a runtime of tokio.
     pub fn lead_to(&mut self, target: Option<SocketAddr>) -> Result<()> {
-        if self.address.is_ipv4() || self.protocol == Protocol::Sctp {
+        if (self.address.is_ipv4() && !*crate::wsl::MAY_BE_MIRRORED) || self.protocol == Protocol::Sctp {
             return Ok(());
         }
         self.by = match std::mem::replace(&mut self.by, By::Nothing) {
@@ -256,7 +256,7 @@ impl Drop for PortGuard {
     }
 }
 
-/// Binds as a server would, so that any other server is refused and the other way round. Nothing of IPv4 ever arrives here:
+/// Binds as a server would, so that any other server is refused and the other way round. Except in WSL, no IPv4 arrives here:
 /// our rules send it on to the container.
 fn hold(address: SocketAddr, protocol: Protocol) -> rustix::io::Result<OwnedFd> {
     let (kind, number) = match protocol {

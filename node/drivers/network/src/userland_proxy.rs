@@ -142,6 +142,8 @@ where
 
 /// Whatever ends it is seen by both ends, as on any connection.
 async fn connection(mut client: TcpStream, target: Option<SocketAddr>) {
+    // While the rules are missing, a service's socket would connect to itself without end.
+    let target = target.filter(|target| client.local_addr().ok() != Some(*target));
     let tried = async {
         let container = TcpStream::connect(target?);
         tokio::time::timeout(CONNECT, container).await.ok()?.ok()

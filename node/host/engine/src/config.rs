@@ -1,5 +1,6 @@
 //! How an engine is set up. The daemon fills it from its flags and its configuration file.
 
+use crate::shared_folders::SharedFolders;
 use parking_lot::RwLock;
 use shoal_node_core_host::image_gc::Policy;
 use shoal_node_networks::{Bridge, Cluster};
@@ -19,6 +20,7 @@ pub struct Config {
     /// For `--init`; the shim itself can serve as one.
     pub init_bin: Option<PathBuf>,
     pub bridge: Bridge,
+    pub shared_folders: SharedFolders,
     /// Below which control groups are made; empty is `/shoal-<sid>` (under the delegated root on version 2).
     pub cgroup_parent: String,
     pub live: Live,
@@ -202,6 +204,7 @@ impl Config {
             commit: "unknown",
             init_bin: None,
             bridge: Bridge::default(),
+            shared_folders: SharedFolders::default(),
             cgroup_parent: String::new(),
             live: Live::default(),
             defaults: Defaults::default(),

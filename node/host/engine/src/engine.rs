@@ -209,7 +209,7 @@ fn assemble(config: &Arc<Config>) -> Result<Engine> {
     )?;
 
     let settings = Settings::new(config.live.clone());
-    let roots = Roots::new(images.clone(), &config.data_root);
+    let roots = Roots::new(images.clone(), &config.data_root, config.shared_folders.clone());
     let views = Views::default();
     let confinement = Arc::new(Confinement {
         profiles: Profiles::new(profiles, host.kernel, config.defaults.seccomp.clone()),

@@ -50,6 +50,7 @@ mod project_files;
 mod rootfs;
 mod roots;
 mod runtimes;
+mod shared_folders;
 mod state;
 pub mod steps;
 mod subids;

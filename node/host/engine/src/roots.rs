@@ -1,6 +1,7 @@
 //! Where the layers of each container's root file system are.
 
 use crate::error::{Result, failed};
+use crate::shared_folders::SharedFolders;
 use crate::state::Record;
 use shoal_node_drivers_images::{self as images, Images};
 use shoal_node_drivers_runtime::skeleton;
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 pub struct Roots {
     images: Images,
     pub data_root: PathBuf,
+    pub shared_folders: SharedFolders,
     /// The layer with the mount points that every container needs.
     skeleton: PathBuf,
     /// For temporary mount points.
@@ -18,10 +20,11 @@ pub struct Roots {
 }
 
 impl Roots {
-    pub fn new(images: Images, data_root: &Path) -> Self {
+    pub fn new(images: Images, data_root: &Path, shared_folders: SharedFolders) -> Self {
         Roots {
             images,
             data_root: data_root.into(),
+            shared_folders,
             skeleton: data_root.join("skeleton"),
             tmp: data_root.join("tmp"),
         }

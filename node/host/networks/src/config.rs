@@ -39,6 +39,8 @@ pub struct Bridge {
     pub gateway_v6: Option<Ipv6Addr>,
     /// The addresses of `host-gateway`; empty means those of the bridge.
     pub host_gateways: Vec<IpAddr>,
+    /// Names that resolve to `host-gateway` in every container.
+    pub host_gateway_names: Vec<String>,
     /// Default options of new networks, by driver.
     pub network_options: BTreeMap<String, BTreeMap<String, String>>,
     /// Proxy published ports that the kernel cannot forward.
@@ -68,6 +70,7 @@ impl Default for Bridge {
             gateway: None,
             gateway_v6: None,
             host_gateways: Vec::new(),
+            host_gateway_names: Vec::new(),
             network_options: BTreeMap::new(),
             userland_proxy: true,
             pools: Vec::new(),

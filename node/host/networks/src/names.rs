@@ -163,6 +163,22 @@ impl NetworkTable {
         state.networks.get(network_id).map(|net| net.zone.clone())
     }
 
+    pub fn host_gateway_names(&self) -> &[String] {
+        &self.inner.config.host_gateway_names
+    }
+
+    /// Those names for programs that query the resolver without reading `/etc/hosts`, as nginx does.
+    fn host_gateway_zone(&self) -> Option<SharedZone> {
+        let names = self.host_gateway_names();
+        (!names.is_empty()).then(|| {
+            let mut zone = Zone::default();
+            for name in names {
+                zone.give(&name.to_ascii_lowercase(), self.host_gateways());
+            }
+            Arc::new(RwLock::new(zone))
+        })
+    }
+
     /// Updates the container's zone entries and the zones that it resolves in. Called whenever its networks change.
     pub(crate) fn name(
         &self,
@@ -186,6 +202,7 @@ impl NetworkTable {
             zones.push(zone);
         }
         let Some(seen) = seen else { return };
+        zones.extend(self.host_gateway_zone());
         *seen.zones.write() = Zones {
             zones,
             links,

@@ -23,6 +23,7 @@ mod failures;
 mod faults;
 mod foreground;
 mod form;
+mod guest;
 mod host_network;
 mod host_shutdown;
 mod http_routes;

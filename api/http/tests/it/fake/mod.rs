@@ -57,6 +57,7 @@ impl Fake {
     pub fn forwarding_by(&self, forwarding: Arc<dyn Forwarding>) -> Backends {
         let all = Arc::new(self.clone());
         Backends {
+            windows_drives: Default::default(),
             containers: all.clone(),
             execs: all.clone(),
             images: all.clone(),

@@ -152,6 +152,10 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts) -> 
         published.extend(unforwardable(ingress, balance));
     }
     published.extend(redirect());
+    let mut arriving = published.clone();
+    if *crate::wsl::MAY_BE_MIRRORED {
+        arriving.insert(0, new().source_loopback().verdict(Verdict::Accept).finish());
+    }
     let chains = vec![
         // A client may have two connections from one port, to two nodes, that lead to one task: for the task they would be
         // one. Connections are told apart by the node that they came in by, and the second one gets another port.
@@ -178,7 +182,7 @@ pub(super) fn ingress(ingress: &Ingress, balance: &Balance, counts: &Counts) -> 
                     .finish(),
             ],
         ),
-        Chain::new("published", "nat", (PREROUTING, BEFORE_DNAT), published.clone()),
+        Chain::new("published", "nat", (PREROUTING, BEFORE_DNAT), arriving),
         Chain::new("published-here", "nat", (OUTPUT, BEFORE_DNAT), published),
         // Tasks reach nothing of the host and nothing beyond it over the ingress network, and nobody reaches a task over it
         // but by a published port.

@@ -47,7 +47,7 @@ impl Sockets {
                 && let Err(Error::PortBusy {
                     source: BindError::InUse,
                     ..
-                }) = self.hold(*vip)
+                }) = self.hold(*vip, ingress)
             {
                 self.busy.insert(*vip);
             }
@@ -58,7 +58,7 @@ impl Sockets {
         self.busy.iter().copied().filter_map(port_of).collect()
     }
 
-    fn hold(&mut self, vip: Vip) -> Result<()> {
+    fn hold(&mut self, vip: Vip, ingress: &Ingress) -> Result<()> {
         let Some((protocol, port)) = port_of(vip) else {
             return Ok(());
         };
@@ -68,8 +68,13 @@ impl Sockets {
             last: port,
             protocol,
         })?;
+        // Mirrored mode would route the responses for 127.0.0.1 to Windows.
+        let own = match *crate::wsl::MAY_BE_MIRRORED {
+            true => ingress.address.addr(),
+            false => Ipv4Addr::LOCALHOST,
+        };
         for guard in &mut guards {
-            guard.lead_to(Some((Ipv4Addr::LOCALHOST, port).into()))?;
+            guard.lead_to(Some((own, port).into()))?;
         }
         self.held.insert(vip, guards);
         Ok(())

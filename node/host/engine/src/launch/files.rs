@@ -80,10 +80,19 @@ fn hosts(
         _ if has_ipv6_loopback(record.endpoint_request()) => [LOCAL_V4, LOCAL_V6].concat(),
         _ => LOCAL_V4.to_owned(),
     };
-    for extra in record.host.extra_hosts.iter() {
-        let Some((name, address)) = extra.split_once(['=', ':']) else {
-            continue;
-        };
+    let given = || {
+        record
+            .host
+            .extra_hosts
+            .iter()
+            .filter_map(|extra| extra.split_once(['=', ':']))
+    };
+    let defaults = networks
+        .host_gateway_names()
+        .iter()
+        .filter(|name| !given().any(|(own, _)| own.eq_ignore_ascii_case(name)))
+        .map(|name| (name.as_str(), "host-gateway"));
+    for (name, address) in given().chain(defaults) {
         match address.trim_start_matches('[').trim_end_matches(']') {
             "host-gateway" => {
                 let all = networks.host_gateways().into_iter();

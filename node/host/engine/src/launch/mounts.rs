@@ -54,7 +54,14 @@ pub fn mounts(
         if mount.point.kind == MountType::Bind && !Path::new(&mount.point.source).exists() {
             let source = &mount.point.source;
             match (must_exist(record, &mount.point.destination), missing) {
-                (false, _) => make_source(Path::new(source), confinement.ids(record)?.as_ref())?,
+                (false, _) => match roots
+                    .shared_folders
+                    .check_new_source(Path::new(source), &roots.data_root)
+                {
+                    Ok(()) => make_source(Path::new(source), confinement.ids(record)?.as_ref())?,
+                    Err(_) if missing == Missing::LeftOut => continue,
+                    Err(error) => return Err(error),
+                },
                 (true, Missing::LeftOut) => continue,
                 (true, Missing::Refused) => {
                     return Err(invalid(format!(
