@@ -1,15 +1,15 @@
 //! Global options, and the way from a command line to a command.
 
 use crate::leaf::{Leaf, Session};
-use crate::parse::{one, switch};
+use crate::parse::{one, switch, text};
 use crate::{commands, compat, help, settings};
 use anyhow::{Result, anyhow};
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use shoal_api_client::{Client, Target, TlsFiles, resolve};
+use shoal_api_client::{Client, Context, Target, TlsFiles, context_in_use, resolve};
 use std::path::{Path, PathBuf};
 
 /// What only Docker's own command line does. It talks to the same daemon.
-const DOCKER_ONLY: [&str; 5] = ["builder", "buildx", "compose", "context", "manifest"];
+const DOCKER_ONLY: [&str; 4] = ["builder", "buildx", "compose", "manifest"];
 
 /// Ends the program as clap would, but does not take Docker's words for misspelled ones of ours.
 pub fn wrong_words(error: &clap::Error) -> ! {
@@ -134,24 +134,33 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
     if let Some(folder) = matches.get_one::<String>("config") {
         settings::set_folder(folder.into());
     }
-    let target = target(matches)?;
+    let (host, context) = (text(matches, "host"), text(matches, "context"));
+    let target = match path[..] {
+        // These must work while the context in use is missing or damaged.
+        ["context", _] if host.is_none() => target(matches, Some(Context::DEFAULT))?,
+        _ => target(matches, context)?,
+    };
     let mut client = Client::new(target)?.carrying(settings::headers());
     match settings::env("DOCKER_API_VERSION") {
         Some(version) => client.speak(version.trim_start_matches('v')),
         // `version` shows our half even where no daemon answers.
-        None if matches!(path[..], ["version" | "completion" | "man" | "help"]) => {}
+        None if matches!(
+            path[..],
+            ["version" | "completion" | "man" | "help"] | ["context", _]
+        ) => {}
         // These check the host first, and some work while the daemon is down.
         None if matches!(path[..], ["doctor"] | ["kubernetes", _]) => {}
         None => drop(client.negotiate().await?),
     }
     let session = Session {
         client,
+        context: context_in_use(host, context, settings::env),
         root_command: command,
     };
     (leaf.run)(&session, at).await
 }
 
-fn target(matches: &ArgMatches) -> Result<Target> {
+fn target(matches: &ArgMatches, context: Option<&str>) -> Result<Target> {
     let env = settings::env;
     let path = |name: &str| matches.get_one::<String>(name).map(PathBuf::from);
     let verify = matches.get_flag("tlsverify") || env("DOCKER_TLS_VERIFY").is_some_and(|v| !v.is_empty());
@@ -170,6 +179,5 @@ fn target(matches: &ArgMatches) -> Result<Target> {
             }
         });
     let host = matches.get_one::<String>("host").map(String::as_str);
-    let context = matches.get_one::<String>("context").map(String::as_str);
     Ok(resolve(host, context, tls, env)?)
 }

@@ -27,7 +27,7 @@ const TOPICS: [(&str, &str); 6] = [
     ),
     (
         "System",
-        "system info version doctor events audit inspect completion help",
+        "system info version context doctor events audit inspect completion help",
     ),
 ];
 
@@ -71,6 +71,8 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("kubernetes status", &["kubernetes status --format {{.State}}"]),
     ("kubernetes down", &["kubernetes down --keep-images"]),
     ("doctor", &["doctor", "doctor --strict --format json", "doctor --data-root /srv/shoal"]),
+    ("context create", &["context create prod --docker host=ssh://root@node1"]),
+    ("context import", &["context import prod ann.tar"]),
     ("login", &["login -u ci registry.example"]),
     ("network create", &["network create --subnet 10.8.0.0/24 backend", "network create -d overlay --attachable shared"]),
     ("network connect", &["network connect --alias db backend postgres"]),

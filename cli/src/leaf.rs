@@ -23,6 +23,8 @@ pub struct Leaf {
 /// The context of every command.
 pub struct Session {
     pub client: Client,
+    /// The name of the Docker context in use.
+    pub context: String,
     /// Builds the tree of all commands, for help, completion and manual pages.
     pub root_command: fn() -> Command,
 }

@@ -2,11 +2,10 @@
 //! as it left it.
 
 use crate::json::JsonExt;
-use anyhow::{Context, Result};
+use anyhow::Result;
 use http::{HeaderMap, HeaderName, HeaderValue};
-use serde_json::{Value as Json, json};
-use shoal_node_os::file::Draft;
-use std::io::Write;
+use serde_json::Value as Json;
+use shoal_api_client::{Contexts, config_file};
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
@@ -84,52 +83,23 @@ fn proxies_of(config: &Json, daemon: &str, own: &[String]) -> Vec<String> {
         .collect()
 }
 
-fn path() -> Result<PathBuf> {
-    let dir = env("DOCKER_CONFIG")
-        .map(PathBuf::from)
-        .or_else(|| Some(PathBuf::from(env("HOME")?).join(".docker")));
-    Ok(dir
-        .context("neither DOCKER_CONFIG nor HOME is set")?
-        .join("config.json"))
+pub fn contexts() -> Result<Contexts> {
+    Ok(Contexts::new(config_file::folder(env)?))
 }
 
 /// The whole file; an empty object where there is none.
 pub fn read() -> Result<Json> {
-    let path = path()?;
-    match std::fs::read(&path).and_then(|bytes| Ok(shoal_api_types::text::decode(bytes)?)) {
-        Ok(text) if text.trim().is_empty() => Ok(json!({})),
-        Ok(text) => serde_json::from_str(&text).with_context(|| format!("could not read {}", path.display())),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(json!({})),
-        Err(error) => Err(error).with_context(|| format!("could not read {}", path.display())),
-    }
+    Ok(config_file::read(&config_file::folder(env)?)?)
 }
 
-/// Atomically, and readable for its owner only.
 pub fn write(config: &Json) -> Result<()> {
-    let path = path()?;
-    // Where it is a link, what it leads to is replaced.
-    let path = std::fs::canonicalize(&path).unwrap_or(path);
-    if let Some(dir) = path.parent() {
-        std::fs::create_dir_all(dir)?;
-    }
-    let written = (|| -> std::io::Result<()> {
-        let mut text = Vec::new();
-        let style = serde_json::ser::PrettyFormatter::with_indent(b"\t");
-        serde::Serialize::serialize(
-            config,
-            &mut serde_json::Serializer::with_formatter(&mut text, style),
-        )?;
-        let mut draft = Draft::unique(&path, 0o600)?;
-        draft.write_all(&text)?;
-        draft.sync()?;
-        draft.commit()
-    })();
-    written.with_context(|| format!("could not write {}", path.display()))
+    Ok(config_file::write(&config_file::folder(env)?, config)?)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn what_the_file_says_counts_for_containers_and_requests() {

@@ -1,10 +1,9 @@
 //! Which daemon a command means: `-H`, `--context`, DOCKER_HOST, DOCKER_CONTEXT, the configured context, the default.
 
+use crate::config_file::folder;
+use crate::context_store::{Context, Contexts};
 use crate::error::{Error, Result};
 use crate::target::{DEFAULT, Target, TlsFiles};
-use serde_json::Value;
-use shoal_api_types::text;
-use std::path::{Path, PathBuf};
 
 /// Resolves in Docker's order. `host` and `context` are the flags; `tls` what the TLS flags or DOCKER_TLS_VERIFY and
 /// DOCKER_CERT_PATH came to; `env` reads the environment.
@@ -19,75 +18,29 @@ pub fn resolve(
             "conflicting options: cannot specify both --host and --context".into(),
         ));
     }
-    let set = |name: &str| env(name).filter(|v| !v.is_empty());
-    if let Some(host) = host {
-        return Ok(host.parse::<Target>()?.with_tls(tls));
-    }
-    let dir = set("DOCKER_CONFIG")
-        .map(PathBuf::from)
-        .or_else(|| set("HOME").map(|home| Path::new(&home).join(".docker")));
-    let named = match context {
+    let target = match context_in_use(host, context, &env).as_str() {
+        Context::DEFAULT => {
+            let variable = env("DOCKER_HOST").filter(|value| !value.is_empty());
+            host.or(variable.as_deref())
+                .unwrap_or(DEFAULT)
+                .parse::<Target>()?
+        }
+        name => Contexts::new(folder(&env)?).target(name)?,
+    };
+    Ok(target.with_tls(tls))
+}
+
+/// Names the context that these flags and the environment select. It need not exist.
+pub fn context_in_use(
+    host: Option<&str>,
+    context: Option<&str>,
+    env: impl Fn(&str) -> Option<String>,
+) -> String {
+    let set = |name: &str| env(name).filter(|value| !value.is_empty());
+    let name = match context {
         Some(name) => Some(name.to_owned()),
-        None => {
-            if let Some(host) = set("DOCKER_HOST") {
-                return Ok(host.parse::<Target>()?.with_tls(tls));
-            }
-            set("DOCKER_CONTEXT").or_else(|| current(dir.as_deref()))
-        }
+        None if host.is_some() || set("DOCKER_HOST").is_some() => None,
+        None => set("DOCKER_CONTEXT").or_else(|| Contexts::new(folder(&env).ok()?).current().ok()),
     };
-    match named.as_deref() {
-        None | Some("default") => Ok(DEFAULT.parse::<Target>()?.with_tls(tls)),
-        Some(name) => {
-            let dir = dir.ok_or_else(|| {
-                Error::Target(format!("context {name:?}: neither DOCKER_CONFIG nor HOME is set"))
-            })?;
-            Ok(stored(&dir, name)?.with_tls(tls))
-        }
-    }
-}
-
-/// `currentContext` of `config.json`.
-fn current(dir: Option<&Path>) -> Option<String> {
-    let text = text::decode(std::fs::read(dir?.join("config.json")).ok()?).ok()?;
-    let config: Value = serde_json::from_str(&text).ok()?;
-    config["currentContext"]
-        .as_str()
-        .filter(|c| !c.is_empty())
-        .map(str::to_owned)
-}
-
-/// A context as the docker CLI stores it: `contexts/meta/<id>/meta.json`, TLS files in `contexts/tls/<id>/docker/`.
-/// The id is a hash of the name; looking at each one's name needs no hash.
-fn stored(dir: &Path, name: &str) -> Result<Target> {
-    let missing = || {
-        Error::Target(format!(
-            "context {name:?}: context not found in {}",
-            dir.join("contexts/meta").display()
-        ))
-    };
-    for entry in std::fs::read_dir(dir.join("contexts/meta"))
-        .map_err(|_| missing())?
-        .flatten()
-    {
-        let read = std::fs::read(entry.path().join("meta.json"));
-        let Some(text) = read.ok().and_then(|bytes| text::decode(bytes).ok()) else {
-            continue;
-        };
-        let Ok(meta) = serde_json::from_str::<Value>(&text) else {
-            continue;
-        };
-        if meta["Name"] != name {
-            continue;
-        }
-        let endpoint = &meta["Endpoints"]["docker"];
-        let host = endpoint["Host"]
-            .as_str()
-            .filter(|h| !h.is_empty())
-            .unwrap_or(DEFAULT);
-        let tls = dir.join("contexts/tls").join(entry.file_name()).join("docker");
-        let verify = endpoint["SkipTLSVerify"] != true;
-        let files = tls.is_dir().then(|| TlsFiles::in_dir(&tls, verify));
-        return Ok(host.parse::<Target>()?.with_tls(files));
-    }
-    Err(missing())
+    name.unwrap_or_else(|| Context::DEFAULT.to_owned())
 }

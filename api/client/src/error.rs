@@ -22,11 +22,25 @@ pub enum Error {
     Tls(#[from] shoal_api_tls::Error),
     #[error("could not create a key: {0}")]
     Key(#[from] rcgen::Error),
+    #[error("could not {verb} {}: {source}", path.display())]
+    File {
+        verb: &'static str,
+        path: std::path::PathBuf,
+        source: std::io::Error,
+    },
     #[error("{0}")]
     Target(String),
 }
 
 impl Error {
+    pub(crate) fn file(
+        verb: &'static str,
+        path: &std::path::Path,
+    ) -> impl FnOnce(std::io::Error) -> Error + use<> {
+        let path = path.to_owned();
+        move |source| Error::File { verb, path, source }
+    }
+
     /// The HTTP status, where the daemon gave one.
     pub fn status(&self) -> Option<u16> {
         match self {

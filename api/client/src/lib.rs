@@ -4,15 +4,18 @@
 //! [`Client`] speaks to it: JSON calls, streams and taken-over connections. It knows the wire, not the commands, and it
 //! never retries: a caller decides what a failure means.
 
+pub mod config_file;
 mod connect;
 mod context;
+mod context_store;
 mod error;
 mod request;
 mod target;
 mod users;
 
 pub use connect::Duplex;
-pub use context::resolve;
+pub use context::{context_in_use, resolve};
+pub use context_store::{Context, Contexts};
 pub use error::{Error, Result};
 pub use request::{Body, ByteStream, Client, query};
 pub use target::{Target, TlsFiles};

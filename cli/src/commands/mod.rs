@@ -4,6 +4,7 @@ mod backup;
 mod build;
 mod cluster_list;
 mod container;
+mod context;
 mod doctor;
 mod image;
 mod ingress;
@@ -40,6 +41,7 @@ pub fn all() -> &'static [Leaf] {
         all.extend(container::leaves());
         all.extend(image::leaves());
         all.push(build::leaf());
+        all.extend(context::leaves());
         all.extend(login::leaves());
         all.extend(network::leaves());
         all.extend(volume::leaves());
@@ -68,6 +70,7 @@ pub fn all() -> &'static [Leaf] {
 pub fn noun(name: &str) -> &'static str {
     match name {
         "container" => "Manage containers",
+        "context" => "Manage named connections to daemons",
         "image" => "Manage images",
         "network" => "Manage networks",
         "volume" => "Manage volumes",

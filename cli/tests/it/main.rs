@@ -1,5 +1,6 @@
 //! The translation of stacks against a real Compose, which has the specification's schema built in.
 
+mod contexts;
 mod parity;
 
 use serde_json::{Value as Json, json};

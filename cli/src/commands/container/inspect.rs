@@ -138,6 +138,10 @@ pub async fn find(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<(Vec<Js
 /// Prints the named objects as a JSON list, or the template over each.
 pub async fn print(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<u8> {
     let (found, code) = find(s, m, kinds).await?;
+    print_objects(m, found).map(|()| code)
+}
+
+pub fn print_objects(m: &ArgMatches, found: Vec<Json>) -> Result<()> {
     match text(m, "format") {
         None => println!("{}", indented(&found)?),
         Some("json") => println!("{}", serde_json::to_string(&found)?),
@@ -148,5 +152,5 @@ pub async fn print(s: &Session, m: &ArgMatches, kinds: &[&str]) -> Result<u8> {
             }
         }
     }
-    Ok(code)
+    Ok(())
 }

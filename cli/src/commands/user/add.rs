@@ -5,7 +5,6 @@ use crate::leaf::Session;
 use crate::parse::{list, many, name, on, one, required, switch, text};
 use anyhow::{Context, Result, anyhow, bail};
 use clap::{ArgMatches, Command};
-use serde_json::json;
 use shoal_api_client::{Error, Target, UserCredentials};
 use shoal_api_types::access::Grant;
 use shoal_api_types::durations;
@@ -243,25 +242,14 @@ fn context_tar(
     target: &Target,
     credentials: &UserCredentials,
 ) -> Result<Vec<u8>> {
-    let meta = json!({
-        "Name": name,
-        "Metadata": { "Description": description },
-        "Endpoints": { "docker": { "Host": target.to_string(), "SkipTLSVerify": false } },
-    });
-    let mut archive = tar::Builder::new(Vec::new());
-    for (path, content) in [
-        ("meta.json", &meta.to_string()),
-        ("tls/docker/ca.pem", &credentials.ca),
-        ("tls/docker/cert.pem", &credentials.certificate),
-        ("tls/docker/key.pem", &credentials.key),
-    ] {
-        let mut header = tar::Header::new_ustar();
-        header.set_entry_type(tar::EntryType::Regular);
-        header.set_size(content.len() as u64);
-        header.set_mode(0o600);
-        archive.append_data(&mut header, path, content.as_bytes())?;
-    }
-    Ok(archive.into_inner()?)
+    let mut context = shoal_api_client::Context::new(name, description, &target.to_string());
+    let files =
+        [&credentials.ca, &credentials.certificate, &credentials.key].map(|text| text.clone().into_bytes());
+    context.tls = shoal_api_client::Context::TLS_FILES
+        .into_iter()
+        .zip(files)
+        .collect();
+    crate::commands::context::archive::pack(&context)
 }
 
 #[cfg(test)]

@@ -103,8 +103,12 @@ fn every_docker_flag_exists_and_has_a_case() {
                 .try_fold(&root, |at, word| at.find_subcommand(word))
                 .and_then(Command::get_about)
         };
-        // `stack` has its own deployment, and `run` has the flags of `create`.
-        if name.is_empty() || name.starts_with("stack") || !seen.insert(about(&name)) {
+        // `stack` has its own deployment, `context` sends no requests, and `run` has the flags of `create`.
+        if name.is_empty()
+            || name.starts_with("stack")
+            || name.starts_with("context")
+            || !seen.insert(about(&name))
+        {
             continue;
         }
         let own = cases.iter().filter(|case| {
