@@ -99,7 +99,7 @@ fn fields(text: &str) -> impl Iterator<Item = Vec<&str>> {
 }
 
 /// A user's ranges one after the other, from 0 on inside.
-fn ranges(text: &str, name: &str, id: Option<&str>) -> Vec<Extent> {
+pub fn ranges(text: &str, name: &str, id: Option<&str>) -> Vec<Extent> {
     let mut inside = 0u32;
     let mut out = Vec::new();
     for line in fields(text) {
