@@ -150,6 +150,8 @@ pub async fn run(matches: &ArgMatches) -> Result<u8> {
         ) => {}
         // These check the host first, and some work while the daemon is down.
         None if matches!(path[..], ["doctor"] | ["kubernetes", _]) => {}
+        // These reach their hosts by themselves.
+        None if matches!(path[..], ["swarm", "up" | "upgrade" | "probe"]) => {}
         None => drop(client.negotiate().await?),
     }
     let session = Session {

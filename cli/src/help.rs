@@ -86,6 +86,7 @@ const EXAMPLES: &[(&str, &[&str])] = &[
     ("system audit", &["audit --since 24h --stack shop", "audit --outcome refused", "audit --user ann --format json"]),
     ("system events", &["events --since 10m --filter type=container", "events --filter type=task --filter service=web"]),
     ("system prune", &["system prune --filter until=24h"]),
+    ("swarm up", &["swarm up root@a root@b root@c", "swarm up --from target/package --dry-run admin@a admin@d:2222"]),
     ("swarm init", &["swarm init --advertise-addr eth1"]),
     ("swarm join", &["swarm join --token TOKEN 10.0.0.1:2377"]),
     ("swarm join-token", &["swarm join-token manager", "swarm join-token --ttl 1h --label zone=b worker"]),

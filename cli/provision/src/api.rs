@@ -9,6 +9,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The input is reopened for writing so that it never ends: the daemon would cancel the request of a client that has left.
 const DIAL: &str = r#"
+if [ "$2" != GET ]; then exec 9>>"$REQUEST_LOCK"; flock -s 9; fi
 timeout "$1" shoal -H unix:///var/run/docker.sock system dial-stdio 0<>/proc/self/fd/0 || {
   [ $? != 124 ] || echo "no response within $1 s" >&2
   exit 1
@@ -78,7 +79,11 @@ impl Host {
         head.extend(headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")));
         let timeout_s = if method == "GET" { "120" } else { "600" };
         let output = self
-            .output(DIAL, &[timeout_s], &[head.as_bytes(), b"\r\n", body].concat())
+            .output(
+                DIAL,
+                &[timeout_s, method],
+                &[head.as_bytes(), b"\r\n", body].concat(),
+            )
             .await?;
         let response = output.checked().context("could not reach shoald")?.stdout;
         let (status, body) = split(&response).context("shoald closed the connection without a response")?;

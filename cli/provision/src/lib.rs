@@ -9,6 +9,7 @@ mod host;
 mod install;
 mod release;
 mod ssh;
+pub mod up;
 
 pub use api::Refused;
 pub use host::{Host, all};

@@ -13,8 +13,8 @@ use tokio::sync::Mutex;
 const INDEX: &str = "SHA256SUMS";
 const INDEX_BYTES_MAX: u64 = 1 << 20;
 const FILE_BYTES_MAX: u64 = 4 << 30;
-/// The install scripts record their source in one of these, relative to the directory of `shoal`.
-const RECORDS: [&str; 2] = ["../share/shoal/release-source", "release-source"];
+/// Where installers record their source, relative to the directory of `shoal`.
+const RECORD: &str = "../share/shoal/release-url";
 
 /// Displays as its folder or URL.
 pub struct Release {
@@ -119,23 +119,17 @@ impl std::fmt::Display for Release {
 }
 
 fn default_source() -> Option<String> {
-    let recorded = std::env::current_exe().ok().and_then(|program| {
-        RECORDS
-            .iter()
-            .find_map(|record| std::fs::read_to_string(program.parent()?.join(record)).ok())
-    });
+    let program = std::env::current_exe().and_then(|program| shoal_cli_platform::path::canonical(&program));
+    let recorded = program
+        .and_then(|program| std::fs::read_to_string(program.with_file_name(RECORD)))
+        .ok();
     let folder = ["target/package", "."]
         .into_iter()
         .find(|folder| Path::new(folder).join(INDEX).exists());
     let variable = std::env::var("SHOAL_RELEASE_URL").ok();
-    [
-        variable.as_deref(),
-        recorded.as_deref(),
-        option_env!("SHOAL_BUILD_RELEASE_URL"),
-        folder,
-    ]
-    .into_iter()
-    .flatten()
-    .map(|source| source.trim_start_matches('\u{feff}').trim().to_owned())
-    .find(|source| !source.is_empty())
+    [variable.as_deref(), recorded.as_deref(), folder]
+        .into_iter()
+        .flatten()
+        .map(|source| source.trim_start_matches('\u{feff}').trim().to_owned())
+        .find(|source| !source.is_empty())
 }

@@ -24,6 +24,8 @@ pub enum Tool {
     /// An S3 server. Only the long tier installs it.
     SeaweedFs,
     Skopeo,
+    Sshd,
+    Sudo,
 }
 
 /// Returns the path of a tool, or panics with its name and how to install it.
@@ -54,6 +56,8 @@ impl Tool {
             Tool::Restic => ("restic", "SHOAL_TEST_RESTIC"),
             Tool::SeaweedFs => ("weed", "SHOAL_TEST_SEAWEEDFS"),
             Tool::Runc => ("runc", "SHOAL_TEST_RUNC"),
+            Tool::Sshd => ("sshd", "SHOAL_TEST_SSHD"),
+            Tool::Sudo => ("sudo", "SHOAL_TEST_SUDO"),
             Tool::Skopeo => ("skopeo", "SHOAL_TEST_SKOPEO"),
         }
     }
@@ -97,6 +101,8 @@ impl Tool {
             Tool::Python => vec![tools.join("venv/bin")],
             Tool::Registry => vec![tools.join("registry/usr/bin")],
             Tool::Restic => vec![tools.join("restic/usr/bin")],
+            Tool::Sshd => vec![tools.join("sshd/usr/sbin")],
+            Tool::Sudo => vec![tools.join("sudo/usr/bin")],
             Tool::SeaweedFs => vec![tools.join("seaweedfs/bin")],
             Tool::Crun | Tool::Newuidmap | Tool::Pasta | Tool::Runc | Tool::Skopeo => {
                 vec!["/usr/sbin".into(), "/usr/bin".into()]

@@ -2,6 +2,8 @@
 # Prints the lines that node/core/provision/src/facts.rs reads; of two with one key, the first counts. It changes nothing.
 set +e
 exec 2>/dev/null
+# The last request of a killed command, such as a join, may still run.
+[ ! -e "$REQUEST_LOCK" ] || timeout 120 flock "$REQUEST_LOCK" true
 network=$(readlink /proc/self/ns/net)
 
 # is_running PROGRAM: on the host itself, and not in a container or without root.

@@ -3,7 +3,7 @@
 
 # sudo's path lacks /usr/local on some distributions.
 export LC_ALL=C PATH="/usr/local/sbin:/usr/local/bin:$PATH:/usr/sbin:/sbin"
-export INSTALL_LOCK=/run/shoal-install.lock INSTALL_LOG=/var/log/shoal-install.log
+export REQUEST_LOCK=/run/shoal-request.lock INSTALL_LOCK=/run/shoal-install.lock INSTALL_LOG=/var/log/shoal-install.log
 unset DOCKER_HOST DOCKER_CONTEXT DOCKER_TLS DOCKER_TLS_VERIFY DOCKER_API_VERSION
 umask 077
 cd / || exit

@@ -3,10 +3,12 @@
 pub mod address;
 pub mod backup;
 mod ca;
+mod hosts;
 mod join_token;
 mod lock;
 pub mod role;
 mod spec;
+mod up;
 mod update;
 
 use crate::commands::{options, shared_args};
@@ -94,6 +96,8 @@ pub fn leaves() -> Vec<Leaf> {
                 })
             },
         },
+        up::leaf(),
+        up::probe_leaf(),
         join_token::leaf(),
         update::leaf(),
         lock::unlock_leaf(),

@@ -4,6 +4,9 @@ use std::fmt;
 use std::net::Ipv6Addr;
 use std::str::FromStr;
 
+/// The node label that records a host's destination. Older managers refuse unknown labels that begin with `shoal.`.
+pub const SSH_LABEL: &str = "shoal-ssh";
+
 /// `[ssh://][USER@]HOST[:PORT]`. No part can be read as an option of ssh, or as shell code in a `ProxyCommand`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Destination {

@@ -5,7 +5,8 @@
 mod destination;
 mod facts;
 mod package;
+pub mod up;
 
-pub use destination::Destination;
+pub use destination::{Destination, SSH_LABEL};
 pub use facts::{Address, Build, Facts};
 pub use package::{Format, Index, Package};

@@ -56,6 +56,7 @@ mod plugins;
 mod points;
 mod port_options;
 mod problems;
+mod provision;
 mod recovery;
 mod recreate;
 mod released;

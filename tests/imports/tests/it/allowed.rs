@@ -480,6 +480,7 @@ pub const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "cli-provision",
         &[
+            "cli-platform",
             "api-outbound",
             "api-tls",
             "api-types",

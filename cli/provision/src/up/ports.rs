@@ -1,0 +1,105 @@
+//! Checks the ports between the hosts: the new ones listen, and all send.
+
+use super::probe::{self, Order};
+use crate::host::{Host, all};
+use anyhow::Result;
+use shoal_node_core_provision::up::addresses::{self, Probes};
+use shoal_node_core_provision::up::{CONTROL_PORT, Survey};
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+/// A link to the connection's shell in /proc, so that the listener ends with the connection.
+const LIFELINE: &str = "/run/shoal-probe";
+
+const LISTEN: &str = r#"
+ln -s "/proc/$$" "$1"
+exec 9>"$1.log"
+flock 9
+{ "$2" swarm probe "$3" || echo "fix: stop the program that has the port, which 'ss -lntup' shows"; } </dev/null >&9 2>&9 &
+until grep -qE '^(ready|fix: )' "$1.log"; do sleep 0.1; done
+grep -qx ready "$1.log" || die "$(cat "$1.log")""#;
+
+const STOP: &str = r#"
+rm -f "$1"
+flock "$1.log" sort -u "$1.log"
+rm -f "$1.log""#;
+
+/// Returns the listener's output once it has released the ports. A command that lost its network may have left one running.
+pub(super) async fn stop_listener(host: &Host) -> Result<String> {
+    host.run(STOP, &[LIFELINE]).await
+}
+
+/// `programs` has each host's `shoal`, if it can probe.
+pub(super) async fn check(
+    hosts: &[Host],
+    survey: &Survey,
+    programs: &[Option<String>],
+    candidates: &[Vec<Ipv4Addr>],
+) -> Result<Probes> {
+    let listener = |index: usize| {
+        programs[index]
+            .as_ref()
+            .filter(|_| survey.servers[index].is_new())
+    };
+    if !(0..hosts.len()).any(|index| listener(index).is_some()) {
+        return Ok(Probes::default());
+    }
+    let id = hex::encode(rand::random::<[u8; 8]>());
+    let udp_ports = survey.udp_ports();
+    let listen = serde_json::to_string(&Order::Listen {
+        id: id.clone(),
+        tcp: CONTROL_PORT,
+        udp: udp_ports.into(),
+        lifeline: LIFELINE.into(),
+    })?;
+    all(hosts, async |index, host| {
+        let Some(program) = listener(index) else {
+            return Ok(());
+        };
+        host.report("checking its ports");
+        host.run(LISTEN, &[LIFELINE, program, &listen]).await.map(drop)
+    })
+    .await?;
+
+    let managers: Vec<SocketAddrV4> = addresses::managers(survey).map(|(_, address)| address).collect();
+    let accepted = all(hosts, async |sender, host| {
+        let Some(program) = &programs[sender] else {
+            return Ok(String::new());
+        };
+        let targets = |port: u16| -> Vec<SocketAddrV4> {
+            let others = (0..hosts.len()).filter(|index| *index != sender && listener(*index).is_some());
+            others
+                .flat_map(|index| &candidates[index])
+                .map(|ip| SocketAddrV4::new(*ip, port))
+                .collect()
+        };
+        let mut tcp = targets(CONTROL_PORT);
+        tcp.extend(managers.iter().filter(|_| listener(sender).is_some()));
+        let order = Order::Send {
+            id: id.clone(),
+            sender,
+            tcp,
+            udp: udp_ports.map(targets).concat(),
+        };
+        host.run(
+            r#""$1" swarm probe "$2""#,
+            &[program, &serde_json::to_string(&order)?],
+        )
+        .await
+    })
+    .await?;
+    let received = all(hosts, async |_, host| stop_listener(host).await).await?;
+
+    let mut probes = Probes::default();
+    for index in (0..hosts.len()).filter(|index| programs[*index].is_some()) {
+        probes.senders.push(index);
+        let [accepted, received] =
+            [&accepted, &received].map(|texts| texts[index].lines().filter_map(probe::parse));
+        probes
+            .arrived
+            .extend(accepted.filter(|(_, target)| managers.contains(target)));
+        probes
+            .arrived
+            .extend(received.filter(|(_, target)| candidates[index].contains(target.ip())));
+    }
+    Ok(probes)
+}

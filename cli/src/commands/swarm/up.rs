@@ -1,0 +1,237 @@
+//! `shoal swarm up`: the dialogue and the context. `cli/provision` does the work on the hosts.
+
+use super::hosts;
+use crate::exit::Exit;
+use crate::leaf::Leaf;
+use crate::parse::{name, names, number, on, one, required, text};
+use crate::settings;
+use crate::terminal::confirm_if_interactive;
+use anyhow::{Result, anyhow, ensure};
+use clap::ArgMatches;
+use shoal_api_client::{Client, Context, Contexts, Error};
+use shoal_cli_platform::interruption;
+use shoal_cli_provision::Host;
+use shoal_cli_provision::up::{Options, Plan, probe};
+use shoal_node_core_provision::Destination;
+use std::io::ErrorKind;
+use std::time::Duration;
+
+const CONTEXT: &str = "swarm";
+/// Includes the user's answers to ssh's prompts.
+const CONTEXT_TIMEOUT: Duration = Duration::from_secs(300);
+
+pub fn leaf() -> Leaf {
+    Leaf {
+        path: &["swarm", "up"],
+        also: &[],
+        about: "Install Shoal on hosts over ssh, and form a cluster of them or add them to one",
+        args: |c| {
+            names(c, "[USER@]HOST[:PORT]").args([
+                hosts::from_arg(),
+                one(
+                    "managers",
+                    "int",
+                    "Number of managers (default: 1, from three nodes 3, from ten 5)",
+                )
+                .value_parser(["1", "3", "5", "7"]),
+                one(
+                    "advertise-addr",
+                    "string",
+                    "Interface or subnet by which the hosts reach each other (default: a private one)",
+                ),
+                one(
+                    "context",
+                    "string",
+                    "Name of the Docker context to write (default \"swarm\")",
+                ),
+                hosts::dry_run_arg(),
+                hosts::yes_arg(),
+            ])
+        },
+        run: |s, m| Box::pin(run(&s.client, m)),
+    }
+}
+
+pub fn probe_leaf() -> Leaf {
+    Leaf {
+        path: &["swarm", "probe"],
+        also: &[],
+        about: "Send or receive the port probes of `shoal swarm up`",
+        args: |c| name(c, "ORDER").hide(true),
+        run: |_, m| Box::pin(async move { probe::run(required(m, "name")?).await.map(|()| 0) }),
+    }
+}
+
+async fn run(local: &Client, m: &ArgMatches) -> Result<u8> {
+    let destinations = hosts::destinations(m)?;
+    let options = Options {
+        from: text(m, "from"),
+        managers: number(m, "managers")?,
+        advertise: text(m, "advertise-addr"),
+    };
+    text(m, "context").map(Context::check_name).transpose()?;
+    let contexts = settings::contexts()?;
+    let (stored, current) = (contexts.list()?, contexts.current()?);
+
+    let (plan, context) = phase("No host was changed.", async {
+        let plan = Plan::new(&destinations, &options).await?;
+        let context = choose_context(
+            &stored,
+            text(m, "context"),
+            &plan.urls(),
+            &plan.gateway().destination,
+        )?;
+        plan.print();
+        println!("Context: {} ({})", context.name, context.host);
+        if plan.changes_hosts() && !on(m, "yes") && !on(m, "dry-run") {
+            // On a thread, so that Ctrl-C ends the question.
+            tokio::task::spawn_blocking(|| confirm_if_interactive("Continue?"))
+                .await?
+                .map_err(|_| anyhow!("cancelled"))?;
+        }
+        Ok((plan, context))
+    })
+    .await?;
+    if on(m, "dry-run") {
+        println!("No host was changed.");
+        return Ok(0);
+    }
+
+    phase(
+        "The finished steps are kept. Repeat the command to continue.",
+        async {
+            println!();
+            let ids = plan.apply().await?;
+            // Before the probe, so that a failure can be examined through it.
+            if !stored.contains(&context) {
+                contexts.save(&context)?;
+            }
+            plan.probe_overlay(&ids).await?;
+            let nodes = plan.nodes().await?;
+            let managers = nodes.iter().filter(|node| node.manager_status.is_some()).count();
+            println!(
+                "\nThe cluster is ready. Nodes: {}, managers: {managers}.",
+                nodes.len()
+            );
+            if managers < 3 {
+                println!(
+                    "To survive the loss of a manager it needs three: name three hosts, with --managers 3."
+                );
+            }
+            let name = &context.name;
+            if let Some(obstacle) = obstacle(plan.gateway()).await? {
+                eprintln!(
+                    "WARNING: {}: the context {name} does not work yet, because {obstacle}",
+                    plan.gateway().destination
+                );
+                return Ok(0);
+            }
+            verify(&contexts, &context).await?;
+            let is_overridden = ["DOCKER_HOST", "DOCKER_CONTEXT"]
+                .into_iter()
+                .filter_map(settings::env)
+                .any(|value| !value.is_empty());
+            // Commands that are meant for another engine must not reach the cluster.
+            if !is_overridden && (current == *name || (current == Context::DEFAULT && is_absent(local).await))
+            {
+                contexts.set_current(name)?;
+                println!("The current context is {name}. Try: shoal node ls");
+            } else {
+                println!(
+                    "Try `shoal --context {name} node ls`, or switch to it with `shoal context use {name}`."
+                );
+            }
+            Ok(0)
+        },
+    )
+    .await
+}
+
+/// Adds to an error or an interruption how things stand.
+async fn phase<T>(state: &str, work: impl Future<Output = Result<T>>) -> Result<T> {
+    let (code, message) = tokio::select! {
+        biased;
+        code = interruption() => (code, "interrupted".into()),
+        result = work => match result {
+            Ok(value) => return Ok(value),
+            Err(error) => (1, format!("{error:#}")),
+        },
+    };
+    Err(Exit(code, format!("\n{message}\n{state}")).into())
+}
+
+/// Reuses a context that leads to one of `urls`, and never replaces another.
+fn choose_context(
+    stored: &[Context],
+    requested: Option<&str>,
+    urls: &[String],
+    gateway: &Destination,
+) -> Result<Context> {
+    let find = |name: &str| stored.iter().find(|context| context.name == name);
+    let usable = stored
+        .iter()
+        .filter(|context| urls.contains(&context.host) && requested.is_none_or(|name| context.name == name));
+    if let Some(context) = usable.min_by_key(|context| (!context.name.starts_with(CONTEXT), &context.name)) {
+        return Ok(context.clone());
+    }
+    let mut name = requested.unwrap_or(CONTEXT).to_owned();
+    for number in 2.. {
+        let Some(other) = find(&name) else { break };
+        ensure!(
+            requested.is_none(),
+            "the context {name} exists and points to {}: choose another name, or run `shoal context rm {name}`",
+            other.host
+        );
+        name = format!("{CONTEXT}-{number}");
+    }
+    Ok(Context::new(&name, "Shoal cluster", &gateway.url()))
+}
+
+/// Why no Docker client can connect through this host, with the fix.
+async fn obstacle(host: &Host) -> Result<Option<&'static str>> {
+    if host.is_noisy {
+        return Ok(Some(
+            "the login shell prints text\n    fix: let its startup files, such as ~/.bashrc, print only in interactive shells",
+        ));
+    }
+    let has_docker = host.output("has docker", &[], &[]).await?.code == 0;
+    Ok((!has_docker).then_some("the host has no docker command\n    fix: run `shoal swarm upgrade HOST`, or install the docker CLI there"))
+}
+
+async fn verify(contexts: &Contexts, context: &Context) -> Result<()> {
+    let Context { name, host, .. } = context;
+    let mut client = Client::new(contexts.target(name)?)?;
+    let result = tokio::time::timeout(CONTEXT_TIMEOUT, client.negotiate()).await;
+    ensure!(
+        matches!(result, Ok(Ok(_))),
+        "could not connect through the context {name}\n    fix: make `ssh {host} docker version` work. If ssh shares connections, `ssh -O exit {host}` applies the user's new group. If that host is gone, run `shoal context rm {name}`"
+    );
+    Ok(())
+}
+
+async fn is_absent(engine: &Client) -> bool {
+    matches!(engine.dial().await, Err(Error::Connect { source, .. }) if source.kind() == ErrorKind::NotFound)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn another_clusters_context_is_never_replaced() {
+        let stored = [Context::new("swarm", "", "ssh://a")];
+        let choose = |requested, host: &str| {
+            let context = choose_context(
+                &stored,
+                requested,
+                &[format!("ssh://{host}")],
+                &host.parse().unwrap(),
+            );
+            context.map(|context| context.name).unwrap_or_default()
+        };
+        assert_eq!(choose(None, "a"), "swarm");
+        assert_eq!(choose(None, "b"), "swarm-2");
+        assert_eq!(choose(Some("prod"), "a"), "prod");
+        assert_eq!(choose(Some("swarm"), "b"), "");
+    }
+}
